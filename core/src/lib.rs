@@ -54,6 +54,7 @@ compile_error!(
 );
 
 mod backup;
+mod boxed;
 mod cancel;
 mod check;
 mod cluster;

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::boxed::boxed;
 use crate::cancel::Cancel;
 use crate::cluster::{ClusterCore, Registry, Slot, canonical};
 use crate::config::{Config, Consistency};
@@ -99,20 +100,22 @@ impl Node {
     /// `Config` for options that are wrong or a directory that cannot be used, `Forbidden` where
     /// the cluster refuses this node, `Unavailable` where it cannot be reached in time,
     /// `Corruption` where the directory is damaged.
-    pub async fn open(config: Config) -> Result<Node> {
-        config.validate()?;
-        // A task of its own: a half-opened directory must be closed again even where the caller
-        // does not wait any longer.
-        let (_waiting, waits) = tokio::sync::oneshot::channel::<()>();
-        let opening = tokio::spawn(Node::open_unless(config, async move {
-            let _ = waits.await;
-        }));
-        opening.await.unwrap_or_else(|e| {
-            Err(Error::new(
-                ErrorKind::Unavailable,
-                "START_FAILED",
-                format!("opening the node did not end: {e}"),
-            ))
+    pub fn open(config: Config) -> impl Future<Output = Result<Node>> + Send {
+        boxed(async move {
+            config.validate()?;
+            // A task of its own: a half-opened directory must be closed again even where the caller
+            // does not wait any longer.
+            let (_waiting, waits) = tokio::sync::oneshot::channel::<()>();
+            let opening = tokio::spawn(Node::open_unless(config, async move {
+                let _ = waits.await;
+            }));
+            opening.await.unwrap_or_else(|e| {
+                Err(Error::new(
+                    ErrorKind::Unavailable,
+                    "START_FAILED",
+                    format!("opening the node did not end: {e}"),
+                ))
+            })
         })
     }
 
@@ -266,29 +269,32 @@ impl Node {
     }
 
     /// Like [`Node::execute_batch`], with options.
-    pub async fn execute_batch_with(
+    pub fn execute_batch_with(
         &self,
         statements: Vec<Statement>,
         options: WriteOptions,
-    ) -> Result<Vec<ExecuteResult>> {
-        let _under_way = self.handle.writes.token();
-        let core = self.core()?;
-        if statements.is_empty() {
-            return Ok(Vec::new());
-        }
-        let key = options.key.as_deref().map(|key| Key::of_write(key, &statements)).transpose()?;
-        let deadline = self.deadline(options.timeout);
-        let results = core.execute(&statements, key.as_ref(), deadline).await;
-        core.counters.wrote(&results);
-        let seen = match &results {
-            Ok(results) => results.last().map(|last| last.index),
-            // The caller may look for what was in the way.
-            Err(error) => error.index(),
-        };
-        if let Some(index) = seen {
-            self.saw(index);
-        }
-        results
+    ) -> impl Future<Output = Result<Vec<ExecuteResult>>> + Send {
+        boxed(async move {
+            let _under_way = self.handle.writes.token();
+            let core = self.core()?;
+            if statements.is_empty() {
+                return Ok(Vec::new());
+            }
+            let key =
+                options.key.as_deref().map(|key| Key::of_write(key, &statements)).transpose()?;
+            let deadline = self.deadline(options.timeout);
+            let results = core.execute(&statements, key.as_ref(), deadline).await;
+            core.counters.wrote(&results);
+            let seen = match &results {
+                Ok(results) => results.last().map(|last| last.index),
+                // The caller may look for what was in the way.
+                Err(error) => error.index(),
+            };
+            if let Some(index) = seen {
+                self.saw(index);
+            }
+            results
+        })
     }
 
     /// Reads with the node's default consistency.
@@ -301,25 +307,31 @@ impl Node {
     }
 
     /// Reads with options. The read ends when this is dropped.
-    pub async fn query_with(&self, statement: Statement, options: ReadOptions) -> Result<Rows> {
-        let core = self.core()?;
-        let read = self.begin_read(&options);
-        let (deadline, kept) = (read.deadline, self.handle.reads.token());
-        let statement = Arc::new(statement);
-        let work = async {
-            if read.consistency == Consistency::Weak {
-                return core.query_leader(&statement, deadline, &read.cancel, kept).await;
-            }
-            self.read_as_new(core, &read, &options, || {
-                core.query_local(statement.clone(), deadline, &read.cancel, kept.clone())
-            })
-            .await
-        };
-        let answer = read.cancel.unless(work).await;
-        core.counters.read(&answer);
-        let (rows, index) = answer?;
-        self.saw(index);
-        Ok(rows)
+    pub fn query_with(
+        &self,
+        statement: Statement,
+        options: ReadOptions,
+    ) -> impl Future<Output = Result<Rows>> + Send {
+        boxed(async move {
+            let core = self.core()?;
+            let read = self.begin_read(&options);
+            let (deadline, kept) = (read.deadline, self.handle.reads.token());
+            let statement = Arc::new(statement);
+            let work = async {
+                if read.consistency == Consistency::Weak {
+                    return core.query_leader(&statement, deadline, &read.cancel, kept).await;
+                }
+                self.read_as_new(core, &read, &options, || {
+                    core.query_local(statement.clone(), deadline, &read.cancel, kept.clone())
+                })
+                .await
+            };
+            let answer = read.cancel.unless(work).await;
+            core.counters.read(&answer);
+            let (rows, index) = answer?;
+            self.saw(index);
+            Ok(rows)
+        })
     }
 
     /// Reads rows piece by piece, for results of any size: only some are in memory at a time. All of
@@ -334,26 +346,28 @@ impl Node {
     /// # Errors
     /// As [`Node::query`], and `Busy` (`BUSY_STREAMS`) where no place among the streams became free
     /// before the deadline: there are four for each core of the machine, 16 at least.
-    pub async fn query_stream(
+    pub fn query_stream(
         &self,
         statement: Statement,
         options: ReadOptions,
-    ) -> Result<RowStream> {
-        let core = self.core()?;
-        let read = self.begin_read(&options);
-        let kept = self.handle.reads.token();
-        let readers = core.consensus.database().readers();
-        let idle = options.idle_timeout.unwrap_or(STREAM_IDLE);
-        let pace = Pace { batch: read.timeout, idle };
-        let work = async {
-            self.reach(core, &read, &options).await?;
-            readers.stream(statement, None, pace, read.deadline, &read.cancel, kept).await
-        };
-        let rows = read.cancel.unless(work).await;
-        core.counters.read(&rows);
-        let rows = rows?;
-        self.saw(rows.index());
-        Ok(RowStream::new(rows))
+    ) -> impl Future<Output = Result<RowStream>> + Send {
+        boxed(async move {
+            let core = self.core()?;
+            let read = self.begin_read(&options);
+            let kept = self.handle.reads.token();
+            let readers = core.consensus.database().readers();
+            let idle = options.idle_timeout.unwrap_or(STREAM_IDLE);
+            let pace = Pace { batch: read.timeout, idle };
+            let work = async {
+                self.reach(core, &read, &options).await?;
+                readers.stream(statement, None, pace, read.deadline, &read.cancel, kept).await
+            };
+            let rows = read.cancel.unless(work).await;
+            core.counters.read(&rows);
+            let rows = rows?;
+            self.saw(rows.index());
+            Ok(RowStream::new(rows))
+        })
     }
 
     pub(crate) fn begin_read(&self, options: &ReadOptions) -> BegunRead {
@@ -466,8 +480,11 @@ impl Node {
     ///
     /// # Errors
     /// `Unavailable` (`NO_LEADER`) when the timeout passes.
-    pub async fn wait_for_leader(&self, timeout: Option<Duration>) -> Result<String> {
-        self.core()?.wait_for_leader(self.deadline(timeout)).await
+    pub fn wait_for_leader(
+        &self,
+        timeout: Option<Duration>,
+    ) -> impl Future<Output = Result<String>> + Send {
+        boxed(async move { self.core()?.wait_for_leader(self.deadline(timeout)).await })
     }
 
     /// Takes back the commands of the log entry at `index`, which no node could apply: every node
@@ -482,18 +499,20 @@ impl Node {
     ///
     /// # Errors
     /// `Config` (`CONFIG_VOID`) where it is refused, `Unavailable` or `Timeout` without a quorum.
-    pub async fn void_command(
+    pub fn void_command(
         &self,
         index: u64,
         force: bool,
         timeout: Option<Duration>,
-    ) -> Result<()> {
-        let deadline = self.deadline(timeout);
-        let core = self.core()?;
-        let at = core.void_on_leader(index, force, deadline).await?;
-        core.wait_voided(index, at, deadline).await?;
-        self.saw(at);
-        Ok(())
+    ) -> impl Future<Output = Result<()>> + Send {
+        boxed(async move {
+            let deadline = self.deadline(timeout);
+            let core = self.core()?;
+            let at = core.void_on_leader(index, force, deadline).await?;
+            core.wait_voided(index, at, deadline).await?;
+            self.saw(at);
+            Ok(())
+        })
     }
 
     /// Tries the command before which this node has halted once more, on this node alone, and goes on
@@ -503,8 +522,11 @@ impl Node {
     ///
     /// # Errors
     /// The error that stops the node where it has to stop again; `Timeout`.
-    pub async fn retry_apply(&self, timeout: Option<Duration>) -> Result<()> {
-        self.core()?.retry_apply(self.deadline(timeout)).await
+    pub fn retry_apply(
+        &self,
+        timeout: Option<Duration>,
+    ) -> impl Future<Output = Result<()>> + Send {
+        boxed(async move { self.core()?.retry_apply(self.deadline(timeout)).await })
     }
 
     /// Lets the time of commands (`CURRENT_TIMESTAMP`, `uuid7()`) go back to the leader's clock, on all
@@ -514,13 +536,18 @@ impl Node {
     /// # Errors
     /// `Config` (`CONFIG_CLOCK`) where the time is not ahead of the leader's clock; `Unavailable` or
     /// `Timeout` without a quorum.
-    pub async fn reset_clock(&self, timeout: Option<Duration>) -> Result<()> {
-        let deadline = self.deadline(timeout);
-        let core = self.core()?;
-        let at = core.reset_clock_on_leader(deadline).await?;
-        core.wait_applied(at, deadline).await?;
-        self.saw(at);
-        Ok(())
+    pub fn reset_clock(
+        &self,
+        timeout: Option<Duration>,
+    ) -> impl Future<Output = Result<()>> + Send {
+        boxed(async move {
+            let deadline = self.deadline(timeout);
+            let core = self.core()?;
+            let at = core.reset_clock_on_leader(deadline).await?;
+            core.wait_applied(at, deadline).await?;
+            self.saw(at);
+            Ok(())
+        })
     }
 
     /// A hash of the local database's content, and the applied index that it belongs to. Two nodes
@@ -528,22 +555,24 @@ impl Node {
     ///
     /// # Errors
     /// `Closed`, `Corruption`.
-    pub async fn content_hash(&self) -> Result<ContentHash> {
-        let database = self.core()?.consensus.database().clone();
-        let cancel = Cancel::child([&self.handle.closing]);
-        let kept = self.handle.reads.token();
-        let work = async {
-            let place = database.readers().hash_place().await;
-            let (_on_drop, cancel) = (cancel.on_drop(), cancel.clone());
-            let hash = blocking::run(move || {
-                let hash = database.content_hash_unless(&cancel);
-                drop((place, kept));
-                hash
-            });
-            hash.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))
-        };
-        let (hash, index) = cancel.unless(work).await?;
-        Ok(ContentHash { hash, index })
+    pub fn content_hash(&self) -> impl Future<Output = Result<ContentHash>> + Send {
+        boxed(async move {
+            let database = self.core()?.consensus.database().clone();
+            let cancel = Cancel::child([&self.handle.closing]);
+            let kept = self.handle.reads.token();
+            let work = async {
+                let place = database.readers().hash_place().await;
+                let (_on_drop, cancel) = (cancel.on_drop(), cancel.clone());
+                let hash = blocking::run(move || {
+                    let hash = database.content_hash_unless(&cancel);
+                    drop((place, kept));
+                    hash
+                });
+                hash.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))
+            };
+            let (hash, index) = cancel.unless(work).await?;
+            Ok(ContentHash { hash, index })
+        })
     }
 
     /// Closes this handle; the last handle stops the node and releases its directory. Reads of the
@@ -555,19 +584,21 @@ impl Node {
     /// # Errors
     /// `Timeout` (`QUEUE_NOT_WRITTEN`): the node is closed, but some of the enqueued writes were not written in
     /// time. Said once.
-    pub async fn close(&self) -> Result<()> {
-        if !self.handle.closed.swap(true, Ordering::AcqRel) {
-            // Also where the task is dropped, with its runtime.
-            let ended = self.handle.ended.clone().drop_guard();
-            let handle = self.handle.clone();
-            self.handle.runtime.spawn(async move {
-                handle.close().await;
-                drop(handle);
-                drop(ended);
-            });
-        }
-        self.handle.ended.cancelled().await;
-        self.handle.queue.take_loss().map_or(Ok(()), Err)
+    pub fn close(&self) -> impl Future<Output = Result<()>> + Send {
+        boxed(async move {
+            if !self.handle.closed.swap(true, Ordering::AcqRel) {
+                // Also where the task is dropped, with its runtime.
+                let ended = self.handle.ended.clone().drop_guard();
+                let handle = self.handle.clone();
+                self.handle.runtime.spawn(async move {
+                    handle.close().await;
+                    drop(handle);
+                    drop(ended);
+                });
+            }
+            self.handle.ended.cancelled().await;
+            self.handle.queue.take_loss().map_or(Ok(()), Err)
+        })
     }
 }
 

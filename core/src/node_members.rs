@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::boxed::{Boxed, boxed};
 use crate::error::Result;
 use crate::node::Node;
 use crate::proto::Method;
@@ -13,12 +14,14 @@ impl Node {
     /// # Errors
     /// `Config` where `node_id` is no member (`CONFIG_MEMBER`), is a learner, does not answer or lacks a part
     /// of the log (`CONFIG_TRANSFER`); `Unavailable` (`TRANSFER_FAILED`) where it did not take over.
-    pub async fn transfer_leadership(
-        &self,
-        node_id: &str,
+    pub fn transfer_leadership<'a>(
+        &'a self,
+        node_id: &'a str,
         timeout: Option<Duration>,
-    ) -> Result<()> {
-        self.core()?.transfer_leadership(node_id, self.deadline(timeout)).await
+    ) -> impl Future<Output = Result<()>> + Send {
+        boxed(
+            async move { self.core()?.transfer_leadership(node_id, self.deadline(timeout)).await },
+        )
     }
 
     /// Gives a learner a vote, once it has caught up. Does nothing where it votes already.
@@ -66,8 +69,12 @@ impl Node {
     ///
     /// # Errors
     /// As [`Node::remove_member`].
-    pub async fn leave(&self, force: bool, timeout: Option<Duration>) -> Result<()> {
-        self.core()?.leave(force, self.deadline(timeout)).await
+    pub fn leave(
+        &self,
+        force: bool,
+        timeout: Option<Duration>,
+    ) -> impl Future<Output = Result<()>> + Send {
+        boxed(async move { self.core()?.leave(force, self.deadline(timeout)).await })
     }
 
     /// Has the cluster keep so many voters by itself, or, with none, leaves that to the application again, as
@@ -79,29 +86,33 @@ impl Node {
     ///
     /// # Errors
     /// `Config` (`CONFIG_VOTERS`) for a policy that makes no sense; `Unavailable` or `Timeout` without a quorum.
-    pub async fn keep_voters(
+    pub fn keep_voters(
         &self,
         policy: Option<VoterPolicy>,
         timeout: Option<Duration>,
-    ) -> Result<()> {
-        if let Some(policy) = &policy {
-            policy.validate()?;
-        }
-        let index = self.core()?.keep_voters(policy, self.deadline(timeout)).await?;
-        self.saw(index);
-        Ok(())
+    ) -> impl Future<Output = Result<()>> + Send {
+        boxed(async move {
+            if let Some(policy) = &policy {
+                policy.validate()?;
+            }
+            let index = self.core()?.keep_voters(policy, self.deadline(timeout)).await?;
+            self.saw(index);
+            Ok(())
+        })
     }
 
-    async fn change_member(
-        &self,
+    fn change_member<'a>(
+        &'a self,
         method: Method,
-        node_id: &str,
+        node_id: &'a str,
         force: bool,
         timeout: Option<Duration>,
-    ) -> Result<()> {
-        let deadline = self.deadline(timeout);
-        let index = self.core()?.change_member(method, node_id, force, deadline).await?;
-        self.saw(index);
-        Ok(())
+    ) -> Boxed<'a, Result<()>> {
+        boxed(async move {
+            let deadline = self.deadline(timeout);
+            let index = self.core()?.change_member(method, node_id, force, deadline).await?;
+            self.saw(index);
+            Ok(())
+        })
     }
 }

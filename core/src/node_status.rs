@@ -1,5 +1,6 @@
 //! What a [`Node`] tells those who look after it: its state now, its changes, its figures.
 
+use crate::boxed::boxed;
 use crate::error::Result;
 use crate::events::EventStream;
 use crate::node::Node;
@@ -18,8 +19,8 @@ impl Node {
     ///
     /// # Errors
     /// `Closed`.
-    pub async fn members(&self) -> Result<Vec<Member>> {
-        Ok(self.core()?.ping_members().await)
+    pub fn members(&self) -> impl Future<Output = Result<Vec<Member>>> + Send {
+        boxed(async move { Ok(self.core()?.ping_members().await) })
     }
 
     /// What happens on this node and in its cluster from now on: who leads, who joins and leaves, who does not

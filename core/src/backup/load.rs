@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::make::BackupSummary;
+use crate::boxed::{Boxed, boxed};
 use crate::cancel::Cancel;
 use crate::cluster::ClusterCore;
 use crate::consensus::agreement::random_u64;
@@ -56,33 +57,41 @@ impl Node {
         path: impl Into<PathBuf>,
         options: LoadOptions,
     ) -> Result<BackupSummary> {
-        let core = self.core()?;
-        let cancel = Cancel::child(std::iter::once(self.closing()).chain(&options.cancel));
-        let _on_drop = cancel.on_drop();
-        let name = random_u64()?;
-        let (folder, path) = (core.loading()?.join(format!("{name:016x}")), path.into());
-        let (ends, kept) = (cancel.clone(), self.reads().token());
-        let prepared = blocking::run(move || {
-            let prepared = Prepared::make(folder, &path, &ends);
-            drop(kept);
-            prepared
-        });
-        let prepared = prepared.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))?;
-        cancel.unless(core.check_room_everywhere(COPIES * prepared.bytes)).await?;
-        let mut load =
-            Load { core: core.clone(), runtime: self.runtime().clone(), name, ends: false };
-        let end = cancel.unless(load.send(&prepared, || self.deadline(options.timeout))).await?;
+        self.load_file(path.into(), options).await
+    }
 
-        // Not by closing: it may be in the log.
-        let _under_way = self.writes().token();
-        let time = Duration::from_secs(60 + prepared.bytes / SLOWEST_DISK);
-        let deadline = self.deadline(options.timeout).max(Instant::now() + time);
-        let index = load.step(end, deadline).await?;
-        // Otherwise it is taken back, which does nothing to one that has come to its end.
-        load.ends = true;
-        self.saw(index);
-        core.wait_applied(index, deadline).await?;
-        Ok(BackupSummary { index, bytes: prepared.bytes })
+    fn load_file(&self, path: PathBuf, options: LoadOptions) -> Boxed<'_, Result<BackupSummary>> {
+        boxed(async move {
+            let core = self.core()?;
+            let cancel = Cancel::child(std::iter::once(self.closing()).chain(&options.cancel));
+            let _on_drop = cancel.on_drop();
+            let name = random_u64()?;
+            let folder = core.loading()?.join(format!("{name:016x}"));
+            let (ends, kept) = (cancel.clone(), self.reads().token());
+            let prepared = blocking::run(move || {
+                let prepared = Prepared::make(folder, &path, &ends);
+                drop(kept);
+                prepared
+            });
+            let prepared =
+                prepared.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))?;
+            cancel.unless(core.check_room_everywhere(COPIES * prepared.bytes)).await?;
+            let mut load =
+                Load { core: core.clone(), runtime: self.runtime().clone(), name, ends: false };
+            let end =
+                cancel.unless(load.send(&prepared, || self.deadline(options.timeout))).await?;
+
+            // Not by closing: it may be in the log.
+            let _under_way = self.writes().token();
+            let time = Duration::from_secs(60 + prepared.bytes / SLOWEST_DISK);
+            let deadline = self.deadline(options.timeout).max(Instant::now() + time);
+            let index = load.step(end, deadline).await?;
+            // Otherwise it is taken back, which does nothing to one that has come to its end.
+            load.ends = true;
+            self.saw(index);
+            core.wait_applied(index, deadline).await?;
+            Ok(BackupSummary { index, bytes: prepared.bytes })
+        })
     }
 }
 

@@ -9,6 +9,7 @@ use super::literals::parameterized;
 use super::statements::{Found, Statements, unreadable};
 use super::temporary::TemporaryTables;
 use super::virtual_tables::VirtualTables;
+use crate::boxed::{Boxed, boxed};
 use crate::cluster::{MAX_COMMAND_BYTES, MAX_STATEMENTS};
 use crate::config::Consistency;
 use crate::error::{Error, ErrorKind, Result};
@@ -85,52 +86,65 @@ impl Node {
         script: R,
         options: WriteOptions,
     ) -> Result<ScriptSummary> {
-        if options.key.is_some() {
-            return Err(self::script("a script takes no key: it may be more than one write"));
-        }
-        let timeout = Some(options.timeout.unwrap_or(TIMEOUT));
-        let options = WriteOptions { timeout, ..options };
-        let mut loader = Loader::new(script);
-        loader.checks_keys = self.checks_foreign_keys();
-        let mut summary = ScriptSummary::default();
-        let mut last_rowid = 0;
-        loop {
-            let read = blocking::run(move || {
-                let part = loader.next();
-                (loader, part)
-            });
-            let part;
-            (loader, part) = read.await.map_err(|e| Error::closed().with_source(e))?;
-            let applied = summary.commands;
-            let Some(next) = part.map_err(|e| and_before(e, applied))? else { return Ok(summary) };
-            let part = match next {
-                Next::Write(part) => part,
-                Next::Read(Found { sql, line }) => {
-                    let read = self.read_out(sql, &options).await;
-                    read.map_err(|e| and_before(on_line(e, &[line]), applied))?;
-                    summary.statements += 1;
-                    continue;
+        self.run_script(Box::new(script), options).await
+    }
+
+    fn run_script(
+        &self,
+        script: Box<dyn Read + Send>,
+        options: WriteOptions,
+    ) -> Boxed<'_, Result<ScriptSummary>> {
+        boxed(async move {
+            if options.key.is_some() {
+                return Err(self::script("a script takes no key: it may be more than one write"));
+            }
+            let timeout = Some(options.timeout.unwrap_or(TIMEOUT));
+            let options = WriteOptions { timeout, ..options };
+            let mut loader = Loader::new(script);
+            loader.checks_keys = self.checks_foreign_keys();
+            let mut summary = ScriptSummary::default();
+            let mut last_rowid = 0;
+            loop {
+                let read = blocking::run(move || {
+                    let part = loader.next();
+                    (loader, part)
+                });
+                let part;
+                (loader, part) = read.await.map_err(|e| Error::closed().with_source(e))?;
+                let applied = summary.commands;
+                let Some(next) = part.map_err(|e| and_before(e, applied))? else {
+                    return Ok(summary);
+                };
+                let part = match next {
+                    Next::Write(part) => part,
+                    Next::Read(Found { sql, line }) => {
+                        let read = self.read_out(sql, &options).await;
+                        read.map_err(|e| and_before(on_line(e, &[line]), applied))?;
+                        summary.statements += 1;
+                        continue;
+                    }
+                };
+                let Part { mut statements, lines, mut carried, drops } = part;
+                for (table, line, gone) in drops {
+                    let checked = self.check_drop(&table, &gone, &options).await;
+                    checked.map_err(|e| and_before(on_line(e, &[line]), applied))?;
                 }
-            };
-            let Part { mut statements, lines, mut carried, drops } = part;
-            for (table, line, gone) in drops {
-                let checked = self.check_drop(&table, &gone, &options).await;
-                checked.map_err(|e| and_before(on_line(e, &[line]), applied))?;
+                if last_rowid != 0 && asks_for_rowid(&statements) {
+                    statements.insert(0, last_insert_rowid_is(last_rowid).into());
+                    carried += 1;
+                }
+                let results = self.execute_batch_with(statements, options.clone()).await;
+                let results = results.map_err(|e| and_before(on_line(e, &lines), applied))?;
+                let own = results.iter().skip(carried);
+                let mut inserted = own.clone().map(|result| result.last_insert_rowid);
+                last_rowid = inserted.rfind(|rowid| *rowid != 0).unwrap_or(last_rowid);
+                summary.statements += lines.len() as u64;
+                summary.rows_affected +=
+                    own.clone().map(|result| result.rows_affected).sum::<u64>();
+                summary.index = own.last().map_or(summary.index, |result| result.index);
+                summary.commands += 1;
             }
-            if last_rowid != 0 && asks_for_rowid(&statements) {
-                statements.insert(0, last_insert_rowid_is(last_rowid).into());
-                carried += 1;
-            }
-            let results = self.execute_batch_with(statements, options.clone()).await;
-            let results = results.map_err(|e| and_before(on_line(e, &lines), applied))?;
-            let own = results.iter().skip(carried);
-            let mut inserted = own.clone().map(|result| result.last_insert_rowid);
-            last_rowid = inserted.rfind(|rowid| *rowid != 0).unwrap_or(last_rowid);
-            summary.statements += lines.len() as u64;
-            summary.rows_affected += own.clone().map(|result| result.rows_affected).sum::<u64>();
-            summary.index = own.last().map_or(summary.index, |result| result.index);
-            summary.commands += 1;
-        }
+        })
     }
 }
 

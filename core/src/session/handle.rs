@@ -11,6 +11,7 @@ use super::open::{Open, no_savepoint};
 use super::options::SessionOptions;
 use super::pragmas::{Answer, CONTENT_FOREIGN_KEYS, Settings, pragma};
 use super::verb::{Verb, is_beside};
+use crate::boxed::{Boxed, boxed};
 use crate::cancel::Cancel;
 use crate::error::{Error, ErrorKind, Result};
 use crate::node::{Node, ReadOptions, STREAM_IDLE, WriteOptions};
@@ -130,14 +131,19 @@ impl Session {
     ///
     /// # Errors
     /// As [`Node::query_stream`].
-    pub async fn query_stream(&self, statement: &Statement) -> Result<Option<RowStream>> {
-        let turn = self.turn().await;
-        if !self.is_for_node(&turn.state, &statement.sql) {
-            return Ok(None);
-        }
-        self.catch_up().await?;
-        let read = self.read_options(self.inner.closing.clone());
-        self.inner.node.query_stream(statement.clone(), read).await.map(Some)
+    pub fn query_stream<'a>(
+        &'a self,
+        statement: &'a Statement,
+    ) -> impl Future<Output = Result<Option<RowStream>>> + Send {
+        boxed(async move {
+            let turn = self.turn().await;
+            if !self.is_for_node(&turn.state, &statement.sql) {
+                return Ok(None);
+            }
+            self.catch_up().await?;
+            let read = self.read_options(self.inner.closing.clone());
+            self.inner.node.query_stream(statement.clone(), read).await.map(Some)
+        })
     }
 
     /// Whether nothing that the session remembers matters to the answer: a read outside of a transaction.
@@ -259,64 +265,71 @@ impl Session {
         Turn { inner: &self.inner, state: self.inner.state.lock().await }
     }
 
-    async fn run(&self, state: &mut State, statement: Statement) -> Result<TransactionResult> {
-        state.check()?;
-        let control = control(&statement.sql);
-        if !matches!(control, Some(Ok(Control::Rollback))) {
-            state.check_open()?;
-        }
-        if let Some(control) = control {
-            self.control(state, control?).await?;
-            return Ok(TransactionResult::of_rows(Rows::default()));
-        }
-        let mut beside = is_beside(&statement.sql);
-        let mut writes = Verb::of(&statement.sql) != Verb::Read;
-        if let Some(pragma) = pragma(&statement.sql) {
-            let pragma = pragma?;
-            match state.settings.apply(&pragma, state.open.is_some())? {
-                Answer::Rows(rows) => {
-                    let of_content = || self.inner.node.checks_foreign_keys();
-                    if let Some(open) = &mut state.open
-                        && let Some(on) = pragma.switches_keys()
-                        && state.settings.foreign_keys.unwrap_or_else(of_content)
-                    {
-                        open.keys_were_to_be_off = !on;
+    fn run<'a>(
+        &'a self,
+        state: &'a mut State,
+        statement: Statement,
+    ) -> Boxed<'a, Result<TransactionResult>> {
+        boxed(async move {
+            state.check()?;
+            let control = control(&statement.sql);
+            if !matches!(control, Some(Ok(Control::Rollback))) {
+                state.check_open()?;
+            }
+            if let Some(control) = control {
+                self.control(state, control?).await?;
+                return Ok(TransactionResult::of_rows(Rows::default()));
+            }
+            let mut beside = is_beside(&statement.sql);
+            let mut writes = Verb::of(&statement.sql) != Verb::Read;
+            if let Some(pragma) = pragma(&statement.sql) {
+                let pragma = pragma?;
+                match state.settings.apply(&pragma, state.open.is_some())? {
+                    Answer::Rows(rows) => {
+                        let of_content = || self.inner.node.checks_foreign_keys();
+                        if let Some(open) = &mut state.open
+                            && let Some(on) = pragma.switches_keys()
+                            && state.settings.foreign_keys.unwrap_or_else(of_content)
+                        {
+                            open.keys_were_to_be_off = !on;
+                        }
+                        return Ok(TransactionResult::of_rows(rows));
                     }
-                    return Ok(TransactionResult::of_rows(rows));
-                }
-                Answer::Read => {}
-                Answer::ReadBeside if pragma.name == "data_version" => {
-                    // SQLite counts for each connection, and here another one may answer each time.
-                    let index = self.inner.node.core()?.consensus.database().applied_index();
-                    let index = i64::try_from(index).unwrap_or(i64::MAX);
-                    let rows = Rows::new(vec![pragma.name], vec![vec![index.into()]]);
-                    return Ok(TransactionResult::of_rows(rows));
-                }
-                Answer::ReadBeside => {
-                    let is_new = state.open.as_ref().is_some_and(|open| open.changed_schema);
-                    if is_new && pragma.name == "table_list" {
-                        return Err(no_list());
+                    Answer::Read => {}
+                    Answer::ReadBeside if pragma.name == "data_version" => {
+                        // SQLite counts for each connection, and here another one may answer each time.
+                        let index = self.inner.node.core()?.consensus.database().applied_index();
+                        let index = i64::try_from(index).unwrap_or(i64::MAX);
+                        let rows = Rows::new(vec![pragma.name], vec![vec![index.into()]]);
+                        return Ok(TransactionResult::of_rows(rows));
                     }
-                    beside = true;
-                }
-                Answer::Write => {
-                    if state.settings.get("query_only") != 0 && pragma.name != "defer_foreign_keys"
-                    {
-                        return Err(read_only());
+                    Answer::ReadBeside => {
+                        let is_new = state.open.as_ref().is_some_and(|open| open.changed_schema);
+                        if is_new && pragma.name == "table_list" {
+                            return Err(no_list());
+                        }
+                        beside = true;
                     }
-                    writes = true;
-                }
-                Answer::ForeignKeys => {
-                    let rows = self.read(&CONTENT_FOREIGN_KEYS.into()).await?;
-                    let rows = Rows::new(vec![pragma.name], rows.into_values());
-                    return Ok(TransactionResult::of_rows(rows));
+                    Answer::Write => {
+                        if state.settings.get("query_only") != 0
+                            && pragma.name != "defer_foreign_keys"
+                        {
+                            return Err(read_only());
+                        }
+                        writes = true;
+                    }
+                    Answer::ForeignKeys => {
+                        let rows = self.read(&CONTENT_FOREIGN_KEYS.into()).await?;
+                        let rows = Rows::new(vec![pragma.name], rows.into_values());
+                        return Ok(TransactionResult::of_rows(rows));
+                    }
                 }
             }
-        }
-        if writes || (state.open.is_some() && !beside) {
-            return self.write(state, vec![statement]).await?.pop().ok_or_else(no_result);
-        }
-        self.read(&statement).await.map(TransactionResult::of_rows)
+            if writes || (state.open.is_some() && !beside) {
+                return self.write(state, vec![statement]).await?.pop().ok_or_else(no_result);
+            }
+            self.read(&statement).await.map(TransactionResult::of_rows)
+        })
     }
 
     /// Waits until this node has what the session was opened after.
@@ -342,62 +355,64 @@ impl Session {
     }
 
     /// Writes, in the open transaction or at once. There a statement may read as well.
-    async fn write(
-        &self,
-        state: &mut State,
+    fn write<'a>(
+        &'a self,
+        state: &'a mut State,
         mut statements: Vec<Statement>,
-    ) -> Result<Vec<TransactionResult>> {
-        state.check()?;
-        state.check_open()?;
-        let writes = |s: &Statement| Verb::of(&s.sql) != Verb::Read;
-        if state.settings.get("query_only") != 0 && statements.iter().any(writes) {
-            return Err(read_only());
-        }
-        let counts: Vec<bool> =
-            statements.iter().map(|s| Verb::of(&s.sql) == Verb::Change).collect();
-        if let Some(first) = counts.iter().position(|counts| *counts) {
-            self.inner.counters.lock().put_changes_into(&mut statements[first]);
-        }
-        let failed = |error: &Error| {
-            if error.kind() == ErrorKind::Constraint && counts.contains(&true) {
-                let nothing = TransactionResult::of_rows(Rows::default());
-                self.inner.counters.lock().wrote(&nothing);
+    ) -> Boxed<'a, Result<Vec<TransactionResult>>> {
+        boxed(async move {
+            state.check()?;
+            state.check_open()?;
+            let writes = |s: &Statement| Verb::of(&s.sql) != Verb::Read;
+            if state.settings.get("query_only") != 0 && statements.iter().any(writes) {
+                return Err(read_only());
             }
-        };
-        let State { open, settings, .. } = state;
-        let results = match open {
-            None => {
-                let asks =
-                    |s: &Statement| tokens(&s.sql).any(|t| t.eq_ignore_ascii_case(LAST_ROWID));
-                let before = self.before(settings, statements.iter().any(asks));
-                let timeout = self.inner.options.timeout;
-                let options = WriteOptions { timeout, ..WriteOptions::default() };
-                let skipped = before.len();
-                let all = before.into_iter().chain(statements).collect();
-                let written = self.inner.node.execute_batch_with(all, options).await;
-                let written = written.inspect_err(failed)?;
-                settings.defer_foreign_keys = false;
-                written.into_iter().skip(skipped).map(TransactionResult::committed).collect()
+            let counts: Vec<bool> =
+                statements.iter().map(|s| Verb::of(&s.sql) == Verb::Change).collect();
+            if let Some(first) = counts.iter().position(|counts| *counts) {
+                self.inner.counters.lock().put_changes_into(&mut statements[first]);
             }
-            Some(current) => {
-                if !current.begun {
-                    for statement in self.before(settings, true) {
-                        current.transaction.execute(statement.sql, ()).await?;
-                    }
-                    settings.defer_foreign_keys = false;
-                    current.begun = true;
+            let failed = |error: &Error| {
+                if error.kind() == ErrorKind::Constraint && counts.contains(&true) {
+                    let nothing = TransactionResult::of_rows(Rows::default());
+                    self.inner.counters.lock().wrote(&nothing);
                 }
-                let changes_schema = statements.iter().any(|s| Verb::of(&s.sql) == Verb::Other);
-                let results = current.run(statements).await.inspect_err(failed)?;
-                current.changed_schema |= changes_schema;
-                results
+            };
+            let State { open, settings, .. } = state;
+            let results = match open {
+                None => {
+                    let asks =
+                        |s: &Statement| tokens(&s.sql).any(|t| t.eq_ignore_ascii_case(LAST_ROWID));
+                    let before = self.before(settings, statements.iter().any(asks));
+                    let timeout = self.inner.options.timeout;
+                    let options = WriteOptions { timeout, ..WriteOptions::default() };
+                    let skipped = before.len();
+                    let all = before.into_iter().chain(statements).collect();
+                    let written = self.inner.node.execute_batch_with(all, options).await;
+                    let written = written.inspect_err(failed)?;
+                    settings.defer_foreign_keys = false;
+                    written.into_iter().skip(skipped).map(TransactionResult::committed).collect()
+                }
+                Some(current) => {
+                    if !current.begun {
+                        for statement in self.before(settings, true) {
+                            current.transaction.execute(statement.sql, ()).await?;
+                        }
+                        settings.defer_foreign_keys = false;
+                        current.begun = true;
+                    }
+                    let changes_schema = statements.iter().any(|s| Verb::of(&s.sql) == Verb::Other);
+                    let results = current.run(statements).await.inspect_err(failed)?;
+                    current.changed_schema |= changes_schema;
+                    results
+                }
+            };
+            let mut counters = self.inner.counters.lock();
+            for (result, _) in results.iter().zip(&counts).filter(|(_, counts)| **counts) {
+                counters.wrote(result);
             }
-        };
-        let mut counters = self.inner.counters.lock();
-        for (result, _) in results.iter().zip(&counts).filter(|(_, counts)| **counts) {
-            counters.wrote(result);
-        }
-        Ok(results)
+            Ok(results)
+        })
     }
 
     /// What the session brings along, as statements that go before the others. `rowid`: they may ask for the last one.

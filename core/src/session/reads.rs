@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::boxed::{Boxed, boxed};
 use crate::error::Result;
 use crate::node::{Node, ReadOptions};
 use crate::sqlite::{Counted, StatementInfo};
@@ -42,18 +43,20 @@ impl Node {
     }
 
     /// What a statement takes and gives, by this node's schema.
-    pub(crate) async fn describe(&self, sql: String) -> Result<StatementInfo> {
-        let core = self.core()?;
-        let options = ReadOptions::default();
-        let read = self.begin_read(&options);
-        let (deadline, kept) = (read.deadline, self.reads().token());
-        let work = async {
-            self.reach(core, &read, &options).await?;
-            core.on_reader(deadline, &read.cancel, kept, move |readers, cancel, _place| {
-                readers.describe(&sql, deadline, cancel)
-            })
-            .await
-        };
-        read.cancel.unless(work).await
+    pub(crate) fn describe(&self, sql: String) -> Boxed<'_, Result<StatementInfo>> {
+        boxed(async move {
+            let core = self.core()?;
+            let options = ReadOptions::default();
+            let read = self.begin_read(&options);
+            let (deadline, kept) = (read.deadline, self.reads().token());
+            let work = async {
+                self.reach(core, &read, &options).await?;
+                core.on_reader(deadline, &read.cancel, kept, move |readers, cancel, _place| {
+                    readers.describe(&sql, deadline, cancel)
+                })
+                .await
+            };
+            read.cancel.unless(work).await
+        })
     }
 }

@@ -9,6 +9,7 @@ use super::attempts::is_conflict;
 use super::call::{Attempt, Broken, Kind};
 use super::options::{TransactionMode, TransactionOptions};
 use super::record::{Recorded, TransactionResult};
+use crate::boxed::{Boxed, boxed};
 use crate::cancel::Cancel;
 use crate::cluster::{ClusterCore, Turn, check_size};
 use crate::error::{Error, ErrorKind, Result};
@@ -180,49 +181,51 @@ impl Transaction {
     /// `Conflict` (`CONFLICT`): nothing was applied, run the transaction again. `Constraint`: a deferred foreign
     /// key is violated. Otherwise as [`Node::execute`]: a `Timeout` with the code `TIMEOUT_MAYBE_APPLIED` may
     /// still be applied.
-    pub async fn commit(&self) -> Result<u64> {
-        let inner = &*self.inner;
-        let _under_way = inner.node.writes().token();
-        let mut progress = std::mem::take(&mut *inner.progress.lock().await);
-        inner.end()?;
-        let core = inner.node.core()?;
-        let read = progress.take_snapshot().map_or(0, |snapshot| {
-            let index = snapshot.index();
-            // What it has changed is let go of beside the runtime's tasks; nobody need wait for that.
-            drop(blocking::run(move || drop(snapshot)));
-            index
-        });
-        if !progress.recorded.iter().any(|recorded| recorded.writes) {
-            return Ok(*inner.committed.get_or_init(|| read));
-        }
-        let numbers: Vec<_> = progress.recorded.iter().map(|r| r.numbers.clone()).collect();
-        let (statements, steps): (Vec<_>, Vec<_>) =
-            progress.recorded.into_iter().map(Recorded::into_step).unzip();
-        let deadline = inner.node.deadline(inner.options.timeout);
-        let turn = progress.turn.as_ref().map_or(0, Turn::number);
-        let result = core.commit(&statements, &steps, inner.key.as_ref(), turn, deadline).await;
-        core.counters.wrote(&result);
-        if let Some(turn) = progress.turn.take() {
-            turn.used();
-        }
-        for (numbers, result) in numbers.iter().zip(result.iter().flatten()) {
-            if let Some(numbers) = numbers {
-                numbers.commit(result);
+    pub fn commit(&self) -> impl Future<Output = Result<u64>> + Send {
+        boxed(async move {
+            let inner = &*self.inner;
+            let _under_way = inner.node.writes().token();
+            let mut progress = std::mem::take(&mut *inner.progress.lock().await);
+            inner.end()?;
+            let core = inner.node.core()?;
+            let read = progress.take_snapshot().map_or(0, |snapshot| {
+                let index = snapshot.index();
+                // What it has changed is let go of beside the runtime's tasks; nobody need wait for that.
+                drop(blocking::run(move || drop(snapshot)));
+                index
+            });
+            if !progress.recorded.iter().any(|recorded| recorded.writes) {
+                return Ok(*inner.committed.get_or_init(|| read));
             }
-        }
-        let index = match &result {
-            Ok(results) => results.last().map(|result| result.index),
-            Err(error) => error.index(),
-        };
-        let index = index.unwrap_or(0);
-        inner.node.saw(index);
-        match result {
-            Ok(_) => Ok(*inner.committed.get_or_init(|| index)),
-            Err(error) => {
-                inner.note(&error);
-                Err(error)
+            let numbers: Vec<_> = progress.recorded.iter().map(|r| r.numbers.clone()).collect();
+            let (statements, steps): (Vec<_>, Vec<_>) =
+                progress.recorded.into_iter().map(Recorded::into_step).unzip();
+            let deadline = inner.node.deadline(inner.options.timeout);
+            let turn = progress.turn.as_ref().map_or(0, Turn::number);
+            let result = core.commit(&statements, &steps, inner.key.as_ref(), turn, deadline).await;
+            core.counters.wrote(&result);
+            if let Some(turn) = progress.turn.take() {
+                turn.used();
             }
-        }
+            for (numbers, result) in numbers.iter().zip(result.iter().flatten()) {
+                if let Some(numbers) = numbers {
+                    numbers.commit(result);
+                }
+            }
+            let index = match &result {
+                Ok(results) => results.last().map(|result| result.index),
+                Err(error) => error.index(),
+            };
+            let index = index.unwrap_or(0);
+            inner.node.saw(index);
+            match result {
+                Ok(_) => Ok(*inner.committed.get_or_init(|| index)),
+                Err(error) => {
+                    inner.note(&error);
+                    Err(error)
+                }
+            }
+        })
     }
 
     /// What [`Transaction::commit`] returned, once it has: for those who have it committed by
@@ -232,13 +235,15 @@ impl Transaction {
     }
 
     /// Ends the transaction without any effect. Doing so again is harmless.
-    pub async fn rollback(&self) {
-        let inner = &*self.inner;
-        let mut progress = std::mem::take(&mut *inner.progress.lock().await);
-        _ = inner.end();
-        if let Some(snapshot) = progress.take_snapshot() {
-            drop(blocking::run(move || drop((snapshot, progress))));
-        }
+    pub fn rollback(&self) -> impl Future<Output = ()> + Send {
+        boxed(async move {
+            let inner = &*self.inner;
+            let mut progress = std::mem::take(&mut *inner.progress.lock().await);
+            _ = inner.end();
+            if let Some(snapshot) = progress.take_snapshot() {
+                drop(blocking::run(move || drop((snapshot, progress))));
+            }
+        })
     }
 
     /// Whether it was committed or rolled back by its user.
@@ -271,16 +276,18 @@ impl Transaction {
     ///
     /// # Errors
     /// As [`Transaction::query`].
-    pub(crate) async fn describe(&self, sql: String) -> Result<StatementInfo> {
-        let inner = &*self.inner;
-        let progress = inner.progress.lock().await;
-        inner.check()?;
-        let Some(snapshot) = progress.snapshot.clone() else {
-            return inner.node.describe(sql).await;
-        };
-        let (deadline, cancel) = (inner.deadline(), inner.cancel.clone());
-        let work = blocking::run(move || snapshot.describe(&sql, deadline, &cancel));
-        work.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))
+    pub(crate) fn describe(&self, sql: String) -> Boxed<'_, Result<StatementInfo>> {
+        boxed(async move {
+            let inner = &*self.inner;
+            let progress = inner.progress.lock().await;
+            inner.check()?;
+            let Some(snapshot) = progress.snapshot.clone() else {
+                return inner.node.describe(sql).await;
+            };
+            let (deadline, cancel) = (inner.deadline(), inner.cancel.clone());
+            let work = blocking::run(move || snapshot.describe(&sql, deadline, &cancel));
+            work.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))
+        })
     }
 
     /// Somebody who reads its state beside its statements.
@@ -298,18 +305,20 @@ impl Transaction {
         *self.inner.conflict.lock()
     }
 
-    pub(super) async fn run(
+    pub(super) fn run(
         &self,
         statements: Vec<Statement>,
         kind: Kind,
-    ) -> Result<(Vec<Rows>, Vec<TransactionResult>)> {
-        let waiting = Cut(Some(&*self.inner));
-        let mut progress = self.inner.progress.lock().await;
-        // Goes before the lock does: nobody commits what was cut off.
-        let mut cut = waiting;
-        let result = self.run_next(&mut progress, statements, kind).await;
-        cut.0 = None;
-        result
+    ) -> Boxed<'_, Result<(Vec<Rows>, Vec<TransactionResult>)>> {
+        boxed(async move {
+            let waiting = Cut(Some(&*self.inner));
+            let mut progress = self.inner.progress.lock().await;
+            // Goes before the lock does: nobody commits what was cut off.
+            let mut cut = waiting;
+            let result = self.run_next(&mut progress, statements, kind).await;
+            cut.0 = None;
+            result
+        })
     }
 
     async fn run_next(
