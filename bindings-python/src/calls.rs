@@ -46,7 +46,7 @@ impl State {
 #[derive(Default)]
 pub(crate) struct Calls {
     state: Mutex<State>,
-    /// A count has become 0.
+    /// A count has become 0 during the exit. (To tell nobody is a system call, too.)
     none: Condvar,
 }
 
@@ -93,7 +93,7 @@ impl Calls {
     fn is_back(&self) {
         let mut state = lock(&self.state);
         state.returning -= 1;
-        if state.returning == 0 {
+        if state.returning == 0 && state.exiting.is_some() {
             self.none.notify_all();
         }
     }
@@ -115,6 +115,10 @@ impl Call {
         }
         state.inside += 1;
         Ok(Call(process))
+    }
+
+    pub(crate) fn process(&self) -> &'static Process {
+        self.0
     }
 
     /// Runs `work` without the GIL.
@@ -140,7 +144,7 @@ impl Drop for Call {
         if !self.0.forked() {
             let mut state = lock(&self.0.calls.state);
             state.inside -= 1;
-            if state.inside == 0 {
+            if state.inside == 0 && state.exiting.is_some() {
                 self.0.calls.none.notify_all();
             }
         }

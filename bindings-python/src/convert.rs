@@ -32,6 +32,8 @@ enum Parameter<'a> {
     /// From 0; shown from 1, as SQLite counts.
     Position(usize),
     Name(&'a str),
+    /// None, but what a callback gave.
+    Result,
 }
 
 impl fmt::Display for Place<'_> {
@@ -42,6 +44,7 @@ impl fmt::Display for Place<'_> {
         match self.parameter {
             Parameter::Position(i) => write!(f, "parameter {}", i + 1),
             Parameter::Name(name) => write!(f, "parameter '{name}'"),
+            Parameter::Result => write!(f, "the result"),
         }
     }
 }
@@ -159,6 +162,28 @@ fn params(p: Any<'_, '_>, statement: Option<usize>) -> PyResult<Params> {
     )))
 }
 
+/// What a callback gave.
+pub(crate) fn result(v: Any<'_, '_>) -> PyResult<Value> {
+    let place = Place { statement: None, parameter: Parameter::Result };
+    value(v, place).map_err(|e| e.cause(v.py()).unwrap_or(e))
+}
+
+/// The values of a tuple or a list, where none is of a type of which PEP 249 has more to say: not even of a subclass.
+pub(crate) fn plain_values(p: Any<'_, '_>) -> Option<Vec<Value>> {
+    let plain = |v: Bound<'_, PyAny>| {
+        let is_plain = v.is_exact_instance_of::<PyInt>()
+            || v.is_exact_instance_of::<PyString>()
+            || v.is_exact_instance_of::<PyFloat>()
+            || v.is_exact_instance_of::<PyBytes>()
+            || v.is_none();
+        is_plain.then(|| result(&v).ok())?
+    };
+    match p.cast_exact::<PyTuple>() {
+        Ok(tuple) => tuple.iter().map(plain).collect(),
+        Err(_) => p.cast_exact::<PyList>().ok()?.iter().map(plain).collect(),
+    }
+}
+
 /// The values of a row.
 pub(crate) fn values(row: &Bound<'_, PyTuple>) -> PyResult<Vec<Value>> {
     let place = |i| Place { statement: None, parameter: Parameter::Position(i) };
@@ -186,7 +211,7 @@ fn named(items: &Bound<'_, PyList>, statement: Option<usize>) -> PyResult<Params
 fn sql(s: Any<'_, '_>, statement: Option<usize>) -> PyResult<String> {
     let place = || statement.map_or("sql".into(), |i| format!("statement {}: sql", i + 1));
     match s.cast::<PyString>() {
-        Ok(s) => text(s, place()),
+        Ok(s) => s.to_str().map(String::from).or_else(|_| text(s, place())),
         Err(_) => {
             Err(PyTypeError::new_err(format!("{} must be str, not {}", place(), type_name(s))))
         }

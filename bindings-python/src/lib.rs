@@ -14,11 +14,13 @@ mod node;
 mod operation;
 mod process;
 mod queue;
+mod relay;
 mod rows;
 mod session;
 mod signals;
 mod stream;
 mod transaction;
+mod tuples;
 
 use pyo3::prelude::*;
 
@@ -40,6 +42,8 @@ mod _quorumlite {
     #[pymodule_export]
     use crate::queue::NativeQueuedWrite;
     #[pymodule_export]
+    use crate::relay::{Relay, unraisable};
+    #[pymodule_export]
     use crate::rows::{Result, Row, Rows, RowsIterator, make_result, make_row, make_rows};
     #[pymodule_export]
     use crate::session::NativeSession;
@@ -47,12 +51,15 @@ mod _quorumlite {
     use crate::stream::NativeStream;
     #[pymodule_export]
     use crate::transaction::{NativeAttempts, NativeTransaction, TransactionResult};
+    #[pymodule_export]
+    use crate::tuples::Tuples;
 
     use super::*;
 
     #[pymodule_init]
     fn init(module: &Bound<'_, PyModule>) -> PyResult<()> {
         crate::process::refuse_sub_interpreter()?;
+        crate::process::count_forks()?;
         // Made here, under the import lock, so that a fork never meets it half-made.
         crate::process::Process::current();
         crate::errors::prepare(module.py())?;

@@ -363,10 +363,10 @@ impl NativeNode {
         max_staleness: Any<'_, '_>,
         timeout: Any<'_, '_>,
     ) -> PyResult<Operation> {
-        let (_call, node) = self.begin(py)?;
+        let (call, node) = self.begin(py)?;
         let statement = convert::statement(sql, params)?;
         let options = read_options(py, consistency, max_staleness, timeout)?;
-        self.start_read(py, options, async move |options| {
+        Operation::start_here(py, &call, async move {
             node.query_with(statement, options).await.map(Success::Rows)
         })
     }

@@ -3,7 +3,9 @@
 //! reads, or opens a node: then it ends.
 
 use std::future::Future;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use pyo3::exceptions::PyRuntimeError;
@@ -106,15 +108,30 @@ struct Slot {
     process: &'static Process,
     state: Mutex<State>,
     ended: Condvar,
+    /// Tells a thread that waits for more than this.
+    tell: Mutex<Option<Box<dyn FnOnce() + Send>>>,
 }
 
 impl Slot {
+    fn new(process: &'static Process, state: State) -> Arc<Slot> {
+        Arc::new(Slot {
+            process,
+            state: Mutex::new(state),
+            ended: Condvar::new(),
+            tell: Mutex::default(),
+        })
+    }
+
     fn complete(&self, outcome: Outcome) {
         let mut state = lock(&self.state);
         match std::mem::replace(&mut *state, State::Taken) {
             State::Running => {
                 *state = State::Ended(Box::new(outcome));
+                drop(state);
                 self.ended.notify_all();
+                if let Some(tell) = lock(&self.tell).take() {
+                    tell();
+                }
             }
             State::Deliver(target) => {
                 drop(state);
@@ -197,6 +214,27 @@ impl Operation {
         Ok(operation.ending_with(move || task.abort()))
     }
 
+    /// As [`Operation::start_abandonable`], but `work` begins on the calling thread, and is handed to the runtime only once it has to
+    /// wait: what the core answers at once wakes nobody.
+    pub(crate) fn start_here<F>(py: Python<'_>, call: &Call, work: F) -> PyResult<Self>
+    where
+        F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
+    {
+        let process = call.process();
+        let start = || {
+            let _entered = process.runtime()?.enter();
+            let mut work = Box::pin(async move { Ok(work.await?) });
+            let poll = || work.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+            match catch_unwind(AssertUnwindSafe(poll)).map_err(|_| Failure::Panic)? {
+                Poll::Ready(outcome) => Ok(Self::ended(process, outcome)),
+                Poll::Pending => Self::start_abandonable(process, work),
+            }
+        };
+        let started =
+            if process.stopping() { Err(Failure::closed()) } else { call.without_gil(py, start) };
+        started.map_err(|f| f.into_py(py))
+    }
+
     fn spawn<F>(process: &'static Process, work: F) -> Result<(Self, AbortHandle), Failure>
     where
         F: Future<Output = Outcome> + Send + 'static,
@@ -204,8 +242,7 @@ impl Operation {
         if process.stopping() {
             return Err(Failure::closed());
         }
-        let slot =
-            Arc::new(Slot { process, state: Mutex::new(State::Running), ended: Condvar::new() });
+        let slot = Slot::new(process, State::Running);
         let completer = Completer(Some(slot.clone()));
         let task = process.runtime()?.spawn(async move {
             let outcome = work.await;
@@ -221,8 +258,12 @@ impl Operation {
 
     /// An operation that has ended already.
     pub(crate) fn ended(process: &'static Process, outcome: Outcome) -> Self {
-        let state = Mutex::new(State::Ended(Box::new(outcome)));
-        Operation { slot: Arc::new(Slot { process, state, ended: Condvar::new() }), end: None }
+        Operation { slot: Slot::new(process, State::Ended(Box::new(outcome))), end: None }
+    }
+
+    /// Has `tell` called once it is done, unless it is already.
+    pub(crate) fn when_done(&self, tell: impl FnOnce() + Send + 'static) {
+        *lock(&self.slot.tell) = Some(Box::new(tell));
     }
 
     fn taken() -> PyErr {
@@ -261,6 +302,12 @@ impl Operation {
                 return Err(lost.into_py(py));
             }
         }
+    }
+
+    /// Whether `wait` would return at once.
+    #[getter]
+    fn done(&self) -> bool {
+        self.slot.process.forked() || !matches!(*lock(&self.slot.state), State::Running)
     }
 
     /// Ends what only reads, or opens a node. Anything else goes on.

@@ -27,7 +27,8 @@ const LAST_BOUND: Duration = Duration::from_millis(500);
 /// The state of one process. Never dropped: a runtime that is torn down while the interpreter
 /// finalizes would wait for threads that wait for the interpreter.
 pub(crate) struct Process {
-    pid: u32,
+    /// What [`FORKS`] was when it was made.
+    forks: u64,
     runtime: OnceLock<Runtime>,
     starting: Mutex<()>,
     open: Mutex<HashMap<u64, Node>>,
@@ -57,10 +58,25 @@ pub(crate) fn refuse_sub_interpreter() -> PyResult<()> {
 
 static FIRST: OnceLock<Process> = OnceLock::new();
 
+/// How many forks lie between the import and this process. Each call asks several times, which is too often for a system call.
+static FORKS: AtomicU64 = AtomicU64::new(0);
+
+/// To be called when the module is imported.
+pub(crate) fn count_forks() -> PyResult<()> {
+    extern "C" fn in_child() {
+        FORKS.fetch_add(1, Ordering::Relaxed);
+    }
+    // SAFETY: the handler only adds to an atomic, and Python never unloads the module that has it.
+    match unsafe { libc::pthread_atfork(None, None, Some(in_child)) } {
+        0 => Ok(()),
+        code => Err(std::io::Error::from_raw_os_error(code).into()),
+    }
+}
+
 impl Process {
     fn new() -> Self {
         Process {
-            pid: std::process::id(),
+            forks: FORKS.load(Ordering::Relaxed),
             runtime: OnceLock::new(),
             starting: Mutex::new(()),
             open: Mutex::new(HashMap::new()),
@@ -84,7 +100,7 @@ impl Process {
     /// Whether the caller runs in a child of this process. Nothing else of a forked state may be
     /// touched: its locks may be held by threads that no longer exist.
     pub(crate) fn forked(&self) -> bool {
-        self.pid != std::process::id()
+        self.forks != FORKS.load(Ordering::Relaxed)
     }
 
     /// The runtime, started on first use.

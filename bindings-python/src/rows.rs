@@ -75,6 +75,11 @@ fn value_to_py<'py>(py: Python<'py>, v: &Value) -> Bound<'py, PyAny> {
     }
 }
 
+/// The values of a row.
+pub(crate) fn tuple_of<'py>(py: Python<'py>, values: &[Value]) -> PyResult<Bound<'py, PyTuple>> {
+    converting(py, || PyTuple::new(py, values.iter().map(|v| value_to_py(py, v))))
+}
+
 /// A Python index (an `int` or what has `__index__`) as a position, counting negative ones from
 /// the end; none where it is out of range. `Err` where it is no index at all.
 fn position(index: &Bound<'_, PyAny>, len: usize) -> PyResult<Option<usize>> {
@@ -126,7 +131,7 @@ fn row(
     i: usize,
 ) -> PyResult<Option<Row>> {
     let Some(values) = rows.values().get(i) else { return Ok(None) };
-    let values = converting(py, || PyTuple::new(py, values.iter().map(|v| value_to_py(py, v))))?;
+    let values = tuple_of(py, values)?;
     Ok(Some(Row { values: values.unbind(), columns: columns.clone() }))
 }
 

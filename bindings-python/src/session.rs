@@ -5,15 +5,18 @@ use std::sync::{Arc, Mutex};
 
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
-use quorumlite::{Session, StatementInfo};
+use quorumlite::{Session, Statement, StatementInfo, TransactionResult};
 
+use crate::calls::Call;
 use crate::convert;
 use crate::errors::Failure;
 use crate::lock::lock;
 use crate::node::detached;
 use crate::operation::{Operation, Success};
+use crate::relay::{Definition, Relay};
 use crate::signals;
 use crate::transaction::Own;
+use crate::tuples::Tuples;
 
 type Any<'a, 'py> = &'a Bound<'py, PyAny>;
 
@@ -31,6 +34,26 @@ impl NativeSession {
     /// A session of this process, on the node `node`.
     pub(crate) fn new(session: Session, node: u64) -> Self {
         NativeSession { own: Own::new(session), node, interrupts: Arc::default() }
+    }
+
+    fn query_now(
+        &self,
+        py: Python<'_>,
+        call: &Call,
+        session: &Session,
+        statement: &Statement,
+    ) -> PyResult<Option<TransactionResult>> {
+        let process = self.own.process();
+        let raised = Arc::new(Mutex::new(None));
+        let interrupts = self.interrupts.clone();
+        let began = interrupts.load(Ordering::Acquire);
+        let goes_on = move || interrupts.load(Ordering::Acquire) == began;
+        let cancel = signals::asking(process, self.node, raised.clone(), goes_on);
+        let now = detached(py, call, || session.query_now(statement, cancel));
+        if let Some(raised) = lock(&raised).take() {
+            return Err(raised);
+        }
+        now
     }
 }
 
@@ -59,22 +82,33 @@ impl NativeSession {
     ) -> PyResult<Operation> {
         let (call, session) = self.own.begin(py)?;
         let statement = convert::statement(sql, params)?;
-        let process = self.own.process();
-        let raised = Arc::new(Mutex::new(None));
-        let interrupts = self.interrupts.clone();
-        let began = interrupts.load(Ordering::Acquire);
-        let goes_on = move || interrupts.load(Ordering::Acquire) == began;
-        let cancel = signals::asking(process, self.node, raised.clone(), goes_on);
-        let now = detached(py, &call, || session.query_now(&statement, cancel));
-        if let Some(raised) = lock(&raised).take() {
-            return Err(raised);
+        if let Some(result) = self.query_now(py, &call, &session, &statement)? {
+            return Ok(Operation::ended(call.process(), Ok(Success::Tried(result))));
         }
-        match now? {
-            Some(result) => Ok(Operation::ended(process, Ok(Success::Tried(result)))),
-            None => self.own.run(py, async move {
-                session.execute(statement.sql, statement.params).await.map(Success::Tried)
-            }),
-        }
+        Operation::start_here(py, &call, async move {
+            session.execute(statement.sql, statement.params).await.map(Success::Tried)
+        })
+    }
+
+    /// The rows of such a read, where its parameters are plain ones, by their places. None: ask `execute_here`.
+    fn read_plain(
+        &self,
+        py: Python<'_>,
+        sql: String,
+        params: Any<'_, '_>,
+    ) -> PyResult<Option<Tuples>> {
+        let (call, session) = self.own.begin(py)?;
+        let Some(values) = convert::plain_values(params) else { return Ok(None) };
+        let result = self.query_now(py, &call, &session, &Statement::new(sql, values))?;
+        Ok(result.map(|result| Tuples::new(Arc::new(result))))
+    }
+
+    /// Puts these in the place of all callbacks; their calls come through what is returned.
+    fn set_callbacks(&self, py: Python<'_>, definitions: Vec<Definition>) -> PyResult<Relay> {
+        let (_call, session) = self.own.begin(py)?;
+        let (relay, callbacks) = Relay::new(definitions);
+        session.set_callbacks(callbacks);
+        Ok(relay)
     }
 
     /// Ends what `execute_here` reads on other threads.

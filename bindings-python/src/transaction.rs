@@ -14,6 +14,7 @@ use crate::errors::{Failure, to_py};
 use crate::operation::{Operation, Success};
 use crate::process::Process;
 use crate::rows::Rows;
+use crate::tuples::Tuples;
 
 type Any<'a, 'py> = &'a Bound<'py, PyAny>;
 
@@ -72,12 +73,11 @@ impl NativeTransaction {
 #[pymethods]
 impl NativeTransaction {
     fn query(&self, py: Python<'_>, sql: Any<'_, '_>, params: Any<'_, '_>) -> PyResult<Operation> {
-        let (_call, tx) = self.0.begin(py)?;
+        let (call, tx) = self.0.begin(py)?;
         let statement = convert::statement(sql, params)?;
-        self.0.run(
-            py,
-            async move { tx.query(statement.sql, statement.params).await.map(Success::Rows) },
-        )
+        Operation::start_here(py, &call, async move {
+            tx.query(statement.sql, statement.params).await.map(Success::Rows)
+        })
     }
 
     fn query_stream(
@@ -101,9 +101,9 @@ impl NativeTransaction {
         sql: Any<'_, '_>,
         params: Any<'_, '_>,
     ) -> PyResult<Operation> {
-        let (_call, tx) = self.0.begin(py)?;
+        let (call, tx) = self.0.begin(py)?;
         let statement = convert::statement(sql, params)?;
-        self.0.run(py, async move {
+        Operation::start_here(py, &call, async move {
             tx.execute(statement.sql, statement.params).await.map(Success::Tried)
         })
     }
@@ -177,12 +177,12 @@ impl NativeAttempts {
 /// What one write of a transaction did. Numbers that are read before the commit have to be the same when the
 /// transaction commits; read after it, they are those that were committed.
 #[pyclass(frozen, module = "quorumlite")]
-pub(crate) struct TransactionResult(quorumlite::TransactionResult);
+pub(crate) struct TransactionResult(Arc<quorumlite::TransactionResult>);
 
 impl TransactionResult {
     /// Takes the core's result over.
     pub(crate) fn new(result: quorumlite::TransactionResult) -> Self {
-        TransactionResult(result)
+        TransactionResult(Arc::new(result))
     }
 }
 
@@ -198,6 +198,11 @@ impl TransactionResult {
     #[getter]
     fn last_insert_rowid(&self) -> i64 {
         self.0.last_insert_rowid()
+    }
+
+    /// Its rows for `dbapi2`; none where the statement has no columns.
+    fn _tuples(&self) -> Option<Tuples> {
+        (!self.0.rows().columns().is_empty()).then(|| Tuples::new(self.0.clone()))
     }
 
     /// The rows of a RETURNING clause.

@@ -57,7 +57,7 @@ ALEMBIC = """
     command sqlite suite version_table
 """.split()  # noqa: SIM905
 
-CPYTHON = ("dbapi", "transactions", "types", "factory", "regression", "dump", "hooks", "backup")
+CPYTHON = "dbapi transactions types factory regression hooks userfunctions dump backup".split()  # noqa: SIM905
 
 # What a child process of a test needs, too.
 ALIAS = """\

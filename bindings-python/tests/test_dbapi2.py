@@ -202,19 +202,6 @@ def test_another_thread_interrupts_a_statement(node: quorumlite.Node) -> None:
     connection.close()
 
 
-def test_functions_in_python_are_refused_where_they_are_called_unless_sqlite_has_them(
-    connection: dbapi2.Connection,
-) -> None:
-    connection.create_function("FLOOR", 1, lambda x: x, deterministic=True)
-    assert connection.execute("SELECT floor(1.5)").fetchone() == (1,)
-    connection.create_function("Mine", 1, lambda x: x)
-    for sql in ("SELECT mine(1)", "INSERT INTO t VALUES (1, mine(2))"):
-        with pytest.raises(dbapi2.NotSupportedError, match="compute the value before"):
-            connection.execute(sql)
-    with pytest.raises(dbapi2.OperationalError, match="no such function: yours"):
-        connection.execute("SELECT yours(1)")
-
-
 def test_a_blob_is_written_in_parts(connection: dbapi2.Connection) -> None:
     connection.execute("INSERT INTO t VALUES (1, ?)", [bytes(range(250, 256)) * 3])
     with connection.blobopen("t", "v", 1) as blob:

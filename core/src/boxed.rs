@@ -3,7 +3,7 @@
 //! The code of an `async fn` is generated where it is awaited, with that of all it awaits in turn: behind
 //! [`Node::open`](crate::Node::open) that is the whole of Raft, and an application would compile it anew at each of its
 //! own builds. So the way from a public call into the cluster leads through an ordinary function without type
-//! parameters that returns [`boxed`].
+//! parameters that returns [`boxed`]; all but that of a write on the leader, which is short and taken too often.
 
 /// What [`boxed`] makes.
 pub(crate) type Boxed<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;

@@ -55,6 +55,7 @@ compile_error!(
 
 mod backup;
 mod boxed;
+mod callbacks;
 mod cancel;
 mod check;
 mod cluster;
@@ -110,6 +111,7 @@ mod voter_policy;
 mod write_queue;
 
 pub use backup::{BackupFormat, BackupOptions, BackupSummary, LoadOptions};
+pub use callbacks::{Action, Aggregate, Authorization, Callbacks};
 pub use cancel::Cancel;
 pub use check::{CheckReport, Finding, Severity, check};
 pub use config::{Config, Consistency, Role, Security};

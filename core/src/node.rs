@@ -20,6 +20,7 @@ use crate::row_stream::RowStream;
 use crate::sqlite::{Key, Pace};
 use crate::statement::{ExecuteResult, Params, Rows, Statement};
 use crate::status::ContentHash;
+use crate::transaction::Unwatched;
 use crate::write_queue::WriteQueue;
 
 /// How one read is answered. Unset fields take the node's configuration.
@@ -71,6 +72,7 @@ struct Handle {
     /// The highest index that this handle has written or read.
     session: Arc<AtomicU64>,
     queue: Arc<WriteQueue>,
+    unwatched: Unwatched,
     closed: AtomicBool,
     /// Closing has ended.
     ended: CancellationToken,
@@ -163,6 +165,7 @@ impl Node {
                 slot,
                 session: Arc::new(AtomicU64::new(session)),
                 queue: Arc::default(),
+                unwatched: Unwatched::default(),
                 closed: AtomicBool::new(false),
                 ended: CancellationToken::new(),
                 closing: Cancel::new(),
@@ -200,6 +203,10 @@ impl Node {
     /// The writes that wait to be sent, and what they are to move on once they are applied.
     pub(crate) fn queue(&self) -> (&Arc<WriteQueue>, &Arc<AtomicU64>) {
         (&self.handle.queue, &self.handle.session)
+    }
+
+    pub(crate) fn unwatched(&self) -> &Unwatched {
+        &self.handle.unwatched
     }
 
     /// What the node was opened on.
@@ -269,32 +276,29 @@ impl Node {
     }
 
     /// Like [`Node::execute_batch`], with options.
-    pub fn execute_batch_with(
+    pub async fn execute_batch_with(
         &self,
         statements: Vec<Statement>,
         options: WriteOptions,
-    ) -> impl Future<Output = Result<Vec<ExecuteResult>>> + Send {
-        boxed(async move {
-            let _under_way = self.handle.writes.token();
-            let core = self.core()?;
-            if statements.is_empty() {
-                return Ok(Vec::new());
-            }
-            let key =
-                options.key.as_deref().map(|key| Key::of_write(key, &statements)).transpose()?;
-            let deadline = self.deadline(options.timeout);
-            let results = core.execute(&statements, key.as_ref(), deadline).await;
-            core.counters.wrote(&results);
-            let seen = match &results {
-                Ok(results) => results.last().map(|last| last.index),
-                // The caller may look for what was in the way.
-                Err(error) => error.index(),
-            };
-            if let Some(index) = seen {
-                self.saw(index);
-            }
-            results
-        })
+    ) -> Result<Vec<ExecuteResult>> {
+        let _under_way = self.handle.writes.token();
+        let core = self.core()?;
+        if statements.is_empty() {
+            return Ok(Vec::new());
+        }
+        let key = options.key.as_deref().map(|key| Key::of_write(key, &statements)).transpose()?;
+        let deadline = self.deadline(options.timeout);
+        let results = core.execute(&statements, key.as_ref(), deadline).await;
+        core.counters.wrote(&results);
+        let seen = match &results {
+            Ok(results) => results.last().map(|last| last.index),
+            // The caller may look for what was in the way.
+            Err(error) => error.index(),
+        };
+        if let Some(index) = seen {
+            self.saw(index);
+        }
+        results
     }
 
     /// Reads with the node's default consistency.
@@ -460,16 +464,22 @@ impl Node {
         if let Some(e) = core.stopped() {
             return Err(e);
         }
-        let read = self.begin_read(options);
-        let database = core.consensus.database();
-        if !self.is_new_enough(core, read.consistency) {
+        let consistency = options.consistency.unwrap_or(self.handle.consistency);
+        if !self.is_new_enough(core, consistency) {
             return Ok(None);
         }
-        core.check_staleness(read.consistency, options.max_staleness)?;
-        let Some(place) = database.readers().try_place() else { return Ok(None) };
+        core.check_staleness(consistency, options.max_staleness)?;
+        let readers = core.consensus.database().readers();
         let _kept = self.handle.reads.token();
-        let _standard = StandardFloats::new();
-        let answer = database.readers().read(statement, read.deadline, &read.cancel, place);
+        let cancel = options.cancel.as_ref().unwrap_or(&self.handle.closing);
+        let answer = match readers.read_quickly(statement, self.timeout(options.timeout), cancel) {
+            Some(answer) => Ok(answer),
+            None => {
+                let Some(place) = readers.try_place() else { return Ok(None) };
+                let (read, _standard) = (self.begin_read(options), StandardFloats::new());
+                readers.read(statement, read.deadline, &read.cancel, place)
+            }
+        };
         core.counters.read(&answer);
         let (rows, index) = answer?;
         self.saw(index);

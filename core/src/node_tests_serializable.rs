@@ -1,4 +1,5 @@
-//! That transactions are strictly serializable hangs on the comparison at their commit: without it a checker finds what
+//! That transactions are strictly serializable hangs on the comparison at their commit, and on the look at their tables
+//! where long reads are not compared: without either a checker finds what
 //! is wrong.
 
 #[path = "../tests/support/alone.rs"]
@@ -8,12 +9,12 @@ mod alone;
 #[allow(dead_code, clippy::disallowed_methods)]
 mod serializable;
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use alone::ran_alone;
 use serializable::{Ended, Step, Tried, check};
 
-use crate::sqlite::BLIND;
+use crate::sqlite::{BLIND, CARELESS};
 use crate::{Config, ErrorKind, Node, TransactionOptions};
 
 const SCHEMA: &[&str] = &[
@@ -29,15 +30,28 @@ async fn without_the_comparison_an_update_is_lost_and_the_checker_says_so() {
     ) {
         return;
     }
+    is_found_by_the_checker(&BLIND, "SELECT n FROM counter").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_the_look_at_the_tables_an_update_is_lost() {
+    if ran_alone("node_tests_serializable::without_the_look_at_the_tables_an_update_is_lost") {
+        return;
+    }
+    let long = "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c LIMIT 100000) \
+                SELECT max(n) FROM c, counter";
+    is_found_by_the_checker(&CARELESS, long).await;
+}
+
+async fn is_found_by_the_checker(fault: &AtomicBool, read: &str) {
     for blind in [false, true] {
-        BLIND.store(blind, Ordering::Relaxed);
+        fault.store(blind, Ordering::Relaxed);
         let dir = tempfile::tempdir().unwrap();
         let node = Node::open(Config::new(dir.path())).await.unwrap();
         node.execute_batch(SCHEMA.iter().copied()).await.unwrap();
         let (mut begun, mut tried, mut ended) = (Vec::new(), Vec::new(), Vec::new());
         for name in ["a", "b"] {
             let transaction = node.begin(TransactionOptions::default()).unwrap();
-            let read = "SELECT n FROM counter";
             let rows = transaction.query(read, ()).await.unwrap();
             let seen = rows.values()[0][0].as_i64().unwrap();
             let mut steps = vec![Step { sql: read.to_owned(), seen: Some(seen.to_string()) }];

@@ -106,6 +106,9 @@ pub(crate) struct Step {
     /// What it reads and writes.
     #[prost(string, repeated, tag = "8")]
     pub tables: Vec<String>,
+    /// Of a read: the log index right after which it need not run again.
+    #[prost(uint64, optional, tag = "9")]
+    pub holds_after: Option<u64>,
 }
 
 /// The commands of one log entry.

@@ -1,8 +1,9 @@
 //! [`Statement`] and its [`Params`] going in, [`Rows`] and [`ExecuteResult`] coming out.
 
 use std::ops::Index;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use crate::host::fork;
 use crate::value::Value;
 
 /// The parameters of one statement.
@@ -116,9 +117,10 @@ impl<S: Into<String>, P: Into<Params>> From<(S, P)> for Statement {
 
 /// The rows that a query or a RETURNING clause gave. Two are equal where their columns have the same names, and their
 /// rows the same values.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Rows {
-    columns: Arc<[String]>,
+    /// None where there are none, as for most writes: that takes no allocation.
+    columns: Option<Arc<[String]>>,
     declared_types: DeclaredTypes,
     rows: Vec<Vec<Value>>,
 }
@@ -126,7 +128,7 @@ pub struct Rows {
 impl Rows {
     /// Rows with the given column names.
     pub fn new(columns: impl Into<Arc<[String]>>, rows: Vec<Vec<Value>>) -> Self {
-        Rows { columns: columns.into(), declared_types: DeclaredTypes::default(), rows }
+        Rows { columns: Some(columns.into()), declared_types: DeclaredTypes::default(), rows }
     }
 
     /// The same rows, whose columns were declared with these types.
@@ -145,7 +147,7 @@ impl Rows {
     /// where a member of an older version gave the answer.
     pub fn declared_types(&self) -> impl Iterator<Item = Option<&str>> {
         let mut types = self.declared_types.0.split_terminator('\0');
-        self.columns.iter().map(move |_| types.next().filter(|declared| !declared.is_empty()))
+        self.columns().iter().map(move |_| types.next().filter(|declared| !declared.is_empty()))
     }
 
     /// As they are sent to other nodes.
@@ -155,7 +157,8 @@ impl Rows {
 
     /// The names of the columns, in order; a name may occur twice.
     pub fn columns(&self) -> &Arc<[String]> {
-        &self.columns
+        static NONE: OnceLock<Arc<[String]>> = OnceLock::new();
+        self.columns.as_ref().unwrap_or_else(|| fork::once(&NONE, Arc::default))
     }
 
     /// The number of rows.
@@ -170,12 +173,12 @@ impl Rows {
 
     /// Row `i`, if there is one.
     pub fn get(&self, i: usize) -> Option<Row<'_>> {
-        self.rows.get(i).map(|values| Row { columns: &self.columns, values })
+        self.rows.get(i).map(|values| Row { columns: self.columns(), values })
     }
 
     /// All rows in order.
     pub fn iter(&self) -> impl Iterator<Item = Row<'_>> {
-        self.rows.iter().map(|values| Row { columns: &self.columns, values })
+        self.rows.iter().map(|values| Row { columns: self.columns(), values })
     }
 
     /// The bare values, row by row.
@@ -189,15 +192,9 @@ impl Rows {
     }
 }
 
-impl Default for Rows {
-    fn default() -> Self {
-        Rows::new(Vec::new(), Vec::new())
-    }
-}
-
 impl PartialEq for Rows {
     fn eq(&self, other: &Rows) -> bool {
-        self.columns == other.columns && self.rows == other.rows
+        self.columns() == other.columns() && self.rows == other.rows
     }
 }
 

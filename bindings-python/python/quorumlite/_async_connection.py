@@ -346,12 +346,10 @@ class Connection:
     def text_factory(self, factory: Callable[..., Any]) -> None:
         self._conn.text_factory = factory
 
-    # What ``dbapi2`` refuses, it refuses here.
-
     async def create_function(
         self, name: str, num_params: int, func: Callable[..., Any], deterministic: bool = False
     ) -> None:
-        """Accept a function that SQLite has; see ``dbapi2.Connection.create_function``."""
+        """Define a function for reads; see ``dbapi2.Connection.create_function``."""
         await self._call(
             lambda: self._conn.create_function(name, num_params, func, deterministic=deterministic)
         )

@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal
 
 from . import _quorumlite
+from ._record import Record
 from ._types import Member, make_members
 
 if TYPE_CHECKING:
     from ._types import Path
 
 
-@dataclass(frozen=True, slots=True)
-class Finding:
+class Finding(Record):
     """One thing that ``check`` found."""
 
     severity: Literal["error", "note"]
@@ -24,8 +23,7 @@ class Finding:
     """What was found, and what to do."""
 
 
-@dataclass(frozen=True, slots=True)
-class CheckReport:
+class CheckReport(Record):
     """What ``check`` says of a data directory.
 
     Of several copies of one cluster, the one with the highest ``last_log_term``, and among these
@@ -54,8 +52,7 @@ class CheckReport:
     """What was found; empty where there is nothing to say."""
 
 
-@dataclass(frozen=True, slots=True)
-class Recovery:
+class Recovery(Record):
     """What ``recover_lost_quorum`` has done."""
 
     node_id: str

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from types import TracebackType
 from typing import TYPE_CHECKING, final
+
+from ._record import Record
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -15,8 +16,7 @@ if TYPE_CHECKING:
 
 
 @final
-@dataclass(frozen=True)
-class ColumnInfo:
+class ColumnInfo(Record):
     """A column of the rows that a statement gives; an expression has only a name."""
 
     name: str
@@ -29,8 +29,7 @@ class ColumnInfo:
 
 
 @final
-@dataclass(frozen=True)
-class StatementInfo:
+class StatementInfo(Record):
     """What a statement takes and gives; made by ``Session.describe``."""
 
     parameters: tuple[str | None, ...]
@@ -44,8 +43,7 @@ class StatementInfo:
 
 
 @final
-@dataclass(frozen=True)
-class ScriptSummary:
+class ScriptSummary(Record):
     """What ``execute_script`` did."""
 
     statements: int

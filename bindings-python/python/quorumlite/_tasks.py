@@ -11,9 +11,9 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from ._errors import InterfaceError
+from ._quorumlite import Operation
 
 if TYPE_CHECKING:
-    from ._quorumlite import Operation
     from ._worker import Call
 
 _T = TypeVar("_T")
@@ -68,11 +68,13 @@ def settle(
     *arguments: object,
     though_cancelled: bool = False,
     shielded: bool = False,
+    quick: bool = False,
 ) -> Awaitable[_T]:
     """Start an operation, and give what waits for its outcome.
 
     Nothing is started where nobody could wait for it. In trio, where a cancelled task stays so,
     neither is it in such a task, but ``though_cancelled``; if ``shielded``, that task waits for it.
+    ``quick``: it is likely to be done when it was started, and is awaited at once.
     """
     if _in_trio():
         from . import _trio
@@ -87,9 +89,17 @@ def settle(
             kind="Interface",
             code="NO_EVENT_LOOP",
         ) from None
-    future: asyncio.Future[_T] = loop.create_future()
     operation = start(*arguments)
+    if quick and isinstance(operation, Operation) and operation.done:
+        return _after_others(operation)
+    future: asyncio.Future[_T] = loop.create_future()
     operation.deliver(loop, future)
     # Ends a read that nobody awaits any more; a write goes on.
     future.add_done_callback(lambda done: operation.cancel() if done.cancelled() else None)
     return future
+
+
+async def _after_others(done: Operation[_T]) -> _T:
+    # A task that does nothing but ask must not keep the loop to itself.
+    await asyncio.sleep(0)
+    return done.wait()

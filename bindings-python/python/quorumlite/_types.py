@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
+
+from ._record import Record
 
 Value: TypeAlias = int | float | str | bytes | bytearray | memoryview | None
 """What can be stored. A ``bool`` is an ``int``; nothing else is guessed."""
@@ -39,8 +40,7 @@ Path: TypeAlias = str | os.PathLike[str]
 """The path of a file or a directory."""
 
 
-@dataclass(frozen=True, slots=True)
-class Member:
+class Member(Record):
     """One member of the cluster."""
 
     node_id: str
@@ -65,8 +65,7 @@ class Member:
     """The copy of the database that this node sends it; none where it sends none."""
 
 
-@dataclass(frozen=True, slots=True)
-class Status:
+class Status(Record):
     """What a node knows about itself and its cluster."""
 
     node_id: str
@@ -134,8 +133,7 @@ class Status:
     """All members, as they were when last asked; ``Node.members`` asks them now."""
 
 
-@dataclass(frozen=True, slots=True)
-class Halted:
+class Halted(Record):
     """A command that this node does not apply any more, nor anything after it."""
 
     index: int
@@ -146,8 +144,7 @@ class Halted:
     """What came of it."""
 
 
-@dataclass(frozen=True, slots=True)
-class SnapshotProgress:
+class SnapshotProgress(Record):
     """How far a copy of the database is on its way."""
 
     total_bytes: int
@@ -158,8 +155,7 @@ class SnapshotProgress:
     """What had to be sent for it: less where this node had an old copy, and it is compressed."""
 
 
-@dataclass(frozen=True, slots=True)
-class Event:
+class Event(Record):
     """Something that has happened on a node or in its cluster."""
 
     kind: str
@@ -178,8 +174,7 @@ class Event:
     """The same in a sentence, for people."""
 
 
-@dataclass(frozen=True, slots=True)
-class ContentHash:
+class ContentHash(Record):
     """A hash of the logical content (schema and rows) of a database."""
 
     hash: str
@@ -188,8 +183,7 @@ class ContentHash:
     """The applied index that the hash belongs to."""
 
 
-@dataclass(frozen=True, slots=True)
-class BackupSummary:
+class BackupSummary(Record):
     """What a file has in it; given by ``Node.backup`` and ``Node.load``."""
 
     index: int

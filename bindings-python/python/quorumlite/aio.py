@@ -330,7 +330,7 @@ class AsyncTransaction:
 
     async def query(self, sql: str, params: Params = None) -> Rows:
         """Read, with what this transaction has written."""
-        return await settle(self._native.query, sql, params)
+        return await settle(self._native.query, sql, params, quick=True)
 
     async def query_stream(self, sql: str, params: Params = None) -> AsyncRowStream:
         """Read a result of any size, row by row; see ``quorumlite.Transaction.query_stream``."""
@@ -339,7 +339,7 @@ class AsyncTransaction:
 
     async def execute(self, sql: str, params: Params = None) -> TransactionResult:
         """Write; see ``quorumlite.Transaction.execute``."""
-        return await settle(self._native.execute, sql, params)
+        return await settle(self._native.execute, sql, params, quick=True)
 
     async def execute_batch(self, statements: Iterable[Statement]) -> list[TransactionResult]:
         """Write with several statements, all or none of them."""
@@ -506,7 +506,9 @@ class AsyncNode:
         timeout: float | None = None,
     ) -> Rows:
         """Read; see ``quorumlite.Node.query`` for the levels of consistency."""
-        return await settle(self._native.query, sql, params, consistency, max_staleness, timeout)
+        return await settle(
+            self._native.query, sql, params, consistency, max_staleness, timeout, quick=True
+        )
 
     async def query_stream(
         self,

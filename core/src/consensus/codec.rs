@@ -25,9 +25,11 @@ const ENTRY_CLOCK: u8 = 4;
 const ENTRY_TRANSACTIONS: u8 = 5;
 /// Commands too, some of which have an idempotency key; others may be such transactions.
 const ENTRY_KEYS: u8 = 6;
-const COMMANDS: [u8; 3] = [ENTRY_COMMANDS, ENTRY_TRANSACTIONS, ENTRY_KEYS];
 const ENTRY_LEVEL: u8 = 7;
 const ENTRY_LOAD: u8 = 8;
+/// Commands of any kind, the first of which has reads that may be left out.
+const ENTRY_KNOWN_READS: u8 = 9;
+const COMMANDS: [u8; 4] = [ENTRY_COMMANDS, ENTRY_TRANSACTIONS, ENTRY_KEYS, ENTRY_KNOWN_READS];
 
 /// The largest piece of a load, uncompressed, in bytes.
 const LARGEST_PIECE: usize = 1 << 20;
@@ -166,7 +168,7 @@ pub(crate) fn payload_to_bytes(payload: &Payload) -> Bytes {
 }
 
 /// The kinds of entries that are nothing to Raft.
-const NORMAL: [u8; 7] = [
+const NORMAL: [u8; 8] = [
     ENTRY_COMMANDS,
     ENTRY_TRANSACTIONS,
     ENTRY_KEYS,
@@ -174,6 +176,7 @@ const NORMAL: [u8; 7] = [
     ENTRY_CLOCK,
     ENTRY_LEVEL,
     ENTRY_LOAD,
+    ENTRY_KNOWN_READS,
 ];
 
 /// The inverse of [`payload_to_bytes`].
@@ -199,7 +202,9 @@ pub(super) fn is_verbatim(body: &[u8]) -> bool {
 pub(crate) fn batch_to_entry(batch: &proto::CommandBatch) -> EntryData {
     let mut out = BytesMut::with_capacity(1 + batch.encoded_len());
     let any = |is: fn(&proto::Command) -> bool| batch.commands.iter().any(is);
+    let first = batch.commands.first().map_or(&[][..], |command| &command.steps);
     out.put_u8(match () {
+        () if first.iter().any(|step| step.holds_after.is_some()) => ENTRY_KNOWN_READS,
         () if any(|command| command.key.is_some()) => ENTRY_KEYS,
         () if any(|command| !command.steps.is_empty()) => ENTRY_TRANSACTIONS,
         () => ENTRY_COMMANDS,
@@ -420,6 +425,7 @@ pub(crate) fn step_to_proto(step: &Step) -> proto::Step {
         rows_affected: step.seen.rows_affected,
         last_insert_rowid: step.seen.last_insert_rowid,
         tables: step.tables.clone(),
+        holds_after: step.holds_after,
     }
 }
 
@@ -453,6 +459,7 @@ fn steps_from_proto(steps: &[proto::Step], statements: usize) -> Result<Vec<Step
                 last_insert_rowid: step.last_insert_rowid,
             },
             tables: step.tables.clone(),
+            holds_after: step.holds_after,
         })
     };
     steps.iter().map(from_proto).collect()
@@ -625,7 +632,8 @@ mod tests {
     /// It was written by a later version, and is no damage.
     #[test]
     fn an_entry_of_an_unknown_kind_says_that_the_node_must_be_upgraded() {
-        let unknown = payload_from_bytes(Bytes::from_static(&[ENTRY_LOAD + 1, 8, 1])).unwrap_err();
+        let unknown =
+            payload_from_bytes(Bytes::from_static(&[ENTRY_KNOWN_READS + 1, 8, 1])).unwrap_err();
         assert_eq!((unknown.kind(), unknown.code()), (ErrorKind::Config, "FORMAT_TOO_NEW"));
         assert!(unknown.message().contains("Upgrade this node"), "{unknown}");
         let empty = payload_from_bytes(Bytes::new()).unwrap_err();

@@ -2,9 +2,14 @@
 //! their way goes into the next one, so that one fsync and one round serve hundreds of callers.
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
+use std::time::{Duration, Instant};
 
+use futures_util::future::maybe_done;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::impls::ProgressResponder;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
@@ -16,9 +21,11 @@ use super::failure::Failure;
 use super::leadership::not_leader;
 use super::own_batches::OwnBatches;
 use super::types::{Raft, TypeConfig};
+use crate::boxed::{Boxed, boxed};
 use crate::error::{Effect, Error, ErrorKind, Result};
 use crate::proto;
 use crate::sqlite::{CommandResult, Database};
+use crate::sync::Mutex;
 
 /// Commands in one log entry.
 pub(crate) const MAX_COMMANDS: usize = 512;
@@ -26,6 +33,9 @@ pub(crate) const MAX_COMMANDS: usize = 512;
 pub(crate) const MAX_BYTES: usize = 1024 * 1024;
 /// Entries that may be on their way at once: one is being written while the next is collected.
 const IN_FLIGHT: usize = 4;
+/// Where entries take less than this, the processor is what they wait for, and not the network: then each takes two of these
+/// places, so that fewer and larger ones are made.
+const NEAR: Duration = Duration::from_millis(10);
 /// Commands that may wait to be proposed.
 const QUEUE: usize = 4096;
 /// What they may take together, in units of [`UNIT`] bytes: 64 MiB.
@@ -37,13 +47,16 @@ pub(crate) const TURN: Duration = Duration::from_millis(250);
 /// How long what was proposed before a turn may take to be applied. Others wait meanwhile, too.
 const BEFORE_TURN: Duration = Duration::from_secs(1);
 
+/// Mostly one.
+pub(crate) type Few<T> = smallvec::SmallVec<[T; 1]>;
+
 struct Proposal {
     /// They come into one entry, in this order.
-    commands: Vec<proto::Command>,
+    commands: Few<proto::Command>,
     room: Room,
     /// The outer error says that this node does not lead or has stopped, the inner ones are the commands'
     /// own results.
-    reply: oneshot::Sender<Result<Vec<CommandResult>>>,
+    reply: oneshot::Sender<Result<Few<CommandResult>>>,
 }
 
 /// A transaction that wants to be alone.
@@ -95,6 +108,8 @@ impl Proposer {
             proposals,
             waiting: VecDeque::new(),
             in_flight: Arc::new(Semaphore::new(IN_FLIGHT)),
+            is_near: Arc::default(),
+            answering: Arc::default(),
             gathered: 0,
             clock,
             database,
@@ -131,9 +146,9 @@ impl Proposer {
     /// commands may be applied all the same: then only the same identities may be proposed again.
     pub(crate) async fn propose(
         &self,
-        commands: Vec<proto::Command>,
+        commands: Few<proto::Command>,
         room: Room,
-    ) -> Result<Vec<CommandResult>> {
+    ) -> Result<Few<CommandResult>> {
         let (reply, result) = oneshot::channel();
         let proposal = Proposal { commands, room, reply };
         if self.queue.send(Asked::Propose(proposal)).await.is_err() {
@@ -164,6 +179,10 @@ struct ProposerTask {
     /// Was received before: it did not fit into the last entry, or came in a turn that was not its own.
     waiting: VecDeque<Asked>,
     in_flight: Arc<Semaphore>,
+    /// See [`NEAR`]; of the entry that was answered last.
+    is_near: Arc<AtomicBool>,
+    /// For each entry on its way: what waits for its results and hands them out.
+    answering: Arc<Mutex<Vec<Boxed<'static, ()>>>>,
     /// Commands in the entry before.
     gathered: usize,
     clock: Clock,
@@ -173,10 +192,26 @@ struct ProposerTask {
 }
 
 impl ProposerTask {
-    async fn run(mut self) {
+    /// Proposes and answers in one task: to start another one for each entry would wake another thread each time.
+    async fn run(self) {
+        let answering = self.answering.clone();
+        let mut proposing = pin!(maybe_done(self.propose_all()));
+        poll_fn(|cx| {
+            let has_ended = proposing.as_mut().poll(cx).is_ready();
+            let mut answering = answering.lock();
+            answering.retain_mut(|entry| entry.as_mut().poll(cx).is_pending());
+            if has_ended && answering.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+
+    async fn propose_all(mut self) {
         loop {
             // The permit first: while none is free, proposals gather into a larger entry.
-            let Ok(permit) = self.in_flight.clone().acquire_owned().await else { return };
+            let places = 1 + u32::from(self.is_near.load(Ordering::Relaxed));
+            let Ok(permit) = self.in_flight.clone().acquire_many_owned(places).await else {
+                return;
+            };
             match self.next().await {
                 Some(Asked::Propose(given_up)) if given_up.reply.is_closed() => {}
                 Some(Asked::Propose(first)) => {
@@ -206,7 +241,8 @@ impl ProposerTask {
             tokio::task::yield_now().await;
         }
         let (mut bytes, mut commands) = (first.room.bytes, first.commands.len());
-        let mut batch = vec![first];
+        let mut batch = Vec::with_capacity(self.gathered);
+        batch.push(first);
         while commands < MAX_COMMANDS {
             let waiting = self.waiting.pop_front();
             match waiting.or_else(|| self.proposals.try_recv().ok()) {
@@ -311,13 +347,15 @@ impl ProposerTask {
             return replies.into_iter().for_each(|(reply, _)| drop(reply.send(Err(e.clone()))));
         }
         drop(rooms);
-        tokio::spawn(async move {
+        let (begun, is_near) = (Instant::now(), self.is_near.clone());
+        self.answering.lock().push(boxed(async move {
             let outcome = match result.await {
                 Ok(Ok(response)) => Ok(response.data),
                 Ok(Err(e)) => Err(not_written(&e)),
                 // The state machine has stopped without an answer.
                 Err(_) => Err(lost()),
             };
+            is_near.store(begun.elapsed() < NEAR, Ordering::Relaxed);
             drop(permit);
             match outcome {
                 Ok(results) => {
@@ -332,7 +370,7 @@ impl ProposerTask {
                     }
                 }
             }
-        });
+        }));
     }
 }
 

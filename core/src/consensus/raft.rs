@@ -29,7 +29,7 @@ use super::member::MemberInfo;
 use super::membership;
 use super::network::Network;
 use super::progress::Transfers;
-use super::proposer::{Proposer, Room, TurnGuard};
+use super::proposer::{Few, Proposer, Room, TurnGuard};
 use super::replica_hashes::ReplicaHashes;
 use super::runtime::PATIENCE;
 use super::service::RaftService;
@@ -298,7 +298,7 @@ impl Consensus {
         command: proto::Command,
         room: Room,
     ) -> Result<CommandResult> {
-        let mut results = self.propose_together(vec![command], room).await?;
+        let mut results = self.propose_together([command].into(), room).await?;
         results.pop().ok_or_else(|| codec::malformed("the results of an entry"))
     }
 
@@ -309,9 +309,9 @@ impl Consensus {
     /// stopped meanwhile; why it has stopped, where it had before: then nothing was proposed.
     pub(crate) async fn propose_together(
         &self,
-        commands: Vec<proto::Command>,
+        commands: Few<proto::Command>,
         room: Room,
-    ) -> Result<Vec<CommandResult>> {
+    ) -> Result<Few<CommandResult>> {
         if let Some(e) = self.failure() {
             return Err(e);
         }

@@ -1,8 +1,9 @@
 //! [`Runtime`]: tokio, with more patience for the answers of other nodes than openraft has.
 
-use std::future::Future;
+use std::future::{Future, Ready, ready};
 use std::time::Duration;
 
+use futures_util::future::Either;
 use openraft::{AsyncRuntime, Instant as _, OptionalSend};
 use openraft_rt_tokio::TokioRuntime;
 use tracing::Instrument;
@@ -32,7 +33,7 @@ type Inner = TokioRuntime;
 impl AsyncRuntime for Runtime {
     type JoinError = <Inner as AsyncRuntime>::JoinError;
     type JoinHandle<T: OptionalSend + 'static> = <Inner as AsyncRuntime>::JoinHandle<T>;
-    type Sleep = <Inner as AsyncRuntime>::Sleep;
+    type Sleep = Either<Ready<()>, <Inner as AsyncRuntime>::Sleep>;
     type Instant = <Inner as AsyncRuntime>::Instant;
     type TimeoutError = <Inner as AsyncRuntime>::TimeoutError;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = <Inner as AsyncRuntime>::Timeout<R, T>;
@@ -52,14 +53,18 @@ impl AsyncRuntime for Runtime {
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
-        Inner::sleep(duration)
+        Either::Right(Inner::sleep(duration))
     }
 
-    /// Raft's clock sleeps so, which would tick 25 times a second. Others do for microseconds.
+    /// Raft's clock sleeps so, which would tick 25 times a second. And so does what tells it of the log's syncs, for a
+    /// microsecond where two come together: tokio would make a millisecond of that.
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
         let now = Self::Instant::now();
+        if deadline <= now + Duration::from_micros(1) {
+            return Either::Left(ready(()));
+        }
         let is_tick = deadline > now + SHORTEST;
-        Inner::sleep_until(if is_tick { deadline.max(now + TICK) } else { deadline })
+        Either::Right(Inner::sleep_until(if is_tick { deadline.max(now + TICK) } else { deadline }))
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(

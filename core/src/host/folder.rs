@@ -7,6 +7,7 @@
 
 use std::fs::{self, File, Metadata};
 use std::io;
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -26,11 +27,15 @@ pub(crate) struct FileId {
 
 impl FileId {
     pub(crate) fn of(file: &File) -> io::Result<FileId> {
-        file.metadata().map(|found| FileId::from(&found))
+        FileId::of_descriptor(file.as_raw_fd())
     }
 
     /// That of the file to which the descriptor `number` leads.
     pub(crate) fn of_descriptor(number: std::ffi::c_int) -> io::Result<FileId> {
+        #[cfg(all(target_os = "linux", target_env = "gnu", not(miri)))]
+        if let Some(id) = FileId::without_times(number) {
+            return Ok(id);
+        }
         // SAFETY: all fields of this structure may be 0.
         let mut found: libc::stat = unsafe { std::mem::zeroed() };
         // SAFETY: the call writes one such structure; of a number that is no descriptor it only says so.
@@ -40,6 +45,23 @@ impl FileId {
         // Of other types on some platforms.
         #[allow(clippy::unnecessary_cast)]
         Ok(FileId { device: found.st_dev as u64, inode: found.st_ino as u64 })
+    }
+
+    /// This is asked before each write. Once somebody has seen the times of a file, Linux gives it new ones at the next write, and
+    /// not only every few milliseconds (<https://docs.kernel.org/filesystems/multigrain-ts.html>): so each write and each sync
+    /// would be one of the inode, too. None where the system does not have the call, or forbids it.
+    #[cfg(all(target_os = "linux", target_env = "gnu", not(miri)))]
+    fn without_times(number: std::ffi::c_int) -> Option<FileId> {
+        // SAFETY: all fields of this structure may be 0.
+        let mut found: libc::statx = unsafe { std::mem::zeroed() };
+        let (flags, wanted) = (libc::AT_EMPTY_PATH, libc::STATX_INO);
+        // SAFETY: as for `fstat`; the name is terminated. Not by the C library's function, which old ones lack.
+        let code = unsafe {
+            libc::syscall(libc::SYS_statx, number, c"".as_ptr(), flags, wanted, &raw mut found)
+        };
+        let device = libc::makedev(found.stx_dev_major, found.stx_dev_minor);
+        (code == 0 && found.stx_mask & wanted != 0)
+            .then_some(FileId { device, inode: found.stx_ino })
     }
 
     /// That of the file to which `path` leads, which a symbolic link is not.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use super::authorize::is_ignored;
 use super::control::{Control, control, failed};
 use super::counters::Counters;
 use super::open::{Open, no_savepoint};
@@ -12,7 +13,9 @@ use super::options::SessionOptions;
 use super::pragmas::{Answer, CONTENT_FOREIGN_KEYS, Settings, pragma};
 use super::verb::{Verb, is_beside};
 use crate::boxed::{Boxed, boxed};
+use crate::callbacks::{Callbacks, not_in_writes};
 use crate::cancel::Cancel;
+use crate::config::Consistency;
 use crate::error::{Error, ErrorKind, Result};
 use crate::node::{Node, ReadOptions, STREAM_IDLE, WriteOptions};
 use crate::row_stream::RowStream;
@@ -22,7 +25,7 @@ use crate::sqlite::{
 };
 use crate::statement::{Params, Rows, Statement};
 use crate::sync::Mutex;
-use crate::transaction::{TransactionMode, TransactionOptions, TransactionResult};
+use crate::transaction::{Transaction, TransactionOptions, TransactionResult};
 
 /// What a tool that was written for SQLite takes for its connection, made by [`Node::session`].
 ///
@@ -47,6 +50,7 @@ struct Inner {
     /// One statement at a time.
     state: tokio::sync::Mutex<State>,
     counters: Mutex<Counters>,
+    callbacks: Mutex<Callbacks>,
     in_transaction: AtomicBool,
     /// Ends what the session reads.
     closing: Cancel,
@@ -77,6 +81,7 @@ impl Node {
                     closed: false,
                 }),
                 counters: Mutex::default(),
+                callbacks: Mutex::default(),
                 in_transaction: AtomicBool::new(false),
                 closing: Cancel::new(),
                 transaction: Mutex::default(),
@@ -119,11 +124,24 @@ impl Session {
     ) -> Result<Option<TransactionResult>> {
         // Kept to the end: one statement at a time.
         let Ok(state) = self.inner.state.try_lock() else { return Ok(None) };
-        if !self.is_for_node(&state, &statement.sql) || self.is_behind()? {
+        let callbacks = self.callbacks();
+        if !self.is_for_node(&state, &statement.sql) || callbacks.watches() || self.is_behind()? {
             return Ok(None);
         }
         let read = self.read_options(cancel);
-        Ok(self.inner.node.query_now(statement, &read)?.map(TransactionResult::of_rows))
+        match self.inner.node.query_now(statement, &read) {
+            Err(error) if callbacks.missed_by(&error).is_some() => Ok(None),
+            rows => Ok(rows?.map(TransactionResult::of_rows)),
+        }
+    }
+
+    /// Lets the statements that begin from now on call these, in the place of those before: see [`Callbacks`].
+    pub fn set_callbacks(&self, callbacks: Callbacks) {
+        *self.inner.callbacks.lock() = callbacks;
+    }
+
+    fn callbacks(&self) -> Callbacks {
+        self.inner.callbacks.lock().clone()
     }
 
     /// Answers a read of any size piece by piece, as [`Node::query_stream`] does, where no transaction is open. `None`
@@ -137,7 +155,7 @@ impl Session {
     ) -> impl Future<Output = Result<Option<RowStream>>> + Send {
         boxed(async move {
             let turn = self.turn().await;
-            if !self.is_for_node(&turn.state, &statement.sql) {
+            if !self.is_for_node(&turn.state, &statement.sql) || !self.callbacks().is_empty() {
                 return Ok(None);
             }
             self.catch_up().await?;
@@ -175,6 +193,12 @@ impl Session {
     ) -> Result<Vec<TransactionResult>> {
         let statements: Vec<Statement> = statements.into_iter().map(Into::into).collect();
         let mut turn = self.turn().await;
+        let callbacks = self.callbacks();
+        for statement in statements.iter().take_while(|_| callbacks.watches()) {
+            if is_ignored(&callbacks, &statement.sql).await? {
+                return Err(not_in_writes("what the authorizer ignores"));
+            }
+        }
         let result = self.write(&mut turn.state, statements).await;
         turn.state.forget_ended();
         result
@@ -244,8 +268,10 @@ impl Session {
             }
         }
         match &turn.state.open {
-            Some(open) if open.begun && !beside => open.transaction.describe(sql).await,
-            _ => self.inner.node.describe(sql).await,
+            Some(open) if open.begun && !beside => {
+                open.transaction.describe(sql, self.callbacks()).await
+            }
+            _ => self.inner.node.describe(sql, self.callbacks()).await,
         }
     }
 
@@ -275,6 +301,9 @@ impl Session {
             let control = control(&statement.sql);
             if !matches!(control, Some(Ok(Control::Rollback))) {
                 state.check_open()?;
+            }
+            if is_ignored(&self.callbacks(), &statement.sql).await? {
+                return Ok(TransactionResult::of_rows(Rows::default()));
             }
             if let Some(control) = control {
                 self.control(state, control?).await?;
@@ -348,10 +377,11 @@ impl Session {
         self.catch_up().await?;
         let counted = counters.lock().named_in(&statement.sql);
         let read = self.read_options(closing.clone());
-        if counted == Counted::default() {
+        let callbacks = self.callbacks();
+        if counted == Counted::default() && callbacks.is_empty() {
             return node.query_with(statement.clone(), read).await;
         }
-        node.query_counted(statement.clone(), counted, read).await
+        node.query_for_session(statement.clone(), counted, callbacks, read).await
     }
 
     /// Writes, in the open transaction or at once. There a statement may read as well.
@@ -372,11 +402,13 @@ impl Session {
             if let Some(first) = counts.iter().position(|counts| *counts) {
                 self.inner.counters.lock().put_changes_into(&mut statements[first]);
             }
-            let failed = |error: &Error| {
+            let callbacks = self.callbacks();
+            let failed = |error: Error| {
                 if error.kind() == ErrorKind::Constraint && counts.contains(&true) {
                     let nothing = TransactionResult::of_rows(Rows::default());
                     self.inner.counters.lock().wrote(&nothing);
                 }
+                callbacks.explain(error)
             };
             let State { open, settings, .. } = state;
             let results = match open {
@@ -384,14 +416,10 @@ impl Session {
                     let asks =
                         |s: &Statement| tokens(&s.sql).any(|t| t.eq_ignore_ascii_case(LAST_ROWID));
                     let before = self.before(settings, statements.iter().any(asks));
-                    let timeout = self.inner.options.timeout;
-                    let options = WriteOptions { timeout, ..WriteOptions::default() };
-                    let skipped = before.len();
-                    let all = before.into_iter().chain(statements).collect();
-                    let written = self.inner.node.execute_batch_with(all, options).await;
-                    let written = written.inspect_err(failed)?;
+                    let written = self.write_alone(before, statements, &callbacks).await;
+                    let written = written.map_err(failed)?;
                     settings.defer_foreign_keys = false;
-                    written.into_iter().skip(skipped).map(TransactionResult::committed).collect()
+                    written
                 }
                 Some(current) => {
                     if !current.begun {
@@ -401,8 +429,9 @@ impl Session {
                         settings.defer_foreign_keys = false;
                         current.begun = true;
                     }
+                    current.transaction.set_callbacks(callbacks.clone());
                     let changes_schema = statements.iter().any(|s| Verb::of(&s.sql) == Verb::Other);
-                    let results = current.run(statements).await.inspect_err(failed)?;
+                    let results = current.run(statements).await.map_err(failed)?;
                     current.changed_schema |= changes_schema;
                     results
                 }
@@ -413,6 +442,34 @@ impl Session {
             }
             Ok(results)
         })
+    }
+
+    /// Writes outside of a transaction.
+    async fn write_alone(
+        &self,
+        before: Vec<Statement>,
+        statements: Vec<Statement>,
+        callbacks: &Callbacks,
+    ) -> Result<Vec<TransactionResult>> {
+        let Inner { node, options, .. } = &*self.inner;
+        if callbacks.watches() {
+            // They have their say on trial.
+            let (before, statements) = (&before, &statements);
+            let attempt = |transaction: Transaction| async move {
+                *self.inner.transaction.lock() = transaction.canceller();
+                transaction.execute_batch(before.clone()).await?;
+                transaction.set_callbacks(callbacks.clone());
+                transaction.execute_batch(statements.clone()).await
+            };
+            let consistency = Some(Consistency::Linearizable);
+            let options = TransactionOptions { consistency, ..options.of_transaction(false) };
+            return node.transaction_with(options, attempt).await;
+        }
+        let options = WriteOptions { timeout: options.timeout, ..WriteOptions::default() };
+        let skipped = before.len();
+        let all = before.into_iter().chain(statements).collect();
+        let written = node.execute_batch_with(all, options).await?;
+        Ok(written.into_iter().skip(skipped).map(TransactionResult::committed).collect())
     }
 
     /// What the session brings along, as statements that go before the others. `rowid`: they may ask for the last one.
@@ -449,18 +506,7 @@ impl Session {
                     return Err(no_savepoint(&name));
                 }
             };
-            let options = TransactionOptions {
-                mode: if immediate {
-                    TransactionMode::Immediate
-                } else {
-                    TransactionMode::Optimistic
-                },
-                consistency: inner.options.consistency,
-                timeout: inner.options.timeout,
-                idle_timeout: inner.options.idle_timeout,
-                total_timeout: inner.options.total_timeout,
-                ..TransactionOptions::default()
-            };
+            let options = inner.options.of_transaction(immediate);
             let busy = u64::try_from(state.settings.get("busy_timeout")).unwrap_or(0);
             let patience = Duration::from_millis(busy);
             let transaction = inner.node.begin_for(options, inner.options.after, patience)?;

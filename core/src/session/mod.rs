@@ -5,6 +5,7 @@
 //! what belongs to a connection, and [`counters`] knows `last_insert_rowid()` and `changes()`. What a statement does is
 //! up to [`Node`](crate::Node) and [`Transaction`](crate::Transaction).
 
+mod authorize;
 mod control;
 mod counters;
 mod handle;

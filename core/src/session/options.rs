@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::config::Consistency;
+use crate::transaction::{TransactionMode, TransactionOptions};
 
 /// How a session carries out its statements. Unset fields take the node's configuration.
 #[derive(Debug, Clone)]
@@ -30,6 +31,20 @@ impl Default for SessionOptions {
             idle_timeout: Duration::from_secs(60),
             total_timeout: Duration::from_secs(300),
             after: 0,
+        }
+    }
+}
+
+impl SessionOptions {
+    /// Those of a transaction of the session.
+    pub(super) fn of_transaction(&self, immediate: bool) -> TransactionOptions {
+        TransactionOptions {
+            mode: if immediate { TransactionMode::Immediate } else { TransactionMode::Optimistic },
+            consistency: self.consistency,
+            timeout: self.timeout,
+            idle_timeout: self.idle_timeout,
+            total_timeout: self.total_timeout,
+            ..TransactionOptions::default()
         }
     }
 }

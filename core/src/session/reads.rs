@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::boxed::{Boxed, boxed};
+use crate::callbacks::Callbacks;
 use crate::error::Result;
 use crate::node::{Node, ReadOptions};
 use crate::sqlite::{Counted, StatementInfo};
@@ -10,20 +11,26 @@ use crate::statement::{Rows, Statement};
 
 impl Node {
     /// Reads this node's copy; `counted` is what `last_insert_rowid()` and its like answer.
-    pub(super) async fn query_counted(
+    pub(super) async fn query_for_session(
         &self,
         statement: Statement,
         counted: Counted,
+        callbacks: Callbacks,
         options: ReadOptions,
     ) -> Result<Rows> {
         let core = self.core()?;
         let read = self.begin_read(&options);
         let (deadline, kept) = (read.deadline, self.reads().token());
         let statement = Arc::new(statement);
+        let calling = core.consensus.database().readers().calling_place(deadline);
+        let _calling = match callbacks.is_empty() {
+            true => None,
+            false => Some(read.cancel.unless(calling).await?),
+        };
         let work = self.read_as_new(core, &read, &options, || {
-            let statement = statement.clone();
+            let (statement, callbacks) = (statement.clone(), callbacks.clone());
             core.on_reader(deadline, &read.cancel, kept.clone(), move |readers, cancel, place| {
-                readers.read_counted(&statement, counted, deadline, cancel, place)
+                readers.read_for_session(&statement, counted, &callbacks, deadline, cancel, place)
             })
         });
         let answer = read.cancel.unless(work).await;
@@ -43,7 +50,11 @@ impl Node {
     }
 
     /// What a statement takes and gives, by this node's schema.
-    pub(crate) fn describe(&self, sql: String) -> Boxed<'_, Result<StatementInfo>> {
+    pub(crate) fn describe(
+        &self,
+        sql: String,
+        callbacks: Callbacks,
+    ) -> Boxed<'_, Result<StatementInfo>> {
         boxed(async move {
             let core = self.core()?;
             let options = ReadOptions::default();
@@ -52,7 +63,7 @@ impl Node {
             let work = async {
                 self.reach(core, &read, &options).await?;
                 core.on_reader(deadline, &read.cancel, kept, move |readers, cancel, _place| {
-                    readers.describe(&sql, deadline, cancel)
+                    readers.describe(&sql, &callbacks, deadline, cancel)
                 })
                 .await
             };

@@ -1,6 +1,6 @@
 //! [`Verb`]: what can be told of a statement by its text.
 
-use crate::sqlite::{after_blanks, first_keyword, identifier, tokens};
+use crate::sqlite::{after_blanks, first_keyword, identifier, tokens, verb};
 
 /// What a statement does, as far as its text tells.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,20 +17,7 @@ impl Verb {
         let reads = ["SELECT", "VALUES", "EXPLAIN", "PRAGMA"];
         let changes = ["INSERT", "REPLACE", "UPDATE", "DELETE"];
         let is = |word: &str, words: &[&str]| words.iter().any(|w| w.eq_ignore_ascii_case(word));
-        let mut keyword = first_keyword(sql);
-        if keyword.eq_ignore_ascii_case("WITH") {
-            // The first verb that is not within one of its tables.
-            let mut depth = 0;
-            let verb = tokens(sql).find(|token| {
-                match *token {
-                    "(" => depth += 1,
-                    ")" => depth -= 1,
-                    _ => {}
-                }
-                depth == 0 && (is(token, &reads) || is(token, &changes))
-            });
-            keyword = verb.unwrap_or("SELECT");
-        }
+        let keyword = verb(sql);
         match () {
             () if is(keyword, &reads) => Verb::Read,
             () if is(keyword, &changes) => Verb::Change,
@@ -78,6 +65,8 @@ mod tests {
             (" /* x */ Replace INTO t VALUES (1)", Verb::Change),
             ("WITH a AS (SELECT 1) INSERT INTO t SELECT * FROM a", Verb::Change),
             ("WITH a AS (SELECT replace('x', 'y', 'z')) SELECT * FROM a", Verb::Read),
+            ("WITH pragma(a) AS (SELECT 1), explain AS (SELECT 2) DELETE FROM t", Verb::Change),
+            ("WITH replace AS (SELECT 1) SELECT * FROM replace", Verb::Read),
             ("CREATE TABLE t(a)", Verb::Other),
         ] {
             assert_eq!(Verb::of(sql), verb, "{sql}");

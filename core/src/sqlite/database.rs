@@ -23,6 +23,7 @@ use crate::sqlite::apply::meta::{self, Applied, Position};
 use crate::sqlite::apply::recent::{Limits, Recent};
 use crate::sqlite::apply::settings::Switches;
 use crate::sqlite::apply::writer::Writer;
+use crate::sqlite::apply::written::Written;
 use crate::sqlite::connection;
 use crate::sqlite::determinism::analyze;
 use crate::sqlite::determinism::content_hash;
@@ -83,6 +84,7 @@ pub(super) struct Shared {
     pub pace: Weak<ApplyPace>,
     pub brake: Brake,
     pub preflight: Preflight,
+    pub written: Mutex<Written>,
     /// None once the node is closed.
     pub lock: Mutex<Option<Arc<FileLock>>>,
 }
@@ -136,6 +138,7 @@ impl Database {
             pace: Arc::downgrade(&mark.pace()),
             brake: Brake::default(),
             preflight,
+            written: Mutex::new(Written::after(applied.index())),
             lock: Mutex::new(Some(lock.clone())),
         });
         shared.readers.insist_on(shared.names.clone());

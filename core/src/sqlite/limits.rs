@@ -8,6 +8,9 @@ use crate::error::Error;
 /// The most bytes that a value, or a whole row, may have.
 pub(crate) const LONGEST_VALUE: i32 = 16 << 20;
 
+/// Of a function.
+pub(super) const MOST_ARGUMENTS: u8 = 127;
+
 /// One opcode may work on one value as large as LENGTH, so that also bounds how late a deadline is
 /// noticed.
 pub(super) const LIMITS: &[(Limit, i32)] = &[
@@ -16,7 +19,7 @@ pub(super) const LIMITS: &[(Limit, i32)] = &[
     (Limit::SQLITE_LIMIT_COLUMN, 2000),
     (Limit::SQLITE_LIMIT_EXPR_DEPTH, 1000),
     (Limit::SQLITE_LIMIT_COMPOUND_SELECT, 500),
-    (Limit::SQLITE_LIMIT_FUNCTION_ARG, 127),
+    (Limit::SQLITE_LIMIT_FUNCTION_ARG, MOST_ARGUMENTS as i32),
     (Limit::SQLITE_LIMIT_ATTACHED, 0),
     // SQLite's own LIKE and GLOB, which queries use, go a call deeper for each wildcard.
     (Limit::SQLITE_LIMIT_LIKE_PATTERN_LENGTH, 10_000),

@@ -90,9 +90,15 @@ impl Account {
     };
 
     fn new(compiles: bool) -> Account {
-        static LAST: AtomicU32 = AtomicU32::new(NOBODY);
-        // Connections go from thread to thread.
-        let id = LAST.fetch_add(1, Ordering::Relaxed).wrapping_add(1).max(1);
+        // Connections go from thread to thread, so each thread has numbers that no other has: many at a time.
+        const AT_A_TIME: u32 = 256;
+        static GIVEN: AtomicU32 = AtomicU32::new(NOBODY);
+        thread_local!(static NEXT: Cell<u32> = const { Cell::new(0) });
+        let id = match NEXT.get() {
+            next if next % AT_A_TIME == 0 => GIVEN.fetch_add(AT_A_TIME, Ordering::Relaxed) + 1,
+            next => next,
+        };
+        NEXT.set(id.wrapping_add(1));
         Account { id, compiles, ..Account::NONE }
     }
 
@@ -112,7 +118,6 @@ impl Account {
 enum Open {
     Nobodys,
     Statements,
-    /// Its budget is charged as well.
     Commands,
 }
 
@@ -148,7 +153,7 @@ impl Accounts {
     }
 
     fn take(&mut self, bytes: c_int) -> Option<u32> {
-        let (granted, is_charged) = (self.granted, self.open == Open::Commands);
+        let granted = self.granted;
         let Some(account) = self.current() else { return Some(NOBODY) };
         if !granted && stacker::remaining_stack().is_some_and(|left| left < account.stack_left) {
             account.refused = true;
@@ -162,7 +167,7 @@ impl Accounts {
                 && match cost(bytes, more) {
                     // Most pieces: this is called some times for each row.
                     0 => true,
-                    cost => !is_charged || budget::charge_bytes(cost),
+                    cost => account.compiles || budget::charge_bytes(cost),
                 };
         if !may_take {
             account.refused = true;
@@ -260,8 +265,7 @@ impl Allowance {
         Self::open(Open::Statements, true)
     }
 
-    /// For running one; `writes`: on the account of the command, and what it takes is charged to the command's
-    /// budget too.
+    /// For running one; `writes`: on the account of the command. What it takes is charged too, where there is a budget.
     pub(super) fn running(writes: bool) -> Self {
         Self::open(if writes { Open::Commands } else { Open::Statements }, false)
     }

@@ -74,7 +74,7 @@ pub(in crate::sqlite) struct Preflight {
     path: PathBuf,
     connections: [Mutex<Option<Connection>>; CONNECTIONS],
     /// Hashes of texts that have compiled with this schema.
-    known: Mutex<HashSet<u64>>,
+    known: Mutex<foldhash::HashSet<u64>>,
     /// How long a processor took for those that are not short.
     long: Mutex<HashMap<u64, Duration>>,
     hasher: RandomState,
@@ -114,7 +114,10 @@ impl Preflight {
     }
 
     fn unknown<'a>(&self, texts: impl Iterator<Item = &'a str>) -> Vec<(u64, String)> {
-        let hashes = texts.map(|sql| (self.hasher.hash_one(sql), sql));
+        let mut before = None;
+        let hashes = texts
+            .filter(|sql| before.replace(*sql) != Some(sql))
+            .map(|sql| (self.hasher.hash_one(sql), sql));
         let known = self.known.lock();
         let mut seen = HashSet::new();
         hashes
@@ -141,10 +144,8 @@ impl Preflight {
 
     /// How long compiling all of `texts` takes: each once, and again after a change of the schema; long ones each time.
     fn time_for_all<'a>(&self, texts: impl Iterator<Item = &'a str> + Clone) -> Duration {
-        let long = self.long.lock();
-        if long.is_empty() || texts.clone().nth(1).is_none() {
-            return Duration::ZERO;
-        }
+        let of_several = texts.clone().nth(1).map(|_| self.long.lock());
+        let Some(long) = of_several.filter(|long| !long.is_empty()) else { return Duration::ZERO };
         let mut compiled = HashSet::new();
         let mut all = Duration::ZERO;
         for sql in texts {

@@ -273,6 +273,22 @@ pub(in crate::sqlite) fn of_each_text(
     statements.iter().enumerate().filter(move |(i, _)| !repeats(*i)).map(|(_, statement)| statement)
 }
 
+/// The keyword that says what a statement does: its first one, or the one after the common tables of a WITH.
+pub(crate) fn verb(sql: &str) -> &str {
+    let keyword = first_keyword(sql);
+    if !keyword.eq_ignore_ascii_case("WITH") {
+        return keyword;
+    }
+    // A table may be called like a verb; after a closing parenthesis comes no name.
+    let (mut depth, mut before) = (0, "");
+    let verb = tokens(sql).find(|token| {
+        let follows = std::mem::replace(&mut before, token) == ")" && depth == 0;
+        depth += i64::from(*token == "(") - i64::from(*token == ")");
+        follows && *token != "," && !token.eq_ignore_ascii_case("AS")
+    });
+    verb.unwrap_or("SELECT")
+}
+
 /// Whether `sql` contains `word`, given in lower case, in upper or lower case.
 pub(in crate::sqlite) fn mentions(sql: &str, word: &str) -> bool {
     let (sql, word) = (sql.as_bytes(), word.as_bytes());

@@ -3,9 +3,10 @@
 use std::time::Instant;
 
 use super::record::{Recorded, TransactionResult};
+use crate::callbacks::Callbacks;
 use crate::cancel::Cancel;
 use crate::error::{Error, ErrorKind, Result};
-use crate::sqlite::{Act, Snapshot, StatementOutcome};
+use crate::sqlite::{Act, Influence, Snapshot, StatementOutcome};
 use crate::statement::{Rows, Statement};
 
 /// What the statements of one call do.
@@ -39,6 +40,7 @@ pub(super) struct Broken {
 /// One call on the thread that carries it out.
 pub(super) struct Attempt<'a> {
     pub(super) snapshot: &'a Snapshot,
+    pub(super) callbacks: &'a Callbacks,
     pub(super) deadline: Instant,
     pub(super) cancel: &'a Cancel,
 }
@@ -97,13 +99,13 @@ impl Attempt<'_> {
         for (i, (statement, seed)) in statements.into_iter().zip(seeds).enumerate() {
             let at = (now(), seed);
             let reads = kind == Kind::Read;
-            let tried = snapshot.run(&statement, reads, at, deadline, cancel);
+            let tried = snapshot.run(&statement, reads, self.callbacks, at, deadline, cancel);
             let mut tried = tried.map_err(broken)?;
             let outcome = std::mem::replace(&mut tried.outcome, Ok(StatementOutcome::default()));
             match outcome {
                 Err(error) => {
                     // What was refused before it ran says nothing of the data.
-                    if !(reads && tried.writes) {
+                    if !(reads && tried.writes || tried.influence == Influence::Stopped) {
                         tried.outcome = Err(error.clone());
                         done.recorded.push(Recorded::read(statement, &tried, at));
                     }

@@ -2,18 +2,21 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
-use std::time::{Duration, Instant};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use super::attempts::is_conflict;
 use super::call::{Attempt, Broken, Kind};
+use super::clock::Clock;
 use super::options::{TransactionMode, TransactionOptions};
 use super::record::{Recorded, TransactionResult};
 use crate::boxed::{Boxed, boxed};
+use crate::callbacks::Callbacks;
 use crate::cancel::Cancel;
 use crate::cluster::{ClusterCore, Turn, check_size};
 use crate::error::{Error, ErrorKind, Result};
 use crate::host::blocking;
+use crate::host::floats::StandardFloats;
 use crate::node::{Node, ReadOptions};
 use crate::sqlite::{Act, Guest, Key, Snapshot, StatementInfo, refuse_early};
 use crate::statement::{Params, Rows, Statement};
@@ -41,34 +44,37 @@ pub struct Transaction {
 pub(super) struct Inner {
     pub(super) node: Node,
     pub(super) options: TransactionOptions,
-    key: Option<Key>,
+    pub(super) key: Option<Key>,
     /// What it reads must be at least as new.
     after: u64,
     /// How long it waits for its turn, at most.
-    patience: Duration,
+    pub(super) patience: Duration,
     /// Ends what it does.
     pub(super) cancel: Cancel,
     /// One statement at a time.
-    progress: tokio::sync::Mutex<Progress>,
+    pub(super) progress: tokio::sync::Mutex<Progress>,
     /// Why it takes no statements any more, if that is so.
     over: Mutex<Option<Error>>,
     /// It met one, at this log index; 0 where that is not known.
     conflict: Mutex<Option<u64>>,
     /// The log index of its commit.
-    committed: OnceLock<u64>,
-    clock: Mutex<Clock>,
+    pub(super) committed: OnceLock<u64>,
+    /// Those of its session.
+    pub(super) callbacks: Mutex<Callbacks>,
+    pub(super) clock: Mutex<Clock>,
     seeds: AtomicU64,
-    watch: Mutex<Option<tokio::task::AbortHandle>>,
 }
 
 #[derive(Default)]
-struct Progress {
-    turn: Option<Turn>,
-    snapshot: Option<Arc<Snapshot>>,
-    recorded: Vec<Recorded>,
+pub(super) struct Progress {
+    pub(super) turn: Option<Turn>,
+    pub(super) snapshot: Option<Arc<Snapshot>>,
+    pub(super) recorded: Vec<Recorded>,
     bytes: usize,
     /// The numbers of the places that are marked.
     savepoints: Vec<u64>,
+    /// Not all of its statements were brief.
+    may_be_large: bool,
 }
 
 impl Progress {
@@ -78,14 +84,17 @@ impl Progress {
         snapshot.end_guests(over());
         Some(snapshot)
     }
-}
 
-struct Clock {
-    began: Option<Instant>,
-    /// How many statements run, with the streams that are open.
-    running: usize,
-    /// Since when there is none.
-    idle_since: Instant,
+    /// Lets the state go, and says which log index that included for certain.
+    pub(super) fn let_go(&mut self) -> u64 {
+        let Some(snapshot) = self.take_snapshot() else { return 0 };
+        let index = snapshot.index();
+        if self.may_be_large || self.recorded.len() > FEW {
+            // Beside the runtime's tasks; nobody need wait for that.
+            drop(blocking::run(move || drop(snapshot)));
+        }
+        index
+    }
 }
 
 impl Node {
@@ -124,9 +133,9 @@ impl Node {
                 over: Mutex::new(None),
                 conflict: Mutex::new(None),
                 committed: OnceLock::new(),
-                clock: Mutex::new(Clock { began: None, running: 0, idle_since: Instant::now() }),
+                callbacks: Mutex::default(),
+                clock: Mutex::new(Clock::new()),
                 seeds: AtomicU64::new(seed),
-                watch: Mutex::new(None),
             }),
         })
     }
@@ -174,60 +183,6 @@ impl Transaction {
         Ok(self.run(statements, Kind::Batch).await?.1)
     }
 
-    /// Commits, and returns the log index of the commit: it is durable on a majority of the voters, and applied on
-    /// this node's leader. A transaction that wrote nothing sends nothing, and returns the index that it read.
-    ///
-    /// # Errors
-    /// `Conflict` (`CONFLICT`): nothing was applied, run the transaction again. `Constraint`: a deferred foreign
-    /// key is violated. Otherwise as [`Node::execute`]: a `Timeout` with the code `TIMEOUT_MAYBE_APPLIED` may
-    /// still be applied.
-    pub fn commit(&self) -> impl Future<Output = Result<u64>> + Send {
-        boxed(async move {
-            let inner = &*self.inner;
-            let _under_way = inner.node.writes().token();
-            let mut progress = std::mem::take(&mut *inner.progress.lock().await);
-            inner.end()?;
-            let core = inner.node.core()?;
-            let read = progress.take_snapshot().map_or(0, |snapshot| {
-                let index = snapshot.index();
-                // What it has changed is let go of beside the runtime's tasks; nobody need wait for that.
-                drop(blocking::run(move || drop(snapshot)));
-                index
-            });
-            if !progress.recorded.iter().any(|recorded| recorded.writes) {
-                return Ok(*inner.committed.get_or_init(|| read));
-            }
-            let numbers: Vec<_> = progress.recorded.iter().map(|r| r.numbers.clone()).collect();
-            let (statements, steps): (Vec<_>, Vec<_>) =
-                progress.recorded.into_iter().map(Recorded::into_step).unzip();
-            let deadline = inner.node.deadline(inner.options.timeout);
-            let turn = progress.turn.as_ref().map_or(0, Turn::number);
-            let result = core.commit(&statements, &steps, inner.key.as_ref(), turn, deadline).await;
-            core.counters.wrote(&result);
-            if let Some(turn) = progress.turn.take() {
-                turn.used();
-            }
-            for (numbers, result) in numbers.iter().zip(result.iter().flatten()) {
-                if let Some(numbers) = numbers {
-                    numbers.commit(result);
-                }
-            }
-            let index = match &result {
-                Ok(results) => results.last().map(|result| result.index),
-                Err(error) => error.index(),
-            };
-            let index = index.unwrap_or(0);
-            inner.node.saw(index);
-            match result {
-                Ok(_) => Ok(*inner.committed.get_or_init(|| index)),
-                Err(error) => {
-                    inner.note(&error);
-                    Err(error)
-                }
-            }
-        })
-    }
-
     /// What [`Transaction::commit`] returned, once it has: for those who have it committed by
     /// [`Node::transaction`] and keep a clone.
     pub fn index(&self) -> Option<u64> {
@@ -240,9 +195,7 @@ impl Transaction {
             let inner = &*self.inner;
             let mut progress = std::mem::take(&mut *inner.progress.lock().await);
             _ = inner.end();
-            if let Some(snapshot) = progress.take_snapshot() {
-                drop(blocking::run(move || drop((snapshot, progress))));
-            }
+            progress.let_go();
         })
     }
 
@@ -254,6 +207,11 @@ impl Transaction {
     /// Ends it: what it did cannot be committed.
     pub(super) fn fail(&self, cause: &Error) {
         self.inner.over.lock().get_or_insert_with(|| rolled_back(cause));
+    }
+
+    /// What its statements may call from now on.
+    pub(crate) fn set_callbacks(&self, callbacks: Callbacks) {
+        *self.inner.callbacks.lock() = callbacks;
     }
 
     /// What ends the statement that is under way, and the transaction with it.
@@ -276,16 +234,21 @@ impl Transaction {
     ///
     /// # Errors
     /// As [`Transaction::query`].
-    pub(crate) fn describe(&self, sql: String) -> Boxed<'_, Result<StatementInfo>> {
+    pub(crate) fn describe(
+        &self,
+        sql: String,
+        callbacks: Callbacks,
+    ) -> Boxed<'_, Result<StatementInfo>> {
         boxed(async move {
             let inner = &*self.inner;
             let progress = inner.progress.lock().await;
             inner.check()?;
             let Some(snapshot) = progress.snapshot.clone() else {
-                return inner.node.describe(sql).await;
+                return inner.node.describe(sql, callbacks).await;
             };
             let (deadline, cancel) = (inner.deadline(), inner.cancel.clone());
-            let work = blocking::run(move || snapshot.describe(&sql, deadline, &cancel));
+            let work =
+                blocking::run(move || snapshot.describe(&sql, &callbacks, deadline, &cancel));
             work.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))
         })
     }
@@ -357,6 +320,13 @@ impl Transaction {
         if !reads_only {
             core.preflight(statements.iter().map(|s| s.sql.as_str()), deadline).await?;
         }
+        let callbacks = inner.callbacks.lock().clone();
+        // To hand it to another thread would take longer than a brief statement does.
+        let lone = match &statements[..] {
+            [lone] if !reads_only && !callbacks.watches() => Some(lone),
+            _ => None,
+        };
+        let is_first = progress.snapshot.is_none();
         let place = match &progress.snapshot {
             Some(_) => None,
             None => {
@@ -370,15 +340,24 @@ impl Transaction {
                     after = after.max(progress.turn.as_ref().map_or(0, |turn| turn.index));
                 }
                 core.wait_applied(after, deadline).await?;
-                Some(core.consensus.database().readers().snapshot_place(deadline).await?)
+                let readers = core.consensus.database().readers();
+                let at_once = |first| readers.try_snapshot(first, deadline, &inner.cancel);
+                progress.snapshot =
+                    lone.filter(|_| inner.key.is_none()).and_then(at_once).map(Arc::new);
+                match progress.snapshot {
+                    Some(_) => None,
+                    None => Some(readers.snapshot_place(deadline).await?),
+                }
             }
         };
         let snapshot = progress.snapshot.clone();
-        inner.begins(snapshot.is_none(), &self.inner);
+        let is_brief = snapshot.as_ref().zip(lone).is_some_and(|(held, lone)| held.is_brief(lone));
+        progress.may_be_large |= !is_brief;
+        inner.begins(is_first, &self.inner);
         let (cancel, kept, key) = (inner.cancel.clone(), inner.node.reads().token(), inner.key);
         let first_seed = inner.seeds.fetch_add(statements.len() as u64, Ordering::Relaxed);
-        let work = blocking::run(move || {
-            let _kept = kept;
+        let work = move || {
+            let _kept = (kept, StandardFloats::new());
             let snapshot = match (snapshot, place) {
                 (Some(snapshot), _) => snapshot,
                 (None, Some(place)) => {
@@ -394,7 +373,8 @@ impl Transaction {
                 }
                 (None, None) => return Err(over()),
             };
-            let attempt = Attempt { snapshot: &snapshot, deadline, cancel: &cancel };
+            let attempt =
+                Attempt { snapshot: &snapshot, callbacks: &callbacks, deadline, cancel: &cancel };
             let done = match reads_only {
                 true => attempt.read(statements, kind),
                 false => {
@@ -404,8 +384,9 @@ impl Transaction {
                 }
             };
             Ok((snapshot, done))
-        });
-        let ran = work.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)));
+        };
+        let ran = if is_brief { Ok(work()) } else { blocking::run(work).await };
+        let ran = ran.unwrap_or_else(|e| Err(Error::closed().with_source(e)));
         inner.ends();
         let (snapshot, done) = ran?;
         progress.snapshot = Some(snapshot);
@@ -439,7 +420,7 @@ impl Inner {
     }
 
     /// Remembers whether `error` is a reason to run the transaction again.
-    fn note(&self, error: &Error) {
+    pub(super) fn note(&self, error: &Error) {
         if is_conflict(error) {
             *self.conflict.lock() = Some(error.index().unwrap_or(0));
         }
@@ -449,79 +430,10 @@ impl Inner {
     ///
     /// # Errors
     /// Why there was none to come before.
-    fn end(&self) -> Result<()> {
-        if let Some(watch) = self.watch.lock().take() {
-            watch.abort();
-        }
+    pub(super) fn end(&self) -> Result<()> {
+        self.clock.lock().stop();
         let before = self.over.lock().replace(over());
         before.map_or(Ok(()), Err)
-    }
-
-    /// When a statement that begins now must end.
-    pub(super) fn deadline(&self) -> Instant {
-        let began = self.clock.lock().began.unwrap_or_else(Instant::now);
-        let total = began.checked_add(self.options.total_timeout);
-        let own = self.node.deadline(self.options.timeout);
-        total.map_or(own, |total| total.min(own))
-    }
-
-    /// A statement begins; `first`: with it begins the time of the transaction.
-    pub(super) fn begins(&self, first: bool, this: &Arc<Inner>) {
-        let mut clock = self.clock.lock();
-        clock.running += 1;
-        if first {
-            clock.began = Some(Instant::now());
-            let watch = self.node.runtime().spawn(watch(Arc::downgrade(this)));
-            if let Some(before) = self.watch.lock().replace(watch.abort_handle()) {
-                before.abort();
-            }
-        }
-    }
-
-    pub(super) fn ends(&self) {
-        let mut clock = self.clock.lock();
-        clock.running -= 1;
-        clock.idle_since = Instant::now();
-    }
-
-    /// When to look again whether it took too long; the error where it did.
-    fn due(&self) -> Result<Instant> {
-        let (now, options) = (Instant::now(), &self.options);
-        let clock = self.clock.lock();
-        let total = clock.began.and_then(|began| began.checked_add(options.total_timeout));
-        let lies_idle = clock.running == 0;
-        let idle_since = if lies_idle { clock.idle_since } else { now };
-        let idle = idle_since.checked_add(options.idle_timeout);
-        if total.is_some_and(|at| at <= now) {
-            return Err(too_long("took", options.total_timeout));
-        }
-        if lies_idle && idle.is_some_and(|at| at <= now) {
-            return Err(too_long("waited for its next statement for", options.idle_timeout));
-        }
-        let never = now + Duration::from_secs(3600);
-        Ok([total, idle].into_iter().flatten().min().unwrap_or(never))
-    }
-}
-
-/// Gives the state of a transaction up that takes too long.
-async fn watch(transaction: Weak<Inner>) {
-    loop {
-        let due = match transaction.upgrade() {
-            Some(transaction) => transaction.due(),
-            None => return,
-        };
-        match due {
-            Ok(at) => tokio::time::sleep_until(at.into()).await,
-            Err(why) => {
-                let Some(transaction) = transaction.upgrade() else { return };
-                // A statement that runs has a deadline of its own.
-                let snapshot = transaction.progress.lock().await.snapshot.clone();
-                if let Some(snapshot) = snapshot {
-                    _ = blocking::run(move || snapshot.end(why)).await;
-                }
-                return;
-            }
-        }
     }
 }
 
@@ -541,9 +453,7 @@ impl Drop for Cut<'_> {
 impl Drop for Inner {
     fn drop(&mut self) {
         drop(self.progress.get_mut().take_snapshot());
-        if let Some(watch) = self.watch.lock().take() {
-            watch.abort();
-        }
+        self.clock.lock().stop();
     }
 }
 
@@ -557,6 +467,9 @@ impl fmt::Debug for Transaction {
 const RECORDED: usize = 200;
 /// Those around a batch.
 const SAVEPOINTS: usize = 2;
+
+/// What so many brief statements have changed is let go of at once.
+const FEW: usize = 64;
 
 const OVER: &str = "CONFIG_TRANSACTION_OVER";
 
@@ -594,16 +507,4 @@ fn cut_off() -> Error {
 
 fn rolled_back(cause: &Error) -> Error {
     cause.clone().context("the transaction was rolled back by an earlier statement")
-}
-
-fn too_long(did: &str, limit: Duration) -> Error {
-    Error::new(
-        ErrorKind::Busy,
-        "BUSY_TRANSACTION_TIME",
-        format!(
-            "the transaction {did} {} s, and the state that it read was given up: it holds up SQLite's \
-             write-ahead log. What it did can be committed; otherwise run it again, and keep it short",
-            limit.as_secs_f64()
-        ),
-    )
 }

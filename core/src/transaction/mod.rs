@@ -1,12 +1,14 @@
 //! Interactive transactions: tried on the node where they were begun, on a state of its database that nobody
 //! else waits for, and compared by value when they commit.
 //!
-//! [`Transaction`] is the handle, [`call`] carries out its statements, [`record`] is what is kept of each, and
+//! [`Transaction`] is the handle, [`call`] carries out its statements, [`record`] is what is kept of each, [`commit`] sends it, and
 //! [`attempts`] runs a callback until its transaction goes through. What SQLite does on trial is in
 //! `sqlite/overlay`, what every replica does at the commit in `sqlite/apply/replay.rs`.
 
 mod attempts;
 mod call;
+mod clock;
+mod commit;
 mod handle;
 mod options;
 mod record;
@@ -14,6 +16,7 @@ mod savepoints;
 mod streams;
 
 pub use attempts::Attempts;
+pub(crate) use clock::Unwatched;
 pub use handle::Transaction;
 pub use options::{TransactionMode, TransactionOptions};
 pub use record::TransactionResult;

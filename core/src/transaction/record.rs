@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use crate::sqlite::{Act, Seen, StatementOutcome, Step, Tried, digest, digest_error};
+use crate::sqlite::{Act, Influence, Seen, StatementOutcome, Step, Tried, digest, digest_error};
 use crate::statement::{ExecuteResult, Rows, Statement};
 
 /// What one write of a transaction did.
@@ -103,6 +103,10 @@ impl Numbers {
 pub(super) struct Recorded {
     pub(super) statement: Statement,
     pub(super) writes: bool,
+    /// Of a query: the steps that it took.
+    pub(super) query_steps: Option<u64>,
+    /// No other node can repeat it.
+    pub(super) is_local: bool,
     /// With all that there is to be seen.
     step: Step,
     /// None where the caller has seen all.
@@ -113,7 +117,14 @@ impl Recorded {
     /// A savepoint, or what is done with it.
     pub(super) fn act(act: Act) -> Recorded {
         let step = Step { act, ..Step::default() };
-        Recorded { statement: Statement::from(""), writes: false, step, numbers: None }
+        Recorded {
+            statement: Statement::from(""),
+            writes: false,
+            query_steps: None,
+            is_local: false,
+            step,
+            numbers: None,
+        }
     }
 
     /// A statement whose rows the caller gets as they are.
@@ -154,8 +165,12 @@ impl Recorded {
         numbers: Option<Arc<Numbers>>,
     ) -> Recorded {
         let tables = tried.tables.read.union(&tried.tables.written).cloned().collect();
-        let step = Step { act: Act::Run, timestamp_us, seed, seen, tables };
-        Recorded { statement, writes: tried.writes, step, numbers }
+        let is_local = tried.influence != Influence::None;
+        // Where the replicas do run it, nothing that they find is equal to that.
+        let seen = if is_local { Seen { rows: Some([0; 16]), ..Seen::default() } } else { seen };
+        let step = Step { act: Act::Run, timestamp_us, seed, seen, tables, holds_after: None };
+        let Tried { writes, query_steps, .. } = *tried;
+        Recorded { statement, writes, query_steps, is_local, step, numbers }
     }
 
     /// What it counts towards the size of the commit, in bytes.
@@ -163,9 +178,10 @@ impl Recorded {
         self.statement.size() + self.step.size()
     }
 
-    /// The statement, with what the caller has looked at until now.
-    pub(super) fn into_step(self) -> (Statement, Step) {
+    /// The statement, with what the caller has looked at until now. `holds_after`: see [`Step::holds_after`].
+    pub(super) fn into_step(self, holds_after: u64) -> (Statement, Step) {
         let mut step = self.step;
+        step.holds_after = self.query_steps.map(|_| holds_after);
         if let Some(numbers) = self.numbers {
             let seen = &mut step.seen;
             let affected = numbers.looked_at_rows_affected.load(Ordering::Acquire);

@@ -173,8 +173,13 @@ pub(super) async fn write_loop<W: AsyncWrite + Unpin>(
     limits: &Limits,
 ) -> io::Result<()> {
     const BATCH: usize = 64;
+    // One caller has an entry and the word of the last commit under way.
+    const CROWD: usize = 3;
     let mut batch = Vec::with_capacity(BATCH);
     let mut buf = BytesMut::with_capacity(4096);
+    // For so many flushes after a crowd another one is expected.
+    const EXPECTED: u8 = 8;
+    let mut expected = 0u8;
     loop {
         match timeout(limits.keep_alive, queue.recv_many(&mut batch, BATCH)).await {
             Ok(0) => return within(limits.write, io.shutdown()).await,
@@ -183,6 +188,13 @@ pub(super) async fn write_loop<W: AsyncWrite + Unpin>(
                 Frame::ping().encode_head(&mut buf);
             }
         }
+        if expected > 0 {
+            // Each frame wakes this task, ahead of those that are about to queue theirs: that would be a system call for each.
+            tokio::task::yield_now().await;
+            let room = BATCH - batch.len();
+            batch.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(room));
+        }
+        expected = if batch.len() >= CROWD { EXPECTED } else { expected.saturating_sub(1) };
         // Each share of the queue's bytes is given back when its frame has been passed on.
         for Queued { frame, _room } in batch.drain(..) {
             let body = frame.encode_head(&mut buf);

@@ -13,6 +13,7 @@ import sys as _sys
 from collections.abc import Callable as _Callable
 from typing import TYPE_CHECKING as _TYPE_CHECKING
 from typing import Any as _Any
+from warnings import warn as _warn
 
 from .._errors import DatabaseError as DatabaseError
 from .._errors import DataError as DataError
@@ -29,6 +30,7 @@ from .._quorumlite import (
 from ._blob import (
     Blob as Blob,
 )
+from ._callbacks import enable_callback_tracebacks as enable_callback_tracebacks
 from ._connection import LEGACY_TRANSACTION_CONTROL as LEGACY_TRANSACTION_CONTROL
 from ._connection import Connection as Connection
 from ._constants import *  # noqa: F403
@@ -125,5 +127,15 @@ def connect(
     return factory(database, **given, **options)
 
 
-def enable_callback_tracebacks(flag: bool, /) -> None:
-    """Do nothing: there are no callbacks that could fail unseen."""
+if not _TYPE_CHECKING and _sys.version_info < (3, 12):
+    # What `sqlite3` had until then, and old programs name.
+
+    def enable_shared_cache(enable: bool) -> None:
+        """Do nothing: all connections to a directory share its node."""
+        _warn("enable_shared_cache is deprecated: leave it out", DeprecationWarning, stacklevel=2)
+
+    def __getattr__(name: str) -> _Any:
+        if name != "OptimizedUnicode":
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        _warn("OptimizedUnicode is deprecated: it is str", DeprecationWarning, stacklevel=2)
+        return str

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import re
-from itertools import chain
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain, islice
 from typing import Any
+
+from ._types import plain_types
 
 _NAME = r"""(?:\w+|"[^"]+"|`[^`]+`|\[[^]]+])"""
 # A single row of nothing but parameters, all with names or all without.
@@ -16,6 +19,33 @@ _ONE_ROW = re.compile(
 )
 # So many values go in one statement: more of them gain nothing.
 _VALUES = 500
+# As many rows go in one write.
+_BATCH = 1024
+
+
+def batches(items: Iterable[Any], bound: Callable[[Any], Any]) -> Iterator[list[Any]]:
+    """Give what is bound for the items. Those before an error come first, as in SQLite."""
+    plain, left = plain_types(), iter(items)
+    while True:
+        batch: list[Any] = []
+        some: Iterable[Any] = islice(left, _BATCH)
+        # A generator may give one list again and again, with other values.
+        if type(items) in (list, tuple):
+            some = list(some)
+            are_rows = {tuple, list}.issuperset(map(type, some))
+            if are_rows and plain.issuperset(map(type, chain.from_iterable(some))):
+                batch, some = some, ()
+        try:
+            for item in some:
+                is_plain = type(item) in (tuple, list) and plain.issuperset(map(type, item))
+                batch.append(tuple(item) if is_plain else bound(item))
+        except Exception:
+            if batch:
+                yield batch
+            raise
+        if not batch:
+            return
+        yield batch
 
 
 def _parameters(sql: str) -> tuple[str, tuple[str, ...]]:
@@ -33,7 +63,7 @@ def joined(sql: str, batch: list[Any]) -> list[tuple[str, Any]]:
     if together < 2 or len(batch) < 2:
         return [(sql, values) for values in batch]
     if names[0] == "?":
-        if any(type(values) is not list or len(values) != len(names) for values in batch):
+        if dict in map(type, batch) or set(map(len, batch)) != {len(names)}:
             return [(sql, values) for values in batch]
         rows = batch
     else:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import operator
 from collections.abc import Callable, Iterator
 from functools import lru_cache
 from threading import RLock, get_ident
@@ -12,12 +13,15 @@ from .. import _errors as errors
 from .._session import Session
 from ._blob import Blob
 from ._bulk import joined
+from ._callbacks import Callbacks, report
 from ._cursor import Cursor
 from ._database import open_database
 from ._dump import dump
 from ._errors import Warning as _Warning
 from ._errors import closed, translated, unsupported
 from ._statement import Statement
+from ._text import expanded
+from ._types import adapted_plain
 
 if TYPE_CHECKING:
     import sqlite3
@@ -25,7 +29,7 @@ if TYPE_CHECKING:
     from typing_extensions import Self
 
     from .._node import Node
-    from .._quorumlite import Operation, TransactionResult
+    from .._quorumlite import Operation, TransactionResult, Tuples
     from .._session import StatementInfo
     from ..aio import AsyncNode
     from ._database import Database
@@ -38,8 +42,10 @@ LEGACY_TRANSACTION_CONTROL = -1
 """For ``autocommit``: ``isolation_level`` says when a transaction begins."""
 
 _LEVELS = ("", "DEFERRED", "IMMEDIATE", "EXCLUSIVE")
+# So many texts of queries are remembered.
+_QUERIES = 256
 
-
+_ENDED = ("COMMAND_VOIDED", "SQLITE_INTERRUPT")
 # A batch may be, where each of its statements is not.
 _TOO_LARGE = ("BUSY_COMMAND_TOO_LARGE", "MESSAGE_TOO_LARGE")
 
@@ -99,8 +105,8 @@ class Connection:
         # Why the open transaction is gone, until somebody rolls it back.
         self._lost: errors.Error | None = None
         self._trace: Callable[[str], object] | None = None
-        # What SQL says that calls a function in Python, by the function's name.
-        self._functions: dict[str, errors.NotSupportedError] = {}
+        # Texts that have read rows, and may take the short way.
+        self._queries: set[str] = set()
         self._running: set[Operation[Any]] = set()
         self._interrupts = 0
         self.row_factory = None
@@ -111,6 +117,7 @@ class Connection:
             self._session = Session._of(self._node._native.session(None, None, idle, total, 0))
         except errors.Error as error:
             raise translated(error) from None
+        self._callbacks = Callbacks(self._node._native, self._session._native)
         self._initialized = True
         if timeout != 5.0:
             self._session.execute(f"PRAGMA busy_timeout = {int(timeout * 1000)}")
@@ -143,14 +150,49 @@ class Connection:
         return self._cached(sql) if isinstance(sql, str) else Statement._of(sql)
 
     def _describe(self, sql: str) -> StatementInfo:
+        session = self._check()
+        self._callbacks.check_outside()
         try:
-            return self._check().describe(sql)
+            return session.describe(sql)
         except errors.Error as error:
-            raise self._translated(error) from None
+            raise translated(error) from None
 
-    def _translated(self, error: errors.Error) -> errors.Error:
-        _, _, name = str(error).partition("no such function: ")
-        return self._functions.get(name.lower()) or translated(error)
+    def _has_read(self, sql: str) -> None:
+        if len(self._queries) >= _QUERIES:
+            self._queries.clear()
+        if not self._detect_types:
+            self._queries.add(sql)
+
+    def _read_plain(self, sql: str, parameters: Parameters) -> Tuples | None:
+        """Read the short way, where no setting and no transaction has a say; none where one has."""
+        session = self._session
+        if (
+            session is None
+            or type(sql) is not str
+            or sql not in self._queries
+            or (self._thread is not None and self._thread != get_ident())
+            or self._trace is not None
+            or self._lost is not None
+            or self._autocommit is False
+            or adapted_plain
+        ):
+            return None
+        interrupts = self._interrupts
+        try:
+            return session._native.read_plain(sql, parameters)
+        except errors.Error as error:
+            if error.code == "SQL_PARAMETERS":
+                return None
+            raise self._translated(error, interrupts) from None
+
+    def _translated(self, error: errors.Error, interrupts: int) -> errors.Error:
+        """Give what is raised for a call before which there were so many `interrupts`."""
+        # The second is that of a call that did not come to its end.
+        if interrupts != self._interrupts and error.code in ("CANCELLED", "INTERNAL_PANIC"):
+            error = errors.OperationalError(
+                "interrupted", kind="Timeout", code="CANCELLED", retryable=True
+            )
+        return translated(error)
 
     def _last_insert_rowid(self) -> int:
         return 0 if self._session is None else self._session.last_insert_rowid
@@ -161,14 +203,13 @@ class Connection:
         try:
             operation = start()
             self._running.add(operation)
-            return operation.wait()
+            return self._callbacks.wait(operation)
         except errors.Error as error:
-            # The second is that of a call that did not come to its end.
-            if interrupts != self._interrupts and error.code in ("CANCELLED", "INTERNAL_PANIC"):
-                error = errors.OperationalError(
-                    "interrupted", kind="Timeout", code="CANCELLED", retryable=True
-                )
-            raise self._translated(error) from None
+            raise self._translated(error, interrupts) from error.__cause__
+        except OverflowError as error:
+            raise OverflowError(
+                f"Python int too large to convert to SQLite INTEGER; {error}"
+            ) from None
         except ValueError as error:
             if isinstance(error.__cause__, UnicodeEncodeError):
                 raise error.__cause__ from None
@@ -184,9 +225,11 @@ class Connection:
     def _send(self, start: Callable[[], Operation[_T]], *, commits: bool = False) -> _T:
         """Wait for it, and notice where it ends the transaction."""
         session = self._check()
+        self._callbacks.check_outside()
         was_open = session.in_transaction
         try:
-            return self._wait(start)
+            with self._lock:
+                return self._wait(start)
         except errors.Error as error:
             # OR ROLLBACK ends a transaction in SQLite, too. In all other cases that would keep it
             # open, and what comes next must not be taken for all that it was to be.
@@ -195,9 +238,15 @@ class Connection:
                 self._lost = error
             raise
 
+    def _show(self, sql: str, values: Any = ()) -> None:
+        if (trace := self._trace) is not None:
+            try:
+                trace(expanded(sql, values))
+            except Exception as error:
+                report(error, trace)
+
     def _control(self, sql: str) -> None:
-        if self._trace is not None:
-            self._trace(sql)
+        self._show(sql)
         self._run(sql)
 
     def _check_lost(self) -> None:
@@ -215,8 +264,7 @@ class Connection:
         ) from self._lost
 
     def _execute(self, statement: Statement, values: Any) -> TransactionResult:
-        if self._trace is not None:
-            self._trace(statement.sql)
+        self._show(statement.sql, values)
         if self._lost is not None:
             if statement.keyword == "ROLLBACK" and not self.in_transaction:
                 self._lost = None
@@ -247,7 +295,7 @@ class Connection:
                 # Nothing of it is written if a statement has failed, or all are too large. One that
                 # held up the cluster must not be sent again.
                 alone = e.kind in ("Sql", "Constraint") or e.code in _TOO_LARGE
-                if not alone or e.code == "COMMAND_VOIDED" or in_transaction != self.in_transaction:
+                if not alone or e.code in _ENDED or in_transaction != self.in_transaction:
                     raise
         return [self._execute(statement, values) for values in batch]
 
@@ -295,7 +343,14 @@ class Connection:
 
     def execute(self, sql: str, parameters: Parameters = (), /) -> Cursor:
         """Run one statement in a new cursor; see ``Cursor.execute``."""
-        return self.cursor().execute(sql, parameters)
+        # A subclass may have cursors of its own.
+        rows = self._read_plain(sql, parameters) if type(self) is Connection else None
+        if rows is None:
+            return self.cursor().execute(sql, parameters)
+        cursor = object.__new__(Cursor)
+        cursor._connection, cursor._rows, cursor.row_factory = self, rows, self.row_factory
+        cursor._has_run = True
+        return cursor
 
     def executemany(self, sql: str, parameters: ManyParameters, /) -> Cursor:
         """Run a statement many times in a new cursor; see ``Cursor.executemany``."""
@@ -305,7 +360,7 @@ class Connection:
         """Run many statements in a new cursor; see ``Cursor.executescript``."""
         return self.cursor().executescript(sql_script)
 
-    def __call__(self, sql: str, /) -> Statement:
+    def __call__(self, sql: Any = None, /) -> Statement:
         """Check that a statement compiles."""
         self._check()
         statement = self._statement(sql)
@@ -412,6 +467,7 @@ class Connection:
         if self._session is None and self._initialized:
             return
         session = self._check()
+        self._callbacks.check_outside()
         forked = session._native.forked
         if not forked and self._autocommit is False and session.in_transaction:
             self._control("ROLLBACK")
@@ -457,31 +513,14 @@ class Connection:
         return Blob._of(self, (name, table, column), row, readonly)
 
     def set_trace_callback(self, trace_callback: Callable[[str], object] | None) -> None:
-        """Call back with each statement, as it was written."""
+        """Call back with each statement, its parameters written into it."""
         self._check()
         self._trace = trace_callback
 
-    def _refuse_unless_known(self, kind: str, name: str, made: Any) -> None:
-        """Tools define again what SQLite has already: that changes nothing."""
+    def _name(self, kind: str, name: str, arity: int, call: Callable[..., Any] | None) -> None:
         self._check()
-        if not isinstance(name, str) or not (made is None or callable(made)):
-            raise TypeError(f"a {kind} has a name and something to call")
-        name.encode()  # A lone surrogate is refused as Python does it.
-        known = f"SELECT 1 FROM pragma_{kind}_list WHERE name = ? COLLATE NOCASE LIMIT 1"
-        if made is not None and not self._run(known, [name]).rows:
-            advice = {
-                "function": "compute the value before you write it, or after you have read it",
-                "collation": "sort the rows that you have read, or store a key to sort them by",
-            }
-            refusal = unsupported(
-                f"{kind} {name}",
-                "SQL cannot call Python here, as each node would have to do the same; "
-                f"{advice[kind]}",
-            )
-            if kind == "collation":
-                raise refusal
-            # Tools define many that nobody calls.
-            self._functions[name.lower()] = refusal
+        with self._lock:
+            self._callbacks.name(kind, name, arity, call)
 
     def create_function(
         self,
@@ -491,33 +530,39 @@ class Connection:
         *,
         deterministic: bool = False,
     ) -> None:
-        """Accept a function; calling it raises ``NotSupportedError`` unless SQLite has it."""
-        self._refuse_unless_known("function", name, func)
+        """Define a function of ``narg`` arguments, or of any number (-1); ``None`` removes it.
+
+        It is for reads: a write that calls it raises ``NotSupportedError``, as the other nodes do
+        not have it. A name that SQL has already keeps its meaning.
+        """
+        self._name("deterministic" if deterministic else "function", name, narg, func)
 
     def create_aggregate(self, name: str, n_arg: int, aggregate_class: Any) -> None:
-        """Accept a function; calling it raises ``NotSupportedError`` unless SQLite has it."""
-        self._refuse_unless_known("function", name, aggregate_class)
+        """Define an aggregate function for reads, by a class with ``step`` and ``finalize``."""
+        self._name("aggregate", name, n_arg, aggregate_class)
 
     def create_window_function(self, name: str, num_params: int, aggregate_class: Any) -> None:
-        """Accept a function; calling it raises ``NotSupportedError`` unless SQLite has it."""
-        self._refuse_unless_known("function", name, aggregate_class)
+        """Define a window function for reads: its class has ``value`` and ``inverse``, too."""
+        self._name("window", name, num_params, aggregate_class)
 
     def create_collation(self, name: str, callback: Callable[..., Any] | None, /) -> None:
-        """Accept a collation that SQLite has; others raise ``NotSupportedError``."""
-        self._refuse_unless_known("collation", name, callback)
+        """Define an order of texts for reads: below 0 where the first of two comes first."""
+        self._name("collation", name, 2, callback)
 
     def set_authorizer(self, authorizer_callback: Callable[..., Any] | None) -> None:
-        """Raise ``NotSupportedError``, unless it is ``None``."""
-        refused = self._unsupported("set_authorizer", "check statements before you run them")
-        if authorizer_callback is not None:
-            raise refused
+        """Ask it about all that a statement would do. ``SQLITE_IGNORE`` is for reads."""
+        self._check()
+        with self._lock:
+            self._callbacks.put("authorizer", "authorizer", "", 5, authorizer_callback)
 
     def set_progress_handler(self, progress_handler: Callable[..., Any] | None, n: int) -> None:
-        """Raise ``NotSupportedError``, unless it is ``None``."""
-        advice = "call interrupt() from another thread to end a statement"
-        refused = self._unsupported("set_progress_handler", advice)
-        if progress_handler is not None:
-            raise refused
+        """Call it after about ``n`` instructions, some hundred at least; true interrupts."""
+        self._check()
+        every = min(operator.index(n), 2**31)
+        with self._lock:
+            self._callbacks.put(
+                "progress", "progress", "", every, progress_handler if n > 0 else None
+            )
 
     def enable_load_extension(self, enable: bool, /) -> None:
         """Raise ``NotSupportedError``, unless it is false."""

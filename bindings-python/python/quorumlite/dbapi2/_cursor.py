@@ -2,26 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from .._errors import ProgrammingError
+from ._bulk import batches
 from ._frames import rows_of
 from ._result import Converters, converters_of, declared_types, described, python_row
 from ._text import statements
-from ._types import plain_types
 
 if TYPE_CHECKING:
     from typing_extensions import Self
 
-    from .._quorumlite import Row as NativeRow
-    from .._quorumlite import TransactionResult
+    from .._quorumlite import TransactionResult, Tuples
     from ._connection import Connection
     from ._statement import ManyParameters, Parameters
-
-# As many rows of `executemany` go in one write.
-_BATCH = 1000
 
 
 class Cursor:
@@ -34,17 +30,16 @@ class Cursor:
 
     _connection: Connection | None = None
     _description: tuple[tuple[Any, ...], ...] | None = None
-    _rows: Iterator[NativeRow] | None = None
+    _rows: Tuples | None = None
     _converters: Converters = None
     _counted: Iterable[TransactionResult] | None = None
     _last: TransactionResult | None = None
+    _has_run = False
     _closed = False
     _busy = False
 
     def __init__(self, connection: Connection, /) -> None:
-        from ._connection import Connection
-
-        if not issubclass(type(connection), Connection):
+        if not hasattr(type(connection), "_read_plain"):
             raise TypeError(f"Cursor() takes a Connection, not {type(connection).__name__}")
         if self._busy:
             raise _recursive()
@@ -80,6 +75,8 @@ class Cursor:
     @property
     def description(self) -> tuple[tuple[Any, ...], ...] | None:
         """A tuple of seven for each column, of which only the name is known; none without rows."""
+        if self._description is None and self._rows is not None:
+            self._description = described(self._rows.columns, self.connection._detect_types)
         return self._description
 
     @property
@@ -99,16 +96,20 @@ class Cursor:
 
         To read it is to rely on it, as with ``rowcount``.
         """
-        if self._last is None:
+        if not self._has_run:
             return None
         # Where this statement has inserted nothing it is that of an earlier one.
-        return self._last.last_insert_rowid or self.connection._last_insert_rowid()
+        own = 0 if self._last is None else self._last.last_insert_rowid
+        return own or self.connection._last_insert_rowid()
 
     def execute(self, sql: str, parameters: Parameters = (), /) -> Self:
         """Run one statement. It begins a transaction where ``isolation_level`` says so."""
         connection = self._begin()
         try:
             self._forget()
+            if (rows := connection._read_plain(sql, parameters)) is not None:
+                self._rows, self._last, self._has_run = rows, None, True
+                return self
             statement = connection._statement(sql)
             if statement.is_blank:
                 return self
@@ -116,16 +117,15 @@ class Cursor:
             with connection._lock:
                 connection._begin_for(statement)
                 result = connection._execute(statement, values)
-            rows = result.rows
-            if rows.columns:
-                detect_types = connection._detect_types
-                self._description = described(rows.columns, detect_types)
+            self._rows = rows = result._tuples()
+            if rows is not None and (detect_types := connection._detect_types):
                 declared = declared_types(connection, statement, rows)
                 self._converters = converters_of(declared, rows.columns, detect_types)
-                self._rows = iter(rows)
+            if statement.keyword in ("SELECT", "WITH"):
+                connection._has_read(sql)
             if statement.changes_rows:
                 self._counted = (result,)
-            self._last = result
+            self._last, self._has_run = result, True
         finally:
             self._busy = False
         return self
@@ -142,28 +142,13 @@ class Cursor:
             statement = connection._statement(sql)
             if statement.only_reads(connection._describe):
                 raise ProgrammingError("executemany() can only execute DML statements.")
-            items = iter(rows_of(seq_of_parameters, lambda: statement.names(connection._describe)))
-            plain = plain_types()
+            describe = connection._describe
+            items = rows_of(seq_of_parameters, lambda: statement.names(describe))
             counted: list[TransactionResult] = []
-            failure = None
             with connection._lock:
                 connection._begin_for(statement)
-                while failure is None:
-                    batch: list[Any] = []
-                    try:
-                        for item in islice(items, _BATCH):
-                            if type(item) in (tuple, list) and plain.issuperset(map(type, item)):
-                                batch.append([*item])
-                            else:
-                                batch.append(statement.bound(item, connection._describe))
-                    except Exception as error:
-                        # Those before it are written, as in SQLite.
-                        failure = error
-                    if not batch:
-                        break
+                for batch in batches(items, lambda item: statement.bound(item, describe)):
                     counted += connection._execute_batch(statement, batch)
-            if failure is not None:
-                raise failure
             if statement.changes_rows:
                 self._counted = counted
         finally:
@@ -210,7 +195,18 @@ class Cursor:
 
     def fetchone(self) -> Any:
         """Give the next row, or ``None`` after the last one."""
-        return next(self, None)
+        connection, rows = self._connection, self._rows
+        if (
+            connection is None
+            or rows is None
+            or self._busy
+            or self._converters is not None
+            or self.row_factory is not None
+            or connection.text_factory is not str
+        ):
+            return next(self, None)
+        connection._check()
+        return next(rows, None)
 
     def fetchmany(self, size: int | None = None) -> list[Any]:
         """Give the next ``size`` rows, or ``arraysize``; fewer at the end."""
@@ -224,7 +220,7 @@ class Cursor:
         try:
             rows, factory, text = self._rows or (), self.row_factory, connection.text_factory
             if text is str and self._converters is None:
-                values = [row[:] for row in rows]
+                values = list(rows)
             else:
                 values = [python_row(row, text, self._converters) for row in rows]
         finally:

@@ -38,7 +38,8 @@ def _text(value: str) -> str:
 @contextmanager
 def _reading(connection: Connection) -> Iterator[Read]:
     """Read what the open transaction sees; without one, all of one state of the database."""
-    if connection.in_transaction:
+    # Or as in `sqlite3`, statement by statement, where an authorizer has a say in them.
+    if connection.in_transaction or connection._callbacks.authorizes:
         yield lambda sql, values: connection._run(sql, values).rows
         return
     attempts = connection._node._native.attempts(

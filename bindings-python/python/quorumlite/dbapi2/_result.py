@@ -11,7 +11,7 @@ from .._errors import Error
 from ._types import PARSE_COLNAMES, PARSE_DECLTYPES, Converter, converters
 
 if TYPE_CHECKING:
-    from .._quorumlite import Row, Rows
+    from .._quorumlite import Tuples
     from ._connection import Connection
     from ._statement import Statement
 
@@ -31,7 +31,7 @@ def described(columns: Sequence[str], detect_types: int) -> tuple[tuple[Any, ...
     return tuple((name, None, None, None, None, None, None) for name in names)
 
 
-def declared_types(connection: Connection, statement: Statement, rows: Rows) -> Declared:
+def declared_types(connection: Connection, statement: Statement, rows: Tuples) -> Declared:
     """List the declared types of the columns, if the connection looks at them."""
     if not connection._detect_types & PARSE_DECLTYPES:
         return ()
@@ -57,10 +57,9 @@ def converters_of(declared: Declared, columns: Sequence[str], detect_types: int)
 
 
 def python_row(
-    row: Row, text_factory: Callable[..., Any], by_column: Converters
+    values: tuple[Any, ...], text_factory: Callable[..., Any], by_column: Converters
 ) -> tuple[Any, ...]:
     """Give the values of a row as the connection's settings have them."""
-    values: tuple[Any, ...] = row[:]
     if by_column is None:
         if text_factory is str:
             return values

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from typing import Any
 
 # None of these patterns can fail after it has begun to match, so none looks at anything twice.
 _BLANKS = re.compile(r"(?:[\s\ufeff]+|--[^\n]*|/\*[\s\S]*?(?:\*/|\Z)|;)*")
@@ -64,3 +65,41 @@ def complete_statement(statement: str) -> bool:
     """Tell whether a text ends with the end of a statement, for programs that read from people."""
     ends = [is_complete for _, is_complete in statements(statement)]
     return bool(ends) and ends[-1]
+
+
+# What may hold something that looks like a parameter, or a parameter.
+_PARAMETER = re.compile(
+    r"""'[^']*'|"[^"]*"|`[^`]*`|\[[^]]*]|--[^\n]*|/\*.*?\*/|\w[\w$]*|(\?\d*|[:@$]\w+)""", re.DOTALL
+)
+
+
+def expanded(sql: str, values: Sequence[Any] | dict[str, Any]) -> str:
+    """Write the values in the places of the parameters, for people to read."""
+    places: dict[object, int] = {}
+    last = 0
+
+    def written(match: re.Match[str]) -> str:
+        nonlocal last
+        if not (name := match[1]):
+            return match[0]
+        numbered = name[0] == "?" and name != "?"
+        place = (
+            int(name[1:])
+            if numbered
+            else places.setdefault(last if name == "?" else name, last + 1)
+        )
+        last = max(last, place)
+        try:
+            return _literal(values[name] if isinstance(values, dict) else values[place - 1])
+        except LookupError:
+            return name
+
+    return _PARAMETER.sub(written, sql) if values else sql
+
+
+def _literal(value: Any) -> str:
+    if isinstance(value, str):
+        return "'" + value.replace("'", "''") + "'"
+    if isinstance(value, int | float):
+        return str(+value).replace("nan", "NULL").replace("inf", "Inf")
+    return "NULL" if value is None else f"x'{bytes(value).hex()}'"

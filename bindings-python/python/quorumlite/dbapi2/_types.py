@@ -37,6 +37,8 @@ _MISSING = object()
 _TIMESTAMP = re.compile(r"(.*?)(?:\.(\d*))?([+-]\d\d:\d\d)?")
 # What is stored as it is.
 _PLAIN: frozenset[type] = frozenset((int, float, str, bytes, bytearray, type(None)))
+adapted_plain: set[type] = set()
+"""Those of them that have ever had an adapter."""
 
 
 def register_adapter(type: type, adapter: Adapter, /) -> None:  # noqa: A002
@@ -44,6 +46,8 @@ def register_adapter(type: type, adapter: Adapter, /) -> None:  # noqa: A002
     if not isinstance(type, _Type):
         raise TypeError(f"register_adapter() takes a type, not {type!r}")
     adapters[type, PrepareProtocol] = adapter
+    if type in _PLAIN:
+        adapted_plain.add(type)
 
 
 def register_converter(typename: str, converter: Converter, /) -> None:
@@ -81,16 +85,24 @@ def stored(value: Any, place: int | str) -> Any:
         single = scalar(value)
         if single is not value:
             return stored(single, place)
-        known = (int, float, str, bytes, bytearray, memoryview)
+        known = (int, float, str, bytes, bytearray)
         if value is not None and not isinstance(value, known):
             try:
-                return memoryview(value)
+                return contiguous(value)
             except TypeError:
                 name = type(value).__name__
                 raise ProgrammingError(
                     f"Error binding parameter {place}: type '{name}' is not supported"
                 ) from None
     return value
+
+
+def contiguous(value: Any) -> memoryview:
+    """Give the bytes of a buffer, as `sqlite3` takes them."""
+    view = memoryview(value)
+    if not view.c_contiguous:
+        raise BufferError("the underlying buffer is not C-contiguous: pass bytes(value)")
+    return view
 
 
 def DateFromTicks(ticks: float) -> datetime.date:  # noqa: N802

@@ -85,7 +85,10 @@ impl ClusterCore {
         let body = codec::encode(&proto::GroupRequest { commands: commands.clone(), timeout_ms });
         let local = || async {
             let room = self.consensus.room(bytes, 0).await;
-            self.consensus.propose_together(commands.clone(), room).await
+            self.consensus
+                .propose_together(commands.clone().into(), room)
+                .await
+                .map(|few| few.into_vec())
         };
         let request = Request::new(Method::ExecuteGroup, body);
         self.on_leader(false, deadline, request, local, |body| {
@@ -122,7 +125,10 @@ impl ClusterCore {
         if !accepted.is_empty() {
             let proposed = async {
                 let room = self.consensus.room(bytes, 0).await;
-                self.consensus.propose_together(accepted, room).await
+                self.consensus
+                    .propose_together(accepted.into(), room)
+                    .await
+                    .map(|few| few.into_vec())
             };
             let (me, at) = ((self.node_id(), ""), deadline(timeout_ms));
             let proposed = self.unless_replaced(me, Method::ExecuteGroup, at, proposed).await;

@@ -89,7 +89,12 @@ impl ClusterCore {
                         classify(local().await)
                     };
                     match self
-                        .unless_replaced((&id, &address), request.method, deadline, asked)
+                        .unless_replaced(
+                            (&id, &address),
+                            request.method,
+                            deadline,
+                            std::pin::pin!(asked),
+                        )
                         .await
                     {
                         Some(Ok(attempt)) => attempt,

@@ -58,7 +58,7 @@ impl ClusterCore {
         self.query_local(statement, deadline, cancel, kept).await
     }
 
-    /// Reads this node's database, off the runtime's threads. If this is dropped, the read ends.
+    /// Reads this node's database, off the runtime's threads unless it ends at once. If this is dropped, the read ends.
     /// `kept` is dropped when it has ended.
     pub(crate) async fn query_local(
         &self,
@@ -67,6 +67,13 @@ impl ClusterCore {
         cancel: &Cancel,
         kept: impl Send + 'static,
     ) -> Result<(Rows, u64)> {
+        // A task that does nothing but read must let others run.
+        tokio::task::coop::consume_budget().await;
+        let readers = self.consensus.database().readers();
+        let left = deadline.saturating_duration_since(Instant::now());
+        if let Some(answer) = readers.read_quickly(&statement, left, cancel) {
+            return Ok(answer);
+        }
         let work = move |readers: &Readers, cancel: &Cancel, place| {
             readers.read(&statement, deadline, cancel, place)
         };

@@ -220,7 +220,8 @@ impl ClusterCore {
             self.consensus.propose(command, room).await
         };
         let (me, at) = ((self.node_id(), ""), deadline(request.timeout_ms));
-        let proposed = self.unless_replaced(me, Method::Execute, at, proposed).await;
+        let proposed =
+            self.unless_replaced(me, Method::Execute, at, std::pin::pin!(proposed)).await;
         let results = proposed.ok_or_else(replaced)?.map_err(|_| too_late())???;
         Ok(codec::encode(&codec::results_to_proto(&results)))
     }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use tokio::time::error::Elapsed;
 use tokio::time::timeout_at;
 
+use crate::boxed::{Boxed, boxed};
 use crate::cluster::ClusterCore;
 use crate::config::Role;
 use crate::error::Error;
@@ -55,7 +56,7 @@ impl ClusterCore {
             answer => return Some(answer),
         }
         // Apart, as it is rare: else each call would be larger by it.
-        let replaced = Box::pin(self.replaced(leader, address, method));
+        let replaced = self.replaced(leader, address, method);
         tokio::select! {
             biased;
             answer = timeout_at(deadline.into(), answer) => Some(answer),
@@ -64,27 +65,29 @@ impl ClusterCore {
     }
 
     /// Returns when another node leads and `leader` will not answer any more.
-    async fn replaced(&self, leader: &str, address: &str, method: Method) {
-        let mut watch = self.consensus.watch_leader();
-        let mut silent = false;
-        while self.consensus.leader().is_none_or(|now| now == leader) {
-            silent = self.consensus.silence().is_none_or(|silence| silence >= SILENT);
-            watch.changed(Instant::now() + SILENT).await;
-        }
-        if silent && leader != self.node_id() {
-            return;
-        }
-        let since = Instant::now();
-        // A read would begin again elsewhere.
-        while method == Method::Query || since.elapsed() < LAST_ANSWER {
-            if leader != self.node_id() {
-                let sign = tokio::time::timeout(SIGN_OF_LIFE, self.ping(address, leader)).await;
-                if !matches!(sign, Ok(Some(_))) {
-                    return;
-                }
+    fn replaced<'a>(&'a self, leader: &'a str, address: &'a str, method: Method) -> Boxed<'a, ()> {
+        boxed(async move {
+            let mut watch = self.consensus.watch_leader();
+            let mut silent = false;
+            while self.consensus.leader().is_none_or(|now| now == leader) {
+                silent = self.consensus.silence().is_none_or(|silence| silence >= SILENT);
+                watch.changed(Instant::now() + SILENT).await;
             }
-            tokio::time::sleep(SIGN_OF_LIFE).await;
-        }
+            if silent && leader != self.node_id() {
+                return;
+            }
+            let since = Instant::now();
+            // A read would begin again elsewhere.
+            while method == Method::Query || since.elapsed() < LAST_ANSWER {
+                if leader != self.node_id() {
+                    let sign = tokio::time::timeout(SIGN_OF_LIFE, self.ping(address, leader)).await;
+                    if !matches!(sign, Ok(Some(_))) {
+                        return;
+                    }
+                }
+                tokio::time::sleep(SIGN_OF_LIFE).await;
+            }
+        })
     }
 
     /// A connection that `node_id` had made to this node has ended. If it leads, and its process has ended

@@ -68,6 +68,7 @@ impl Turns {
 pub(crate) struct Turn {
     core: Arc<ClusterCore>,
     turn: u64,
+    given: Instant,
     /// What the transaction reads must include this log index.
     pub(crate) index: u64,
 }
@@ -76,6 +77,11 @@ impl Turn {
     /// Names it in the commit.
     pub(crate) fn number(&self) -> u64 {
         self.turn
+    }
+
+    /// Whether a commit is likely to come before its end.
+    pub(crate) fn has_time_left(&self) -> bool {
+        self.given.elapsed() < TURN * 19 / 20
     }
 
     /// The commit was answered, which has ended it.
@@ -100,7 +106,7 @@ impl ClusterCore {
         let patience = patience.clamp(ON_THE_WAY, PATIENCE);
         let deadline = now + patience.min(deadline.saturating_duration_since(now) / 2);
         let turn = getrandom::u64().unwrap_or_default().max(1);
-        let mut waiting = Turn { core: self.clone(), turn, index: 0 };
+        let mut waiting = Turn { core: self.clone(), turn, given: now, index: 0 };
         let request = proto::TurnRequest {
             turn,
             node_id: self.node_id().to_owned(),
@@ -110,7 +116,7 @@ impl ClusterCore {
         let body = codec::encode(&request);
         let given = self.index_from_leader(deadline, Method::TakeTurn, body, local).await;
         match given.map_err(read_error) {
-            Ok(index) => waiting.index = index,
+            Ok(index) => (waiting.index, waiting.given) = (index, Instant::now()),
             Err(e) if e.kind() == ErrorKind::Timeout || e.retryable() => return Ok(None),
             Err(e) => return Err(e),
         }

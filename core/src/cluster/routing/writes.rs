@@ -1,12 +1,13 @@
 //! Writes: carried out once, by whoever leads.
 
-use std::future::Future;
+use std::pin::pin;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::leader::{Request, maybe_applied, passes, remaining_ms};
+use super::write_identity::WriteIdentity;
+use crate::boxed::{Boxed, boxed};
 use crate::cluster::ClusterCore;
 use crate::consensus::codec;
 use crate::error::{Effect, Error, ErrorKind, Result};
@@ -55,6 +56,7 @@ impl ClusterCore {
         })
     }
 
+    /// What only some writes wait for is boxed: this future is made anew for each, as large as the largest that it holds.
     async fn commit_once(
         &self,
         statements: &[Statement],
@@ -71,33 +73,23 @@ impl ClusterCore {
         self.preflight(statements.iter().map(|s| s.sql.as_str()), deadline).await?;
         self.check_not_missed()?;
         let identity = self.identities.begin();
-        let body = || {
-            codec::encode(&proto::ExecuteRequest {
-                command: Some(identity.command(statements, steps, key)),
-                timeout_ms: remaining_ms(deadline),
-                turn,
-            })
-        };
-        let local = || async {
-            let room = self.consensus.room(bytes, turn).await;
-            self.consensus.propose(identity.command(statements, steps, key), room).await?
-        };
-        if !self.leads() {
-            return self.execute_anywhere(false, deadline, body(), local).await;
+        let write = Write { identity, statements, steps, key, bytes, turn, deadline };
+        let mut unknown = false;
+        if self.leads() {
+            let (me, proposed) = ((self.node_id(), ""), pin!(self.propose(&write)));
+            unknown = match self.unless_replaced(me, Method::Execute, deadline, proposed).await {
+                None => true,
+                Some(Ok(Err(e))) if passes(&e) => e.effect() == Effect::Unknown,
+                Some(Ok(result)) => return result,
+                Some(Err(_)) => return Err(maybe_applied("the write was not committed in time")),
+            };
         }
-        let me = (self.node_id(), "");
-        let proposed = self.unless_replaced(me, Method::Execute, deadline, local()).await;
-        let Some(result) = proposed else {
-            return self.execute_anywhere(true, deadline, body(), local).await;
-        };
-        match result {
-            Ok(Err(e)) if passes(&e) => {
-                let unknown = e.effect() == Effect::Unknown;
-                self.execute_anywhere(unknown, deadline, body(), local).await
-            }
-            Ok(result) => result,
-            Err(_) => Err(maybe_applied("the write was not committed in time")),
-        }
+        self.execute_anywhere(&write, unknown).await
+    }
+
+    async fn propose(&self, write: &Write<'_>) -> Result<Vec<ExecuteResult>> {
+        let room = self.consensus.room(write.bytes, write.turn).await;
+        self.consensus.propose(write.command(), room).await?
     }
 
     /// Compiles what was not compiled before, off the runtime's threads.
@@ -117,35 +109,57 @@ impl ClusterCore {
         database.check_time_for_all(texts)
     }
 
-    async fn compile(&self, unknown: Vec<(u64, String)>, deadline: Instant) -> Result<()> {
-        let database = self.consensus.database().clone();
-        let patience = PREFLIGHT + PREFLIGHT_TEXT.saturating_mul(unknown.len() as u32);
-        let (begin, begun) = oneshot::channel();
-        let compiled =
-            blocking::run(move || database.preflight(&unknown, deadline, || _ = begin.send(())));
-        // What goes before it does not count; where its turn does not come, the other side says so.
-        _ = begun.await;
-        match tokio::time::timeout(patience, compiled).await {
-            Ok(Ok(result)) => result,
-            Ok(Err(e)) => Err(Error::closed().with_source(e)),
-            Err(_) => Err(too_complex()),
-        }
+    fn compile(&self, unknown: Vec<(u64, String)>, deadline: Instant) -> Boxed<'_, Result<()>> {
+        boxed(async move {
+            let database = self.consensus.database().clone();
+            let patience = PREFLIGHT + PREFLIGHT_TEXT.saturating_mul(unknown.len() as u32);
+            let (begin, begun) = oneshot::channel();
+            let compiled = blocking::run(move || {
+                database.preflight(&unknown, deadline, || _ = begin.send(()))
+            });
+            // What goes before it does not count; where its turn does not come, the other side says so.
+            _ = begun.await;
+            match tokio::time::timeout(patience, compiled).await {
+                Ok(Ok(result)) => result,
+                Ok(Err(e)) => Err(Error::closed().with_source(e)),
+                Err(_) => Err(too_complex()),
+            }
+        })
     }
 
-    async fn execute_anywhere<Fut>(
-        &self,
+    /// `unknown`: it may have been applied already.
+    fn execute_anywhere<'a>(
+        &'a self,
+        write: &'a Write<'_>,
         unknown: bool,
-        deadline: Instant,
-        body: Bytes,
-        local: impl Fn() -> Fut,
-    ) -> Result<Vec<ExecuteResult>>
-    where
-        Fut: Future<Output = Result<Vec<ExecuteResult>>>,
-    {
-        self.on_leader(unknown, deadline, Request::new(Method::Execute, body), local, |body| {
+    ) -> Boxed<'a, Result<Vec<ExecuteResult>>> {
+        let body = codec::encode(&proto::ExecuteRequest {
+            command: Some(write.command()),
+            timeout_ms: remaining_ms(write.deadline),
+            turn: write.turn,
+        });
+        let (request, local) =
+            (Request::new(Method::Execute, body), move || boxed(self.propose(write)));
+        boxed(self.on_leader(unknown, write.deadline, request, local, |body| {
             codec::results_from_proto(codec::decode(body, "the result of a write")?)
-        })
-        .await
+        }))
+    }
+}
+
+/// A command, however often it is sent.
+struct Write<'a> {
+    identity: WriteIdentity,
+    statements: &'a [Statement],
+    steps: &'a [Step],
+    key: Option<&'a Key>,
+    bytes: usize,
+    turn: u64,
+    deadline: Instant,
+}
+
+impl Write<'_> {
+    fn command(&self) -> proto::Command {
+        self.identity.command(self.statements, self.steps, self.key)
     }
 }
 

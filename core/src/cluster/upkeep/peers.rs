@@ -49,6 +49,12 @@ impl Peers {
 }
 
 impl ClusterCore {
+    /// Of the members that answered when they were last asked.
+    pub(crate) fn longest_round_trip(&self) -> Duration {
+        let answers = self.peers.answers.lock();
+        answers.values().flatten().map(|answer| answer.round_trip).max().unwrap_or_default()
+    }
+
     /// Asks all other members how they are.
     pub(in crate::cluster) async fn ask_peers(&self) {
         let others = self.consensus.members().into_iter().filter(|m| m.node_id != self.node_id());

@@ -53,7 +53,12 @@ fn bind_positional(
     let wrong_number = |expected: usize| {
         format!("the statement takes {expected} parameters, {} were given", values.len())
     };
-    let is_plain = (1..=expected).all(|i| prepared.parameter_name(i).is_none());
+    // SQLite goes through all names to find one.
+    const FEW: usize = 16;
+    let is_plain = (1..=expected).all(|i| match prepared.parameter_name(i) {
+        None => true,
+        Some(name) => expected <= FEW && name.starts_with('?'),
+    });
     let names = if is_plain { Vec::new() } else { names(prepared, expected)? };
     let Some(name) = names.iter().find_map(|name| bare(*name)) else {
         if values.len() != expected {

@@ -23,7 +23,7 @@ use rusqlite::{Connection, Statement, StatementStatus};
 use crate::sqlite::{error, memory};
 
 /// Instructions from one look at the budget to the next.
-const INSTRUCTIONS_PER_TICK: i32 = 1000;
+pub(in crate::sqlite) const INSTRUCTIONS_PER_TICK: i32 = 1000;
 
 /// What one command may use unless the content says otherwise: some seconds.
 pub(in crate::sqlite) const DEFAULT_STEPS: u64 = 250_000_000;

@@ -70,6 +70,11 @@ pub(crate) fn location(error: &Error) -> Option<(usize, &str)> {
 }
 
 impl Carried {
+    /// Whether the statements after it may read or write tables that they would leave alone without it.
+    pub(in crate::sqlite) fn reaches_more_tables(self) -> bool {
+        self == Carried::ForeignKeys(true)
+    }
+
     /// Lets it hold from here on, until the command ends.
     ///
     /// # Errors

@@ -91,6 +91,8 @@ impl Verdict {
 pub(in crate::sqlite) struct Running<'a> {
     pub conn: &'a Connection,
     pub index: u64,
+    /// Its place within that entry, from 0.
+    pub slot: usize,
     pub timestamp_us: i64,
     pub command: &'a Command,
     /// Somebody may ask for `changes()`.

@@ -226,6 +226,9 @@ fn step_all(
             values.push(line);
             Ok(())
         })?;
+    if columns.is_empty() && values.is_empty() {
+        return Ok((Rows::default(), 0));
+    }
     // The names too: a table may have long ones, and each result holds them.
     size += columns.iter().map(|name| VALUE_SIZE + name.len()).sum::<usize>();
     if size > result_limit {
@@ -283,7 +286,8 @@ fn step_each(
 
     // From compiling on: what ANALYZE compiles without samples does not count the rows that it would
     // run over with them, and writes past its memory if it gets them.
-    let _sampling = (role == Role::Writer && keyword.eq_ignore_ascii_case("ANALYZE")).then(|| {
+    let analyzes = role == Role::Writer && keyword.eq_ignore_ascii_case("ANALYZE");
+    let _sampling = analyzes.then(|| {
         conn.flush_prepared_statement_cache();
         Sampling::begin(conn)
     });
@@ -318,7 +322,7 @@ fn step_each(
     let _allowance = Allowance::running(role == Role::Writer);
     #[cfg(unix)]
     let _temporary = TemporaryFiles::of(conn);
-    if role == Role::Writer && analyze::is_of_all_tables(sql) {
+    if analyzes && analyze::is_of_all_tables(sql) {
         user.pause();
         analyze::all_tables(conn).map_err(fail)?;
         return Ok(Columns::default());
@@ -360,8 +364,9 @@ fn step_each(
     }
     if role == Role::Writer {
         user.pause();
+        let defines = names || keyword.eq_ignore_ascii_case("ALTER");
         let mut refusal = names::check(conn, &user, &columns)?;
-        if refusal.is_none() && shadow::may_concern(sql) {
+        if refusal.is_none() && defines && shadow::may_concern(sql) {
             refusal = shadow::check(conn).map_err(Failure::Node)?;
         }
         if refusal.is_none() && keyword.eq_ignore_ascii_case("ALTER") {
@@ -373,7 +378,7 @@ fn step_each(
         if let Some(error) = refusal {
             return Err(Failure::Statement(error));
         }
-        if ["CREATE", "ALTER"].iter().any(|word| keyword.eq_ignore_ascii_case(word)) {
+        if defines {
             external_content::check(conn)?;
         }
     }
@@ -381,6 +386,9 @@ fn step_each(
 }
 
 pub(in crate::sqlite) fn columns(prepared: &rusqlite::Statement<'_>) -> rusqlite::Result<Columns> {
+    if prepared.column_count() == 0 {
+        return Ok(Columns::default());
+    }
     let name = |name: &str| catalog::restored(name).unwrap_or_else(|| name.to_string());
     let names = (0..prepared.column_count()).map(|i| prepared.column_name(i).map(name));
     let names = names.collect::<rusqlite::Result<Vec<String>>>()?;

@@ -28,3 +28,4 @@ pub(super) mod settings;
 pub(super) mod step;
 pub(super) mod undone;
 pub(super) mod writer;
+pub(super) mod written;

@@ -1,5 +1,6 @@
 //! Applying a transaction that was tried: every statement runs again, at its place in the log, and must show
-//! its caller what it showed him then. Otherwise nothing of it is applied.
+//! its caller what it showed him then. Otherwise nothing of it is applied. A read is left out where the log itself says
+//! that it would ([`Step::holds_after`]).
 //!
 //! So what is committed is what its caller saw, as if he had been alone: transactions are strictly
 //! serializable, by their places in the log.
@@ -77,6 +78,9 @@ impl Running<'_> {
                 return Ok(Err(error));
             }
             number += usize::from(carried(statement).is_none());
+            if self.slot == 0 && step.holds_after.is_some_and(|last| last == index - 1) {
+                continue;
+            }
             // On trial it had no effect, whatever it had done until it failed.
             let fails = step.seen.error.is_some();
             if fails {

@@ -36,12 +36,15 @@ pub(crate) struct Step {
     pub seen: Seen,
     /// The tables that it reads and writes, for messages.
     pub tables: Vec<String>,
+    /// Of a statement that only reads: a log index up to which nobody has written what it depends on. Where the transaction is the
+    /// very next command, it does not run again.
+    pub holds_after: Option<u64>,
 }
 
 impl Step {
     /// The size that counts towards limits, in bytes: no less than it takes in a message.
     pub(crate) fn size(&self) -> usize {
-        96 + self.tables.iter().map(|table| table.len() + 6).sum::<usize>()
+        108 + self.tables.iter().map(|table| table.len() + 6).sum::<usize>()
     }
 
     /// Whether something is taken back within the transaction.

@@ -9,6 +9,7 @@ use rusqlite::{Connection, ffi};
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::sqlite::apply::brake::RolledBack;
+use crate::sqlite::apply::carried::{Carried, carried};
 use crate::sqlite::apply::command::{Command, CommandResult, Outcome, Running, Verdict};
 use crate::sqlite::apply::compile;
 use crate::sqlite::apply::halt::ApplyMark;
@@ -393,11 +394,12 @@ impl Writer {
                 EntryKind::Commands { timestamp_us, commands } => {
                     applied.timestamp_us = applied.timestamp_us.max(*timestamp_us);
                     answers.reserve(commands.len());
+                    self.shared.written.lock().note(at.index, commands);
                     for (slot, command) in commands.iter().enumerate() {
                         let verdict = voided.as_ref().or_else(|| doomed.get(&(i, slot)));
                         let now = levels::time_at(applied.level(), applied.timestamp_us);
                         self.mark.command(Some(at.index));
-                        let outcome = self.command(at.index, now, command, verdict)?;
+                        let outcome = self.command((at.index, slot), now, command, verdict)?;
                         self.mark.command(None);
                         match outcome {
                             // What refused the command is there once this entry is applied; an
@@ -485,7 +487,7 @@ impl Writer {
 
     fn command(
         &mut self,
-        index: u64,
+        (index, slot): (u64, usize),
         timestamp_us: i64,
         command: &Command,
         verdict: Option<&Verdict>,
@@ -533,6 +535,7 @@ impl Writer {
         let running = Running {
             conn,
             index,
+            slot,
             timestamp_us,
             command,
             uses_changes,
@@ -621,7 +624,11 @@ impl Writer {
                 .any(|w| word.eq_ignore_ascii_case(w))
         };
         // Savepoints have no text.
-        let is_simple = |s: &Statement| s.sql.is_empty() || simple(first_keyword(&s.sql));
+        let is_simple = |s: &Statement| {
+            s.sql.is_empty()
+                || simple(first_keyword(&s.sql))
+                || matches!(carried(s), Some(Carried::LastInsertRowid(_)))
+        };
         if !of_each_text(&command.statements).all(is_simple) {
             self.shared.preflight.forget();
             self.references |= command.mentions("references");

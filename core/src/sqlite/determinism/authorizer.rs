@@ -13,6 +13,7 @@ use std::ptr;
 
 use rusqlite::{Connection, ffi};
 
+use crate::callbacks::Action;
 use crate::error::Error;
 use crate::sqlite::determinism::questions::Questions;
 use crate::sqlite::determinism::refusals::{
@@ -21,6 +22,8 @@ use crate::sqlite::determinism::refusals::{
 use crate::sqlite::determinism::seen::Seen;
 use crate::sqlite::determinism::{full_text, pragmas, tables};
 use crate::sqlite::error;
+use crate::sqlite::read::calling::Calling;
+use crate::sqlite::read::catalog;
 use crate::sqlite::text::{identifier, tokens};
 
 /// What a connection is for.
@@ -59,7 +62,8 @@ thread_local! {
     static EXPLAINS: Cell<bool> = const { Cell::new(false) };
     static STAGE: Cell<Stage> = const { Cell::new(Stage::Internal) };
     static DENIAL: RefCell<Option<Error>> = const { RefCell::new(None) };
-    static SEEN: RefCell<Seen> = const { RefCell::new(Seen::new()) };
+    /// None while nothing was compiled, as for most writes.
+    static SEEN: RefCell<Option<Box<Seen>>> = const { RefCell::new(None) };
 }
 
 /// While it lives, what this thread compiles is a user's and is checked.
@@ -69,7 +73,7 @@ impl UserStatement {
     /// `keyword` is the word with which the statement begins.
     pub(in crate::sqlite) fn begin(keyword: &str) -> Self {
         DENIAL.take();
-        SEEN.replace(Seen::new());
+        SEEN.take();
         IS_DML.set(is_one_of(keyword, &["INSERT", "REPLACE", "UPDATE", "DELETE", "WITH"]));
         MOVES_PAGES.set(is_one_of(keyword, &["DROP"]));
         CHECKS_ROWS.set(is_one_of(keyword, &["ALTER"]));
@@ -95,17 +99,17 @@ impl UserStatement {
 
     /// The table that the statement created from a SELECT.
     pub(in crate::sqlite) fn created_from_select(&self) -> Option<String> {
-        SEEN.with_borrow_mut(|seen| if seen.selects { seen.created.take() } else { None })
+        SEEN.with_borrow_mut(|seen| seen.as_mut().filter(|seen| seen.selects)?.created.take())
     }
 
     /// The tables and views for whose columns the statement asked, in lower case.
-    pub(in crate::sqlite) fn asked_columns(&self) -> BTreeSet<String> {
-        SEEN.with_borrow_mut(|seen| std::mem::take(&mut seen.asked))
+    pub(in crate::sqlite) fn asked_columns(&self) -> Option<BTreeSet<String>> {
+        SEEN.with_borrow_mut(|seen| Some(std::mem::take(&mut seen.as_mut()?.asked)))
     }
 
     /// The tables of which the statement reads a column that is called like them.
-    pub(in crate::sqlite) fn named_like_tables(&self) -> BTreeSet<String> {
-        SEEN.with_borrow_mut(|seen| std::mem::take(&mut seen.named_like_tables))
+    pub(in crate::sqlite) fn named_like_tables(&self) -> Option<BTreeSet<String>> {
+        SEEN.with_borrow_mut(|seen| Some(std::mem::take(&mut seen.as_mut()?.named_like_tables)))
     }
 
     /// Why the statement was refused, if it was.
@@ -235,10 +239,20 @@ unsafe fn authorize(role: Role, code: c_int, names: [*const c_char; 4]) -> c_int
         return ffi::SQLITE_IGNORE;
     }
     if role == Role::Writer {
-        SEEN.with_borrow_mut(|seen| seen.note(&request));
+        SEEN.with_borrow_mut(|seen| seen.get_or_insert_default().note(&request));
         tables::note(code, &request.first);
     }
     match check(role, stage, &request) {
+        Ok(()) if Calling::is_active() => {
+            let restored = catalog::restored(&request.first);
+            let first = restored.as_deref().unwrap_or(&request.first);
+            Calling::authorize(&Action {
+                code,
+                names: [(!names[0].is_null()).then_some(first), request.second.as_deref()],
+                database: request.database.as_deref(),
+                on_behalf_of: on_behalf_of.as_deref(),
+            })
+        }
         Ok(()) => ffi::SQLITE_OK,
         Err(denial) => {
             // The first reason is the one nearest to what the user wrote.

@@ -16,7 +16,7 @@ use crate::sqlite::apply::command::transaction_lost;
 use crate::sqlite::apply::execute::Failure;
 use crate::sqlite::determinism::authorizer::UserStatement;
 use crate::sqlite::determinism::bm25;
-use crate::sqlite::text::{first_keyword, identifier, tokens};
+use crate::sqlite::text::{first_keyword, identifier, mentions, tokens};
 use crate::sqlite::{error, internal};
 
 /// Under which a connection keeps where its next cursor's number lies.
@@ -141,6 +141,7 @@ pub(in crate::sqlite) fn may_set_options(sql: &str) -> bool {
     let writes = ["INSERT", "REPLACE", "WITH"];
     let keyword = first_keyword(sql);
     writes.iter().any(|word| keyword.eq_ignore_ascii_case(word))
+        && mentions(sql, "rank")
         && tokens(sql).filter_map(identifier).any(|name| name.eq_ignore_ascii_case("rank"))
 }
 
@@ -158,10 +159,9 @@ pub(super) unsafe fn note_read(table: *const c_char) {
 /// Whether `user`'s statement, which was just compiled, reads the column of an index that is called like it. It needs
 /// a connection that remembered nothing when its command began.
 pub(in crate::sqlite) fn may_tell(conn: &Connection, user: &UserStatement) -> Result<bool> {
-    let names = user.named_like_tables();
-    if names.is_empty() {
+    let Some(names) = user.named_like_tables().filter(|names| !names.is_empty()) else {
         return Ok(false);
-    }
+    };
     user.pause();
     let sql = "SELECT 1 FROM sqlite_schema WHERE name = ?1 COLLATE NOCASE AND type = 'table' AND rootpage = 0";
     let found = names.iter().try_fold(false, |found, name| {

@@ -33,10 +33,9 @@ pub(in crate::sqlite) fn check(
             return Ok(Some(refusal(&format!("the new table {table}"))));
         }
     }
-    let asked = user.asked_columns();
-    if asked.is_empty() {
+    let Some(asked) = user.asked_columns().filter(|asked| !asked.is_empty()) else {
         return Ok(None);
-    }
+    };
     for view in views(conn).map_err(Failure::Node)? {
         if asked.contains(&view.to_ascii_lowercase()) && drawn(&columns_of(conn, &view)?) {
             return Ok(Some(refusal(&format!("the view {view}"))));

@@ -9,6 +9,7 @@ use crate::sqlite::determinism::authorizer::{Request, is_one_of};
 use crate::sqlite::determinism::pragmas;
 
 /// What a write did that has to be looked at once it has run.
+#[derive(Default)]
 pub(super) struct Seen {
     /// The table that it creates, and whether from a SELECT.
     pub(super) created: Option<String>,
@@ -25,15 +26,6 @@ const ASKED: u64 = 250;
 const KEPT: u64 = 4;
 
 impl Seen {
-    pub(super) const fn new() -> Self {
-        Seen {
-            created: None,
-            selects: false,
-            asked: BTreeSet::new(),
-            named_like_tables: BTreeSet::new(),
-        }
-    }
-
     pub(super) fn note(&mut self, request: &Request<'_>) {
         match request.code {
             ffi::SQLITE_CREATE_TABLE => {

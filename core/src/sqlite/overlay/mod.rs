@@ -13,6 +13,7 @@
 //! comparison at its commit (`apply/replay.rs`) would refuse it.
 
 pub(super) mod changed;
+pub(super) mod footprint;
 pub(super) mod trial;
 pub(super) mod vfs;
 pub(super) mod wal_index;

@@ -1,11 +1,11 @@
 //! [`Trial`]: a connection on which transactions are tried, one after the other.
 
-use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 
 use rusqlite::{Connection, ffi};
 
+use crate::callbacks::Callbacks;
 use crate::error::{Error, ErrorKind, Result};
 use crate::sqlite::apply::budget::Budget;
 use crate::sqlite::apply::carried::{Carried, carried};
@@ -26,8 +26,12 @@ use crate::sqlite::error::Failure;
 use crate::sqlite::internal;
 use crate::sqlite::overlay::changed::Changed;
 use crate::sqlite::overlay::vfs;
+use crate::sqlite::overlay::wal_index::LogState;
+use crate::sqlite::program::Program;
+use crate::sqlite::read::calling::{Calling, Influence, Purpose};
 use crate::sqlite::read::catalog;
-use crate::sqlite::text::{first_keyword, only_statement, trim};
+use crate::sqlite::read::quick::SMALL;
+use crate::sqlite::text::{first_keyword, only_statement, trim, verb};
 use crate::statement::Statement;
 
 /// Statements of which is remembered what they touch: few enough that all of them are still compiled.
@@ -42,17 +46,43 @@ pub(crate) struct Tried {
     pub writes: bool,
     /// What it reads and writes.
     pub tables: Arc<Tables>,
+    /// Of a query, which leaves nothing behind: the steps that it took.
+    pub query_steps: Option<u64>,
+    /// What the session's callbacks had to do with it.
+    pub influence: Influence,
+}
+
+impl Tried {
+    /// Of one that SQLite has not run.
+    fn not_run(outcome: Result<StatementOutcome>, writes: bool) -> Tried {
+        Tried {
+            outcome,
+            writes,
+            tables: Arc::default(),
+            query_steps: None,
+            influence: Influence::None,
+        }
+    }
+}
+
+/// What is known of a statement that was compiled. SQLite tells only then.
+struct Compiled {
+    tables: Arc<Tables>,
+    /// Looked at when it comes for the second time.
+    is_brief: Option<bool>,
 }
 
 /// See the module's documentation.
 pub(in crate::sqlite) struct Trial {
     conn: Connection,
     changed: Changed,
-    /// By the text of a statement that was compiled with this schema. SQLite tells only then.
-    touched: HashMap<String, Arc<Tables>>,
+    /// By the text of a statement that was compiled with this schema.
+    touched: foldhash::HashMap<String, Compiled>,
     /// What the connection remembers: the version of the schema, the number of the planner's statistics, and how
     /// SQL was read. None where it may remember what was rolled back.
     schema: Option<(i64, u64, Switches)>,
+    /// The state on which that was found, and the steps that a command may use there.
+    state: Option<(LogState, u64)>,
     /// Of the open transaction.
     undone: Undone,
     /// Foreign keys are checked or not as the transaction has it: what is compiled goes with that.
@@ -73,13 +103,14 @@ impl Trial {
         changed: Changed,
         must_end: impl FnMut() -> bool + Send + 'static,
     ) -> Result<Trial> {
-        let prepare = |conn: &mut Connection| vfs::index_of(conn)?.copy(reader);
+        let prepare = |conn: &mut Connection| vfs::index_of(conn)?.copy(reader).map(drop);
         let conn = connection::open_trial(path, prepare, must_end)?;
         Ok(Trial {
             conn,
             changed,
-            touched: HashMap::new(),
+            touched: Default::default(),
             schema: None,
+            state: None,
             undone: Undone::default(),
             switched_keys: false,
             virtual_tables: true,
@@ -93,8 +124,30 @@ impl Trial {
     /// # Errors
     /// This node's own; the connection is of no use then.
     pub(in crate::sqlite) fn begin(&mut self, reader: &Connection, statistics: u64) -> Result<()> {
-        vfs::index_of(&mut self.conn)?.copy(reader)?;
+        let state = vfs::index_of(&mut self.conn)?.copy(reader)?;
         internal::run(&self.conn, "BEGIN IMMEDIATE")?;
+        match (self.schema, &self.state) {
+            (Some((_, known, switches)), Some((before, _)))
+                if known == statistics && before.is_same(&state) =>
+            {
+                switches.put_into_force(&self.conn)?
+            }
+            _ => {
+                self.follow_schema(statistics)?;
+                self.state = Some((state, settings::write_steps(&self.conn)?));
+            }
+        }
+        self.undone = Undone::default();
+        if std::mem::take(&mut self.switched_keys) {
+            self.conn.flush_prepared_statement_cache();
+            self.touched.clear();
+        }
+        self.steps = self.state.map_or(0, |(_, steps)| steps / 2);
+        execute::reset_connection_state(&self.conn, true)
+    }
+
+    /// Forgets what is not true of the open transaction any more.
+    fn follow_schema(&mut self, statistics: u64) -> Result<()> {
         let version = internal::with(&self.conn, "PRAGMA schema_version", |s| {
             s.query_row([], |row| row.get(0))
         })?;
@@ -112,13 +165,7 @@ impl Trial {
             self.touched.clear();
             self.virtual_tables = database::has_virtual_tables(&self.conn)?;
         }
-        self.undone = Undone::default();
-        if std::mem::take(&mut self.switched_keys) {
-            self.conn.flush_prepared_statement_cache();
-            self.touched.clear();
-        }
-        self.steps = settings::write_steps(&self.conn)? / 2;
-        execute::reset_connection_state(&self.conn, true)
+        Ok(())
     }
 
     /// Takes everything back.
@@ -142,23 +189,44 @@ impl Trial {
         &mut self,
         statement: &Statement,
         only_reads: bool,
+        callbacks: &Callbacks,
         context: CommandContext,
     ) -> Result<Tried, Failure> {
+        if let Some(rowid @ Carried::LastInsertRowid(_)) = carried(statement) {
+            rowid.apply(&self.conn).map_err(Failure::Node)?;
+            return Ok(Tried::not_run(Ok(StatementOutcome::default()), false));
+        }
         let sql = &statement.sql;
         let forgets = self.undone.is_due(statement);
         if forgets {
             self.touched.clear();
         }
-        let is_compiled = sql.len() <= CACHED_SQL && self.touched.contains_key(sql);
-        let run = || self.run_here(statement, only_reads, forgets, context);
+        let is_compiled =
+            sql.len() <= CACHED_SQL && self.touched.contains_key(sql) && callbacks.is_empty();
+        let is_brief = self.is_brief(statement) && !callbacks.watches();
+        let run = || self.run_here(statement, only_reads, callbacks, forgets, context);
         // The thread may be anybody's, and compiling takes much of its stack.
-        if is_compiled { execute::with_stack(run) } else { compile::with_deep_stack(run) }
+        if is_compiled || is_brief {
+            execute::with_stack(run)
+        } else {
+            compile::with_deep_stack(run)
+        }
+    }
+
+    /// Whether it is known that `statement` ends at once.
+    pub(in crate::sqlite) fn is_brief(&self, statement: &Statement) -> bool {
+        let is_known = || {
+            self.touched.get(&statement.sql).is_some_and(|known| known.is_brief == Some(true))
+                || matches!(carried(statement), Some(Carried::LastInsertRowid(_)))
+        };
+        self.schema.is_some() && statement.size() <= SMALL && is_known()
     }
 
     fn run_here(
         &mut self,
         statement: &Statement,
         only_reads: bool,
+        callbacks: &Callbacks,
         forgets: bool,
         context: CommandContext,
     ) -> Result<Tried, Failure> {
@@ -169,13 +237,19 @@ impl Trial {
             compile::forget_all(&self.conn)?;
         }
         let gathering = Gathering::begin();
-        let writes = writes(&self.conn, statement);
+        let is_query = is_query(&statement.sql);
+        let writes = !is_query && writes(&self.conn, statement);
         if writes && only_reads {
-            let outcome = Err(refusals::write_in_query());
-            return Ok(Tried { outcome, writes, tables: Arc::default() });
+            return Ok(Tried::not_run(Err(refusals::write_in_query()), writes));
         }
-        internal::run(&self.conn, "SAVEPOINT quorumlite_statement").map_err(Failure::Node)?;
-        let outcome = run_whole(&self.conn, statement, self.virtual_tables);
+        let may_leave_something = !is_query || self.virtual_tables;
+        if may_leave_something {
+            internal::run(&self.conn, "SAVEPOINT quorumlite_statement").map_err(Failure::Node)?;
+        }
+        let purpose = if is_query { Purpose::TryQuery } else { Purpose::TryOther };
+        let run = || run_whole(&self.conn, statement, self.virtual_tables);
+        let (outcome, influence) = Calling::run(&self.conn, callbacks, purpose, run);
+        let query_steps = is_query.then(|| self.steps.saturating_sub(Budget::left()));
         self.steps = Budget::left();
         let outcome = match outcome {
             Ok(outcome) => Ok(outcome),
@@ -188,19 +262,28 @@ impl Trial {
             Err(Failure::Statement(error)) if self.conn.is_autocommit() || Budget::was_close() => {
                 return Err(Failure::Statement(error));
             }
+            Err(Failure::Statement(error)) if !may_leave_something => Err(error),
             Err(Failure::Statement(error)) => {
                 compile::roll_back_to(&self.conn, "ROLLBACK TO quorumlite_statement")
                     .map_err(Failure::Node)?;
                 Err(error)
             }
         };
-        internal::run(&self.conn, "RELEASE quorumlite_statement").map_err(Failure::Node)?;
+        if may_leave_something {
+            internal::run(&self.conn, "RELEASE quorumlite_statement").map_err(Failure::Node)?;
+        }
         if writes {
             let cached = internal::status(&self.conn, ffi::SQLITE_DBSTATUS_CACHE_USED);
             let cached = usize::try_from(cached.map_err(Failure::Node)?).unwrap_or_default();
             self.changed.set(cached.saturating_sub(TRIAL_CACHE << 10));
         }
         let tables = self.tables(&statement.sql, gathering.end());
+        if influence == Influence::Masked {
+            compile::forget_all(&self.conn)?;
+        }
+        if influence != Influence::None || callbacks.watches() {
+            self.touched.clear();
+        }
         if switches_keys(statement) {
             self.switched_keys = true;
             self.touched.clear();
@@ -215,7 +298,7 @@ impl Trial {
             self.schema = None;
         }
         self.undone.ran(statement, outcome.is_err());
-        Ok(Tried { outcome, writes, tables })
+        Ok(Tried { outcome, writes, tables, query_steps, influence })
     }
 
     /// To compile something on it.
@@ -247,9 +330,16 @@ impl Trial {
             if self.touched.len() >= REMEMBERED {
                 self.touched.clear();
             }
-            self.touched.insert(sql.to_string(), Arc::new(tables));
+            let tables = Arc::new(tables);
+            self.touched
+                .insert(sql.to_string(), Compiled { tables: tables.clone(), is_brief: None });
+            return tables;
         }
-        self.touched.get(sql).cloned().unwrap_or_default()
+        let Some(known) = self.touched.get_mut(sql) else { return Arc::default() };
+        let is_brief =
+            || sql.len() <= SMALL && Program::of(&self.conn, sql).is_some_and(|p| p.is_brief);
+        known.is_brief.get_or_insert_with(is_brief);
+        known.tables.clone()
     }
 }
 
@@ -263,6 +353,12 @@ fn switches_keys(statement: &Statement) -> bool {
     matches!(carried(statement), Some(Carried::ForeignKeys(_)))
         || (first_keyword(&statement.sql).eq_ignore_ascii_case("PRAGMA")
             && statement.sql.to_ascii_lowercase().contains("defer_foreign_keys"))
+}
+
+/// Whether `sql` only reads rows, also where it does not compile.
+fn is_query(sql: &str) -> bool {
+    let verb = verb(sql);
+    ["SELECT", "VALUES"].iter().any(|word| verb.eq_ignore_ascii_case(word))
 }
 
 /// Whether a statement may write, as far as it compiles.

@@ -90,12 +90,13 @@ impl WalIndex {
     }
 
     /// Copies the index that `reader` uses, which holds a read transaction since before this call. Nothing
-    /// may be read through this copy meanwhile.
+    /// may be read through this copy meanwhile. Says which state that is.
     ///
     /// # Errors
     /// This node's own.
-    pub(super) fn copy(&mut self, reader: &Connection) -> Result<()> {
-        self.copy_state(reader, &LogState::of(reader)?)
+    pub(super) fn copy(&mut self, reader: &Connection) -> Result<LogState> {
+        let state = LogState::of(reader)?;
+        self.copy_state(reader, &state).map(|()| state)
     }
 
     /// As [`WalIndex::copy`], of a `state` in which the log was since `reader` holds its transaction.
@@ -120,16 +121,21 @@ impl WalIndex {
             return Ok(());
         }
         let log = SALTS.map(|i| header[i]);
-        let from = match self.copied {
-            Some((same, frame)) if same == log && frame <= last => region_of(frame.max(1)),
+        let known = match self.copied {
+            Some((same, frame)) if same == log && frame == last => return Ok(()),
+            Some((same, frame)) if same == log && frame < last => frame,
             _ => 0,
         };
-        for i in from..=region_of(last) {
+        for i in region_of(known + 1)..=region_of(last) {
             let source = shared.region(i)?;
             self.region(i);
-            let skipped = if i == 0 { CHECKPOINT.end } else { 0 };
-            for (own, word) in self.regions[i].iter().zip(source).skip(skipped) {
-                own.store(word.load(Ordering::Relaxed), Ordering::Relaxed);
+            // The numbers of the new frames, and all of the hash table.
+            let word_after =
+                |frame: u32| (frame + FEWER).saturating_sub(i as u32 * FRAMES).min(FRAMES) as usize;
+            for words in [word_after(known)..word_after(last), FRAMES as usize..WORDS] {
+                for (own, word) in self.regions[i][words.clone()].iter().zip(&source[words]) {
+                    own.store(word.load(Ordering::Relaxed), Ordering::Relaxed);
+                }
             }
         }
         self.copied = Some((log, last));

@@ -2,6 +2,7 @@
 
 use rusqlite::Connection;
 
+use crate::callbacks::Callbacks;
 use crate::error::Result;
 use crate::sqlite::apply::budget::Budget;
 use crate::sqlite::apply::compile::{reload_schema, with_deep_stack};
@@ -10,6 +11,7 @@ use crate::sqlite::apply::foreign_keys;
 use crate::sqlite::determinism::authorizer::{Role, UserStatement};
 use crate::sqlite::error::Failure;
 use crate::sqlite::memory::Allowance;
+use crate::sqlite::read::calling::{Calling, Purpose};
 use crate::sqlite::read::catalog;
 use crate::sqlite::text::{after_blanks, first_keyword, split_first};
 use crate::statement::Rows;
@@ -69,8 +71,13 @@ pub(crate) fn first_statement(sql: &str) -> (&str, &str) {
 pub(in crate::sqlite) fn describe(
     conn: &Connection,
     sql: &str,
+    callbacks: &Callbacks,
     role: Role,
 ) -> Result<StatementInfo, Failure> {
+    Calling::run(conn, callbacks, Purpose::Compile, || compile(conn, sql, role)).0
+}
+
+fn compile(conn: &Connection, sql: &str, role: Role) -> Result<StatementInfo, Failure> {
     let (first, tail) = first_statement(sql);
     if first.is_empty() {
         return Ok(StatementInfo::without_rows(""));

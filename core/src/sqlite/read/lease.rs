@@ -17,23 +17,25 @@ use crate::sqlite::read::readers::Readers;
 use crate::sqlite::read::running::Running;
 use crate::sync::Mutex;
 
-/// Interrupts the statement of one lease, and no later one.
-struct Interrupt {
-    handle: Arc<InterruptHandle>,
-    armed: Mutex<bool>,
+/// While it lives, what ends a lease interrupts its statement; never a later one.
+struct Armed {
+    handle: Arc<Mutex<Option<Arc<InterruptHandle>>>>,
+    _listening: Listening,
 }
 
-impl Interrupt {
-    fn fire(&self) {
-        // Held meanwhile: once it is disarmed nothing arrives any more.
-        let armed = self.armed.lock();
-        if *armed {
-            self.handle.interrupt();
-        }
+impl Armed {
+    fn new(reader: &Reader, cancel: &Cancel) -> Armed {
+        let handle = Arc::new(Mutex::new(Some(reader.handle.clone())));
+        let armed = handle.clone();
+        // Locked meanwhile: once the handle is taken out nothing arrives any more.
+        let fire = move || armed.lock().iter().for_each(|handle| handle.interrupt());
+        Armed { handle, _listening: cancel.listen(Arc::new(fire)) }
     }
+}
 
-    fn disarm(&self) {
-        *self.armed.lock() = false;
+impl Drop for Armed {
+    fn drop(&mut self) {
+        self.handle.lock().take();
     }
 }
 
@@ -73,20 +75,36 @@ impl Readers {
             analyze::reload(&reader.conn)?;
             reader.switches = switches;
         }
-        let interrupt =
-            Arc::new(Interrupt { handle: reader.handle.clone(), armed: Mutex::new(true) });
-        let listening = cancel.listen({
-            let interrupt = interrupt.clone();
-            Arc::new(move || interrupt.fire())
-        });
-        Ok(Lease {
+        let armed = Some(Armed::new(&reader, &cancel));
+        Ok(Lease { armed, reader, _running: running, turn, deadline: Cell::new(deadline), cancel })
+    }
+
+    /// An idle connection that `fits`, if one can be had without waiting, for what ends too soon to be interrupted.
+    pub(super) fn try_lease(
+        &self,
+        fits: impl Fn(&Reader) -> bool,
+        deadline: Instant,
+        cancel: &Cancel,
+    ) -> Option<Lease<'_>> {
+        let shared = &*self.0;
+        let switches = Switches(shared.switches.load(Ordering::Acquire));
+        let mut pool = shared.pool.lock();
+        if pool.gates > 0 || pool.closed || cancel.ended() || Running::is_active() {
+            return None;
+        }
+        let at = pool.idle.iter().rposition(|idle| idle.switches == switches && fits(idle))?;
+        let reader = pool.idle.remove(at);
+        pool.running += 1;
+        pool.leased += 1;
+        pool.most_leased = pool.most_leased.max(pool.leased);
+        drop(pool);
+        Some(Lease {
+            armed: None,
             reader,
-            interrupt,
-            listening,
-            _running: running,
-            turn,
+            _running: Running::begin(deadline, cancel),
+            turn: Turn { shared, has_connection: true },
             deadline: Cell::new(deadline),
-            cancel,
+            cancel: cancel.clone(),
         })
     }
 
@@ -101,9 +119,8 @@ impl Readers {
 
 /// A connection, while one read has it.
 pub(super) struct Lease<'a> {
+    armed: Option<Armed>,
     pub(super) reader: Reader,
-    interrupt: Arc<Interrupt>,
-    listening: Listening,
     _running: Running,
     // After the connection, which is closed before its turn ends: under a gate the file may be
     // replaced.
@@ -115,18 +132,16 @@ pub(super) struct Lease<'a> {
 impl Lease<'_> {
     /// Puts the connection back into the pool.
     pub(super) fn give_back(self) {
-        let Lease { reader, interrupt, listening, turn, .. } = self;
+        let Lease { reader, armed, turn, .. } = self;
         // Nobody may interrupt the next read by what was to end this one.
-        drop(listening);
-        interrupt.disarm();
+        drop(armed);
         turn.give_back(reader);
     }
 
     /// Keeps the connection beyond this call, until [`Readers::let_go`] is given it.
     pub(super) fn keep(self) -> Reader {
-        let Lease { reader, interrupt, listening, turn, .. } = self;
-        drop(listening);
-        interrupt.disarm();
+        let Lease { reader, armed, turn, .. } = self;
+        drop(armed);
         // It stays in the count.
         std::mem::forget(turn);
         reader

@@ -1,5 +1,6 @@
 //! Reading: a pool of connections that answer queries beside the writer, and who may use them when.
 
+pub(super) mod calling;
 pub(super) mod catalog;
 pub(super) mod counted;
 pub(super) mod describe;
@@ -7,7 +8,8 @@ pub(super) mod gate;
 mod lease;
 mod pool;
 pub(super) mod queue;
+pub(super) mod quick;
 pub(super) mod readers;
-mod running;
+pub(super) mod running;
 pub(super) mod snapshot;
 pub(super) mod stream;

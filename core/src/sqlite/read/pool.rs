@@ -17,8 +17,10 @@ use crate::sqlite::error;
 use crate::sqlite::overlay::changed::AllChanged;
 use crate::sqlite::overlay::trial::Trial;
 use crate::sqlite::read::queue::Queue;
+use crate::sqlite::read::quick::Quick;
 use crate::sqlite::read::running::{PROGRESS_INSTRUCTIONS, Running};
 use crate::sqlite::storage::file_names::FileNames;
+use crate::statement::Statement;
 use crate::sync::{Condvar, Mutex, MutexGuard};
 
 /// A transaction that was begun so shortly before is likely to end while a gate waits.
@@ -55,7 +57,10 @@ pub(super) struct Shared {
     pub(super) opening: Mutex<()>,
     /// The files that connections must find.
     pub(super) names: OnceLock<Arc<FileNames>>,
+    pub(super) quick: Quick,
     pub(super) reads: Queue,
+    /// Of the reads, those that may wait for callbacks.
+    pub(super) calling: Queue,
     pub(super) streams: Queue,
     pub(super) snapshots: Queue,
     /// What transactions on trial have changed.
@@ -113,6 +118,13 @@ pub(super) struct Reader {
     pub(super) handle: Arc<InterruptHandle>,
     /// Those that are in force on it.
     pub(super) switches: Switches,
+}
+
+impl Reader {
+    /// Whether it is known that trying `statement` on it ends at once.
+    pub(super) fn is_brief(&self, statement: &Statement) -> bool {
+        self.trial.as_ref().is_some_and(|trial| trial.is_brief(statement))
+    }
 }
 
 impl Shared {

@@ -8,17 +8,21 @@ use std::time::{Duration, Instant};
 
 use rusqlite::Connection;
 
+use crate::callbacks::Callbacks;
 use crate::cancel::Cancel;
 use crate::error::{Error, ErrorKind};
 use crate::sqlite::apply::execute;
 use crate::sqlite::apply::settings::Switches;
+use crate::sqlite::determinism::analyze;
 use crate::sqlite::determinism::authorizer::Role;
 use crate::sqlite::error::Failure;
 use crate::sqlite::overlay::changed::AllChanged;
+use crate::sqlite::read::calling::{Calling, Influence, Purpose};
 use crate::sqlite::read::counted::Counted;
 use crate::sqlite::read::describe::{StatementInfo, describe};
 use crate::sqlite::read::pool::{Pool, Shared};
 use crate::sqlite::read::queue::{Place, Queue};
+use crate::sqlite::read::quick::Quick;
 use crate::sqlite::storage::file_names::FileNames;
 use crate::statement::{Rows, Statement};
 use crate::sync::{Condvar, Mutex};
@@ -63,7 +67,9 @@ impl Readers {
             max_idle: places,
             opening: Mutex::default(),
             names: OnceLock::new(),
+            quick: Quick::new(),
             reads: Queue::new(places),
+            calling: Queue::new(places.div_ceil(2)),
             streams: Queue::new(places),
             snapshots: Queue::new(places * SNAPSHOTS_PER_PLACE),
             all_changed: AllChanged::default(),
@@ -95,7 +101,7 @@ impl Readers {
 
     /// A place among the reads, if none waits for one and no gate holds reads back.
     pub(crate) fn try_place(&self) -> Option<Place> {
-        if self.0.pool.lock().gates > 0 {
+        if self.0.pool.lock().gates > 0 || Calling::is_active() {
             return None;
         }
         self.0.reads.try_place()
@@ -106,7 +112,19 @@ impl Readers {
     /// # Errors
     /// `Busy` (`BUSY_READ_QUEUE`) once `deadline` has passed.
     pub(crate) async fn place(&self, deadline: Instant) -> crate::Result<Place> {
-        self.0.reads.place(deadline).await.ok_or_else(|| {
+        self.place_in(&self.0.reads, deadline).await
+    }
+
+    /// What a read with callbacks needs before its place: they may wait for other reads, which must find room.
+    ///
+    /// # Errors
+    /// As [`Readers::place`].
+    pub(crate) async fn calling_place(&self, deadline: Instant) -> crate::Result<Place> {
+        self.place_in(&self.0.calling, deadline).await
+    }
+
+    async fn place_in(&self, queue: &Queue, deadline: Instant) -> crate::Result<Place> {
+        queue.place(deadline).await.ok_or_else(|| {
             Error::new(
                 ErrorKind::Busy,
                 "BUSY_READ_QUEUE",
@@ -147,12 +165,26 @@ impl Readers {
         cancel: &Cancel,
         place: Place,
     ) -> crate::Result<(Rows, u64)> {
+        let begun = Instant::now();
+        let answer =
+            self.read_by(|conn| execute::read(conn, statement), deadline, cancel, place)?;
+        self.0.quick.took(statement, begun.elapsed());
+        Ok(answer)
+    }
+
+    fn read_by(
+        &self,
+        read: impl Fn(&Connection) -> Result<Rows, Failure>,
+        deadline: Instant,
+        cancel: &Cancel,
+        place: Place,
+    ) -> crate::Result<(Rows, u64)> {
         let mut interrupted = false;
         loop {
             let lease = self.lease(deadline, cancel)?;
             // Loaded before the read begins: its snapshot is at least as new.
             let applied = self.0.applied.load(Ordering::Acquire);
-            match execute::read(&lease.reader.conn, statement) {
+            match read(&lease.reader.conn) {
                 Ok(rows) => {
                     lease.give_back();
                     drop(place);
@@ -167,20 +199,29 @@ impl Readers {
         }
     }
 
-    /// As [`Readers::read`], with what `last_insert_rowid()` and its like answer.
+    /// As [`Readers::read`], with what `last_insert_rowid()` and its like answer, and with what it may call.
     ///
     /// # Errors
     /// As [`Readers::read`].
-    pub(crate) fn read_counted(
+    pub(crate) fn read_for_session(
         &self,
         statement: &Statement,
         counted: Counted,
+        callbacks: &Callbacks,
         deadline: Instant,
         cancel: &Cancel,
         place: Place,
     ) -> crate::Result<(Rows, u64)> {
         let _counting = counted.begin();
-        self.read(statement, deadline, cancel, place)
+        let read = |conn: &Connection| {
+            let (rows, influence) =
+                Calling::run(conn, callbacks, Purpose::Read, || execute::read(conn, statement));
+            if influence == Influence::Masked {
+                analyze::reload(conn).map_err(Failure::Node)?;
+            }
+            rows
+        };
+        self.read_by(read, deadline, cancel, place)
     }
 
     /// What a statement takes and gives.
@@ -190,11 +231,12 @@ impl Readers {
     pub(crate) fn describe(
         &self,
         sql: &str,
+        callbacks: &Callbacks,
         deadline: Instant,
         cancel: &Cancel,
     ) -> crate::Result<StatementInfo> {
         self.with_connection(deadline, cancel, |conn| {
-            describe(conn, sql, Role::Reader).map_err(Failure::into_error)
+            describe(conn, sql, callbacks, Role::Reader).map_err(Failure::into_error)
         })
     }
 

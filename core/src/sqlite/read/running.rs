@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::time::{Duration, Instant};
 
 use crate::cancel::Cancel;
+use crate::sqlite::read::calling::Calling;
 
 /// Virtual machine instructions between two looks: few, since one of them may take long.
 pub(super) const PROGRESS_INSTRUCTIONS: i32 = 200;
@@ -22,7 +23,7 @@ struct Read {
 }
 
 /// While it lives, what SQLite does on this thread is one read.
-pub(super) struct Running {
+pub(crate) struct Running {
     /// The caller's code may be called while a read runs, and read as well.
     before: Option<Read>,
 }
@@ -49,10 +50,21 @@ impl Running {
         });
     }
 
+    /// Whether this thread is within a read.
+    pub(super) fn is_active() -> bool {
+        RUNNING.with_borrow(Option::is_some)
+    }
+
+    /// As [`Running::must_end`], without asking anybody.
+    pub(crate) fn has_ended() -> bool {
+        let has_ended = |read: &Read| Instant::now() >= read.deadline || read.cancel.ended();
+        RUNNING.with_borrow(|read| read.as_ref().is_some_and(has_ended))
+    }
+
     /// Whether the read of this thread must end.
     pub(super) fn must_end() -> bool {
         match RUNNING.with_borrow_mut(|read| read.as_mut().map_or(Look::GoOn, Read::look)) {
-            Look::GoOn => false,
+            Look::GoOn => Calling::interrupts(),
             Look::End => true,
             Look::Ask(cancel) => {
                 cancel.ask();

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use rusqlite::Connection;
 
+use crate::callbacks::Callbacks;
 use crate::cancel::{Cancel, Listening};
 use crate::error::{Error, ErrorKind, Result};
 use crate::sqlite::apply::execute;
@@ -24,6 +25,7 @@ use crate::sqlite::overlay::trial::{Trial, Tried};
 use crate::sqlite::overlay::vfs;
 use crate::sqlite::overlay::wal_index::LogState;
 use crate::sqlite::read::describe::{StatementInfo, describe};
+use crate::sqlite::read::lease::Lease;
 use crate::sqlite::read::pool::{LastUsed, Reader};
 use crate::sqlite::read::queue::Place;
 use crate::sqlite::read::readers::{Readers, SNAPSHOTS_PER_PLACE};
@@ -127,11 +129,31 @@ impl Readers {
         cancel: &Cancel,
         place: Place,
     ) -> Result<Snapshot> {
+        let held = self.register(cancel);
+        let lease = self.lease_for(trial, deadline, &held.cancel)?;
+        self.hold(held, lease, trial, place)
+    }
+
+    /// As [`Readers::snapshot`] for a trial that begins with `first`, on a thread that must not wait. None unless a connection is
+    /// at hand that knows the statement to be brief.
+    pub(crate) fn try_snapshot(
+        &self,
+        first: &Statement,
+        deadline: Instant,
+        cancel: &Cancel,
+    ) -> Option<Snapshot> {
+        let place = self.0.snapshots.try_place()?;
+        let held = self.register(cancel);
+        let lease = self.try_lease(|reader| reader.is_brief(first), deadline, &held.cancel)?;
+        self.hold(held, lease, true, place).ok()
+    }
+
+    fn register(&self, cancel: &Cancel) -> Arc<Held> {
         let cancel = Cancel::child([cancel, &self.0.closing]);
         // Loaded before the state is taken, which is at least as new.
         let index = self.0.applied.load(Ordering::Acquire);
         let used = LastUsed::new(Mutex::new(Some(Instant::now())));
-        let held = Arc::new_cyclic(|held: &Weak<Held>| {
+        Arc::new_cyclic(|held: &Weak<Held>| {
             let held = held.clone();
             let wake: Arc<dyn Fn() + Send + Sync> = Arc::new(move || {
                 if let Some(held) = held.upgrade() {
@@ -151,8 +173,16 @@ impl Readers {
                 guests: Mutex::default(),
                 leave: Cancel::new(),
             }
-        });
-        let mut lease = self.lease_for(trial, deadline, &cancel)?;
+        })
+    }
+
+    fn hold(
+        &self,
+        held: Arc<Held>,
+        mut lease: Lease<'_>,
+        trial: bool,
+        place: Place,
+    ) -> Result<Snapshot> {
         match self.begin(&mut lease.reader, trial) {
             Ok(log) => {
                 // Nobody else has set it.
@@ -250,12 +280,21 @@ impl Snapshot {
         &self,
         statement: &Statement,
         only_reads: bool,
+        callbacks: &Callbacks,
         (timestamp_us, seed): (i64, u64),
         deadline: Instant,
         cancel: &Cancel,
     ) -> Result<Tried> {
         let context = CommandContext { timestamp_us, seed };
-        self.on_trial(deadline, cancel, |trial| trial.run(statement, only_reads, context))
+        self.on_trial(deadline, cancel, |trial| {
+            trial.run(statement, only_reads, callbacks, context)
+        })
+    }
+
+    /// Whether [`Snapshot::run`] is sure to end at once, and may be called on this thread.
+    pub(crate) fn is_brief(&self, statement: &Statement) -> bool {
+        let state = self.0.state.try_lock().filter(|_| !Running::is_active());
+        matches!(state.as_deref(), Some(State::Held(lent)) if lent.reader.is_brief(statement))
     }
 
     /// What a statement takes and gives.
@@ -265,6 +304,7 @@ impl Snapshot {
     pub(crate) fn describe(
         &self,
         sql: &str,
+        callbacks: &Callbacks,
         deadline: Instant,
         cancel: &Cancel,
     ) -> Result<StatementInfo> {
@@ -273,7 +313,7 @@ impl Snapshot {
                 Some(trial) => (trial.connection(), Role::Writer),
                 None => (&reader.conn, Role::Reader),
             };
-            match describe(conn, sql, role) {
+            match describe(conn, sql, callbacks, role) {
                 Err(Failure::Statement(error)) => Ok(Err(error)),
                 Err(Failure::Node(error)) => Err(Failure::Node(error)),
                 Ok(info) => Ok(Ok(info)),

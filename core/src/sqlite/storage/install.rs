@@ -10,6 +10,7 @@ use crate::host::descriptors::open_above;
 use crate::sqlite::apply::meta::Applied;
 use crate::sqlite::apply::settings::Switches;
 use crate::sqlite::apply::writer::Writer;
+use crate::sqlite::apply::written::Written;
 use crate::sqlite::database::{self, disk_error};
 use crate::sqlite::determinism::analyze;
 use crate::sqlite::storage::checkpoint::Checkpointer;
@@ -144,6 +145,7 @@ impl Writer {
         (self.conn, self.applied, self.recent) = (Some(conn), applied, recent);
         self.switches = Switches::default();
         self.publish_settings()?;
+        *shared.written.lock() = Written::after(self.applied.index());
         shared.publish_applied(&self.applied);
         self.publish_halted();
         Ok(())

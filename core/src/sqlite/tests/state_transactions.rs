@@ -33,7 +33,7 @@ pub(super) fn begin(db: &Database) -> Result<Snapshot> {
 const AT: (i64, u64) = (1_700_000_000_000_000, 7);
 
 pub(super) fn run(snapshot: &Snapshot, statement: &Statement) -> Result<Tried> {
-    snapshot.run(statement, false, AT, soon(), &Cancel::new())
+    snapshot.run(statement, false, &Default::default(), AT, soon(), &Cancel::new())
 }
 
 fn integer(snapshot: &Snapshot, sql: &str) -> i64 {
@@ -52,7 +52,7 @@ fn step((statement, tried): (&Statement, &Tried)) -> Step {
         },
         Err(error) => Seen { error: Some(digest_error(error)), ..Seen::default() },
     };
-    Step { act: Act::Run, timestamp_us: AT.0, seed: AT.1, seen, tables: Vec::new() }
+    Step { act: Act::Run, timestamp_us: AT.0, seed: AT.1, seen, ..Step::default() }
 }
 
 fn transaction(index: u64, statements: Vec<Statement>, steps: Vec<Step>) -> Command {
@@ -580,6 +580,7 @@ fn replicas_plan_alike_after_a_change_of_the_schema() {
         "INSERT INTO log SELECT t.k, u.k FROM t, u WHERE t.b = u.b",
     ];
     let unseen = Step {
+        holds_after: None,
         act: Act::Run,
         timestamp_us: AT.0,
         seed: AT.1,
@@ -659,5 +660,26 @@ fn names_that_would_be_drawn_are_refused_on_trial() {
     for sql in ["CREATE TABLE x AS SELECT * FROM v", "PRAGMA table_info(v)"] {
         let error = run(&snapshot, &sql.into()).unwrap().outcome.unwrap_err();
         assert_eq!(error.code(), "SQL_DUPLICATE_COLUMNS", "{sql}");
+    }
+}
+
+/// The read has seen what no replica finds: the transaction goes through exactly where it is left out.
+#[test]
+fn a_read_is_left_out_only_in_the_very_next_command_after_the_index_that_it_names() {
+    let mut r = Replica::new();
+    r.apply(entry(1, vec![command(1, 1, 0, &["CREATE TABLE t(a)"])]));
+    for (index, holds_after, is_first, commits) in [
+        (2, Some(1), true, true),
+        (3, Some(2), false, false),
+        (4, Some(2), true, false),
+        (5, Some(5), true, false),
+        (6, None, true, false),
+    ] {
+        let seen = Seen { rows: Some([0; 16]), ..Seen::default() };
+        let steps = vec![Step { seen, holds_after, ..Step::default() }];
+        let mut commands = vec![command(1, index, 0, &["INSERT INTO t VALUES (1)"])];
+        let slot = usize::from(!is_first);
+        commands.insert(slot, transaction(index, vec!["SELECT a FROM t".into()], steps));
+        assert_eq!(r.apply(entry(index, commands))[slot].is_ok(), commits, "at {index}");
     }
 }

@@ -1,7 +1,9 @@
 //! Interactive transactions: they see what they wrote, commit what they saw, and hold nobody up.
 
+mod at_once;
 mod compared;
 mod savepoints;
+mod unwritten;
 use std::time::{Duration, Instant};
 
 use quorumlite::{

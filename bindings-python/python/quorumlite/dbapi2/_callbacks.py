@@ -1,0 +1,192 @@
+"""`Callbacks`: what the SQL of one connection may call, and how `sqlite3` reports its failures."""
+
+from __future__ import annotations
+
+import operator
+from collections.abc import Callable
+from threading import get_ident
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+
+from .. import _quorumlite
+from .._errors import DataError, Error, OperationalError, ProgrammingError
+from ._constants import SQLITE_DENY, SQLITE_TOOBIG
+from ._types import contiguous
+
+if TYPE_CHECKING:
+    from .._quorumlite import NativeNode, NativeSession, Operation, Relay
+
+_T = TypeVar("_T")
+
+# SQLite's limits.
+_LONGEST_NAME = 255
+_MOST_ARGUMENTS = 127
+
+_shows_tracebacks = False
+# The functions that SQL has: the same in all nodes of a process.
+_built_in: set[bytes] = set()
+
+
+def enable_callback_tracebacks(flag: bool, /) -> None:
+    """Hand the exceptions of callbacks to ``sys.unraisablehook``, which prints them."""
+    global _shows_tracebacks
+    _shows_tracebacks = bool(flag)
+
+
+def report(error: Exception, callback: object) -> None:
+    """Show what a callback has raised, where that is wanted."""
+    if _shows_tracebacks:
+        _quorumlite.unraisable(error, callback)
+
+
+class _Callback(NamedTuple):
+    kind: str
+    name: str
+    number: int
+    """Of its arguments, or of the instructions between its calls."""
+    call: Callable[..., Any]
+
+
+class Callbacks:
+    """They run on the thread that waits for the statement, as those of `sqlite3` do."""
+
+    def __init__(self, node: NativeNode, session: NativeSession) -> None:
+        self._node, self._session = node, session
+        self._by_key: dict[object, _Callback] = {}
+        self._relay: Relay | None = None
+        self._serving: int | None = None
+
+    def name(self, kind: str, name: str, arity: int, call: Callable[..., Any] | None) -> None:
+        """Define a function or a collation, or remove it."""
+        if not isinstance(name, str):
+            raise TypeError(f"the name must be str, not {type(name).__name__}")
+        folded = str.encode(name).lower()
+        if b"\0" in folded:
+            raise ValueError("embedded null character")
+        if len(folded) > _LONGEST_NAME or not -1 <= operator.index(arity) <= _MOST_ARGUMENTS:
+            raise (ProgrammingError if kind == "window" else OperationalError)(
+                f"Error creating {name}: a name has up to {_LONGEST_NAME} bytes, and a function "
+                f"up to {_MOST_ARGUMENTS} arguments, or -1 for any number"
+            )
+        # Tools define again what SQL has here: it would never be called.
+        if kind == "collation" or not self._is_built_in(folded):
+            self.put((kind == "collation", folded, arity), kind, name, arity, call)
+
+    def _is_built_in(self, function: bytes) -> bool:
+        if not _built_in:
+            names = "SELECT CAST(lower(name) AS BLOB) FROM pragma_function_list"
+            _built_in.update(
+                row[0] for row in self._node.query_wait(names, None, "none", None, None)
+            )
+        return function in _built_in
+
+    def put(
+        self, key: object, kind: str, name: str, number: int, call: Callable[..., Any] | None
+    ) -> None:
+        """Put a callback in the place of the one with this key; none only removes that."""
+        if call is not None and not callable(call):
+            raise TypeError("parameter must be callable")
+        self.check_outside()
+        self._by_key.pop(key, None)
+        if call is not None:
+            self._by_key[key] = _Callback(kind, name, number, call)
+        all_ = [(c.kind, c.name, c.number, i) for i, c in enumerate(self._by_key.values())]
+        relay = self._session.set_callbacks(all_)
+        self._relay = relay if all_ else None
+
+    @property
+    def authorizes(self) -> bool:
+        """Whether there is an authorizer."""
+        return "authorizer" in self._by_key
+
+    def check_outside(self) -> None:
+        """Refuse a callback what would wait for its own statement."""
+        if self._serving is not None and self._serving == get_ident():
+            raise ProgrammingError(
+                "a callback cannot use the connection whose statement has called it: use another "
+                "connection"
+            )
+
+    def wait(self, operation: Operation[_T]) -> _T:
+        """Wait for a statement, and carry out its calls meanwhile."""
+        relay = self._relay
+        if relay is None or operation.done:
+            return operation.wait()
+        calls = _Calls(relay, list(self._by_key.values()))
+        self._serving = get_ident()
+        try:
+            relay.watch(operation)
+            while not operation.done:
+                if (call := relay.take()) is not None:
+                    calls.answer(*call)
+        except BaseException:
+            operation.cancel()
+            relay.fail("interrupted")
+            raise
+        finally:
+            self._serving = None
+        try:
+            return operation.wait()
+        except Error as error:
+            raise calls.reported(error) from calls.failure
+
+
+class _Calls:
+    """Those of one statement."""
+
+    def __init__(self, relay: Relay, callbacks: list[_Callback]) -> None:
+        self._relay, self._callbacks = relay, callbacks
+        self._groups: dict[int, Any] = {}
+        self._windows: set[int] = set()
+        self.failure: Exception | None = None
+
+    def answer(self, number: int, method: str, group: int, arguments: tuple[Any, ...]) -> None:
+        kind, _, _, call = self._callbacks[number]
+        message = "user-defined function raised exception"
+        try:
+            if not method:
+                self._relay.answer(_RESULTS.get(kind, _value)(call(*arguments)))
+                return
+            message = "user-defined aggregate's '{}' method not defined"
+            find = self._groups.pop if method == "finalize" else self._groups.get
+            bound = call if method == "__init__" else getattr(find(group), method)
+            message = "user-defined aggregate's '{}' method raised error"
+            result = bound(*arguments)
+            if method == "__init__":
+                self._groups[group] = result
+            elif method == "value":
+                self._windows.add(group)
+            self._relay.answer(_value(result) if method in ("value", "finalize") else None)
+        except Exception as error:
+            report(error, call)
+            if method == "finalize" and group in self._windows:
+                # SQLite has all its values.
+                self._relay.answer(None)
+            else:
+                self.failure = self.failure or error
+                self._relay.fail(message.format(method))
+
+    def reported(self, error: Error) -> Exception:
+        """Give what `sqlite3` raises where the statement has failed so."""
+        if isinstance(self.failure, MemoryError):
+            return MemoryError()
+        if isinstance(self.failure, OverflowError):
+            return DataError(
+                "string or blob too big",
+                kind="Sql",
+                code="SQLITE_TOOBIG",
+                sqlite_code=SQLITE_TOOBIG,
+            )
+        return error
+
+
+def _value(result: Any) -> Any:
+    if result is None or isinstance(result, int | float | str | bytes):
+        return result
+    return contiguous(result)
+
+
+_RESULTS: dict[str, Callable[[Any], Any]] = {
+    "collation": lambda order: max(-1, min(1, operator.index(order))),
+    "authorizer": lambda code: code if isinstance(code, int) and 0 <= code <= 2 else SQLITE_DENY,
+    "progress": bool,
+}

@@ -1,0 +1,47 @@
+//! [`Tuples`]: the rows of a session's answer as PEP 249 has them.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use pyo3::prelude::*;
+use pyo3::types::PyTuple;
+use quorumlite::TransactionResult;
+
+use crate::calls::converting;
+use crate::rows::tuple_of;
+
+/// Goes through the rows of an answer, each a plain tuple.
+#[pyclass(frozen, module = "quorumlite._quorumlite")]
+pub(crate) struct Tuples {
+    result: Arc<TransactionResult>,
+    next: AtomicUsize,
+}
+
+impl Tuples {
+    pub(crate) fn new(result: Arc<TransactionResult>) -> Tuples {
+        Tuples { result, next: AtomicUsize::new(0) }
+    }
+}
+
+#[pymethods]
+impl Tuples {
+    #[getter]
+    fn columns<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyTuple>> {
+        converting(py, || PyTuple::new(py, self.result.rows().columns().iter()))
+    }
+
+    #[getter]
+    fn declared_types<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyTuple>> {
+        let types: Vec<_> = self.result.rows().declared_types().collect();
+        converting(py, || PyTuple::new(py, types))
+    }
+
+    fn __iter__(slf: PyRef<'_, Self>) -> PyRef<'_, Self> {
+        slf
+    }
+
+    fn __next__<'py>(&self, py: Python<'py>) -> PyResult<Option<Bound<'py, PyTuple>>> {
+        let row = self.result.rows().values().get(self.next.fetch_add(1, Ordering::Relaxed));
+        row.map(|values| tuple_of(py, values)).transpose()
+    }
+}

@@ -1,0 +1,29 @@
+"""What calls give back passes for data classes, though importing the package makes none."""
+
+import dataclasses
+import pickle
+import subprocess
+import sys
+
+import pytest
+import quorumlite
+from quorumlite import ContentHash
+
+
+def test_they_behave_as_frozen_data_classes() -> None:
+    class Own(ContentHash):
+        pass
+
+    record = ContentHash(index=1, hash="a")
+    assert {record} == {ContentHash("a", 1), pickle.loads(pickle.dumps(record))}
+    assert repr(dataclasses.replace(record, index=2)) == "ContentHash(hash='a', index=2)"
+    assert dataclasses.asdict(Own("a", 1)) == {"hash": "a", "index": 1}
+    with pytest.raises(AttributeError):
+        record.index = 2  # type: ignore[misc]
+    with quorumlite.open(":memory:") as node:
+        assert dataclasses.asdict(node.status())["members"][0]["role"] == "voter"
+
+
+def test_the_import_leaves_out_what_is_slow() -> None:
+    code = "import sys, quorumlite; print({'asyncio', 'dataclasses', 'inspect'} & {*sys.modules})"
+    assert subprocess.check_output([sys.executable, "-c", code], text=True) == "set()\n"

@@ -1,0 +1,150 @@
+//! The commit of a transaction, and whether the replicas have to run its reads again.
+//!
+//! They need not where nobody has written the tables of these reads. What a replica remembers must decide nothing, so this node
+//! looks, and says in the commit up to which log index that is so; the reads are left out where the commit comes right after
+//! that index, which the log alone tells. For reads that take long a turn sees to that.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::handle::{Inner, Progress, Transaction};
+use super::record::Recorded;
+use crate::boxed::boxed;
+use crate::cluster::{ClusterCore, Turn};
+use crate::error::{Error, ErrorKind, Result};
+use crate::host::blocking;
+use crate::sqlite::Footprint;
+use crate::statement::ExecuteResult;
+
+/// About what a step of a budget takes.
+const STEP: Duration = Duration::from_nanos(10);
+/// Reads that take less hold up others for less than a turn does: this, and so many round trips.
+const TURN_COSTS: Duration = Duration::from_millis(5);
+const TURN_ROUND_TRIPS: u32 = 2;
+
+impl Transaction {
+    /// Commits, and returns the log index of the commit: it is durable on a majority of the voters, and applied on
+    /// this node's leader. A transaction that wrote nothing sends nothing, and returns the index that it read.
+    ///
+    /// # Errors
+    /// `Conflict` (`CONFLICT`): nothing was applied, run the transaction again. `Constraint`: a deferred foreign
+    /// key is violated. Otherwise as [`Node::execute`](crate::Node::execute): a `Timeout` with the code
+    /// `TIMEOUT_MAYBE_APPLIED` may still be applied.
+    pub fn commit(&self) -> impl Future<Output = Result<u64>> + Send {
+        boxed(self.inner.commit())
+    }
+}
+
+impl Inner {
+    async fn commit(&self) -> Result<u64> {
+        let _under_way = self.node.writes().token();
+        let mut progress = std::mem::take(&mut *self.progress.lock().await);
+        self.end()?;
+        let core = self.node.core()?;
+        let read = progress.let_go();
+        if !progress.recorded.iter().any(|recorded| recorded.writes) {
+            return Ok(*self.committed.get_or_init(|| read));
+        }
+        let numbers: Vec<_> = progress.recorded.iter().map(|r| r.numbers.clone()).collect();
+        let result = self.send(core, progress, read).await;
+        core.counters.wrote(&result);
+        for (numbers, result) in numbers.iter().zip(result.iter().flatten()) {
+            if let Some(numbers) = numbers {
+                numbers.commit(result);
+            }
+        }
+        let index = match &result {
+            Ok(results) => results.last().map(|result| result.index),
+            Err(error) => error.index(),
+        };
+        let index = index.unwrap_or(0);
+        self.node.saw(index);
+        result.inspect_err(|error| self.note(error))?;
+        Ok(*self.committed.get_or_init(|| index))
+    }
+
+    async fn send(
+        &self,
+        core: &Arc<ClusterCore>,
+        mut progress: Progress,
+        read: u64,
+    ) -> Result<Vec<ExecuteResult>> {
+        let deadline = self.node.deadline(self.options.timeout);
+        let is_local = progress.recorded.iter().any(|recorded| recorded.is_local);
+        let steps: u64 = progress.recorded.iter().filter_map(|recorded| recorded.query_steps).sum();
+        let time = STEP * u32::try_from(steps).unwrap_or(u32::MAX);
+        let is_long = |beyond| beyond > core.longest_round_trip() * TURN_ROUND_TRIPS;
+        // Those that can be compared must not make those fail that cannot.
+        let is_chosen = |r: &Recorded| r.query_steps.is_some() && r.is_local == is_local;
+        let mut unwritten = read;
+        if is_local || time.checked_sub(TURN_COSTS).is_some_and(is_long) {
+            let footprint = self.footprint(&progress.recorded, is_chosen, read);
+            match Box::pin(self.keep_unwritten(core, &mut progress, footprint, deadline)).await {
+                Ok(Some(index)) => unwritten = index,
+                Ok(None) if is_local => return Err(not_comparable()),
+                Err(error) if is_local => return Err(error),
+                // The replicas compare.
+                Ok(None) | Err(_) => {}
+            }
+        }
+        let step = |recorded: Recorded| {
+            let holds_after = if is_chosen(&recorded) { unwritten } else { read };
+            recorded.into_step(holds_after)
+        };
+        let (statements, steps): (Vec<_>, Vec<_>) = progress.recorded.into_iter().map(step).unzip();
+        let turn = progress.turn.as_ref().map_or(0, Turn::number);
+        let result = core.commit(&statements, &steps, self.key.as_ref(), turn, deadline).await;
+        if let Some(turn) = progress.turn {
+            turn.used();
+        }
+        result
+    }
+
+    fn footprint(
+        &self,
+        recorded: &[Recorded],
+        is_chosen: impl Fn(&Recorded) -> bool,
+        read: u64,
+    ) -> Footprint {
+        let reads = recorded.iter().filter(|r| is_chosen(r)).map(|r| &r.statement);
+        let before = recorded.iter().rev().skip_while(|r| !is_chosen(r));
+        let writes = before.filter(|r| r.query_steps.is_none()).map(|r| &r.statement);
+        Footprint::of(reads.collect(), writes.collect(), self.callbacks.lock().clone(), read)
+    }
+
+    /// Where nobody has written these tables: takes a turn, and says up to which log index that is so.
+    async fn keep_unwritten(
+        &self,
+        core: &Arc<ClusterCore>,
+        progress: &mut Progress,
+        footprint: Footprint,
+        deadline: Instant,
+    ) -> Result<Option<u64>> {
+        let advance = async |footprint: Footprint| {
+            let (database, cancel) = (core.consensus.database().clone(), self.cancel.clone());
+            let kept = self.node.reads().token();
+            let work = blocking::run(move || {
+                let _kept = kept;
+                footprint.advance(&database, deadline, &cancel)
+            });
+            work.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))
+        };
+        // Most of the work, while nobody waits.
+        let Some(footprint) = advance(footprint).await? else { return Ok(None) };
+        if !progress.turn.as_ref().is_some_and(Turn::has_time_left) {
+            progress.turn = None;
+            progress.turn = core.take_turn(self.patience, deadline).await?;
+        }
+        core.wait_applied(progress.turn.as_ref().map_or(0, |turn| turn.index), deadline).await?;
+        Ok(advance(footprint).await?.map(|footprint| footprint.index()))
+    }
+}
+
+fn not_comparable() -> Error {
+    Error::new(
+        ErrorKind::Conflict,
+        "CONFLICT",
+        "somebody else wrote meanwhile, maybe to a table that the transaction has read with a function, a collation or \
+         an authorizer of the application's. Nothing of it was applied: run the transaction again",
+    )
+}
