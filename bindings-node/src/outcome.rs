@@ -116,7 +116,7 @@ impl ToNapiValue for Integer {
     }
 }
 
-/// `{ columns, rows }`, a row being an array of values.
+/// `{ columns, declaredTypes, rows }`, a row being an array of values.
 pub(crate) fn rows<'e>(env: &'e Env, rows: &Rows, bigint: bool) -> Result<Object<'e>> {
     let mut array = env.create_array(u32::try_from(rows.len()).unwrap_or(u32::MAX))?;
     for (i, values) in (0..u32::MAX).zip(rows.values()) {
@@ -131,6 +131,7 @@ pub(crate) fn rows<'e>(env: &'e Env, rows: &Rows, bigint: bool) -> Result<Object
     }
     let mut o = Object::new(env)?;
     o.set("columns", rows.columns().to_vec())?;
+    o.set("declaredTypes", rows.declared_types().collect::<Vec<_>>())?;
     o.set("rows", array)?;
     Ok(o)
 }

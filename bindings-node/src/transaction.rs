@@ -120,6 +120,22 @@ impl NativeTransaction {
     }
 
     #[napi]
+    pub fn query_stream<'e>(
+        &self,
+        env: &'e Env,
+        sql: String,
+        params: Parameters,
+        cancel: Cancel<'_>,
+    ) -> Result<Object<'e>> {
+        let (tx, s) = (self.tx.clone(), statement(sql, params));
+        self.run(
+            env,
+            cancel,
+            async move { tx.query_stream(s.sql, s.params).await.map(Success::Stream) },
+        )
+    }
+
+    #[napi]
     pub fn execute<'e>(
         &self,
         env: &'e Env,

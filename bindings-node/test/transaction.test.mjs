@@ -204,3 +204,25 @@ test("options are checked and do what they say", async (t) => {
   await assert.rejects(node.transaction("SELECT 1"), TypeError);
   assert.throws(() => new Transaction(), TypeError);
 });
+
+test("a transaction that only reads has streams, which are of its state", async (t) => {
+  const node = await counter(t);
+  const seen = [];
+  const read = async (tx) => {
+    await value(tx);
+    await node.execute("UPDATE t SET v = v + 1");
+    for await (const row of await tx.queryStream("SELECT v FROM t WHERE id = ?", [1])) {
+      seen.push(row.v);
+    }
+  };
+  await node.transaction(read, { readOnly: true });
+  assert.deepEqual(seen, [0]);
+  await assert.rejects(node.transaction(read), { code: "CONFIG_TRANSACTION_STREAM" });
+});
+
+test("rows carry the declared types of their columns, those of RETURNING too", async (t) => {
+  const node = await counter(t);
+  assert.deepEqual((await node.query("SELECT id, id + 1 FROM t")).declaredTypes, ["INTEGER", null]);
+  const deleted = await node.execute("DELETE FROM t RETURNING v, id");
+  assert.deepEqual(deleted.rows.declaredTypes, [null, "INTEGER"]);
+});

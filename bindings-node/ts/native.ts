@@ -34,6 +34,7 @@ export type NativeParams = [
 
 export interface NativeRows {
   columns: string[];
+  declaredTypes: (string | null)[];
   rows: Value[][];
 }
 
@@ -89,6 +90,7 @@ export interface NativeTransactionResult {
 }
 
 export interface NativeTransaction {
+  queryStream(sql: string, params: NativeParams, cancel: Cancel): Pending<NativeStream>;
   query(sql: string, params: NativeParams, cancel: Cancel): Pending<NativeRows>;
   execute(sql: string, params: NativeParams, cancel: Cancel): Pending<NativeTransactionResult>;
   executeBatch(

@@ -28,6 +28,7 @@ export function toRows<R>(from: NativeRows): Rows<R> {
   const rows = from.rows.map((values) => toObject(from.columns, values));
   // Not enumerable, so that the array compares and prints like any other.
   Object.defineProperty(rows, "columns", { value: from.columns });
+  Object.defineProperty(rows, "declaredTypes", { value: from.declaredTypes });
   Object.defineProperty(rows, "arrays", { value: from.rows });
   return rows as unknown as Rows<R>;
 }

@@ -6,6 +6,7 @@ import type { NativeAttempts, NativeTransaction } from "./native.js";
 import { type InOrder, inOrder } from "./order.js";
 import { call, unwrap } from "./outcome.js";
 import { toRows, toTransactionResult } from "./rows.js";
+import { type RowStream, toStream } from "./stream.js";
 import type { Params, Row, Rows, Statement, TransactionResult } from "./types.js";
 
 // Only this module can make a Transaction.
@@ -56,6 +57,23 @@ export class Transaction {
       call(this.#signal, (cancel) => this.#native.query(statement, bound, cancel)),
     );
     return toRows<R>(rows);
+  }
+
+  /**
+   * Reads a result of any size, row by row, in a transaction that is `readOnly`. All its streams and other reads
+   * are of one state. A stream ends with its transaction.
+   */
+  async queryStream<R = Row>(sql: string, params?: Params | null): Promise<RowStream<R>> {
+    const statement = check.text(sql, "sql");
+    const bound = check.params(params);
+    const opened = await this.#inOrder(() =>
+      call(
+        this.#signal,
+        (cancel) => this.#native.queryStream(statement, bound, cancel),
+        (late) => late.close(),
+      ),
+    );
+    return toStream<R>(opened, this.#signal);
   }
 
   /** Writes. */

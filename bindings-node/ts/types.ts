@@ -37,6 +37,8 @@ export type Row = { [column: string]: Value };
 export type Rows<R = Row> = R[] & {
   /** The names of the columns, in order. */
   readonly columns: readonly string[];
+  /** The type of each column as CREATE TABLE has it; null for an expression, and where it is not known. */
+  readonly declaredTypes: readonly (string | null)[];
   /** The rows once more, each an array of values in the order of the columns. */
   readonly arrays: readonly (readonly Value[])[];
 };

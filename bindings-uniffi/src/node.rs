@@ -135,7 +135,7 @@ impl NativeNode {
         let (node, options) = (self.node.clone(), options.try_into()?);
         let work = async move { node.query_stream(statement.into(), options).await };
         let rows = cancellation.unless(abandonable(work)).await?;
-        Ok(rows.map(|rows| NativeStream::new(rows, self)))
+        Ok(rows.map(|rows| NativeStream::new(rows, Some(self))))
     }
 
     /// Begins a transaction as often as it takes.

@@ -15,12 +15,12 @@ const BATCH: usize = 256;
 #[derive(uniffi::Object)]
 pub struct NativeStream {
     rows: Arc<RowStream>,
-    /// Nobody else may hold it, and it closes where it goes.
-    _node: Arc<NativeNode>,
+    /// Nobody else may hold it, and it closes where it goes. None within a transaction, whose attempts hold it.
+    _node: Option<Arc<NativeNode>>,
 }
 
 impl NativeStream {
-    pub(crate) fn new(rows: RowStream, node: Arc<NativeNode>) -> Arc<Self> {
+    pub(crate) fn new(rows: RowStream, node: Option<Arc<NativeNode>>) -> Arc<Self> {
         Arc::new(NativeStream { rows: Arc::new(rows), _node: node })
     }
 }

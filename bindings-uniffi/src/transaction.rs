@@ -9,6 +9,7 @@ use crate::cancellation::Cancellation;
 use crate::config::{Consistency, seconds};
 use crate::node::NativeNode;
 use crate::operation::{Result, abandonable, detachable};
+use crate::stream::NativeStream;
 use crate::value::{Rows, Statement};
 
 /// What a transaction does about others who write at the same time.
@@ -118,6 +119,17 @@ impl NativeTransaction {
         let (tx, s) = (self.tx.clone(), quorumlite::Statement::from(statement));
         let work = async move { tx.query(s.sql, s.params).await };
         Ok(cancellation.unless(abandonable(work)).await?.map(Into::into))
+    }
+
+    /// Reads a result of any size, in a transaction that only reads.
+    pub async fn query_stream(
+        &self,
+        statement: Statement,
+        cancellation: Arc<Cancellation>,
+    ) -> Result<Option<Arc<NativeStream>>> {
+        let (tx, s) = (self.tx.clone(), quorumlite::Statement::from(statement));
+        let work = async move { tx.query_stream(s.sql, s.params).await };
+        Ok(cancellation.unless(abandonable(work)).await?.map(|rows| NativeStream::new(rows, None)))
     }
 
     /// Writes.

@@ -96,6 +96,8 @@ impl From<Statement> for quorumlite::Statement {
 pub struct Rows {
     /// The names of the columns, in order; a name may occur twice.
     pub columns: Vec<String>,
+    /// The type of each column as CREATE TABLE has it; none for an expression, and where it is not known.
+    pub declared_types: Vec<Option<String>>,
     /// The rows, each with a value for each column.
     pub rows: Vec<Vec<Value>>,
 }
@@ -104,6 +106,7 @@ impl From<quorumlite::Rows> for Rows {
     fn from(rows: quorumlite::Rows) -> Self {
         Rows {
             columns: rows.columns().to_vec(),
+            declared_types: rows.declared_types().map(|t| t.map(String::from)).collect(),
             rows: rows
                 .into_values()
                 .into_iter()

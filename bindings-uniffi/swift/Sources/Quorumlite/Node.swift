@@ -198,7 +198,10 @@ public final class Node: Sendable {
     }
 
     private func stream(_ statement: Statement, _ options: ReadOptions) -> RowStream {
-        RowStream(node: native, statement: statement, options: options)
+        RowStream { [native] in
+            try await native.queryStream(
+                statement: statement.native, options: options, cancellation: $0)
+        }
     }
 
     /// Runs `body` in a transaction that reads, decides and writes, commits it, and returns what `body`

@@ -7,9 +7,7 @@ internal import QuorumliteFFI
 public struct RowStream: AsyncSequence, Sendable {
     public typealias Element = Row
 
-    let node: NativeNode
-    let statement: Statement
-    let options: ReadOptions
+    let start: @Sendable (Cancellation) async throws -> NativeStream?
 
     public func makeAsyncIterator() -> Iterator { Iterator(state: .notBegun(self)) }
 
@@ -68,11 +66,6 @@ public struct RowStream: AsyncSequence, Sendable {
     }
 
     private func begin() async throws -> NativeStream {
-        try await endable(
-            abandoned: { $0.end() },
-            { [self] cancellation in
-                try await node.queryStream(
-                    statement: statement.native, options: options, cancellation: cancellation)
-            })
+        try await endable(abandoned: { $0.end() }, start)
     }
 }

@@ -7,6 +7,18 @@ public struct Rows: Sendable, Hashable {
     public let columns: [String]
     /// The bare values, row by row.
     public let values: [[Value]]
+    /// The type of each column as CREATE TABLE has it; nil for an expression, and where it is not known.
+    public internal(set) var declaredTypes: [String?] = []
+
+    /// By names and values: the answer to a write that was repeated has no declared types.
+    public static func == (a: Rows, b: Rows) -> Bool {
+        a.columns == b.columns && a.values == b.values
+    }
+
+    public func hash(into hasher: inout Hasher) {
+        hasher.combine(columns)
+        hasher.combine(values)
+    }
 }
 
 extension Rows: RandomAccessCollection {
@@ -111,6 +123,7 @@ public struct ExecuteResult: Sendable, Hashable {
 extension Rows {
     init(_ rows: QuorumliteFFI.Rows) {
         self.init(columns: rows.columns, values: rows.rows.map { $0.map { Value($0) } })
+        declaredTypes = rows.declaredTypes
     }
 }
 

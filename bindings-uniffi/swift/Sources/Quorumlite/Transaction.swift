@@ -35,6 +35,15 @@ public final class Transaction: Sendable {
             })
     }
 
+    /// Reads a result of any size, row by row, in a transaction that is `readOnly`. All its streams and
+    /// other reads are of one state. Read it before the transaction ends.
+    public func queryStream(_ sql: String, _ params: Params = []) -> RowStream {
+        let statement = Statement(sql, params)
+        return RowStream { [native] in
+            try await native.queryStream(statement: statement.native, cancellation: $0)
+        }
+    }
+
     /// Writes.
     @discardableResult
     public func execute(_ sql: String, _ params: Params = []) async throws -> TransactionResult {

@@ -20,6 +20,29 @@ final class TransactionTests: NodeTestCase {
         try await node.query("SELECT v FROM t WHERE id = 1")[0].get(0)
     }
 
+    func testOneThatOnlyReadsHasStreamsOfItsState() async throws {
+        let node = try await standalone()
+        try await count(node)
+        var seen: [Value] = []
+        try await node.transaction(readOnly: true) { tx in
+            _ = try await tx.query("SELECT v FROM t")
+            try await node.execute("UPDATE t SET v = 1")
+            for try await row in tx.queryStream("SELECT v FROM t WHERE id = ?", [1]) {
+                seen.append(row[0])
+            }
+        }
+        XCTAssertEqual(seen, [0])
+    }
+
+    func testRowsCarryTheDeclaredTypesOfTheirColumns() async throws {
+        let node = try await standalone()
+        try await count(node)
+        let rows = try await node.query("SELECT id, id + 1 FROM t")
+        XCTAssertEqual(rows.declaredTypes, ["INTEGER", nil])
+        let deleted = try await node.execute("DELETE FROM t RETURNING v, id")
+        XCTAssertEqual(deleted.rows.declaredTypes, [nil, "INTEGER"])
+    }
+
     func testItReadsItsOwnWritesAndNobodyElseDoesBeforeItCommits() async throws {
         let node = try await standalone()
         try await count(node)

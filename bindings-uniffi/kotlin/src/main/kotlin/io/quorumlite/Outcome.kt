@@ -181,7 +181,7 @@ private fun make(
 
 internal fun rows(from: io.quorumlite.ffi.Rows): Rows {
     val columns = from.columns
-    return Rows(columns, from.rows.map { row -> Row(columns, row.map(::plain)) })
+    return Rows(columns, from.rows.map { row -> Row(columns, row.map(::plain)) }, from.declaredTypes)
 }
 
 private fun plain(v: Value): Any? =

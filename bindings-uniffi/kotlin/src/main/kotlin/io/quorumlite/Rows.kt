@@ -4,10 +4,12 @@ package io.quorumlite
  * The rows of an answer: a list of [Row], with the columns beside it.
  *
  * @property columns the names of the columns, in order; a name may occur twice.
+ * @property declaredTypes the type of each as CREATE TABLE has it; null for an expression, and where it is not known.
  */
 public class Rows internal constructor(
     public val columns: List<String>,
     private val rows: List<Row>,
+    public val declaredTypes: List<String?> = columns.map { null },
 ) : AbstractList<Row>() {
     override val size: Int get() = rows.size
 

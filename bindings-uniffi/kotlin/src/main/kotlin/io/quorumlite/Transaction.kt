@@ -4,6 +4,7 @@ import io.quorumlite.ffi.NativeAttempts
 import io.quorumlite.ffi.NativeTransaction
 import io.quorumlite.ffi.NativeTransactionResult
 import kotlinx.coroutines.NonCancellable
+import kotlinx.coroutines.flow.Flow
 import kotlinx.coroutines.withContext
 
 /** What a transaction does about others who write at the same time. */
@@ -43,6 +44,25 @@ public class Transaction internal constructor(private val native: NativeTransact
     private suspend fun query(s: Statement): Rows {
         val statement = statement(s)
         return endable { native.query(statement, it)?.let(::rows) }
+    }
+
+    /**
+     * Reads a result of any size, row by row, in a transaction that is `readOnly`. All its flows and other reads are of
+     * one state. Collect it before the transaction ends.
+     */
+    public fun queryStream(sql: String, vararg params: Any?): Flow<Row> =
+        queryStream(Statement(sql, params.asList()))
+
+    /** Reads a result of any size, with positional parameters. */
+    public fun queryStream(sql: String, params: List<Any?>): Flow<Row> = queryStream(Statement(sql, params))
+
+    /** Reads a result of any size, with named parameters. */
+    public fun queryStream(sql: String, params: Map<String, Any?>): Flow<Row> =
+        queryStream(Statement(sql, params))
+
+    private fun queryStream(s: Statement): Flow<Row> {
+        val statement = statement(s)
+        return rowFlow { native.queryStream(statement, it) }
     }
 
     /** Writes. */

@@ -10,6 +10,7 @@ import kotlinx.coroutines.awaitAll
 import kotlinx.coroutines.awaitCancellation
 import kotlinx.coroutines.cancelAndJoin
 import kotlinx.coroutines.delay
+import kotlinx.coroutines.flow.toList
 import kotlinx.coroutines.launch
 import org.junit.jupiter.api.Assertions.assertEquals
 import org.junit.jupiter.api.Assertions.assertNull
@@ -31,6 +32,29 @@ internal class TransactionTest {
         val n = tx.query("SELECT v FROM t WHERE id = ?", 1)[0].long(0)
         tx.execute("UPDATE t SET v = :v WHERE id = 1", mapOf("v" to n + 1))
         return n
+    }
+
+    @Test
+    fun `a transaction that only reads has flows, which are of its state`() = test {
+        standalone(dir) { node ->
+            count(node)
+            val seen =
+                node.transaction(readOnly = true) { tx ->
+                    tx.query("SELECT v FROM t")
+                    node.execute("UPDATE t SET v = 1")
+                    tx.queryStream("SELECT v FROM t WHERE id = ?", 1).toList()
+                }
+            assertEquals(listOf(0L), seen.map { it.long(0) })
+        }
+    }
+
+    @Test
+    fun `rows carry the declared types of their columns, those of RETURNING too`() = test {
+        standalone(dir) { node ->
+            count(node)
+            assertEquals(listOf("INTEGER", null), node.query("SELECT id, id + 1 FROM t").declaredTypes)
+            assertEquals(listOf(null, "INTEGER"), node.execute("DELETE FROM t RETURNING v, id").rows.declaredTypes)
+        }
     }
 
     @Test
