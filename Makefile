@@ -17,7 +17,7 @@
 # make kotlin-flat        10,000 opens and 100,000 calls from Kotlin, with memory and descriptors
 # make bench              Quorumlite beside plain SQLite, hiqlite and rqlite, and the figures of
 #                         docs/performance.md (make bench-report); BENCH_FLAGS=--help for options
-# make bench-python       local reads from Python beside the standard library's sqlite3
+# make bench-python       calls from Python beside sqlite3 and aiosqlite
 # make bench-lint         the lints of benchmarks/, which needs hiqlite to be built
 #
 # A fresh machine needs Rust, Python 3.10+ and a C compiler; the rest goes into .venv and target.
@@ -99,10 +99,11 @@ BENCH_RESULTS := benchmarks/results.json
 	example-test node-lint node-test node-example-test check-node node-skipped \
 	kotlin-test kotlin-fresh-test kotlin-example-test kotlin-flat kotlin-skipped check-kotlin \
 	demo-mixed \
-	swift-toolchain swift-package swift-lint swift-test swift-flat swift-fresh-test \
+	swift-toolchain swift-package swift-lint swift-test-build swift-test swift-flat swift-fresh-test \
 	swift-example swift-example-test swift-skipped \
 	failover upgrade-test strangers flat memory-check check-valgrind fuzz-determinism fuzz-sql bench-apply bench bench-build bench-python bench-report bench-lint check-tools clean-venv
 .DELETE_ON_ERROR:
+MAKEFLAGS += --no-print-directory
 
 demo: $(STAMPS)/package $(STAMPS)/data
 	$(BIN)/python examples/python/cluster.py $(DEMO_FLAGS)
@@ -124,12 +125,14 @@ endif
 
 ifeq ($(HAVE_NODE),yes)
 NODE_LINT := node-lint
+NODE_PACKAGE := $(NODE_STAMPS)/package
 NODE_TESTS := node-test node-example-test
 else
 NODE_TESTS := node-skipped
 endif
 
 ifeq ($(HAVE_KOTLIN),yes)
+KOTLIN_PACKAGE := $(KOTLIN)/target/stamps/installed
 KOTLIN_TESTS := kotlin-test kotlin-example-test kotlin-fresh-test
 ifeq ($(HAVE_NODE),yes)
 KOTLIN_TESTS += demo-mixed
@@ -141,14 +144,35 @@ endif
 # In CI too: a machine may be unable to get a Swift toolchain.
 ifeq ($(shell $(SWIFT)/toolchain.sh have && echo yes),yes)
 SWIFT_LINT := swift-lint
+SWIFT_PACKAGE := swift-test-build
 SWIFT_TESTS := swift-test swift-example-test swift-fresh-test
 else
 SWIFT_TESTS := swift-skipped
 endif
 
-test: lint rust-test conformance-test python-test example-test $(NODE_TESTS) $(KOTLIN_TESTS) \
-	$(SWIFT_TESTS)
+# Tests wait much of their time, for elections and disks: meanwhile the packages are built that come next, with what is left of
+# the processor. No two languages are tested at once, as they would upset each other's timeouts.
+test: $(STAMPS)/venv
+	@$(MAKE) -j2 test-rust build-python
+	@$(MAKE) -j2 test-python build-others
+	@$(MAKE) -j1 $(NODE_LINT) $(SWIFT_LINT) $(NODE_TESTS) $(KOTLIN_TESTS) $(SWIFT_TESTS)
 	@echo "== all tests passed"
+
+# Outside of these two jobs: cargo would take one core only.
+IN_TURN = MAKEFLAGS= MFLAGS= $(MAKE) $(MAKEOVERRIDES)
+.PHONY: test-rust test-python build-python build-others
+
+test-rust:
+	@$(IN_TURN) rust-lint rust-test
+
+test-python:
+	@$(IN_TURN) python-lint conformance-test python-test example-test
+
+build-python:
+	@nice -n 19 env $(IN_TURN) setup $(NODE_PACKAGE)
+
+build-others:
+	@nice -n 19 env $(IN_TURN) setup $(KOTLIN_PACKAGE) $(SWIFT_PACKAGE)
 
 node-skipped:
 	@echo "== NOT TESTED: bindings-node (Node.js is missing: https://nodejs.org)"
@@ -249,9 +273,10 @@ bench: bench-build
 		--json $(BENCH_RESULTS) $(BENCH_FLAGS)
 	@echo "== make bench-report puts these figures into docs/performance.md"
 
-# Reads from Python beside the standard library's sqlite3.
+# Calls from Python beside the standard library's sqlite3.
 bench-python: $(STAMPS)/package
-	$(BIN)/python benchmarks/python_reads.py
+	$(BIN)/python -m pip install --quiet aiosqlite
+	$(BIN)/python benchmarks/python_calls.py
 
 bench-report:
 	$(PYTHON) benchmarks/report.py write $(BENCH_RESULTS) docs
@@ -347,6 +372,10 @@ swift-lint:
 		$(SWIFT)/Package.swift $(SWIFT)/Sources $(SWIFT)/Tests examples/swift
 
 swift-package: $(SWIFT)/Generated/.stamp
+
+swift-test-build: $(SWIFT)/Generated/.stamp
+	$(SWIFT_RUN) swift build --build-tests --package-path $(SWIFT) --scratch-path $(SWIFT_OUT)/package \
+		--disable-swift-testing
 
 swift-test: $(SWIFT)/Generated/.stamp $(STAMPS)/venv
 	@echo "== swift: tests"
