@@ -337,12 +337,15 @@ def read_known(suite: str) -> set[str]:
 def run(suite: str, word: str, verbose: bool) -> bool:
     """Run one suite; whether it went as its list says."""
     before = os.getcwd()
+    # A suite may put ours in their place, and the next one compares with the real ones.
+    standard = {name: importlib.import_module(name) for name in ("sqlite3", "sqlite3.dbapi2")}
     with tempfile.TemporaryDirectory() as folder:
         os.chdir(folder)
         try:
             applicable, failed = SUITES[suite](Path(folder), word, verbose)
         finally:
             os.chdir(before)
+            sys.modules.update(standard)
     known = read_known(suite)
     print(f"{suite}: {len(applicable - failed)} of {len(applicable | failed)} pass")
     unknown = sorted(failed - known)
