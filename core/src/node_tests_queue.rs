@@ -121,9 +121,11 @@ async fn closing_writes_what_is_in_the_queue_and_says_what_it_could_not() {
 
     let node = Node::open(Config::new(dir.path()).timeout(PATIENCE)).await.unwrap();
     assert_eq!(values(&node).await, (0..2000).collect::<Vec<_>>());
+    // What a node writes by itself when it opens lies before this.
+    let last = node.execute("DELETE FROM t", ()).await.unwrap().index;
     let held = node.core_of_test().consensus.database().hold_up_applying();
     let sent = node.enqueue(INSERT, params![2000]).await.unwrap();
-    while node.core_of_test().consensus.commit_index() == node.status().unwrap().applied_index {
+    while node.core_of_test().consensus.commit_index() <= last {
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
     let unsent = node.enqueue(INSERT, params![2001]).await.unwrap();
