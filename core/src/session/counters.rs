@@ -39,28 +39,40 @@ impl Counters {
         }
     }
 
-    /// Puts the number of `changes()` into `statement`, the first of its transaction that changes rows: SQLite would say 0
-    /// there, which knows nothing of what came before.
-    pub(super) fn put_changes_into(&self, statement: &mut Statement) {
+    /// Puts numbers in the place of the calls in `statement` that replicas cannot answer, which know nothing of what came
+    /// before the transaction: `total_changes()`, and `changes()` until it has changed rows itself. Nothing that changes
+    /// rows may run between this and the statement.
+    pub(super) fn put_into(&self, statement: &mut Statement) -> Replaced {
         let sql = &statement.sql;
-        let asks = || tokens(sql).any(|token| token.eq_ignore_ascii_case("changes"));
-        if !self.open.is_empty() || !asks() {
-            return;
-        }
-        let all: Vec<&str> = tokens(sql).collect();
-        let (mut text, mut copied) = (String::new(), 0);
-        for call in all.windows(3) {
-            if call[0].eq_ignore_ascii_case("changes") && call[1..] == ["(", ")"] {
-                let at = |token: &str| token.as_ptr().addr() - sql.as_ptr().addr();
-                text += &sql[copied..at(call[0])];
-                text += &self.settled.changes.to_string();
-                copied = at(call[2]) + 1;
+        let number = |name: &str| match name {
+            _ if name.eq_ignore_ascii_case("total_changes") => Some(self.total_changes()),
+            _ if name.eq_ignore_ascii_case("changes") && self.open.is_empty() => {
+                Some(self.changes())
+            }
+            _ => None,
+        };
+        let at = |token: &str| token.as_ptr().addr() - sql.as_ptr().addr();
+        let (mut text, mut copied, mut replaced) = (String::new(), 0, Vec::new());
+        let mut before = ["", ""];
+        for token in tokens(sql) {
+            let [name, open] = before;
+            before = [open, token];
+            if (open, token) == ("(", ")")
+                && let Some(number) = number(name)
+            {
+                // A bare number would name a column in ORDER BY.
+                let sum = format!("(0+{number}/*{}*/)", replaced.len());
+                text += &sql[copied..at(name)];
+                text += &sum;
+                copied = at(token) + 1;
+                replaced.push((sum, sql[at(name)..copied].to_owned()));
             }
         }
         if copied > 0 {
             text += &sql[copied..];
             statement.sql = text;
         }
+        Replaced(replaced)
     }
 
     /// Those that `sql` names; the others are 0.
@@ -90,5 +102,20 @@ impl Counters {
     pub(super) fn total_changes(&self) -> u64 {
         let open: u64 = self.open.iter().map(TransactionResult::rows_affected).sum();
         self.settled.total_changes + open
+    }
+}
+
+/// What [`Counters::put_into`] has put into a statement, each with the call that stood there.
+#[derive(Default)]
+pub(super) struct Replaced(Vec<(String, String)>);
+
+impl Replaced {
+    /// Gives the columns of the statement's result the names that they would have had.
+    pub(super) fn restore(&self, result: &mut TransactionResult) {
+        if self.0.is_empty() {
+            return;
+        }
+        let restore = |name: String, (sum, call): &(String, String)| name.replace(sum, call);
+        result.rename_columns(|name| self.0.iter().fold(name.to_owned(), restore));
     }
 }

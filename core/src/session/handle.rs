@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::authorize::is_ignored;
 use super::control::{Control, control, failed};
-use super::counters::Counters;
+use super::counters::{Counters, Replaced};
 use super::open::{Open, no_savepoint};
 use super::options::SessionOptions;
 use super::pragmas::{Answer, CONTENT_FOREIGN_KEYS, Settings, pragma};
@@ -399,9 +399,13 @@ impl Session {
             }
             let counts: Vec<bool> =
                 statements.iter().map(|s| Verb::of(&s.sql) == Verb::Change).collect();
-            if let Some(first) = counts.iter().position(|counts| *counts) {
-                self.inner.counters.lock().put_changes_into(&mut statements[first]);
-            }
+            let first_change = counts.iter().position(|counts| *counts).unwrap_or(counts.len());
+            let put = |statement: &mut Statement| match Verb::of(&statement.sql) {
+                // The schema would keep the numbers of now.
+                Verb::Other => Replaced::default(),
+                _ => self.inner.counters.lock().put_into(statement),
+            };
+            let replaced: Vec<_> = statements.iter_mut().take(first_change + 1).map(put).collect();
             let callbacks = self.callbacks();
             let failed = |error: Error| {
                 if error.kind() == ErrorKind::Constraint && counts.contains(&true) {
@@ -411,7 +415,7 @@ impl Session {
                 callbacks.explain(error)
             };
             let State { open, settings, .. } = state;
-            let results = match open {
+            let mut results = match open {
                 None => {
                     let asks =
                         |s: &Statement| tokens(&s.sql).any(|t| t.eq_ignore_ascii_case(LAST_ROWID));
@@ -436,6 +440,7 @@ impl Session {
                     results
                 }
             };
+            replaced.iter().zip(&mut results).for_each(|(put, result)| put.restore(result));
             let mut counters = self.inner.counters.lock();
             for (result, _) in results.iter().zip(&counts).filter(|(_, counts)| **counts) {
                 counters.wrote(result);

@@ -41,6 +41,14 @@ impl TransactionResult {
         TransactionResult { rows, numbers: self.numbers.clone() }
     }
 
+    /// Gives each column of its rows the name that `rename` makes of the one that it has.
+    pub(crate) fn rename_columns(&mut self, rename: impl Fn(&str) -> String) {
+        let rows = std::mem::take(&mut self.rows);
+        let columns: Vec<String> = rows.columns().iter().map(|name| rename(name)).collect();
+        let types = rows.types().clone();
+        self.rows = Rows::new(columns, rows.into_values()).with_types(types);
+    }
+
     /// Rows inserted, updated or deleted by the statement itself.
     pub fn rows_affected(&self) -> u64 {
         self.numbers.look(&self.numbers.looked_at_rows_affected).0

@@ -151,6 +151,25 @@ async fn counters_are_those_of_the_session() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn counters_are_read_beside_tables_within_a_transaction() {
+    let (_dir, node) = alone().await;
+    let session = node.session(SessionOptions::default()).expect("a session");
+    run(&session, &["CREATE TABLE t(v)", "INSERT INTO t VALUES (1), (2), (3)", "BEGIN"]).await;
+    let asked = "SELECT changes(), 1 + Total_Changes( ), count(*) FROM t ORDER BY total_changes()";
+    for (write, expected) in [("SELECT 1", [3, 4, 3]), ("DELETE FROM t WHERE v > 1", [2, 6, 1])] {
+        run(&session, &[write]).await;
+        let result = session.execute(asked, ()).await.expect(asked);
+        assert_eq!(result.rows().columns()[..], ["changes()", "1 + Total_Changes( )", "count(*)"]);
+        assert_eq!(result.rows().values(), [expected.map(quorumlite::Value::Integer)]);
+    }
+    run(&session, &["INSERT INTO t VALUES (total_changes())", "COMMIT"]).await;
+    assert_eq!(one(&session, "SELECT max(v) FROM t").await, 5.into());
+    run(&session, &["CREATE VIEW counted AS SELECT changes() AS n"]).await;
+    let kept = one(&session, "SELECT sql FROM sqlite_schema WHERE name = 'counted'").await;
+    assert_eq!(kept, "CREATE VIEW counted AS SELECT changes() AS n".into());
+}
+
 /// <https://www.sqlite.org/lang_altertable.html#otheralter>, word for word.
 const REBUILD: &[&str] = &[
     "BEGIN TRANSACTION",
