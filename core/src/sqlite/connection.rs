@@ -12,7 +12,7 @@ use crate::host::memory_folder::MemoryFolder;
 use crate::sqlite::apply::{budget, compile, rowids};
 use crate::sqlite::determinism::authorizer::{self, Role};
 use crate::sqlite::determinism::{
-    clock_vfs, count, full_text, functions, modules, planner, strings,
+    clock_vfs, count, full_text, functions, modules, patterns, planner, substring,
 };
 use crate::sqlite::limits::LIMITS;
 use crate::sqlite::overlay;
@@ -106,7 +106,8 @@ fn bind_to_rules(
 ) -> crate::Result<()> {
     full_text::install(conn)?;
     functions::install_seeded_random(conn)?;
-    strings::install_patterns(conn)?;
+    patterns::install(conn)?;
+    substring::install(conn)?;
     count::install(conn)?;
     rowids::install_update_hook(conn);
     budget::install(conn, must_end)?;
@@ -156,7 +157,8 @@ pub(crate) fn open_compiler(path: &Path) -> crate::Result<Connection> {
     conn.execute_batch("PRAGMA query_only = ON; PRAGMA wal_autocheckpoint = 0")
         .map_err(error::internal)?;
     functions::install_seeded_random(&conn)?;
-    strings::install_patterns(&conn)?;
+    patterns::install(&conn)?;
+    substring::install(&conn)?;
     count::install(&conn)?;
     authorizer::install(&conn, Role::Writer)?;
     Ok(conn)
@@ -210,7 +212,8 @@ fn make_reader(conn: &Connection, path: &Path) -> crate::Result<()> {
     .map_err(error::internal)?;
     let in_memory = MemoryFolder::holds(path);
     catalog::install(conn, in_memory).map_err(error::internal)?;
-    full_text::install_rank(conn)?;
+    full_text::install_functions(conn)?;
+    patterns::install_with_indexes(conn)?;
     counted::install(conn)?;
     authorizer::install(conn, Role::Reader)?;
     // A large schema would count as what the first query takes to compile.

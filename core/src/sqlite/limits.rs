@@ -21,7 +21,6 @@ pub(super) const LIMITS: &[(Limit, i32)] = &[
     (Limit::SQLITE_LIMIT_COMPOUND_SELECT, 500),
     (Limit::SQLITE_LIMIT_FUNCTION_ARG, MOST_ARGUMENTS as i32),
     (Limit::SQLITE_LIMIT_ATTACHED, 0),
-    // SQLite's own LIKE and GLOB, which queries use, go a call deeper for each wildcard.
     (Limit::SQLITE_LIMIT_LIKE_PATTERN_LENGTH, 10_000),
     (Limit::SQLITE_LIMIT_VARIABLE_NUMBER, 32_766),
     (Limit::SQLITE_LIMIT_TRIGGER_DEPTH, 1000),

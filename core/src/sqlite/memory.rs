@@ -15,13 +15,17 @@
 //! What a write holds depends a little on what a connection remembers: a full-text index, for one, keeps the
 //! table of its words as large as it has become. So one that comes near to a limit is run again on a connection
 //! that remembers nothing, as one that comes near to the end of its budget, and that run decides.
+//!
+//! A read that has ended gets no large piece any more. That reaches what copies much within one instruction, where
+//! SQLite does not look whether it was interrupted.
 
 use std::cell::{Cell, RefCell};
 use std::ffi::c_int;
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use crate::sqlite::apply::budget;
+use crate::sqlite::apply::budget::{self, BYTES_PER_STEP};
+use crate::sqlite::read::running::Running;
 
 /// Pieces of less than so many bytes, but not of the kind before, and how many bytes of them one statement may
 /// hold.
@@ -62,6 +66,9 @@ const NOT_CHARGED: i64 = 1 << 20;
 /// made it goes up to 1.7 times as deep. Writes never come to that: they have the stack for all that SQLite allows.
 const STACK_LEFT: usize = 256 << 10;
 
+/// For a piece of this size a read has to be still wanted. SQLite holds no lock of the process when it takes one.
+const WANTED_FROM: c_int = 16 << 10;
+
 /// The account of pieces that count nowhere.
 pub(super) const NOBODY: u32 = 0;
 
@@ -75,6 +82,8 @@ struct Account {
     /// The most that was held at once while the last statement ran.
     most: [i64; KINDS.len()],
     refused: bool,
+    /// A piece was refused because its read has ended.
+    ended: bool,
     /// See [`STACK_LEFT`].
     stack_left: usize,
 }
@@ -86,6 +95,7 @@ impl Account {
         held: [0; KINDS.len()],
         most: [0; KINDS.len()],
         refused: false,
+        ended: false,
         stack_left: STACK_LEFT,
     };
 
@@ -205,7 +215,31 @@ fn cost(bytes: c_int, held: i64) -> c_int {
 
 /// Takes a piece from the account that is open on this thread, and says which it is; none where it refuses.
 pub(super) fn take(bytes: c_int) -> Option<u32> {
+    if bytes >= WANTED_FROM && has_ended(bytes) {
+        return None;
+    }
     ACCOUNTS.with_borrow_mut(|accounts| accounts.take(bytes))
+}
+
+/// Whether the statement that wants `bytes` belongs to a read that has ended; takes note of that.
+#[cold]
+fn has_ended(bytes: c_int) -> bool {
+    let runs = ACCOUNTS.with_borrow_mut(|accounts| {
+        !accounts.granted && accounts.current().is_some_and(|account| !account.compiles)
+    });
+    // With nothing borrowed: the caller's code may be asked, and may read as well.
+    if !runs || Running::goes_on_after(u64::from(bytes.unsigned_abs()) / BYTES_PER_STEP) {
+        return false;
+    }
+    ACCOUNTS.with_borrow_mut(|accounts| {
+        accounts.current().into_iter().for_each(|account| account.ended = true);
+    });
+    true
+}
+
+/// Whether the statement of this thread was refused a piece because its read has ended.
+pub(super) fn was_ended() -> bool {
+    ACCOUNTS.with_borrow_mut(|accounts| accounts.current().is_some_and(|account| account.ended))
 }
 
 /// Gives a piece back to the account that it was taken from.
@@ -291,7 +325,7 @@ impl Allowance {
                     accounts.command = Account::new(false);
                 }
                 Open::Commands => {
-                    accounts.command.refused = false;
+                    (accounts.command.refused, accounts.command.ended) = (false, false);
                     accounts.command.most = accounts.command.held;
                 }
             }

@@ -20,6 +20,7 @@ use std::marker::PhantomData;
 
 use rusqlite::{Connection, Statement, StatementStatus};
 
+use crate::sqlite::read::running::Running;
 use crate::sqlite::{error, memory};
 
 /// Instructions from one look at the budget to the next.
@@ -29,7 +30,7 @@ pub(in crate::sqlite) const INSTRUCTIONS_PER_TICK: i32 = 1000;
 pub(in crate::sqlite) const DEFAULT_STEPS: u64 = 250_000_000;
 
 /// About what is looked at in the time of an instruction.
-const BYTES_PER_STEP: u64 = 16;
+pub(in crate::sqlite) const BYTES_PER_STEP: u64 = 16;
 
 #[derive(Clone, Copy)]
 struct Purse {
@@ -83,6 +84,12 @@ pub(in crate::sqlite) fn charge(steps: u64) -> bool {
     purse.spent |= !enough;
     PURSE.set(Some(purse));
     enough
+}
+
+/// Pays for work within one instruction, where SQLite asks nobody whether to go on. False where it may not: the budget
+/// has too few steps, or the read that it belongs to has ended.
+pub(in crate::sqlite) fn pay(steps: u64) -> bool {
+    charge(steps) && Running::goes_on_after(steps)
 }
 
 /// Takes what looking at so many bytes costs; false where the budget has too little.

@@ -17,6 +17,9 @@ pub(in crate::sqlite) fn explain(user: &UserStatement, error: rusqlite::Error) -
     if let Some(denial) = user.denial() {
         return Failure::Statement(denial);
     }
+    if memory::was_ended() {
+        return interrupted();
+    }
     match error::failure(error) {
         Failure::Node(e)
             if matches!(e.code(), "SQLITE_INTERRUPT" | "SQLITE_NOMEM" | "SQLITE_IOERR_NOMEM")
@@ -60,10 +63,15 @@ pub(in crate::sqlite) fn explain(user: &UserStatement, error: rusqlite::Error) -
 /// Fails a statement that was refused memory, though SQLite says nothing of it: it may have left something out.
 pub(super) fn check_memory() -> Result<(), Failure> {
     match memory::was_refused() {
+        _ if memory::was_ended() => Err(interrupted()),
         true if Budget::is_spent() => Err(Failure::Statement(too_long())),
         true => Err(Failure::Statement(too_much_memory())),
         false => Ok(()),
     }
+}
+
+fn interrupted() -> Failure {
+    error::failure(rusqlite::Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_INTERRUPT), None))
 }
 
 pub(super) fn result_too_large(role: Role) -> Error {

@@ -497,14 +497,6 @@ fn function(role: Role, name: &str) -> Result<(), Denial> {
             ),
         ));
     }
-    if role == Role::Writer && name.eq_ignore_ascii_case("snippet") {
-        return Err(Denial(
-            "FORBIDDEN_FUNCTION",
-            "snippet() may take hours where a word occurs often in one document, and would hold up every \
-             node: ask with query(), and write the answer as a parameter"
-                .into(),
-        ));
-    }
     Ok(())
 }
 

@@ -165,9 +165,9 @@ const ROW: u64 = 20;
 const OCCURRENCE: u64 = 2;
 
 /// # Errors
-/// The budget of the command has no more.
+/// The budget of the command has no more, or the read has ended.
 fn charge(steps: u64) -> Result<(), c_int> {
-    if budget::charge(steps) { Ok(()) } else { Err(ffi::SQLITE_INTERRUPT) }
+    if budget::pay(steps) { Ok(()) } else { Err(ffi::SQLITE_INTERRUPT) }
 }
 
 unsafe extern "C" fn release(phrases: *mut c_void) {

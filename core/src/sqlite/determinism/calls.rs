@@ -41,9 +41,9 @@ pub(super) fn refusal(message: impl Into<String>) -> Error {
 /// Pays for `steps` of work.
 ///
 /// # Errors
-/// The budget is spent.
+/// The budget is spent, or the read has ended.
 pub(super) fn pay(steps: u64) -> Result<()> {
-    if budget::charge(steps) { Ok(()) } else { Err(failure(ffi::SQLITE_INTERRUPT, None)) }
+    if budget::pay(steps) { Ok(()) } else { Err(failure(ffi::SQLITE_INTERRUPT, None)) }
 }
 
 /// An argument of a call. To be asked for only here: rusqlite panics where SQLite has no room for the NUL after a text.

@@ -7,15 +7,16 @@
 
 use std::cell::Cell;
 use std::ffi::{CStr, c_char, c_int, c_void};
-use std::ptr;
+use std::ptr::{self, NonNull};
 
 use rusqlite::{Connection, ffi};
 
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::sqlite::apply::command::transaction_lost;
 use crate::sqlite::apply::execute::Failure;
 use crate::sqlite::determinism::authorizer::UserStatement;
-use crate::sqlite::determinism::bm25;
+use crate::sqlite::determinism::functions::run_with_pointer;
+use crate::sqlite::determinism::{bm25, excerpts};
 use crate::sqlite::text::{first_keyword, identifier, mentions, tokens};
 use crate::sqlite::{error, internal};
 
@@ -36,31 +37,64 @@ struct Global {
     api: ffi::fts5_api,
     db: *mut ffi::sqlite3,
     next_cursor: i64,
+    /// The one that was defined last.
+    functions: *const Auxiliary,
 }
 
-/// Has a connection rank as all others do, on every machine.
+/// One of its functions (`Fts5Auxiliary`).
+#[repr(C)]
+struct Auxiliary {
+    global: *const Global,
+    name: *const c_char,
+    state: *mut c_void,
+    function: ffi::fts5_extension_function,
+    release: Option<unsafe extern "C" fn(*mut c_void)>,
+    next: *const Auxiliary,
+}
+
+/// Has a connection rank as all others do, on every machine, and pay for its excerpts.
 ///
 /// # Errors
-/// This node's own.
-pub(in crate::sqlite) fn install_rank(conn: &Connection) -> Result<()> {
-    define(conn, c"bm25", Some(bm25::rank)).map(drop)
+/// This node's own, also where SQLite is another one than this was written for.
+pub(in crate::sqlite) fn install_functions(conn: &Connection) -> Result<()> {
+    define_functions(global(conn)?)
 }
 
-/// Puts a function in the place of the one that indexes have under that name.
+fn define_functions(global: NonNull<Global>) -> Result<()> {
+    define(global, c"bm25", Some(bm25::rank), ptr::null_mut())?;
+    for name in [c"highlight", c"snippet"] {
+        let original = find(global, name).ok_or_else(unknown)?;
+        define(global, name, Some(excerpts::paid), original as *mut c_void)?;
+    }
+    Ok(())
+}
+
+/// FTS5's own function of that name, which it has defined first. It has no call that tells.
+fn find(global: NonNull<Global>, name: &CStr) -> Option<excerpts::Function> {
+    // SAFETY: FTS5 keeps the list, and the names in it, as long as the connection is open.
+    unsafe {
+        let newest = (*global.as_ptr()).functions.as_ref();
+        std::iter::successors(newest, |function| function.next.as_ref())
+            .take_while(|function| ptr::eq(function.global, global.as_ptr()))
+            .filter(|function| CStr::from_ptr(function.name) == name)
+            .last()?
+            .function
+    }
+}
+
+/// Puts a function in the place of the one that indexes have under that name. `state` must live for ever.
 fn define(
-    conn: &Connection,
+    global: NonNull<Global>,
     name: &CStr,
     function: ffi::fts5_extension_function,
-) -> Result<*mut ffi::fts5_api> {
-    let api = api(conn).map_err(error::internal)?;
-    // SAFETY: FTS5 keeps its API as long as the connection is open.
-    let create = unsafe { api.as_ref() }.and_then(|api| api.xCreateFunction);
-    succeeded(match create {
-        // SAFETY: the API is that of the open connection, the name is terminated, and nothing is to be released.
-        Some(create) => unsafe { create(api, name.as_ptr(), ptr::null_mut(), function, None) },
-        None => ffi::SQLITE_MISUSE,
-    })?;
-    Ok(api)
+    state: *mut c_void,
+) -> Result<()> {
+    let api = global.as_ptr().cast::<ffi::fts5_api>();
+    // SAFETY: the API is that of an open connection, the name is terminated, and nothing is to be released.
+    succeeded(unsafe {
+        let create = (*api).xCreateFunction.ok_or_else(unknown)?;
+        create(api, name.as_ptr(), state, function, None)
+    })
 }
 
 fn succeeded(code: c_int) -> Result<()> {
@@ -70,69 +104,37 @@ fn succeeded(code: c_int) -> Result<()> {
     }
 }
 
-/// Prepares a connection that writes. `snippet()` is refused there also as a function that ranks, of which the
-/// authorizer is not asked: it may take hours for one document.
+/// Prepares a connection that writes.
 ///
 /// # Errors
-/// Where SQLite is another one than this was written for.
+/// As [`install_functions`].
 pub(in crate::sqlite) fn install(conn: &Connection) -> Result<()> {
-    install_rank(conn)?;
-    let api = define(conn, c"snippet", Some(refuse))?;
-    // SAFETY: FTS5 keeps its API at the beginning of a `Global`, as long as the connection is open.
-    let global = unsafe { api.cast::<Global>().as_mut() };
-    // SAFETY: the handle is open.
-    let known = global.filter(|global| global.db == unsafe { conn.handle() });
-    let unknown = || {
-        error::internal(rusqlite::Error::SqliteFailure(
-            ffi::Error::new(ffi::SQLITE_MISUSE),
-            Some(
-                "this version of Quorumlite does not know the full-text search of this SQLite"
-                    .into(),
-            ),
-        ))
-    };
-    let global = known.ok_or_else(unknown)?;
-    let next: *mut i64 = &raw mut global.next_cursor;
+    let global = global(conn)?;
+    define_functions(global)?;
     // SAFETY: the handle is open, the name is terminated, and the number lives as long as the connection.
     succeeded(unsafe {
+        let next = &raw mut (*global.as_ptr()).next_cursor;
         ffi::sqlite3_set_clientdata(conn.handle(), NEXT_CURSOR.as_ptr(), next.cast(), None)
     })
 }
 
-/// <https://www.sqlite.org/fts5.html#extending_fts5>
-fn api(conn: &Connection) -> rusqlite::Result<*mut ffi::fts5_api> {
-    let mut api: *mut ffi::fts5_api = ptr::null_mut();
-    let mut statement = ptr::null_mut();
-    // SAFETY: the handle is open, the texts are terminated, and `api` outlives the statement, which is finalized here
-    // whatever comes of it.
-    let code = unsafe {
-        let text = c"SELECT fts5(?1)".as_ptr();
-        let prepared =
-            ffi::sqlite3_prepare_v2(conn.handle(), text, -1, &raw mut statement, ptr::null_mut());
-        if prepared == ffi::SQLITE_OK {
-            let place: *mut c_void = (&raw mut api).cast();
-            ffi::sqlite3_bind_pointer(statement, 1, place, c"fts5_api_ptr".as_ptr(), None);
-            ffi::sqlite3_step(statement);
-        }
-        ffi::sqlite3_finalize(statement)
-    };
-    match code {
-        ffi::SQLITE_OK => Ok(api),
-        code => Err(rusqlite::Error::SqliteFailure(ffi::Error::new(code), None)),
+/// It lives as long as `conn`. <https://www.sqlite.org/fts5.html#extending_fts5>
+fn global(conn: &Connection) -> Result<NonNull<Global>> {
+    let mut api: *mut Global = ptr::null_mut();
+    // SAFETY: `fts5()` writes the address of its API there, which is the beginning of a `Global`.
+    unsafe {
+        run_with_pointer(conn, c"SELECT fts5(?1)", (&raw mut api).cast(), c"fts5_api_ptr")
+            .map_err(error::internal)?;
+        NonNull::new(api).filter(|api| (*api.as_ptr()).db == conn.handle()).ok_or_else(unknown)
     }
 }
 
-unsafe extern "C" fn refuse(
-    _: *const ffi::Fts5ExtensionApi,
-    _: *mut ffi::Fts5Context,
-    context: *mut ffi::sqlite3_context,
-    _: c_int,
-    _: *mut *mut ffi::sqlite3_value,
-) {
-    let text =
-        c"snippet() may take hours where a word occurs often in one document: ask with query()";
-    // SAFETY: SQLite passes the context of this call, and copies the text.
-    unsafe { ffi::sqlite3_result_error(context, text.as_ptr(), -1) };
+fn unknown() -> Error {
+    let message = "this version of Quorumlite does not know the full-text search of this SQLite";
+    error::internal(rusqlite::Error::SqliteFailure(
+        ffi::Error::new(ffi::SQLITE_MISUSE),
+        Some(message.into()),
+    ))
 }
 
 /// Whether `sql` may set an option of an index: it names the column `rank`, which has the value.

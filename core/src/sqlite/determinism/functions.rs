@@ -70,6 +70,36 @@ pub(in crate::sqlite) fn define(
     Err(error::internal(rusqlite::Error::SqliteFailure(ffi::Error::new(code), None)))
 }
 
+/// Runs `sql` up to its first row, with `pointer` of the type `kind` as its one parameter
+/// (<https://www.sqlite.org/bindptr.html>).
+///
+/// # Safety
+/// `pointer` is what the functions that `sql` calls take one of that type for.
+pub(super) unsafe fn run_with_pointer(
+    conn: &Connection,
+    sql: &CStr,
+    pointer: *mut c_void,
+    kind: &'static CStr,
+) -> rusqlite::Result<()> {
+    let mut statement = std::ptr::null_mut();
+    // SAFETY: the handle is open, the texts are terminated, and the statement is finalized here whatever comes of it.
+    let code = unsafe {
+        let (db, no_tail) = (conn.handle(), std::ptr::null_mut());
+        match ffi::sqlite3_prepare_v2(db, sql.as_ptr(), -1, &raw mut statement, no_tail) {
+            ffi::SQLITE_OK => {
+                ffi::sqlite3_bind_pointer(statement, 1, pointer, kind.as_ptr(), None);
+                ffi::sqlite3_step(statement);
+                ffi::sqlite3_finalize(statement)
+            }
+            failed => failed,
+        }
+    };
+    match code {
+        ffi::SQLITE_OK => Ok(()),
+        code => Err(rusqlite::Error::SqliteFailure(ffi::Error::new(code), None)),
+    }
+}
+
 /// The arguments of a call.
 pub(in crate::sqlite) struct Arguments<'a>(&'a [*mut ffi::sqlite3_value]);
 

@@ -53,7 +53,7 @@ fn patch(context: &Context<'_>, sql: &str) -> Result<Patched> {
         let message = "json_patch() of so many keys takes too long: patch the parts one by one";
         return Err(failure(ffi::SQLITE_ERROR, Some(message)));
     }
-    if !budget::charge(steps) {
+    if !budget::pay(steps) {
         return Err(failure(ffi::SQLITE_INTERRUPT, None));
     }
     // Whether this thread has the connection already must not show in what the command is charged.

@@ -1,21 +1,16 @@
-//! `trim()`, `instr()`, `replace()`, `unhex()`, LIKE and GLOB, with the answers of SQLite's own but a cost that
-//! is bounded.
+//! `trim()`, `instr()`, `replace()` and `unhex()`, with the answers of SQLite's own but a cost that is bounded.
 //!
 //! In SQLite each of them may take the product of its arguments' lengths within one instruction of
-//! the virtual machine, where nothing can stop it, and LIKE and GLOB go one call deeper for each
-//! wildcard. Here the first four take the sum of the lengths. LIKE and GLOB are replaced on the
-//! writer only: SQLite uses an index for its own LIKE, and that is worth having in queries, where a
-//! bound on the pattern keeps the stack small.
+//! the virtual machine, where nothing can stop it. Here they take the sum of the lengths.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::ffi::{CStr, c_char, c_int, c_void};
+use std::ffi::{c_char, c_int};
 
 use memchr::memmem;
 use rusqlite::{Connection, ffi};
 
 use super::functions::{Arguments, define};
-use super::substring;
-use crate::sqlite::apply::budget;
+use crate::sqlite::apply::budget::{self, BYTES_PER_STEP};
 
 pub(super) const FLAGS: c_int =
     ffi::SQLITE_UTF8 | ffi::SQLITE_INNOCUOUS | ffi::SQLITE_DETERMINISTIC;
@@ -27,20 +22,8 @@ const BATCH: usize = 64 << 10;
 const LEFT: usize = 1;
 const RIGHT: usize = 2;
 
-/// How LIKE and GLOB differ (compareInfo in SQLite's `func.c`).
-#[derive(Clone, Copy)]
-struct Rules {
-    any: u32,
-    one: u32,
-    sets: bool,
-    ignore_case: bool,
-}
-
-const LIKE: Rules = Rules { any: '%' as u32, one: '_' as u32, sets: false, ignore_case: true };
-const GLOB: Rules = Rules { any: '*' as u32, one: '?' as u32, sets: true, ignore_case: false };
-
 /// Replaces `trim()`, `ltrim()`, `rtrim()`, `instr()`, `replace()` and `unhex()`.
-pub(in crate::sqlite) fn install(conn: &Connection) -> crate::Result<()> {
+pub(super) fn install(conn: &Connection) -> crate::Result<()> {
     for (name, sides) in [(c"trim", LEFT | RIGHT), (c"ltrim", LEFT), (c"rtrim", RIGHT)] {
         for arguments in [1, 2] {
             let sides = std::ptr::without_provenance_mut(sides);
@@ -52,16 +35,6 @@ pub(in crate::sqlite) fn install(conn: &Connection) -> crate::Result<()> {
         define(conn, c"unhex", arguments, FLAGS, std::ptr::null_mut(), unhex)?;
     }
     define(conn, c"replace", 3, FLAGS, std::ptr::null_mut(), replace)
-}
-
-/// Replaces LIKE, GLOB and `substr()`.
-pub(in crate::sqlite) fn install_patterns(conn: &Connection) -> crate::Result<()> {
-    for (name, arguments, rules) in [(c"like", 2, &LIKE), (c"like", 3, &LIKE), (c"glob", 2, &GLOB)]
-    {
-        let rules = std::ptr::from_ref(rules).cast_mut().cast::<c_void>();
-        define(conn, name, arguments, FLAGS, rules, matches)?;
-    }
-    substring::install(conn)
 }
 
 /// The bytes of a value as text, or none where it is NULL.
@@ -94,12 +67,12 @@ pub(super) unsafe fn blob<'a>(value: *mut ffi::sqlite3_value) -> &'a [u8] {
     }
 }
 
-/// Pays for looking at `bytes`; where the budget is spent the call ends as an interrupted one.
+/// Pays for looking at `bytes`; where the statement may not go on the call ends as an interrupted one.
 ///
 /// # Safety
 /// `ctx` is the live context of a call.
 pub(super) unsafe fn pay(ctx: *mut ffi::sqlite3_context, bytes: usize) -> bool {
-    let enough = budget::charge_bytes(i32::try_from(bytes).unwrap_or(i32::MAX));
+    let enough = budget::pay(bytes as u64 / BYTES_PER_STEP);
     if !enough {
         // SAFETY: promised by the caller.
         unsafe { ffi::sqlite3_result_error_code(ctx, ffi::SQLITE_INTERRUPT) };
@@ -366,57 +339,13 @@ fn from_hex(mut digits: Reader<'_>, between: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
-/// `like(pattern, text)`, `like(pattern, text, escape)` and `glob(pattern, text)`.
-unsafe extern "C" fn matches(
-    ctx: *mut ffi::sqlite3_context,
-    count: c_int,
-    values: *mut *mut ffi::sqlite3_value,
-) {
-    let fail = |message: &CStr| {
-        // SAFETY: the context is live; SQLite copies the message.
-        unsafe { ffi::sqlite3_result_error(ctx, message.as_ptr(), -1) };
-    };
-    // SAFETY: the arguments are SQLite's own, and the state is one of the two above.
-    unsafe {
-        let arguments = Arguments::new(count, values);
-        let (Some(pattern), Some(string)) = (arguments.get(0), arguments.get(1)) else { return };
-        let mut rules = *ffi::sqlite3_user_data(ctx).cast::<Rules>();
-        let db = ffi::sqlite3_context_db_handle(ctx);
-        let limit = ffi::sqlite3_limit(db, ffi::SQLITE_LIMIT_LIKE_PATTERN_LENGTH, -1);
-        if ffi::sqlite3_value_bytes(pattern) > limit {
-            return fail(c"LIKE or GLOB pattern too complex");
-        }
-        let mut escape = None;
-        if let Some(value) = arguments.get(2) {
-            let Some(given) = text(value) else { return };
-            let mut all = characters(given);
-            let (Some(first), None) = (all.next(), all.next()) else {
-                return fail(c"ESCAPE expression must be a single character");
-            };
-            let character = Reader(first).next();
-            escape = Some(character);
-            // 0 is what no character equals.
-            if character == rules.any {
-                rules.any = 0;
-            }
-            if character == rules.one {
-                rules.one = 0;
-            }
-        }
-        let (Some(pattern), Some(string)) = (text(pattern), text(string)) else { return };
-        if let Some(matched) = is_match(rules, escape, pattern, string, |bytes| pay(ctx, bytes)) {
-            ffi::sqlite3_result_int(ctx, c_int::from(matched));
-        }
-    }
-}
-
 /// Reads characters as SQLite does (sqlite3Utf8Read): any bytes are some text.
 #[derive(Clone, Copy)]
-struct Reader<'a>(&'a [u8]);
+pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 
 impl Reader<'_> {
     /// The next character; 0 at the end, or at a NUL, where SQLite stops reading.
-    fn next(&mut self) -> u32 {
+    pub(super) fn next(&mut self) -> u32 {
         let Some((&first, mut rest)) = self.0.split_first() else { return 0 };
         let mut character = u32::from(first);
         if first >= 0xc0 {
@@ -446,117 +375,4 @@ impl Reader<'_> {
         }
         character
     }
-}
-
-/// Whether `string` matches; none where paying for it failed.
-///
-/// What stands between two wildcards for any number of characters matches as far left as it can, so
-/// only the last such wildcard has to be gone back to: no recursion.
-fn is_match(
-    rules: Rules,
-    escape: Option<u32>,
-    pattern: &[u8],
-    string: &[u8],
-    mut pay: impl FnMut(usize) -> bool,
-) -> Option<bool> {
-    let (mut pattern, mut string) = (Reader(pattern), Reader(string));
-    let mut again: Option<(Reader<'_>, Reader<'_>)> = None;
-    let mut looked_at = 0;
-    loop {
-        looked_at += 1;
-        if looked_at >= BATCH {
-            looked_at = 0;
-            // A step through a pattern costs about what four instructions do.
-            if !pay(BATCH * 64) {
-                return None;
-            }
-        }
-        match pattern.next() {
-            0 if string.next() == 0 => return Some(true),
-            0 => {}
-            c if c == rules.any => {
-                again = Some((pattern, string));
-                continue;
-            }
-            c => {
-                let mut rest = pattern;
-                let fits = one(rules, escape, c, &mut rest, &mut string);
-                // Of a set it may have read thousands.
-                looked_at += (pattern.0.len() - rest.0.len()) / 16;
-                if fits {
-                    pattern = rest;
-                    continue;
-                }
-            }
-        }
-        // Begin one character later after the last wildcard.
-        let Some((after_wildcard, mut from)) = again else { return Some(false) };
-        if from.next() == 0 {
-            return Some(false);
-        }
-        again = Some((after_wildcard, from));
-        (pattern, string) = (after_wildcard, from);
-    }
-}
-
-/// Whether the next character of `string` is what `c`, read from the pattern before `rest`, stands
-/// for; both are read on.
-fn one(
-    rules: Rules,
-    escape: Option<u32>,
-    c: u32,
-    rest: &mut Reader<'_>,
-    string: &mut Reader<'_>,
-) -> bool {
-    let mut wanted = c;
-    let mut escaped = false;
-    if rules.sets && c == '[' as u32 {
-        let character = string.next();
-        return character != 0 && in_set(character, rest);
-    }
-    if Some(c) == escape {
-        wanted = rest.next();
-        escaped = true;
-        if wanted == 0 {
-            return false;
-        }
-    }
-    let character = string.next();
-    if character == wanted {
-        return true;
-    }
-    let lower = |c: u32| if c < 0x80 { u32::from((c as u8).to_ascii_lowercase()) } else { c };
-    if rules.ignore_case && wanted < 0x80 && character < 0x80 && lower(wanted) == lower(character) {
-        return true;
-    }
-    wanted == rules.one && !escaped && character != 0
-}
-
-/// Whether `character` is in the set of GLOB that `rest` begins with, past the `[`.
-fn in_set(character: u32, rest: &mut Reader<'_>) -> bool {
-    let mut seen = false;
-    let mut inverted = false;
-    let mut prior = 0;
-    let mut c = rest.next();
-    if c == '^' as u32 {
-        inverted = true;
-        c = rest.next();
-    }
-    if c == ']' as u32 {
-        seen = character == c;
-        c = rest.next();
-    }
-    while c != 0 && c != ']' as u32 {
-        let next = rest.0.first().copied().unwrap_or(0);
-        if c == '-' as u32 && next != b']' && next != 0 && prior > 0 {
-            c = rest.next();
-            seen |= character >= prior && character <= c;
-            prior = 0;
-        } else {
-            seen |= character == c;
-            prior = c;
-        }
-        c = rest.next();
-    }
-    c != 0 && seen != inverted
 }

@@ -9,7 +9,7 @@ use super::functions::{Arguments, define};
 use super::strings::{FLAGS, blob, pay, result_text, text};
 
 /// Replaces both on a writer.
-pub(super) fn install(conn: &Connection) -> crate::Result<()> {
+pub(in crate::sqlite) fn install(conn: &Connection) -> crate::Result<()> {
     for name in [c"substr", c"substring"] {
         for arguments in [2, 3] {
             define(conn, name, arguments, FLAGS, std::ptr::null_mut(), substring)?;

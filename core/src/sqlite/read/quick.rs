@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use foldhash::fast::RandomState;
-use rusqlite::limits::Limit::SQLITE_LIMIT_LIKE_PATTERN_LENGTH as LONGEST_PATTERN;
 
 use crate::cancel::Cancel;
 use crate::host::floats::StandardFloats;
@@ -21,8 +20,6 @@ const AT_ONCE: Duration = Duration::from_micros(200);
 /// One that was expected to is given up after this, or after so many steps within our functions and for large values.
 const PATIENCE: Duration = Duration::from_micros(500);
 const STEPS: u64 = 4000;
-/// SQLite's own LIKE is one instruction, which may take the length of its pattern times that of the text.
-const PATTERN: i32 = 64;
 /// What takes one instruction may take long with more bytes of text and parameters than these.
 pub(in crate::sqlite) const SMALL: usize = 4 << 10;
 
@@ -66,10 +63,7 @@ impl Readers {
         let lease = self.try_lease(|_| true, until, cancel)?;
         let _bounds = (StandardFloats::new(), Budget::begin(STEPS, true));
         let applied = self.0.applied.load(Ordering::Acquire);
-        let conn = &lease.reader.conn;
-        let longest = conn.set_limit(LONGEST_PATTERN, PATTERN).ok()?;
-        let rows = execute::read(conn, statement);
-        conn.set_limit(LONGEST_PATTERN, longest).ok()?;
+        let rows = execute::read(&lease.reader.conn, statement);
         if rows.is_err() || Instant::now() > until {
             known.store(0, Ordering::Relaxed);
         }

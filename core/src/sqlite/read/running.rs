@@ -1,6 +1,6 @@
 //! [`Running`]: what may end the read that a thread carries out, asked by SQLite while it does.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
 
 use crate::cancel::Cancel;
@@ -8,11 +8,15 @@ use crate::sqlite::read::calling::Calling;
 
 /// Virtual machine instructions between two looks: few, since one of them may take long.
 pub(super) const PROGRESS_INSTRUCTIONS: i32 = 200;
+/// Steps of work within instructions between two looks: less than a millisecond.
+const STEPS_PER_LOOK: u64 = 20_000;
 /// How often is asked whether to go on.
 const ASK: Duration = Duration::from_millis(50);
 
 thread_local! {
     static RUNNING: RefCell<Option<Read>> = const { RefCell::new(None) };
+    /// Steps since the last look.
+    static STEPS: Cell<u64> = const { Cell::new(0) };
 }
 
 struct Read {
@@ -51,7 +55,7 @@ impl Running {
     }
 
     /// Whether this thread is within a read.
-    pub(super) fn is_active() -> bool {
+    pub(in crate::sqlite) fn is_active() -> bool {
         RUNNING.with_borrow(Option::is_some)
     }
 
@@ -63,8 +67,21 @@ impl Running {
 
     /// Whether the read of this thread must end.
     pub(super) fn must_end() -> bool {
+        Running::is_over() || Calling::interrupts()
+    }
+
+    /// Whether the read of this thread, if there is one, goes on after `steps` more within one instruction. May run the
+    /// caller's code.
+    pub(in crate::sqlite) fn goes_on_after(steps: u64) -> bool {
+        let steps = STEPS.get().saturating_add(steps);
+        let is_due = steps >= STEPS_PER_LOOK;
+        STEPS.set(if is_due { 0 } else { steps });
+        !(is_due && Running::is_over())
+    }
+
+    fn is_over() -> bool {
         match RUNNING.with_borrow_mut(|read| read.as_mut().map_or(Look::GoOn, Read::look)) {
-            Look::GoOn => Calling::interrupts(),
+            Look::GoOn => false,
             Look::End => true,
             Look::Ask(cancel) => {
                 cancel.ask();

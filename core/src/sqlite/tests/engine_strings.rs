@@ -61,7 +61,8 @@ impl Random {
 
 #[test]
 fn string_functions_answer_as_sqlites_own() {
-    let ours = Engine::new().conn;
+    let engine = Engine::new();
+    let (writer, reader) = (&engine.conn, &engine.reader());
     let theirs = rusqlite::Connection::open_in_memory().unwrap();
     let mut random = Random(1);
     let answer = |conn: &rusqlite::Connection, sql: &str| {
@@ -91,7 +92,8 @@ fn string_functions_answer_as_sqlites_own() {
             _ => format!("{b} GLOB {a}"),
         };
         let sql = format!("SELECT typeof(x), hex(x) FROM (SELECT {call} AS x)");
-        assert_eq!(answer(&ours, &sql), answer(&theirs, &sql), "{i}: {call}");
+        let ours = if i % 4 == 0 { reader } else { writer };
+        assert_eq!(answer(ours, &sql), answer(&theirs, &sql), "{i}: {call}");
     }
 }
 
@@ -131,6 +133,7 @@ fn one_call_cannot_hold_up_the_writer() {
     ] {
         engine.run(Statement::new(sql, vec![long("a", 8 << 20), long("bé", 4 << 20)]));
     }
+    Budget::pretend(Some(budget::DEFAULT_STEPS / 20));
     let pattern = |sql: &str, pattern: String| {
         engine.refused(Statement::new(sql, vec![long("a", 16 << 20), Value::from(pattern)]))
     };
@@ -138,6 +141,10 @@ fn one_call_cannot_hold_up_the_writer() {
     assert_eq!(error.code(), "SQL_TOO_LONG");
     let error = pattern("INSERT INTO t SELECT ?1 GLOB ?2", format!("*{}b", "[a-z]".repeat(1500)));
     assert_eq!(error.code(), "SQL_TOO_LONG");
+    // No call is so short that it costs nothing.
+    let rows = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 100000) \
+                INSERT INTO t SELECT i FROM n WHERE ?1 LIKE '%aaaaaaaab' || i";
+    assert_eq!(engine.refused(Statement::new(rows, vec![long("a", 200)])).code(), "SQL_TOO_LONG");
     // Ten thousand wildcards are no recursion.
     engine.run(Statement::new(
         "INSERT INTO t SELECT ?1 LIKE ?2",
@@ -147,7 +154,6 @@ fn one_call_cannot_hold_up_the_writer() {
     assert!(begin.elapsed().as_secs() < 300);
 }
 
-/// The deepest recursion of SQLite's own LIKE within the limit fits a small stack.
 #[test]
 fn a_query_with_ten_thousand_wildcards_needs_little_stack() {
     let engine = Engine::new();

@@ -11,6 +11,7 @@ mod engine_disk_full;
 mod engine_explain;
 mod engine_forbidden;
 mod engine_functions;
+mod engine_long_instructions;
 mod engine_memory;
 mod engine_more_functions;
 mod engine_plans;

@@ -286,18 +286,6 @@ fn a_full_text_index_is_made_anew_with_its_options() {
     assert_eq!(failed.tables(), spared.tables());
 }
 
-/// Of the function that ranks nobody asks the authorizer.
-#[test]
-fn a_snippet_ranks_nothing_in_a_write() {
-    let mut replica = Replica::new();
-    replica.execute(&["CREATE VIRTUAL TABLE f USING fts5(x)", "CREATE TABLE log(a)"]).unwrap();
-    replica.execute(&["INSERT INTO f VALUES ('one')"]).unwrap();
-    let rank = "SELECT rank FROM f WHERE f MATCH 'one' AND rank MATCH 'snippet(0, ''['', '']'', '''', 64)'";
-    let error = replica.execute(&[&format!("INSERT INTO log {rank}")]).unwrap_err();
-    assert!(error.message().contains("ask with query()"), "{error}");
-    assert_eq!(replica.query(rank).len(), 1);
-}
-
 /// A full-text index keeps the table of its words as large as it has become.
 #[test]
 fn a_bound_on_memory_counts_what_a_full_text_index_has_kept() {
