@@ -3,7 +3,7 @@
 //! Within a transaction each number that somebody has looked at must be the same when it commits. So none is looked
 //! at here before somebody asks for it.
 
-use crate::sqlite::{Counted, tokens};
+use crate::sqlite::{Counted, mentions, tokens};
 use crate::statement::Statement;
 use crate::transaction::TransactionResult;
 
@@ -44,6 +44,9 @@ impl Counters {
     /// rows may run between this and the statement.
     pub(super) fn put_into(&self, statement: &mut Statement) -> Replaced {
         let sql = &statement.sql;
+        if !mentions(sql, "changes") {
+            return Replaced::default();
+        }
         let number = |name: &str| match name {
             _ if name.eq_ignore_ascii_case("total_changes") => Some(self.total_changes()),
             _ if name.eq_ignore_ascii_case("changes") && self.open.is_empty() => {

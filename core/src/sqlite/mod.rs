@@ -67,4 +67,6 @@ pub(crate) use storage::copy::{check_copy, leave_room, vacuum_copy};
 pub(crate) use storage::image::{Image, verify_image};
 pub(crate) use storage::load::{LoadAct, LoadStep, PIECE as LOAD_PIECE};
 pub use text::complete_statements;
-pub(crate) use text::{after_blanks, first_keyword, identifier, split_first, tokens, verb};
+pub(crate) use text::{
+    after_blanks, first_keyword, identifier, mentions, split_first, tokens, verb,
+};

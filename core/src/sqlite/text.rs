@@ -290,7 +290,7 @@ pub(crate) fn verb(sql: &str) -> &str {
 }
 
 /// Whether `sql` contains `word`, given in lower case, in upper or lower case.
-pub(in crate::sqlite) fn mentions(sql: &str, word: &str) -> bool {
+pub(crate) fn mentions(sql: &str, word: &str) -> bool {
     let (sql, word) = (sql.as_bytes(), word.as_bytes());
     let mut from = 0;
     while let Some(at) = sql[from..].iter().position(|b| b | 0x20 == word[0]) {
