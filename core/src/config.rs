@@ -463,6 +463,14 @@ impl Config {
                 format!("failure_domain is a label of at most {MAX_LABEL} bytes"),
             ));
         }
+        let has_others = self.listen.is_some() || !self.join.is_empty() || !self.peers.is_empty();
+        if has_others && MemoryFolder::is_named(&self.dir) {
+            return Err(Error::config(
+                "CONFIG_MEMORY",
+                "a node in memory is alone, since a member must remember what it has promised the others: leave \
+                 out listen, join and peers, or name a directory (for a test, a temporary one)",
+            ));
+        }
         let Some(listen) = &self.listen else {
             for (given, name) in [
                 (self.advertise.is_some(), "advertise"),

@@ -132,11 +132,12 @@ impl Node {
         let memory = MemoryFolder::named(config.dir())?;
         let config = match &memory {
             Some(folder) => config.in_memory(folder.path()),
-            None => config,
+            None => {
+                // Once for all: a link on the way may be switched.
+                let dir = canonical(config.dir())?;
+                config.at(dir)
+            }
         };
-        // Once for all: a link on the way may be switched.
-        let dir = canonical(config.dir())?;
-        let config = config.at(dir);
         let slot = Registry::slot(config.dir().to_owned());
         let deadline = Instant::now() + config.timeout;
         let Ok(mut place) = tokio::time::timeout_at(deadline.into(), slot.lock()).await else {
@@ -151,7 +152,6 @@ impl Node {
             }
             None => {
                 let core = ClusterCore::open(&config, deadline, abandoned).await?;
-                core.keep(memory);
                 *place = Arc::downgrade(&core);
                 core
             }

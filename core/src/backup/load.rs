@@ -1,6 +1,5 @@
 //! [`Node::load`].
 
-use std::fs::{self, File};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,8 +15,8 @@ use crate::consensus::agreement::random_u64;
 use crate::disk::backup_failed;
 use crate::error::{Error, Result};
 use crate::host::blocking;
+use crate::host::files::{self, File};
 use crate::node::Node;
-use crate::private;
 use crate::sqlite::{LOAD_PIECE, LoadAct, LoadStep, content};
 
 /// Pieces that may be on their way at once.
@@ -104,13 +103,13 @@ struct Prepared {
 
 impl Prepared {
     fn make(folder: PathBuf, from: &Path, cancel: &Cancel) -> Result<Prepared> {
-        private::create_dir_all(&folder).map_err(|e| backup_failed("create", &folder, e))?;
+        files::create_dir_all(&folder).map_err(|e| backup_failed("create", &folder, e))?;
         let folder = Folder(folder);
         let main = folder.0.join("content");
         content(&folder.0, from, &main, cancel)?;
         let failed = |e| backup_failed("read", &main, e);
         let file = File::open(&main).map_err(failed)?;
-        let bytes = file.metadata().map_err(failed)?.len();
+        let bytes = file.len().map_err(failed)?;
         Ok(Prepared { file: Arc::new(file), bytes, _folder: folder })
     }
 }
@@ -119,7 +118,7 @@ struct Folder(PathBuf);
 
 impl Drop for Folder {
     fn drop(&mut self) {
-        if let Err(e) = fs::remove_dir_all(&self.0) {
+        if let Err(e) = files::remove_dir_all(&self.0) {
             tracing::warn!(path = %self.0.display(), error = %e, "a copy of a file that was loaded is left");
         }
     }

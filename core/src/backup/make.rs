@@ -1,4 +1,4 @@
-//! [`Node::backup`].
+//! [`Node::backup`] and [`Node::serialize`].
 
 use std::io::BufWriter;
 use std::path::{Path, PathBuf};
@@ -6,8 +6,10 @@ use std::str::FromStr;
 
 use super::target::Target;
 use crate::cancel::Cancel;
+use crate::disk::backup_failed;
 use crate::error::{Error, Result};
-use crate::host::blocking;
+use crate::host::memory_folder::MemoryFolder;
+use crate::host::{blocking, files};
 use crate::node::Node;
 use crate::sqlite::{Database, check_copy, dump, vacuum_copy};
 
@@ -80,15 +82,42 @@ impl Node {
         path: impl Into<PathBuf>,
         options: BackupOptions,
     ) -> Result<BackupSummary> {
-        let (core, path) = (self.core()?, path.into());
-        let cancel = Cancel::child(std::iter::once(self.closing()).chain(&options.cancel));
+        let (path, cancel) = (path.into(), options.cancel.clone());
+        self.copy(cancel, move |database, cancel| make(database, &path, &options, cancel)).await
+    }
+
+    /// The bytes of the file that [`Node::backup`] would write, without a disk: for a database that fits into memory
+    /// twice.
+    ///
+    /// # Errors
+    /// `Busy` (`BUSY_IMAGE`) and `Corruption` as for [`Node::backup`]; `Unavailable` (`BACKUP_FAILED`) where the process
+    /// gets no more memory.
+    pub async fn serialize(&self) -> Result<Vec<u8>> {
+        self.copy(None, |database, cancel| {
+            let folder = MemoryFolder::new()?;
+            let file = folder.path().join("copy");
+            database.copy_to(&file, cancel)?;
+            check_copy(&file, cancel)?;
+            files::read(&file).map_err(|e| backup_failed("read", &file, e))
+        })
+        .await
+    }
+
+    /// Calls `make`, which may block, once the database has all that this handle has seen.
+    async fn copy<T: Send + 'static>(
+        &self,
+        cancel: Option<Cancel>,
+        make: impl FnOnce(&Database, &Cancel) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let core = self.core()?;
+        let cancel = Cancel::child(std::iter::once(self.closing()).chain(&cancel));
         let kept = self.reads().token();
         cancel.unless(core.wait_applied(self.seen(), self.deadline(None))).await?;
         let database = core.consensus.database().clone();
         let _on_drop = cancel.on_drop();
         // It looks by itself whether to go on, and has cleaned up when it ends.
         let work = blocking::run(move || {
-            let made = make(&database, &path, &options, &cancel);
+            let made = make(&database, &cancel);
             drop(kept);
             made
         });

@@ -12,6 +12,7 @@ use crate::cluster::is_data_directory;
 use crate::disk::backup_failed;
 use crate::error::{Error, Result};
 use crate::host::descriptors::open_above;
+use crate::host::files;
 use crate::host::folder::FileId;
 use crate::host::fork::Own;
 use crate::private;
@@ -74,8 +75,7 @@ impl Target {
     /// # Errors
     /// `BACKUP_FAILED`.
     pub(super) fn create(&self, file: &Path) -> Result<SparingFile> {
-        let created = open_above(|| private::create_file().open(file));
-        created.map(SparingFile).map_err(|e| backup_failed("create", file, e))
+        files::File::create(file).map(SparingFile).map_err(|e| backup_failed("create", file, e))
     }
 
     /// Gives `file` the name that was asked for, once it is on disk, and says how many bytes it has.
@@ -123,7 +123,7 @@ impl Target {
 }
 
 /// Is not written where that would fill the disk.
-pub(super) struct SparingFile(File);
+pub(super) struct SparingFile(files::File);
 
 impl Write for SparingFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {

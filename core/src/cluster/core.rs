@@ -24,7 +24,6 @@ use crate::consensus::{Consensus, ReadBarrier};
 use crate::error::{Error, Result};
 use crate::events::Events;
 use crate::host::blocking;
-use crate::host::memory_folder::MemoryFolder;
 use crate::metrics::{Counters, Recorded};
 use crate::sync::Mutex;
 use crate::transport::local_network::{Announcement, announce};
@@ -68,8 +67,6 @@ pub(crate) struct ClusterCore {
     directory: Mutex<Option<Arc<DataDirectory>>>,
     /// What the local network is told of this node.
     announcement: Mutex<Option<Announcement>>,
-    /// It goes with the node.
-    memory: Mutex<Option<Arc<MemoryFolder>>>,
 }
 
 impl ClusterCore {
@@ -175,7 +172,6 @@ impl ClusterCore {
                 handles: AtomicUsize::new(0),
                 directory: Mutex::new(Some(directory)),
                 announcement: Mutex::new(None),
-                memory: Mutex::new(None),
             }
         });
         // Before it has caught up: this may be what keeps it from that.
@@ -309,11 +305,6 @@ impl ClusterCore {
         }
     }
 
-    /// Keeps a temporary directory until the node is closed.
-    pub(crate) fn keep(&self, memory: Option<Arc<MemoryFolder>>) {
-        *self.memory.lock() = memory;
-    }
-
     /// Stops everything and releases the directory; bounded in time, harmless when repeated.
     pub(crate) async fn shutdown(&self) {
         if self.closed.swap(true, Ordering::AcqRel) {
@@ -330,7 +321,6 @@ impl ClusterCore {
         self.client.shutdown().await;
         self.directory.lock().take();
         self.identity.release();
-        self.memory.lock().take();
     }
 }
 

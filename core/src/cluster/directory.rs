@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io::{ErrorKind as IoKind, Read, Seek, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use fs4::fs_std::FileExt;
 
@@ -10,8 +11,10 @@ use crate::config::validate_node_id;
 use crate::consensus::DirectoryId;
 use crate::disk::{self, Cause};
 use crate::error::{Error, ErrorKind, Result};
+use crate::host::files;
 use crate::host::folder::Folder;
 use crate::host::fork::{OpenDirectory, Own};
+use crate::host::memory_folder::MemoryFolder;
 use crate::private;
 use crate::transport::ClusterId;
 
@@ -26,13 +29,20 @@ pub(crate) fn is_data_directory(path: &Path) -> bool {
 
 /// A locked data directory. Its path is resolved once: what the process makes of its working directory, or
 /// of a symbolic link on the way, later does not matter.
-pub(crate) struct DataDirectory {
+pub(crate) enum DataDirectory {
+    Disk(Locked),
+    /// Nobody else can come to it.
+    Memory(Arc<MemoryFolder>),
+}
+
+/// A directory on a disk that this process owns.
+pub(crate) struct Locked {
     folder: Folder,
     lock: Own<File>,
     _open: OpenDirectory,
 }
 
-impl Drop for DataDirectory {
+impl Drop for Locked {
     fn drop(&mut self) {
         // A child that was forked meanwhile holds a copy of the files: closing ours alone would
         // leave the directory locked until the child ends.
@@ -84,6 +94,9 @@ impl DataDirectory {
     /// # Errors
     /// `Config` with one of the codes `CONFIG_DIRECTORY`, `CONFIG_PERMISSION`, `CONFIG_IN_USE`.
     pub(crate) fn open(path: &Path) -> Result<DataDirectory> {
+        if let Some(folder) = MemoryFolder::around(path) {
+            return Ok(DataDirectory::Memory(folder));
+        }
         Self::create(path)?;
         let failed = |e| directory_error(path, e);
         let folder = Folder::open(path).map_err(failed)?;
@@ -101,25 +114,37 @@ impl DataDirectory {
             .and_then(|()| lock.set_len(0))
             .and_then(|()| lock.write_all(note.as_bytes()))
             .map_err(|e| directory_error(path, e))?;
-        Ok(DataDirectory { folder, lock, _open: open })
+        Ok(DataDirectory::Disk(Locked { folder, lock, _open: open }))
     }
 
     /// Where it was when it was opened: an absolute path without symbolic links.
     pub(crate) fn path(&self) -> &Path {
-        self.folder.path()
+        match self {
+            DataDirectory::Disk(locked) => locked.folder.path(),
+            DataDirectory::Memory(folder) => folder.path(),
+        }
     }
 
     /// Whether its path still leads to it.
     pub(crate) fn is_in_place(&self) -> bool {
-        self.folder.check().is_ok()
+        match self {
+            DataDirectory::Disk(locked) => locked.folder.check().is_ok(),
+            DataDirectory::Memory(_) => true,
+        }
     }
 
     /// The node's identity, if the directory has one.
     pub(crate) fn identity(&self) -> Result<Option<StoredIdentity>> {
         let file = self.path().join(IDENTITY_FILE);
         let mut text = String::new();
-        let read =
-            self.folder.open_file(IDENTITY_FILE).and_then(|mut f| f.read_to_string(&mut text));
+        let read = match self {
+            DataDirectory::Disk(Locked { folder, .. }) => {
+                folder.open_file(IDENTITY_FILE).and_then(|mut f| f.read_to_string(&mut text))
+            }
+            DataDirectory::Memory(_) => {
+                files::File::open(&file).and_then(|mut f| f.read_to_string(&mut text))
+            }
+        };
         match read {
             Ok(_) => {}
             Err(e) if e.kind() == IoKind::NotFound => return Ok(None),
@@ -185,12 +210,17 @@ impl DataDirectory {
         if identity.booting {
             text.push_str("booting\n");
         }
-        let write = || {
-            let mut file = self.folder.create_file("node.new")?;
-            file.write_all(text.as_bytes())?;
-            self.folder.sync_file(&file)?;
-            self.folder.rename("node.new", IDENTITY_FILE)?;
-            self.folder.sync()
+        let write = || match self {
+            DataDirectory::Disk(Locked { folder, .. }) => {
+                let mut file = folder.create_file("node.new")?;
+                file.write_all(text.as_bytes())?;
+                file.sync_all()?;
+                folder.rename("node.new", IDENTITY_FILE)?;
+                folder.sync()
+            }
+            DataDirectory::Memory(folder) => {
+                folder.create(&folder.path().join(IDENTITY_FILE)).write_at(text.as_bytes(), 0)
+            }
         };
         write().map_err(|e| directory_error(self.path(), e))
     }

@@ -6,7 +6,7 @@
 //! settled, so it would go on here after the old entries, with the new ones on top. This looks: every
 //! entry that a leader sends or names must be the one that is here.
 
-use std::io::{ErrorKind as IoKind, Read, Write};
+use std::io::{ErrorKind as IoKind, Write};
 use std::path::{Path, PathBuf};
 
 use openraft::raft::AppendEntriesRequest;
@@ -15,6 +15,7 @@ use super::agreement::read_error;
 use super::codec;
 use super::types::{self, Entry, LogId, Payload, TypeConfig, Vote};
 use crate::error::{Error, ErrorKind, Result};
+use crate::host::files;
 use crate::host::folder::Folder;
 use crate::log::Log;
 use crate::proto;
@@ -238,12 +239,7 @@ fn mark(dir: &Path, what: &str) -> std::io::Result<()> {
 /// `Corruption` (`CORRUPTION_HISTORY`) where the node in `dir` was stopped because its history is not
 /// that of its cluster; `Unavailable` where the disk fails.
 pub(crate) fn check_mark(dir: &Path) -> Result<()> {
-    let read = |dir| -> std::io::Result<Vec<u8>> {
-        let mut what = Vec::new();
-        Folder::open(dir)?.open_file(MARK)?.read_to_end(&mut what)?;
-        Ok(what)
-    };
-    match read(dir) {
+    match files::read(&dir.join(MARK)) {
         Ok(what) => Err(diverged(&String::from_utf8_lossy(&what))),
         Err(e) if e.kind() == IoKind::NotFound => Ok(()),
         Err(e) => Err(read_error(&e)),

@@ -25,6 +25,7 @@ use super::types::{self, Snapshot, SnapshotMeta, StoredMembership, Vote};
 use crate::disk::check_room;
 use crate::error::{Error, ErrorKind, Result};
 use crate::host::descriptors::above_standard;
+use crate::host::files;
 use crate::private;
 use crate::proto;
 use crate::sqlite::{self, Database, Image};
@@ -102,13 +103,12 @@ impl Incoming {
     /// Images are collected in `dir`.
     pub(crate) fn new(dir: PathBuf, database: Database) -> Result<Incoming> {
         let io = |e| storage_failed(&dir, e);
-        private::create_dir_all(&dir).map_err(io)?;
-        for entry in std::fs::read_dir(&dir).map_err(io)? {
-            let entry = entry.map_err(io)?;
-            let age =
-                entry.metadata().and_then(|m| m.modified()).ok().and_then(|t| t.elapsed().ok());
-            if entry.file_name() != FILE || age.is_none_or(|age| age > KEPT) {
-                std::fs::remove_file(entry.path()).map_err(io)?;
+        files::create_dir_all(&dir).map_err(io)?;
+        for path in files::list(&dir).map_err(io)? {
+            let changed = std::fs::symlink_metadata(&path).and_then(|found| found.modified());
+            let age = changed.ok().and_then(|at| at.elapsed().ok());
+            if !path.ends_with(FILE) || age.is_none_or(|age| age > KEPT) {
+                files::remove_file(&path).map_err(io)?;
             }
         }
         Ok(Incoming {

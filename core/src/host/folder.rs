@@ -15,7 +15,6 @@ use rustix::fs::{AtFlags, Mode, OFlags};
 
 use super::descriptors::open_above;
 use super::fork::{Own, Whole};
-use super::memory_folder::MemoryFolder;
 use crate::error::{Error, ErrorKind};
 
 /// What distinguishes a file from all others that exist at the same time.
@@ -111,8 +110,6 @@ impl Place {
 pub(crate) struct Folder {
     place: Place,
     handle: Own<File>,
-    /// Nothing in it need survive.
-    in_memory: bool,
 }
 
 impl Folder {
@@ -125,9 +122,8 @@ impl Folder {
         if !handle.metadata()?.is_dir() {
             return Err(io::ErrorKind::NotADirectory.into());
         }
-        let in_memory = MemoryFolder::holds(&path);
         let place = Place { path, id: FileId::of(&handle)? };
-        Ok(Folder { place, handle, in_memory })
+        Ok(Folder { place, handle })
     }
 
     /// Where it was when it was opened: an absolute path without symbolic links.
@@ -180,17 +176,7 @@ impl Folder {
 
     /// Makes the names in it durable.
     pub(crate) fn sync(&self) -> io::Result<()> {
-        self.sync_file(self.handle())
-    }
-
-    /// Makes durable what a file in it holds.
-    pub(crate) fn sync_file(&self, file: &File) -> io::Result<()> {
-        if self.in_memory { Ok(()) } else { file.sync_all() }
-    }
-
-    /// Whether it is that of a node in memory, where nothing is synced.
-    pub(crate) fn is_in_memory(&self) -> bool {
-        self.in_memory
+        self.handle.sync_all()
     }
 
     /// # Errors

@@ -166,11 +166,12 @@ impl OpenDirectory {
     /// # Errors
     /// `CONFIG_FORKED` where this process is a child of one that had the directory open when it forked.
     pub(crate) fn new(directory: FileId) -> Result<OpenDirectory> {
+        check_whole()?;
         let _whole = Whole::new();
         let me = std::process::id();
         let mut open = DIRECTORIES.lock();
         let inherited = |(other, process): &(FileId, u32)| *other == directory && *process != me;
-        if BROKEN.load(Ordering::Relaxed) || open.iter().any(inherited) {
+        if open.iter().any(inherited) {
             return Err(forked());
         }
         open.push((directory, me));
@@ -189,6 +190,12 @@ impl Drop for OpenDirectory {
             open.swap_remove(at);
         }
     }
+}
+
+/// # Errors
+/// `CONFIG_FORKED` where this process was forked in the middle of something, and may open nothing.
+pub(crate) fn check_whole() -> Result<()> {
+    if BROKEN.load(Ordering::Relaxed) { Err(forked()) } else { Ok(()) }
 }
 
 fn forked() -> Error {

@@ -1,39 +1,32 @@
-//! [`MemoryFolder`]: where a node keeps what nobody wants to find again, for tests and experiments.
+//! [`MemoryFolder`]: the directory of a node in memory, of which the operating system knows nothing.
 //!
-//! It is a directory like any other, in memory where the system has a place for that, so that everything works as it
-//! does on a disk. It goes with the last handle; those of processes that were killed go when another one is made.
+//! Its files have paths like others, so that whatever hands paths on need not know. These lie below [`ROOT`], where no
+//! file can be: what asks the system for one by mistake gets an error, and never touches a disk. The ways to them are
+//! [`files`](super::files), the log's storage and a VFS of SQLite. Folders within it are only the beginnings of names.
 
-use std::collections::HashMap;
-use std::fs::{self, File};
+use std::collections::BTreeMap;
+use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock, Weak};
-use std::time::Duration;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
-use fs4::fs_std::FileExt;
-
-use super::fork::Whole;
-use crate::error::{Error, Result};
-use crate::private;
+use super::fork::{self, Whole};
+use super::memory_file::MemoryFile;
+use crate::error::Result;
 use crate::sync::Mutex;
 
-const PREFIX: &str = "quorumlite-memory-";
-/// Where Linux keeps files in memory.
-const SHARED_MEMORY: &str = "/dev/shm";
-/// With less than this free there, in bytes, the temporary directory is the better place: containers often get 64 MB.
-const ROOM: u64 = 256 << 20;
-/// A directory that is younger may belong to a node that has not locked it yet.
-const SETTLED: Duration = Duration::from_secs(60);
+const ROOT: &str = "/dev/null/:memory:/";
 
-/// Those of this process that are there.
-static OPEN: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
-static SHARED: LazyLock<Mutex<HashMap<String, Weak<MemoryFolder>>>> = LazyLock::new(Mutex::default);
+/// Those that are there, by their numbers.
+static OPEN: Mutex<BTreeMap<u64, Weak<MemoryFolder>>> = Mutex::new(BTreeMap::new());
+/// Those that have a name, by the process that has given it: a child shares none with its parent.
+static NAMED: Mutex<BTreeMap<(u32, String), Weak<MemoryFolder>>> = Mutex::new(BTreeMap::new());
 
-/// See the module's documentation.
-#[derive(Debug)]
+/// See the module's documentation. Its files go with it, each once nobody has it open.
 pub(crate) struct MemoryFolder {
+    number: u64,
     path: PathBuf,
-    /// A child of this process leaves it alone.
-    process: u32,
+    files: Mutex<BTreeMap<PathBuf, Arc<MemoryFile>>>,
 }
 
 impl MemoryFolder {
@@ -42,26 +35,34 @@ impl MemoryFolder {
     /// who use the name share.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_DIRECTORY`) where none can be made.
+    /// As [`MemoryFolder::new`].
     pub(crate) fn named(dir: &Path) -> Result<Option<Arc<MemoryFolder>>> {
-        match Name::of(dir) {
-            None => Ok(None),
-            Some(Name::Private) => MemoryFolder::make().map(Arc::new).map(Some),
-            Some(Name::Shared(name)) => {
-                // A child that was forked in between would wait for the list for ever.
-                let _whole = Whole::new();
-                let mut shared = SHARED.lock();
-                // Not that of the process that this one was forked from.
-                let is_own = |folder: &Arc<MemoryFolder>| folder.process == std::process::id();
-                if let Some(folder) = shared.get(&name).and_then(Weak::upgrade).filter(is_own) {
-                    return Ok(Some(folder));
-                }
-                let folder = Arc::new(MemoryFolder::make()?);
-                shared.retain(|_, folder| folder.strong_count() > 0);
-                shared.insert(name, Arc::downgrade(&folder));
-                Ok(Some(folder))
-            }
-        }
+        let Some(name) = Name::of(dir) else { return Ok(None) };
+        let new = MemoryFolder::new()?;
+        let Name::Shared(name) = name else { return Ok(Some(new)) };
+        // A child that was forked in between would wait for the list for ever.
+        let _whole = Whole::new();
+        let mut named = NAMED.lock();
+        named.retain(|_, folder| folder.strong_count() > 0);
+        let known = named.entry((std::process::id(), name)).or_default();
+        let folder = known.upgrade().unwrap_or(new);
+        *known = Arc::downgrade(&folder);
+        Ok(Some(folder))
+    }
+
+    /// An empty one.
+    ///
+    /// # Errors
+    /// `CONFIG_FORKED` in a process that may open nothing.
+    pub(crate) fn new() -> Result<Arc<MemoryFolder>> {
+        static MADE: AtomicU64 = AtomicU64::new(0);
+        fork::check_whole()?;
+        let number = MADE.fetch_add(1, Ordering::Relaxed);
+        let path = format!("{ROOT}{number}").into();
+        let folder = Arc::new(MemoryFolder { number, path, files: Mutex::default() });
+        let _whole = Whole::new();
+        OPEN.lock().insert(number, Arc::downgrade(&folder));
+        Ok(folder)
     }
 
     /// Whether `dir` names such a one.
@@ -69,49 +70,85 @@ impl MemoryFolder {
         Name::of(dir).is_some()
     }
 
-    /// Whether `path`, an absolute one without symbolic links, lies in such a directory of this process. Nobody reads
-    /// again what is written there: it may lie on a disk, and is never synced.
+    /// Whether `path` is that of such a directory, or lies in one.
     pub(crate) fn holds(path: &Path) -> bool {
+        path.as_os_str().as_encoded_bytes().starts_with(ROOT.as_bytes())
+    }
+
+    /// The one in which `path` lies. None for other paths, and where it is gone.
+    pub(crate) fn around(path: &Path) -> Option<Arc<MemoryFolder>> {
+        let number = path.to_str()?.strip_prefix(ROOT)?.split('/').next()?.parse().ok()?;
         let _whole = Whole::new();
-        OPEN.lock().iter().any(|open| path.starts_with(open))
+        OPEN.lock().get(&number)?.upgrade()
     }
 
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
-    fn make() -> Result<MemoryFolder> {
-        let above = place();
-        sweep(&above);
-        let random = getrandom::u64().unwrap_or_default();
-        let process = std::process::id();
-        let path = above.join(format!("{PREFIX}{process}-{random:016x}"));
-        let path = private::create_dir(&path).and_then(|()| fs::canonicalize(&path)).map_err(|e| {
-            Error::config(
-                "CONFIG_DIRECTORY",
-                format!(
-                    "a node in memory needs a temporary directory, and {} cannot be made: {e}; set TMPDIR to one \
-                     that can be written to",
-                    path.display()
-                ),
-            )
-        })?;
-        let _whole = Whole::new();
-        OPEN.lock().push(path.clone());
-        Ok(MemoryFolder { path, process })
+    /// # Errors
+    /// `NotFound`.
+    pub(crate) fn open(&self, path: &Path) -> io::Result<Arc<MemoryFile>> {
+        self.files.lock().get(path).cloned().ok_or_else(not_found)
+    }
+
+    /// As [`MemoryFolder::open`], and makes the file where it is missing.
+    pub(crate) fn make(&self, path: &Path) -> Arc<MemoryFile> {
+        self.files.lock().entry(path.to_owned()).or_default().clone()
+    }
+
+    /// A new, empty file in the place of one of the same name.
+    pub(crate) fn create(&self, path: &Path) -> Arc<MemoryFile> {
+        let file = Arc::<MemoryFile>::default();
+        self.files.lock().insert(path.to_owned(), file.clone());
+        file
+    }
+
+    /// The paths of the file `path`, or of all that lie below it.
+    pub(crate) fn below(&self, path: &Path) -> Vec<PathBuf> {
+        self.files.lock().keys().filter(|file| file.starts_with(path)).cloned().collect()
+    }
+
+    /// Gives a file, or a folder, another name.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub(crate) fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let mut files = self.files.lock();
+        let (moved, others): (BTreeMap<_, _>, _) =
+            std::mem::take(&mut *files).into_iter().partition(|(file, _)| file.starts_with(from));
+        *files = others;
+        if moved.is_empty() {
+            return Err(not_found());
+        }
+        for (old, file) in moved {
+            let rest = old.components().skip(from.components().count());
+            files.insert(to.components().chain(rest).collect(), file);
+        }
+        Ok(())
+    }
+
+    /// Removes a file, or a folder with all that is in it. Who has one open goes on with it.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub(crate) fn remove(&self, path: &Path) -> io::Result<()> {
+        let mut files = self.files.lock();
+        let before = files.len();
+        files.retain(|file, _| !file.starts_with(path));
+        if files.len() < before { Ok(()) } else { Err(not_found()) }
     }
 }
 
 impl Drop for MemoryFolder {
     fn drop(&mut self) {
         let _whole = Whole::new();
-        OPEN.lock().retain(|open| *open != self.path);
-        if self.process == std::process::id()
-            && let Err(e) = fs::remove_dir_all(&self.path)
-        {
-            tracing::debug!(path = %self.path.display(), error = %e, "a temporary directory is left");
-        }
+        OPEN.lock().remove(&self.number);
     }
+}
+
+fn not_found() -> io::Error {
+    io::ErrorKind::NotFound.into()
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -137,37 +174,6 @@ impl Name {
     }
 }
 
-/// Where such directories are made.
-fn place() -> PathBuf {
-    let memory = Path::new(SHARED_MEMORY);
-    let has_room = rustix::fs::statvfs(memory)
-        .is_ok_and(|found| found.f_bavail.saturating_mul(found.f_frsize) >= ROOM);
-    let may_write = || rustix::fs::access(memory, rustix::fs::Access::WRITE_OK).is_ok();
-    if has_room && may_write() { memory.to_owned() } else { std::env::temp_dir() }
-}
-
-/// Removes what killed processes have left: no node has it locked.
-fn sweep(above: &Path) {
-    let Ok(entries) = fs::read_dir(above) else { return };
-    for entry in entries.flatten() {
-        // Its process may be alive all the same: in a container each has the number of the one before it.
-        if !entry.file_name().to_str().is_some_and(|name| name.starts_with(PREFIX)) {
-            continue;
-        }
-        let changed = entry.metadata().and_then(|found| found.modified());
-        if !changed.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > SETTLED)) {
-            continue;
-        }
-        let path = entry.path();
-        // The lock is kept until it is gone.
-        if let Ok(dir) = File::open(&path)
-            && dir.try_lock_exclusive().unwrap_or(false)
-        {
-            _ = fs::remove_dir_all(&path);
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -187,24 +193,31 @@ mod tests {
     }
 
     #[test]
-    fn only_what_nobody_uses_is_swept_away() {
-        let above = tempfile::tempdir().unwrap();
-        let make = |name: &str, age: u64| {
-            let path = above.path().join(name);
-            fs::create_dir(&path).unwrap();
-            let then = std::time::SystemTime::now() - Duration::from_secs(age);
-            File::open(&path).unwrap().set_modified(then).unwrap();
-            path
-        };
-        let left = make("quorumlite-memory-1-0", 100);
-        let of_our_number = make(&format!("quorumlite-memory-{}-0", std::process::id()), 100);
-        let used = make("quorumlite-memory-1-1", 100);
-        let young = make("quorumlite-memory-1-2", 1);
-        let other = make("something", 100);
-        let lock = File::open(&used).unwrap();
-        assert!(lock.try_lock_exclusive().unwrap());
-        sweep(above.path());
-        let there = [left, of_our_number, used, young, other].map(|path| path.exists());
-        assert_eq!(there, [false, false, true, true, true]);
+    fn folders_are_renamed_and_removed_with_what_is_in_them() {
+        let folder = MemoryFolder::new().unwrap();
+        let at = |name: &str| folder.path().join(name);
+        let file = folder.create(&at("made/state/a"));
+        folder.create(&at("made/state/a-wal"));
+        folder.create(&at("made/statement"));
+        folder.rename(&at("made/state"), &at("state")).unwrap();
+        folder.rename(&at("state/a"), &at("state/b")).unwrap();
+        assert!(Arc::ptr_eq(&file, &folder.open(&at("state/b")).unwrap()));
+        assert_eq!(
+            folder.below(folder.path()),
+            ["made/statement", "state/a-wal", "state/b"].map(at)
+        );
+        folder.remove(&at("state")).unwrap();
+        assert_eq!(folder.below(folder.path()), [at("made/statement")]);
+        assert!(folder.remove(&at("state")).is_err() && folder.rename(&at("a"), &at("b")).is_err());
+    }
+
+    #[test]
+    fn its_paths_lead_nowhere_else() {
+        let folder = MemoryFolder::new().unwrap();
+        let path = folder.path().join("a");
+        assert!(Arc::ptr_eq(&folder, &MemoryFolder::around(&path).unwrap()));
+        assert!(std::fs::create_dir_all(&path).is_err());
+        drop(folder);
+        assert!(MemoryFolder::holds(&path) && MemoryFolder::around(&path).is_none());
     }
 }

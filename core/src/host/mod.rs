@@ -6,10 +6,12 @@
 
 pub(crate) mod blocking;
 pub(crate) mod descriptors;
+pub(crate) mod files;
 pub(crate) mod floats;
 pub(crate) mod folder;
 pub(crate) mod fork;
 mod logging;
+pub(crate) mod memory_file;
 pub(crate) mod memory_folder;
 mod runtime;
 pub(crate) mod sleep;

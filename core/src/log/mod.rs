@@ -17,6 +17,7 @@
 
 mod cache;
 mod format;
+mod in_memory;
 mod index;
 mod read_only;
 mod recovery;
@@ -39,9 +40,10 @@ use bytes::Bytes;
 
 use crate::disk::{self, Cause};
 use crate::error::{Error, ErrorKind};
-use crate::host::{folder, threads};
+use crate::host::{files, folder, threads};
 use crate::metrics::Buckets;
 use crate::sync::Mutex;
+use in_memory::InMemory;
 use shared::{Shared, Work};
 use storage::{Directory, Storage};
 use writer::Writer;
@@ -126,6 +128,9 @@ impl Log {
     /// `CORRUPTION_LOG` where a record that had been synced is damaged or missing; `LOG_VERSION`
     /// where a newer version wrote it; `STORAGE_FAILED` where the disk fails.
     pub(crate) fn open(dir: &Path, options: LogOptions) -> crate::Result<Log> {
+        if let Some(storage) = InMemory::at(dir) {
+            return Log::open_on(Arc::new(storage), options);
+        }
         let storage = Directory::open(dir).map_err(|error| storage_failed(dir, &error))?;
         Log::open_on(Arc::new(storage), options)
     }
@@ -135,18 +140,12 @@ impl Log {
     /// # Errors
     /// As [`Log::open`], where the disk fails.
     pub(crate) fn exists(dir: &Path) -> crate::Result<bool> {
-        let failed = |error| storage_failed(dir, &error);
-        let entries = match std::fs::read_dir(dir) {
+        let paths = match files::list(dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-            entries => entries.map_err(failed)?,
+            paths => paths.map_err(|error| storage_failed(dir, &error))?,
         };
-        for entry in entries {
-            let name = entry.map_err(failed)?.file_name();
-            if name.to_str().is_some_and(|name| segment::sequence_of(name).is_some()) {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+        let mut names = paths.iter().filter_map(|path| path.file_name()?.to_str());
+        Ok(names.any(|name| segment::sequence_of(name).is_some()))
     }
 
     fn open_on(storage: Arc<dyn Storage>, options: LogOptions) -> crate::Result<Log> {

@@ -89,11 +89,11 @@ impl Storage for Directory {
             file.write_all_at(piece, offset)?;
             offset += piece.len() as u64;
         }
-        Ok(Arc::new(DiskFile::new(file, &self.folder)?))
+        Ok(Arc::new(DiskFile::new(file)?))
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn SegmentFile>> {
-        Ok(Arc::new(DiskFile::new(self.folder.open_file(name)?, &self.folder)?))
+        Ok(Arc::new(DiskFile::new(self.folder.open_file(name)?)?))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -121,12 +121,11 @@ impl Storage for Directory {
 struct DiskFile {
     file: Own<File>,
     id: FileId,
-    in_memory: bool,
 }
 
 impl DiskFile {
-    fn new(file: Own<File>, folder: &Folder) -> io::Result<DiskFile> {
-        Ok(DiskFile { id: FileId::of(&file)?, file, in_memory: folder.is_in_memory() })
+    fn new(file: Own<File>) -> io::Result<DiskFile> {
+        Ok(DiskFile { id: FileId::of(&file)?, file })
     }
 
     fn check(&self) -> io::Result<()> {
@@ -154,28 +153,9 @@ impl SegmentFile for DiskFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        let synced = if self.in_memory { Ok(()) } else { self.file.sync_data() };
+        let synced = self.file.sync_data();
         // It may have been closed in the meantime.
         self.check()?;
         synced
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::host::memory_folder::MemoryFolder;
-
-    /// A file that cannot be synced tells whether somebody tries.
-    #[test]
-    fn only_what_is_to_survive_is_synced() {
-        let on_disk = tempfile::tempdir().unwrap();
-        let in_memory = MemoryFolder::named(Path::new(":memory:")).unwrap().unwrap();
-        for (path, is_synced) in [(on_disk.path(), true), (in_memory.path(), false)] {
-            let log = Directory::open(&path.join("log")).unwrap();
-            std::os::unix::fs::symlink("/dev/null", path.join("log/null")).unwrap();
-            assert_eq!(log.open("null").unwrap().sync().is_err(), is_synced, "{path:?}");
-            log.sync().unwrap();
-        }
     }
 }

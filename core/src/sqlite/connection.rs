@@ -15,10 +15,9 @@ use crate::sqlite::determinism::{
     clock_vfs, count, full_text, functions, modules, planner, strings,
 };
 use crate::sqlite::limits::LIMITS;
-use crate::sqlite::overlay;
 use crate::sqlite::read::{catalog, counted};
 use crate::sqlite::storage::image::prepare_to_check;
-use crate::sqlite::{build, error};
+use crate::sqlite::{build, error, in_memory, overlay};
 
 /// Statements that each connection keeps compiled.
 const STATEMENT_CACHE: usize = 256;
@@ -71,10 +70,6 @@ pub(crate) fn open_writer(path: &Path) -> crate::Result<Connection> {
         modules::check(&conn, known)?;
     }
     conn.busy_timeout(Duration::from_secs(5)).map_err(error::internal)?;
-    if MemoryFolder::holds(path) {
-        // A new file has another journal first, whose syncs are not left out by the VFS.
-        conn.execute_batch("PRAGMA synchronous = OFF").map_err(error::internal)?;
-    }
     let mode = write_ahead_mode(&conn).map_err(error::internal)?;
     if !mode.eq_ignore_ascii_case("wal") {
         return Err(Error::new(
@@ -126,7 +121,7 @@ pub(in crate::sqlite) fn open_trial(
     prepare: impl FnOnce(&mut Connection) -> crate::Result<()>,
     must_end: impl FnMut() -> bool + Send + 'static,
 ) -> crate::Result<Connection> {
-    let mut conn = open_unread(path, SHARED, overlay::vfs::name()?)?;
+    let mut conn = open_unread(path, SHARED, overlay::vfs::name(path)?)?;
     planner::install(&conn);
     // It is alone with its locks.
     conn.busy_timeout(Duration::ZERO).map_err(error::internal)?;
@@ -192,7 +187,7 @@ pub(in crate::sqlite) fn open_guest(
     path: &Path,
     prepare: impl FnOnce(&mut Connection) -> crate::Result<()>,
 ) -> crate::Result<Connection> {
-    let mut conn = open_unread(path, SHARED, overlay::vfs::name()?)?;
+    let mut conn = open_unread(path, SHARED, overlay::vfs::name(path)?)?;
     prepare(&mut conn)?;
     touch(&conn, path)?;
     make_reader(&conn, path)?;
@@ -252,8 +247,16 @@ pub(crate) fn absolute(path: &Path) -> crate::Result<PathBuf> {
     Ok(absolute)
 }
 
+/// The name of the VFS through which the database at `path` is used.
+///
+/// # Errors
+/// It cannot be registered.
+pub(in crate::sqlite) fn vfs_of(path: &Path) -> crate::Result<&'static CStr> {
+    if MemoryFolder::holds(path) { in_memory::vfs::name() } else { clock_vfs::name() }
+}
+
 fn open(path: &Path, flags: OpenFlags) -> crate::Result<Connection> {
-    let conn = open_unread(path, flags, clock_vfs::name()?)?;
+    let conn = open_unread(path, flags, vfs_of(path)?)?;
     touch(&conn, path)?;
     Ok(conn)
 }

@@ -1,7 +1,7 @@
 //! [`Database`]: the replica's SQLite database, as everybody but the writer sees it.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -13,9 +13,8 @@ use rusqlite::Connection;
 use crate::cancel::Cancel;
 use crate::disk::{self, Cause};
 use crate::error::{Error, ErrorKind, Result};
-use crate::host::descriptors::open_above;
+use crate::host::files;
 use crate::host::memory_folder::MemoryFolder;
-use crate::private;
 use crate::sqlite::apply::brake::{Brake, Hold};
 use crate::sqlite::apply::budget;
 use crate::sqlite::apply::halt::{ApplyMark, ApplyPace};
@@ -92,7 +91,7 @@ pub(super) struct Shared {
 impl Database {
     /// Whether there is a database in `dir`, a node's directory.
     pub(crate) fn exists(dir: &Path) -> bool {
-        Files::in_directory(dir).main.exists()
+        files::exists(&Files::in_directory(dir).main)
     }
 
     /// Opens the database in `dir`, a node's directory, and creates it if there is none. The caller
@@ -276,7 +275,7 @@ impl Database {
 
     /// The size of the file of SQLite's write-ahead log, in bytes.
     pub(crate) fn wal_bytes(&self) -> u64 {
-        fs::metadata(&self.shared.files.wal).map_or(0, |m| m.len())
+        files::len(&self.shared.files.wal).unwrap_or(0)
     }
 
     /// # Errors
@@ -295,7 +294,7 @@ impl Database {
     /// The size of the main database file, in bytes.
     #[cfg(test)]
     pub(crate) fn file_bytes(&self) -> u64 {
-        fs::metadata(&self.shared.files.main).map_or(0, |m| m.len())
+        files::len(&self.shared.files.main).unwrap_or(0)
     }
 
     /// Holds up the writer, as a slow disk would, until what is returned is dropped.
@@ -491,7 +490,7 @@ impl Files {
     pub(super) fn prepare(dir: &Path) -> Result<Files> {
         let files = Files::in_directory(dir);
         if !files.folder.is_dir() {
-            private::create_dir_all(&files.folder)
+            files::create_dir_all(&files.folder)
                 .map_err(|e| disk_error("create", &files.folder, e))?;
             sync_dir(dir)?;
         }
@@ -503,9 +502,9 @@ impl Files {
     /// Makes the database's file where it is missing, empty: SQLite would let others read it, and
     /// gives the files beside it the permissions of this one. Nobody can have it open yet.
     fn make_main(&self) -> Result<()> {
-        match open_above(|| private::create_file().create_new(true).open(&self.main)) {
-            Ok(_) => self.sync_dir(),
-            Err(e) if e.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        match files::create_new(&self.main) {
+            Ok(true) => self.sync_dir(),
+            Ok(false) => Ok(()),
             Err(e) => Err(disk_error("create", &self.main, e)),
         }
     }
@@ -541,13 +540,13 @@ impl Files {
         remove(&self.wal)?;
         remove(&self.shm)?;
         self.sync_dir()?;
-        fs::rename(image, &self.main).map_err(|e| disk_error("rename", image, e))?;
+        files::rename(image, &self.main).map_err(|e| disk_error("rename", image, e))?;
         self.sync_dir()
     }
 }
 
 fn remove(path: &Path) -> Result<()> {
-    match fs::remove_file(path) {
+    match files::remove_file(path) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(disk_error("remove", path, e)),
         _ => Ok(()),
     }
@@ -563,11 +562,7 @@ pub(super) fn remove_with_journals(path: &Path) -> Result<()> {
 
 /// Makes the names in a folder durable.
 pub(super) fn sync_dir(path: &Path) -> Result<()> {
-    // Only Unix can and must sync a directory.
-    if cfg!(unix) && !MemoryFolder::holds(path) {
-        File::open(path).and_then(|d| d.sync_all()).map_err(|e| disk_error("sync", path, e))?;
-    }
-    Ok(())
+    files::sync_dir(path).map_err(|e| disk_error("sync", path, e))
 }
 
 pub(super) fn disk_error(verb: &str, path: &Path, e: io::Error) -> Error {

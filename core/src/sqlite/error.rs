@@ -4,6 +4,7 @@ use rusqlite::ffi;
 
 use crate::disk;
 use crate::error::{Error, ErrorKind};
+use crate::sqlite::in_memory::temporary;
 use crate::sqlite::storage::open_files;
 use crate::sqlite::text::beginning;
 
@@ -66,6 +67,9 @@ pub(super) fn internal(error: rusqlite::Error) -> Error {
 }
 
 fn from_code(code: i32, message: String) -> Failure {
+    if code == temporary::NO_ROOM {
+        return Failure::Statement(temporary::no_room().with_sqlite_code(ffi::SQLITE_TOOBIG));
+    }
     let opens = matches!(code & 0xff, ffi::SQLITE_CANTOPEN | ffi::SQLITE_IOERR);
     if opens && open_files::too_many() {
         return Failure::Node(disk::too_many_files(message).with_sqlite_code(code));

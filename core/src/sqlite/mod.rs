@@ -10,6 +10,7 @@ mod determinism;
 mod dump;
 mod error;
 mod fork;
+mod in_memory;
 mod internal;
 mod levels;
 mod limits;

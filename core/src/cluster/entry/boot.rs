@@ -3,8 +3,6 @@
 //! The directory is made as that of the only member of a cluster which has let go of the beginning of its log: whoever
 //! joins is sent a copy of the database. Until that is complete its identity says so, and nothing opens it.
 
-use std::fs;
-use std::io::ErrorKind as IoKind;
 use std::path::Path;
 
 use crate::cluster::directory::{DataDirectory, StoredIdentity, directory_error};
@@ -13,6 +11,7 @@ use crate::config::Config;
 use crate::consensus::agreement::random_id;
 use crate::consensus::{MemberInfo, repair};
 use crate::error::{Error, Result};
+use crate::host::files;
 use crate::log::{Log, LogOptions};
 use crate::sqlite::Database;
 use crate::voter_policy::VoterPolicy;
@@ -42,7 +41,7 @@ pub(in crate::cluster) fn boot(directory: &DataDirectory, config: &Config) -> Re
     // They may be an application's own, and would go; or those of a node that has never come to belong to a cluster, which
     // would begin an empty one.
     if let Some(other) =
-        [&state, &log].into_iter().find(|folder| !stored.booting && folder.exists())
+        [&state, &log].into_iter().find(|folder| !stored.booting && files::exists(folder))
     {
         let message = format!(
             "{} is there already: boot needs an empty directory, so remove what is in it",
@@ -72,7 +71,7 @@ pub(in crate::cluster) fn boot(directory: &DataDirectory, config: &Config) -> Re
     remove(&state)?;
     remove(&log)?;
     let from = made.join("state");
-    fs::rename(&from, &state).map_err(|e| directory_error(&from, e))?;
+    files::rename(&from, &state).map_err(|e| directory_error(&from, e))?;
     remove(&made)?;
 
     let (database, mut writer) = Database::open(path)?;
@@ -95,8 +94,5 @@ pub(in crate::cluster) fn boot(directory: &DataDirectory, config: &Config) -> Re
 }
 
 fn remove(path: &Path) -> Result<()> {
-    match fs::remove_dir_all(path) {
-        Err(e) if e.kind() != IoKind::NotFound => Err(directory_error(path, e)),
-        _ => Ok(()),
-    }
+    files::remove_dir_all(path).map_err(|e| directory_error(path, e))
 }

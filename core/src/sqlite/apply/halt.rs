@@ -29,6 +29,7 @@ use std::time::Duration;
 use crate::error::{Error, ErrorKind};
 use crate::host::descriptors::open_above;
 use crate::host::folder::{FileId, check_descriptor};
+use crate::host::memory_folder::MemoryFolder;
 use crate::host::threads::ProcessorTime;
 use crate::private;
 use crate::status::Halted;
@@ -243,6 +244,10 @@ impl ApplyMark {
     /// Judges what is left in `dir`, a node's directory, of the process before. A file that cannot be
     /// read or written costs no more than what it is for.
     pub(in crate::sqlite) fn open(dir: &Path, applied: u64) -> ApplyMark {
+        if MemoryFolder::holds(dir) {
+            // No process comes after this one.
+            return ApplyMark::new(ApplyPace::new(None, false), Record::default(), String::new());
+        }
         let path = dir.join(FILE);
         let file = open_above(|| private::create_file().read(true).truncate(false).open(&path));
         let mut bytes = Vec::new();
@@ -268,15 +273,14 @@ impl ApplyMark {
             let Suspect { first, last, deaths, .. } = suspect;
             tracing::warn!(first, last, deaths, reason, "applying did not end the last time");
         }
-        let mark = ApplyMark {
-            pace: Arc::new(ApplyPace::new(file.ok(), after_reboot)),
-            record: Record { first: 0, last: 0, boot, suspect },
-            reason,
-            transactions: 0,
-            one_by_one: false,
-        };
+        let record = Record { first: 0, last: 0, boot, suspect };
+        let mark = ApplyMark::new(ApplyPace::new(file.ok(), after_reboot), record, reason);
         mark.write_all(false);
         mark
+    }
+
+    fn new(pace: ApplyPace, record: Record, reason: String) -> ApplyMark {
+        ApplyMark { pace: Arc::new(pace), record, reason, transactions: 0, one_by_one: false }
     }
 
     pub(in crate::sqlite) fn pace(&self) -> Arc<ApplyPace> {

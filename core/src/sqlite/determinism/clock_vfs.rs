@@ -13,7 +13,6 @@ use rusqlite::ffi;
 use crate::error::{Error, ErrorKind};
 use crate::host::descriptors::fill_standard;
 use crate::host::fork;
-use crate::host::memory_folder::MemoryFolder;
 use crate::sqlite::allocator;
 use crate::sqlite::database;
 use crate::sqlite::determinism::context;
@@ -156,10 +155,7 @@ unsafe extern "C" fn open(
 /// `name` is null or what SQLite gave to xOpen.
 unsafe fn kept_with(name: ffi::sqlite3_filename, flags: c_int) -> io::Result<Kept> {
     if flags & ffi::SQLITE_OPEN_WAL != 0 {
-        // SAFETY: promised by the caller.
-        let path = (!name.is_null()).then(|| unsafe { CStr::from_ptr(name) });
-        let in_memory = path.and_then(new_names::path).is_some_and(MemoryFolder::holds);
-        return Ok(Kept::Writes(Waiting::nothing(in_memory)));
+        return Ok(Kept::Writes(Waiting::default()));
     }
     #[cfg(unix)]
     if flags & ffi::SQLITE_OPEN_MAIN_DB != 0 && !name.is_null() {

@@ -7,6 +7,7 @@
 
 use std::cell::Cell;
 use std::ffi::{CStr, c_char, c_int, c_void};
+use std::path::Path;
 use std::sync::OnceLock;
 use std::sync::atomic::{Ordering, fence};
 
@@ -15,23 +16,19 @@ use rusqlite::{Connection, ffi};
 use super::wal_index::{self, WalIndex};
 use crate::error::{Error, ErrorKind, Result};
 use crate::host::fork;
-use crate::sqlite::determinism::clock_vfs;
-
-const NAME: &CStr = c"quorumlite-trial";
+use crate::host::memory_folder::MemoryFolder;
+use crate::sqlite::connection::vfs_of;
 
 /// The places of the locks that a checkpoint and a recovery take.
 const CHECKPOINT_LOCK: c_int = 1;
 const RECOVERY_LOCK: c_int = 2;
 
-/// The VFS of all other connections.
-struct Below(*mut ffi::sqlite3_vfs);
-
-// SAFETY: a registered VFS is immutable and lives as long as the process; SQLite uses it from every thread.
-unsafe impl Send for Below {}
-// SAFETY: as above.
-unsafe impl Sync for Below {}
-
-static BELOW: OnceLock<Option<Below>> = OnceLock::new();
+/// This VFS, which is all that SQLite sees, and that of all other connections to the same files.
+#[repr(C)]
+struct Overlay {
+    vfs: ffi::sqlite3_vfs,
+    below: *mut ffi::sqlite3_vfs,
+}
 
 thread_local! {
     static REFUSED: Cell<bool> = const { Cell::new(false) };
@@ -74,39 +71,43 @@ static METHODS: ffi::sqlite3_io_methods = ffi::sqlite3_io_methods {
     xUnfetch: None,
 };
 
-/// Registers the VFS on the first call, and gives its name.
-pub(in crate::sqlite) fn name() -> Result<&'static CStr> {
-    clock_vfs::name()?;
-    match fork::once(&BELOW, register) {
-        Some(_) => Ok(NAME),
-        None => Err(Error::new(
+/// The name of the VFS for the database at `path`; it is registered on the first call.
+pub(in crate::sqlite) fn name(path: &Path) -> Result<&'static CStr> {
+    static ON_DISK: OnceLock<Option<&CStr>> = OnceLock::new();
+    static IN_MEMORY: OnceLock<Option<&CStr>> = OnceLock::new();
+    let (registered, name) = match MemoryFolder::holds(path) {
+        true => (&IN_MEMORY, c"quorumlite-memory-trial"),
+        false => (&ON_DISK, c"quorumlite-trial"),
+    };
+    let below = vfs_of(path)?;
+    fork::once(registered, || register(name, below)).ok_or_else(|| {
+        Error::new(
             ErrorKind::Unavailable,
             "SQLITE_VFS",
             "SQLite could not register the files of transactions: the process is out of memory",
         )
-        .with_retryable(false)),
-    }
+        .with_retryable(false)
+    })
 }
 
-fn register() -> Option<Below> {
-    let name = clock_vfs::name().ok()?;
+fn register(name: &'static CStr, below: &CStr) -> Option<&'static CStr> {
     // SAFETY: finding a VFS has no precondition but that SQLite is initialized, which the name says.
-    let below = unsafe { ffi::sqlite3_vfs_find(name.as_ptr()) };
+    let below = unsafe { ffi::sqlite3_vfs_find(below.as_ptr()) };
     if below.is_null() {
         return None;
     }
     // SAFETY: a registered VFS is valid and immutable. Its other methods find their state in pAppData.
     let mut vfs = unsafe { *below };
     vfs.pNext = std::ptr::null_mut();
-    vfs.zName = NAME.as_ptr();
+    vfs.zName = name.as_ptr();
     vfs.szOsFile = c_int::try_from(size_of::<Front>()).ok()?.checked_add(vfs.szOsFile)?;
     vfs.xOpen = Some(open);
     vfs.xDelete = Some(delete);
     // SQLite keeps the pointer for the life of the process.
-    let vfs = Box::into_raw(Box::new(vfs));
+    let vfs = Box::into_raw(Box::new(Overlay { vfs, below }));
     // SAFETY: `vfs` is a valid VFS that is never freed nor changed by us again.
-    let code = unsafe { ffi::sqlite3_vfs_register(vfs, 0) };
-    (code == ffi::SQLITE_OK).then_some(Below(below))
+    let code = unsafe { ffi::sqlite3_vfs_register(vfs.cast(), 0) };
+    (code == ffi::SQLITE_OK).then_some(name)
 }
 
 /// The index of a connection that was opened with this VFS, and has no transaction open.
@@ -144,29 +145,29 @@ macro_rules! below {
 }
 
 unsafe extern "C" fn open(
-    _: *mut ffi::sqlite3_vfs,
+    vfs: *mut ffi::sqlite3_vfs,
     name: ffi::sqlite3_filename,
     file: *mut ffi::sqlite3_file,
     flags: c_int,
     flags_out: *mut c_int,
 ) -> c_int {
-    let Some(Some(Below(below))) = BELOW.get() else { return ffi::SQLITE_CANTOPEN };
-    // SAFETY: the VFS below is registered, the arguments are SQLite's own, and `file` has room for a `Front` and
-    // for a file of the VFS below.
+    // SAFETY: `vfs` is that of an `Overlay`, the one below is registered, the arguments are SQLite's own, and `file` has
+    // room for a `Front` and for a file of the VFS below.
     unsafe {
+        let below = (*vfs.cast::<Overlay>()).below;
         (*file).pMethods = std::ptr::null();
-        let Some(open) = (**below).xOpen else { return ffi::SQLITE_CANTOPEN };
+        let Some(open) = (*below).xOpen else { return ffi::SQLITE_CANTOPEN };
         let is_main = flags & ffi::SQLITE_OPEN_MAIN_DB != 0;
         if !is_main && flags & ffi::SQLITE_OPEN_WAL == 0 {
             // There is no other journal. What has no name is temporary, and like that of any connection.
             if !name.is_null() {
                 return ffi::SQLITE_CANTOPEN;
             }
-            return open(*below, name, file, flags, flags_out);
+            return open(below, name, file, flags, flags_out);
         }
         let back = behind(file);
         (*back).pMethods = std::ptr::null();
-        let code = open(*below, name, back, flags, flags_out);
+        let code = open(below, name, back, flags, flags_out);
         if code != ffi::SQLITE_OK {
             if let Some(close) = (*back).pMethods.as_ref().and_then(|methods| methods.xClose) {
                 close(back);

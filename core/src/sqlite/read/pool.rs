@@ -11,6 +11,7 @@ use crate::cancel::Cancel;
 use crate::disk::too_many_files;
 use crate::error::{Error, ErrorKind};
 use crate::host::descriptors;
+use crate::host::memory_folder::MemoryFolder;
 use crate::sqlite::apply::settings::Switches;
 use crate::sqlite::connection::open_reader;
 use crate::sqlite::error;
@@ -145,7 +146,7 @@ impl Shared {
         open: impl FnOnce(&Path) -> crate::Result<Connection>,
     ) -> crate::Result<Reader> {
         let opening = self.opening.lock();
-        if !only && !descriptors::are_free(FREE) {
+        if !only && !MemoryFolder::holds(&self.path) && !descriptors::are_free(FREE) {
             return Err(too_many_files("opening one more connection to the database"));
         }
         let mut conn = open(&self.path)?;

@@ -4,7 +4,7 @@
 //! It is written anew, with the pages that a replica has and the same rowids. What it declares is run once in an empty
 //! database, under the rules of the writer: so it is refused for what writes are refused for.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::Path;
 
 use rusqlite::types::{ToSqlOutput, ValueRef};
@@ -12,8 +12,7 @@ use rusqlite::{Connection, OpenFlags, OptionalExtension};
 
 use crate::cancel::Cancel;
 use crate::error::{Error, Result};
-use crate::host::memory_folder::MemoryFolder;
-use crate::private;
+use crate::host::files::{self, File};
 use crate::sqlite::apply::command::Command;
 use crate::sqlite::apply::compile::{reload_schema, with_deep_stack};
 use crate::sqlite::apply::meta::{Applied, Position};
@@ -25,8 +24,10 @@ use crate::sqlite::determinism::content_hash::{quote, rowid_name};
 use crate::sqlite::determinism::{functions, modules};
 use crate::sqlite::limits::LONGEST_VALUE;
 use crate::sqlite::storage::copy::{INSTRUCTIONS, beside, keep_journal, leave_room, on_copy};
-use crate::sqlite::storage::image::{open_immutable, prepare_to_check};
-use crate::sqlite::{allocator, connection, error, internal};
+use crate::sqlite::storage::image::{
+    open_immutable, open_immutable_for, open_to_read, prepare_to_check,
+};
+use crate::sqlite::{connection, error, internal};
 
 /// Where such a database stands in the log: behind an entry that nobody has, so that members who join are sent a copy.
 pub(crate) const FIRST: Position = Position { term: 1, index: 1 };
@@ -48,12 +49,7 @@ impl Database {
             applied.store(&Applied::default(), false, conn)?;
             internal::run(conn, "COMMIT")
         })?;
-        if !MemoryFolder::holds(&files.main) {
-            private::create_file()
-                .open(&files.main)
-                .and_then(|file| file.sync_all())
-                .map_err(|e| disk_error("sync", &files.main, e))?;
-        }
+        files::sync(&files.main).map_err(|e| disk_error("sync", &files.main, e))?;
         files.sync_dir()
     }
 }
@@ -71,7 +67,7 @@ pub(crate) fn content(dir: &Path, file: &Path, main: &Path, cancel: &Cancel) -> 
             Some(why) => why,
             None => unusable(file, e.message()).with_source(e),
         };
-        let mut source = open(file).map_err(refused)?;
+        let mut source = open(file, main).map_err(refused)?;
         let ends = cancel.clone();
         source
             .progress_handler(INSTRUCTIONS, Some(move || ends.ended()))
@@ -162,8 +158,9 @@ fn write_anew(
     let size = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size";
     let size: i64 =
         internal::with(conn, size, |s| s.query_row([], |row| row.get(0))).map_err(&refused)?;
-    File::open(main.parent().unwrap_or(Path::new("/")))
-        .and_then(|folder| leave_room(&folder, size.cast_unsigned()))
+    // SQLite takes an empty file, and leaves it its permissions.
+    File::create(main)
+        .and_then(|main| leave_room(&main, size.cast_unsigned()))
         .map_err(|e| disk_error("write", main, e))?;
     // What a statement may use is counted in pages of this size.
     internal::batch(conn, "PRAGMA page_size = 4096; PRAGMA auto_vacuum = NONE")
@@ -209,16 +206,13 @@ fn tables_with_rowids(conn: &Connection) -> Result<Vec<(String, &'static str)>> 
     Ok(named)
 }
 
-fn open(file: &Path) -> Result<Connection> {
-    allocator::install();
-    let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+/// Opens `file`, to write it into `main`.
+fn open(file: &Path, main: &Path) -> Result<Connection> {
     let path = std::path::absolute(file).map_err(|e| disk_error("find", file, e))?;
-    let opened = Connection::open_with_flags(&path, flags)
-        .and_then(|conn| {
-            conn.query_row("SELECT count(*) FROM sqlite_schema", [], |_| Ok(()))?;
-            Ok(conn)
-        })
-        .map_err(error::internal);
+    let opened = open_to_read(&path, OpenFlags::empty(), main).and_then(|conn| {
+        let read = conn.query_row("SELECT count(*) FROM sqlite_schema", [], |_| Ok(()));
+        read.map(|()| conn).map_err(error::internal)
+    });
     let conn = match opened {
         // With write-ahead logging SQLite wants to make files beside it.
         Err(e) if e.code().starts_with("SQLITE_CANTOPEN") && path.is_file() => {
@@ -231,7 +225,7 @@ fn open(file: &Path) -> Result<Connection> {
                 );
                 return Err(Error::config("CONFIG_LOAD", why).with_source(e));
             }
-            open_immutable(&path)?
+            open_immutable_for(&path, main)?
         }
         opened => opened?,
     };
@@ -272,7 +266,7 @@ fn check_rows(conn: &Connection, file: &Path) -> Result<()> {
 
 /// Makes all that the schema has in an empty database.
 fn try_out(dir: &Path, objects: Vec<(String, String, String)>) -> Result<()> {
-    private::create_dir_all(dir).map_err(|e| disk_error("create", dir, e))?;
+    files::create_dir_all(dir).map_err(|e| disk_error("create", dir, e))?;
     let (database, mut writer) = Database::open(dir)?;
     let mut index = 0;
     let mut run = |sql: String| {

@@ -19,7 +19,6 @@ use std::sync::{Arc, Weak};
 use rusqlite::ffi;
 
 use crate::host::fork::Whole;
-use crate::host::memory_folder::MemoryFolder;
 use crate::sqlite::storage::descriptors;
 use crate::sqlite::storage::disk_full::{self, Watched};
 use crate::sync::Mutex;
@@ -32,7 +31,7 @@ const EXCLUSIVE: c_int = ffi::SQLITE_LOCK_EXCLUSIVE;
 
 /// The locks of one file.
 #[derive(Debug, Default)]
-struct FileLocks {
+pub(in crate::sqlite) struct FileLocks {
     /// How many connections hold SHARED or more.
     shared: usize,
     /// What the one holds that has more than SHARED, if there is one.
@@ -52,8 +51,6 @@ static FILES: Mutex<Files> = Mutex::new(Vec::new());
 pub(in crate::sqlite) struct ConnectionLock {
     file: Arc<Mutex<FileLocks>>,
     level: c_int,
-    /// The file is that of a node in memory, and never synced.
-    in_memory: bool,
 }
 
 impl ConnectionLock {
@@ -64,7 +61,6 @@ impl ConnectionLock {
     pub(in crate::sqlite) fn of(name: &CStr) -> io::Result<ConnectionLock> {
         let path = Path::new(OsStr::from_bytes(name.to_bytes()));
         let found = fs::metadata(path)?;
-        let in_memory = MemoryFolder::holds(path);
         let id = (found.dev(), found.ino());
         let _whole = Whole::new();
         let mut files = FILES.lock();
@@ -75,11 +71,21 @@ impl ConnectionLock {
             files.push((id, Arc::downgrade(&file)));
             file
         });
-        Ok(ConnectionLock { file, level: NONE, in_memory })
+        Ok(ConnectionLock::on(file))
+    }
+
+    /// As [`ConnectionLock::of`], where the locks of the file are known.
+    pub(in crate::sqlite) fn on(file: Arc<Mutex<FileLocks>>) -> ConnectionLock {
+        ConnectionLock { file, level: NONE }
+    }
+
+    /// Whether any connection has more than SHARED.
+    pub(in crate::sqlite) fn is_reserved(&self) -> bool {
+        self.file.lock().highest > SHARED
     }
 
     /// Takes `level`; false where another connection excludes it.
-    fn lock(&mut self, level: c_int) -> bool {
+    pub(in crate::sqlite) fn lock(&mut self, level: c_int) -> bool {
         if self.level >= level {
             return true;
         }
@@ -106,7 +112,7 @@ impl ConnectionLock {
     }
 
     /// Gives back what is more than `level`, which is SHARED or NONE.
-    fn unlock(&mut self, level: c_int) {
+    pub(in crate::sqlite) fn unlock(&mut self, level: c_int) {
         if self.level <= level {
             return;
         }
@@ -188,7 +194,7 @@ unsafe extern "C" fn unlock(file: *mut ffi::sqlite3_file, level: c_int) -> c_int
 
 unsafe extern "C" fn check_reserved(file: *mut ffi::sqlite3_file, reserved: *mut c_int) -> c_int {
     // SAFETY: SQLite passes one of our files and a place for the answer.
-    unsafe { *reserved = c_int::from(parts(file).0.file.lock().highest > SHARED) };
+    unsafe { *reserved = c_int::from(parts(file).0.is_reserved()) };
     ffi::SQLITE_OK
 }
 
@@ -196,13 +202,8 @@ unsafe extern "C" fn check_reserved(file: *mut ffi::sqlite3_file, reserved: *mut
 unsafe extern "C" fn sync(file: *mut ffi::sqlite3_file, flags: c_int) -> c_int {
     // SAFETY: SQLite passes one of our files and its own arguments.
     unsafe {
-        let (held, below) = parts(file);
-        let synced = |sync: unsafe extern "C" fn(_, _) -> _| match held.in_memory {
-            true => ffi::SQLITE_OK,
-            false => sync(file, flags),
-        };
-        match below.xSync {
-            Some(sync) => match synced(sync) {
+        match parts(file).1.xSync {
+            Some(sync) => match sync(file, flags) {
                 ffi::SQLITE_OK if !descriptors::is_ours(file) => ffi::SQLITE_IOERR_FSYNC,
                 code => code,
             },

@@ -5,7 +5,6 @@
 //! complete.
 
 use std::ffi::{OsString, c_int};
-use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
@@ -16,12 +15,11 @@ use rusqlite::{Connection, OpenFlags};
 use crate::cancel::Cancel;
 use crate::disk::{backup_failed, check_room};
 use crate::error::{Error, ErrorKind, Result};
-use crate::host::descriptors::open_above;
-use crate::private;
+use crate::host::files::{self, File};
 use crate::sqlite::apply::meta::Applied;
+use crate::sqlite::connection::vfs_of;
 use crate::sqlite::database::Database;
 use crate::sqlite::determinism::authorizer::INTERNAL_PREFIX;
-use crate::sqlite::determinism::clock_vfs;
 use crate::sqlite::error;
 use crate::sqlite::internal::{self, node_error};
 use crate::sqlite::storage::image::{Image, prepare_to_check};
@@ -82,7 +80,7 @@ impl Database {
         let log = &self.shared.files.wal;
         let failed = |e| backup_failed("write", copy, e);
         let mut from = File::open(log).map_err(|e| backup_failed("read", log, e))?;
-        let mut left = from.metadata().map_err(failed)?.len();
+        let mut left = from.len().map_err(failed)?;
         let mut to = create(copy)?;
         while left > 0 {
             go_on(cancel)?;
@@ -116,8 +114,8 @@ pub(crate) fn check_copy(copy: &Path, cancel: &Cancel) -> Result<()> {
 pub(crate) fn vacuum_copy(copy: &Path, to: &Path, cancel: &Cancel) -> Result<()> {
     // SQLite takes an empty file, and leaves it its permissions.
     let file = create(to)?;
-    fs::metadata(copy)
-        .and_then(|copy| leave_room(&file, copy.len()))
+    files::len(copy)
+        .and_then(|bytes| leave_room(&file, bytes))
         .map_err(|e| backup_failed("write", to, e))?;
     on_copy(copy, cancel, prepare_to_check, |conn| {
         // Not always UTF-8.
@@ -207,8 +205,8 @@ pub(in crate::sqlite) fn with_copy<T>(
 
 fn open(copy: &Path, cancel: &Cancel) -> Result<Connection> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    let mut conn = Connection::open_with_flags_and_vfs(copy, flags, clock_vfs::name()?)
-        .map_err(error::internal)?;
+    let mut conn =
+        Connection::open_with_flags_and_vfs(copy, flags, vfs_of(copy)?).map_err(error::internal)?;
     let cancel = cancel.clone();
     conn.progress_handler(INSTRUCTIONS, Some(move || cancel.ended())).map_err(error::internal)?;
     // Who has made the copy syncs it, once.
@@ -222,19 +220,18 @@ pub(in crate::sqlite) const LEFT: u64 = 64 << 20;
 /// # Errors
 /// There are not `bytes` more to be had without that.
 pub(crate) fn leave_room(file: &File, bytes: u64) -> io::Result<()> {
-    check_room(file, bytes, LEFT)
+    file.on_disk().map_or(Ok(()), |file| check_room(file, bytes, LEFT))
 }
 
 fn remove(path: &Path) -> Result<()> {
-    match fs::remove_file(path) {
+    match files::remove_file(path) {
         Err(e) if e.kind() != io::ErrorKind::NotFound => Err(backup_failed("remove", path, e)),
         _ => Ok(()),
     }
 }
 
 fn create(path: &Path) -> Result<File> {
-    let created = open_above(|| private::create_file().truncate(true).open(path));
-    created.map_err(|e| backup_failed("create", path, e))
+    File::create(path).map_err(|e| backup_failed("create", path, e))
 }
 
 pub(in crate::sqlite) fn go_on(cancel: &Cancel) -> Result<()> {

@@ -24,15 +24,15 @@ use crate::error::{Error, Result};
 use crate::host::descriptors::open_above;
 use crate::host::folder::{FileId, taken};
 use crate::host::fork::{Own, Whole};
+use crate::host::memory_folder::MemoryFolder;
 use crate::sqlite::database::disk_error;
 use crate::sync::Mutex;
 
 /// Held as long as it lives.
 #[derive(Debug)]
 pub(in crate::sqlite) struct FileLock {
-    /// The lock goes with it.
-    file: Option<Own<File>>,
-    id: FileId,
+    /// The lock goes with it. None for a file in memory, which nobody else can open.
+    file: Option<(Own<File>, FileId)>,
 }
 
 /// Files that were found in use. To close one would take the locks of whoever uses it in this process, and nobody
@@ -53,6 +53,9 @@ impl FileLock {
     /// # Errors
     /// `CONFIG_DATABASE_IN_USE` where somebody has; otherwise the file cannot be opened.
     pub(in crate::sqlite) fn take(path: &Path) -> Result<FileLock> {
+        if MemoryFolder::holds(path) {
+            return Ok(FileLock { file: None });
+        }
         // A child that was forked in between would keep the lock, or wait for ever for the list.
         let _whole = Whole::new();
         let process = std::process::id();
@@ -80,15 +83,15 @@ impl FileLock {
                  this file while the node is open"
             ),
         }
-        Ok(FileLock { file: Some(found.file), id: found.id })
+        Ok(FileLock { file: Some((found.file, found.id)) })
     }
 
     /// # Errors
     /// Where its descriptor was closed by somebody else: others may come to the file now.
     pub(in crate::sqlite) fn check(&self, path: &Path) -> Result<()> {
-        match self.file.as_ref().map(|file| FileId::of(file)) {
-            Some(Ok(id)) if id == self.id => Ok(()),
-            _ => Err(taken(path)),
+        match &self.file {
+            Some((file, id)) if FileId::of(file).ok() != Some(*id) => Err(taken(path)),
+            _ => Ok(()),
         }
     }
 }

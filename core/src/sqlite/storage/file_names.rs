@@ -9,14 +9,15 @@ use std::path::Path;
 
 use crate::error::Result;
 use crate::host::folder::{Place, as_replaced, taken};
+use crate::host::memory_folder::MemoryFolder;
 use crate::sqlite::database::disk_error;
 #[cfg(unix)]
 use crate::sqlite::storage::descriptors;
 use crate::sync::Mutex;
 
-/// The main file and the write-ahead log that SQLite has open.
+/// The main file and the write-ahead log that SQLite has open; none in memory, where nobody can replace them.
 #[derive(Debug)]
-pub(in crate::sqlite) struct FileNames(Mutex<[Place; 2]>);
+pub(in crate::sqlite) struct FileNames(Mutex<Vec<Place>>);
 
 impl FileNames {
     /// The files that connections have opened just now.
@@ -47,7 +48,10 @@ impl FileNames {
     }
 }
 
-fn places(main: &Path, wal: &Path) -> Result<[Place; 2]> {
+fn places(main: &Path, wal: &Path) -> Result<Vec<Place>> {
+    if MemoryFolder::holds(main) {
+        return Ok(Vec::new());
+    }
     let of = |path: &Path| Place::of(path).map_err(|e| disk_error("find", path, e));
-    Ok([of(main)?, of(wal)?])
+    Ok(vec![of(main)?, of(wal)?])
 }

@@ -3,7 +3,6 @@
 
 use std::ffi::c_int;
 use std::fmt::Write as _;
-use std::fs::{self, File};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::ptr;
@@ -15,15 +14,17 @@ use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags, ffi};
 
 use crate::error::{Error, ErrorKind, Result};
+use crate::host::files::{self, File};
+use crate::host::memory_folder::MemoryFolder;
 use crate::sqlite::apply::meta::{self, Applied, Owner};
 use crate::sqlite::apply::recent::{Limits, Recent};
 use crate::sqlite::database::{Database, Files, disk_error};
-use crate::sqlite::determinism::{clock_vfs, functions};
+use crate::sqlite::determinism::functions;
 use crate::sqlite::error;
 use crate::sqlite::internal::node_error;
 use crate::sqlite::storage::checkpoint::{Mode, sqlite_io_error};
 use crate::sqlite::storage::soundness;
-use crate::sqlite::{allocator, connection};
+use crate::sqlite::{allocator, connection, in_memory};
 use crate::sync::Mutex;
 
 /// How long reads and writes may hold up an image, each time that it tries.
@@ -124,7 +125,7 @@ impl Image {
     /// `Busy` where too much was written since the image was made: checkpoints cannot wait for it any
     /// longer, so it must go, and another one be asked for. Otherwise the disk failed.
     pub(crate) fn read(&self, offset: u64, len: usize) -> Result<Vec<u8>> {
-        if fs::metadata(&self.0.wal).is_ok_and(|wal| wal.len() > self.0.held_up) {
+        if files::len(&self.0.wal).is_ok_and(|wal| wal > self.0.held_up) {
             return Err(Error::new(
                 ErrorKind::Busy,
                 "BUSY_IMAGE",
@@ -192,7 +193,7 @@ impl ImageFile {
 /// `Corruption` where it is not a complete, sound replica.
 pub(crate) fn verify_image(path: &Path) -> Result<Applied> {
     let mut file = File::open(path).map_err(|e| disk_error("open", path, e))?;
-    let len = file.metadata().map_err(|e| disk_error("stat", path, e))?.len();
+    let len = file.len().map_err(|e| disk_error("stat", path, e))?;
     let mut header = [0; HEADER];
     file.read_exact(&mut header)
         .map_err(|e| bad_image("it is shorter than a database").with_source(e))?;
@@ -224,9 +225,12 @@ pub(crate) fn verify_image(path: &Path) -> Result<Applied> {
 /// The disk failed.
 pub(in crate::sqlite) fn change_owner(path: &Path, owner: Owner) -> Result<()> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    let conn =
-        Connection::open_with_flags_and_vfs(connection::absolute(path)?, flags, clock_vfs::name()?)
-            .map_err(error::internal)?;
+    let conn = Connection::open_with_flags_and_vfs(
+        connection::absolute(path)?,
+        flags,
+        connection::vfs_of(path)?,
+    )
+    .map_err(error::internal)?;
     prepare_to_check(&conn)?;
     meta::store_owner(&conn, owner)?;
     // All of it must be in the one file that is renamed.
@@ -239,11 +243,16 @@ pub(in crate::sqlite) fn change_owner(path: &Path, owner: Owner) -> Result<()> {
     drop(conn);
     let mut wal = path.as_os_str().to_owned();
     wal.push("-wal");
-    fs::remove_file(&wal).map_err(|e| disk_error("remove", Path::new(&wal), e))
+    files::remove_file(Path::new(&wal)).map_err(|e| disk_error("remove", Path::new(&wal), e))
 }
 
 /// Opens a file that nobody writes, without locks and without files beside it.
 pub(in crate::sqlite) fn open_immutable(path: &Path) -> Result<Connection> {
+    open_immutable_for(path, path)
+}
+
+/// As [`open_immutable`], on a connection that can also write the file `copy`.
+pub(in crate::sqlite) fn open_immutable_for(path: &Path, copy: &Path) -> Result<Connection> {
     let path = std::path::absolute(path).map_err(|e| disk_error("find", path, e))?;
     let mut uri = String::from("file://");
     for byte in path.as_os_str().as_encoded_bytes() {
@@ -256,13 +265,24 @@ pub(in crate::sqlite) fn open_immutable(path: &Path) -> Result<Connection> {
         }
     }
     uri.push_str("?immutable=1");
-    let flags = OpenFlags::SQLITE_OPEN_READ_ONLY
-        | OpenFlags::SQLITE_OPEN_URI
-        | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    allocator::install();
-    let conn = Connection::open_with_flags(uri, flags).map_err(error::internal)?;
+    let conn = open_to_read(Path::new(&uri), OpenFlags::SQLITE_OPEN_URI, copy)?;
     prepare_to_check(&conn)?;
     Ok(conn)
+}
+
+/// Opens a file read-only, as every program does that uses SQLite, on a connection that can also write the file `copy`.
+pub(in crate::sqlite) fn open_to_read(
+    name: &Path,
+    flags: OpenFlags,
+    copy: &Path,
+) -> Result<Connection> {
+    let flags = flags | OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+    allocator::install();
+    let opened = match MemoryFolder::holds(copy) {
+        true => Connection::open_with_flags_and_vfs(name, flags, in_memory::vfs::name()?),
+        false => Connection::open_with_flags(name, flags),
+    };
+    opened.map_err(error::internal)
 }
 
 /// Makes a connection that was just opened one on which `PRAGMA quick_check` asks for the soundness

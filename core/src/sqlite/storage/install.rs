@@ -1,12 +1,11 @@
 //! Putting a received page image in the place of the database.
 
-use std::fs::{self, OpenOptions};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::host::descriptors::open_above;
+use crate::host::files;
 use crate::sqlite::apply::meta::Applied;
 use crate::sqlite::apply::settings::Switches;
 use crate::sqlite::apply::writer::Writer;
@@ -81,9 +80,7 @@ impl Writer {
         if let Some(owner) = self.owner {
             image::change_owner(image_file, owner)?;
         }
-        open_above(|| OpenOptions::new().write(true).open(image_file))
-            .and_then(|f| f.sync_all())
-            .map_err(|e| disk_error("sync", image_file, e))?;
+        files::sync(image_file).map_err(|e| disk_error("sync", image_file, e))?;
         // Before the file has the name that others may know.
         Ok(Arc::new(FileLock::take(image_file)?))
     }
@@ -105,7 +102,7 @@ impl Writer {
         };
         let _write = shared.write_lock.lock();
         // The checkpoint changes the file if anything was written since the image was made.
-        let is_written = fs::metadata(&shared.files.wal).is_ok_and(|wal| wal.len() > 0);
+        let is_written = files::len(&shared.files.wal).is_ok_and(|wal| wal > 0);
         if let Some(image) = checkpointer.image.upgrade().filter(|_| is_written) {
             image.end();
         }

@@ -5,7 +5,6 @@
 //! what the node keeps there for itself, and lets the new file take the place of the old one. All of that is a function of
 //! the log; a crash at any moment leaves the old content, of which the log goes on, or the new one.
 
-use std::fs::File;
 use std::io::{Read, Write};
 use std::path::Path;
 use std::sync::Arc;
@@ -16,8 +15,7 @@ use rusqlite::{Connection, params, params_from_iter};
 
 use crate::cancel::Cancel;
 use crate::error::{Error, ErrorKind, Result};
-use crate::host::descriptors::open_above;
-use crate::private;
+use crate::host::files::File;
 use crate::sqlite::apply::brake::RolledBack;
 use crate::sqlite::apply::command::CommandResult;
 use crate::sqlite::apply::meta::{self, Applied, Position};
@@ -267,7 +265,7 @@ impl Writer {
 fn assemble(conn: &Connection, path: &Path, pieces: u64, cancel: &Cancel) -> Result<()> {
     remove_with_journals(path)?;
     let failed = |e| disk_error("write", path, e);
-    let mut file = open_above(|| private::create_file().open(path)).map_err(failed)?;
+    let mut file = File::create(path).map_err(failed)?;
     each_piece(conn, pieces, |piece| {
         go_on(cancel)?;
         file.write_all(piece).map_err(failed)

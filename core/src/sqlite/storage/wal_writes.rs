@@ -30,8 +30,6 @@ const MOST: usize = 256 << 10;
 #[derive(Default)]
 pub(in crate::sqlite) struct Waiting {
     bytes: Vec<u8>,
-    /// The file is that of a node in memory, and never synced.
-    in_memory: bool,
     /// Where in the file it belongs.
     at: i64,
     /// A header came whose page is to come, and is the last of its transaction.
@@ -41,11 +39,6 @@ pub(in crate::sqlite) struct Waiting {
 }
 
 impl Waiting {
-    /// Nothing yet, for a file that is that of a node in memory or not.
-    pub(in crate::sqlite) fn nothing(in_memory: bool) -> Waiting {
-        Waiting { in_memory, ..Waiting::default() }
-    }
-
     fn end(&self) -> i64 {
         self.at + self.bytes.len() as i64
     }
@@ -192,7 +185,6 @@ unsafe extern "C" fn sync(file: *mut ffi::sqlite3_file, flags: c_int) -> c_int {
     unsafe {
         let code = flush(file);
         match original(file).xSync {
-            Some(_) if waiting(file).in_memory => code,
             Some(sync) if code == ffi::SQLITE_OK => sync(file, flags),
             Some(_) => code,
             None => ffi::SQLITE_IOERR_FSYNC,
