@@ -1,7 +1,8 @@
 """Calls from Python: Quorumlite beside the standard library's sqlite3, and beside aiosqlite.
 
 Run with the interpreter that has the package (`make bench-python`). All read the same 50,000 rows
-of 200 bytes, picked at random, one caller; the rounds alternate, and the medians count.
+of 200 bytes, picked at random, one caller; the rounds alternate, and the medians count. At the end
+comes what it takes to open a node in memory, and to import the package.
 """
 
 import asyncio
@@ -102,6 +103,18 @@ def short_transaction(node):
     compare("a transaction that reads and writes, beside execute", 300, write, each(change))
 
 
+def opening():
+    opened, closed = [], []
+    for _ in range(500):
+        started = time.perf_counter()
+        node = quorumlite.open(":memory:")
+        between = time.perf_counter()
+        node.close()
+        opened.append(between - started)
+        closed.append(time.perf_counter() - between)
+    print(f'open(":memory:"): {median(opened) * 1e3:.2f} ms, close: {median(closed) * 1e3:.2f} ms')
+
+
 def importing():
     code = "from time import perf_counter as t; s = t(); import quorumlite; print(t() - s)"
     times = [float(subprocess.check_output([sys.executable, "-c", code])) for _ in range(ROUNDS)]
@@ -125,6 +138,7 @@ def main():
         compare("a call of a Python function", 20_000, calling(plain), calling(ours))
         short_transaction(node)
         compare("executemany of 100,000 rows", 1, inserting(plain), inserting(ours))
+    opening()
     importing()
 
 

@@ -508,6 +508,11 @@ impl NativeNode {
         Ok(self.start(py, work)?.ending_with(move || cancel.cancel()))
     }
 
+    fn serialize(&self, py: Python<'_>) -> PyResult<Operation> {
+        let (_call, node) = self.begin(py)?;
+        self.start(py, async move { node.serialize().await.map(Success::Bytes) })
+    }
+
     fn load(&self, py: Python<'_>, path: Any<'_, '_>) -> PyResult<Operation> {
         let (_call, node) = self.begin(py)?;
         let path = absolute(convert::path("path", path)?);

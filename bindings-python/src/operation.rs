@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
-use pyo3::types::{PyBool, PyList};
+use pyo3::types::{PyBool, PyBytes, PyList};
 use quorumlite::{ContentHash, ExecuteResult, Member};
 use tokio::task::AbortHandle;
 
@@ -37,6 +37,7 @@ pub(crate) enum Success {
     Rows(quorumlite::Rows),
     Members(Vec<Member>),
     Text(String),
+    Bytes(Vec<u8>),
     Hash(ContentHash),
     Stream(Box<quorumlite::RowStream>),
     Next(Option<quorumlite::Rows>),
@@ -88,6 +89,7 @@ impl Success {
             Success::Rows(rows) => Py::new(py, PyRows::new(rows))?.into_any(),
             Success::Members(members) => crate::node::members_to_py(py, &members)?,
             Success::Text(text) => text.into_pyobject(py)?.into_any().unbind(),
+            Success::Bytes(bytes) => PyBytes::new(py, &bytes).into_any().unbind(),
             Success::Stream(rows) => Py::new(py, NativeStream::new(*rows))?.into_any(),
             Success::Next(None) => py.None(),
             Success::Next(Some(rows)) => Py::new(py, PyRows::new(rows))?.into_any(),

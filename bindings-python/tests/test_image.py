@@ -91,6 +91,13 @@ def test_bytes_of_a_file_become_a_database(connection: dbapi2.Connection) -> Non
             copy.deserialize(image)
 
 
+def test_serializing_needs_no_temporary_directory(
+    connection: dbapi2.Connection, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("tempfile.tempdir", "/nothing/of/that/name")
+    assert connection.serialize().startswith(b"SQLite format 3\0")
+
+
 def test_a_dump_goes_through_tables_in_pages(
     connection: dbapi2.Connection, monkeypatch: pytest.MonkeyPatch
 ) -> None:

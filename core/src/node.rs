@@ -95,7 +95,8 @@ impl std::fmt::Debug for Node {
 
 impl Node {
     /// Opens a data directory: a standalone database, the first node of a cluster, or a node that
-    /// joins one. `:memory:` stands for one that is gone with its last handle. Returns when the node can serve. Must be called on a tokio runtime, which has to
+    /// joins one. `:memory:` stands for a standalone database without files, which is gone with its last
+    /// handle. Returns when the node can serve. Must be called on a tokio runtime, which has to
     /// live as long as the node.
     ///
     /// # Errors

@@ -43,6 +43,7 @@ use crate::error::{Error, ErrorKind};
 use crate::host::{files, folder, threads};
 use crate::metrics::Buckets;
 use crate::sync::Mutex;
+use cache::Cache;
 use in_memory::InMemory;
 use shared::{Shared, Work};
 use storage::{Directory, Storage};
@@ -325,8 +326,9 @@ impl Handle {
             }
         }
         let mut core = self.shared.core.lock();
-        // Handles may outlive the log; the files are not theirs any more.
+        // Handles may outlive the log; the files are not theirs any more, nor the records.
         core.segments.clear();
+        core.cache = Cache::default();
         core.check_error()
     }
 }

@@ -94,6 +94,19 @@ pub(crate) fn open_writer(path: &Path) -> crate::Result<Connection> {
     Ok(conn)
 }
 
+/// Opens the connection that makes checkpoints, with its write-ahead log, after the writer. It runs no statement, and
+/// waits for nobody.
+///
+/// # Errors
+/// As [`open_writer`].
+pub(in crate::sqlite) fn open_checkpointer(path: &Path) -> crate::Result<Connection> {
+    let conn = open(path, SHARED)?;
+    conn.execute_batch("PRAGMA synchronous = NORMAL; PRAGMA checkpoint_fullfsync = ON")
+        .map_err(error::internal)?;
+    conn.busy_timeout(Duration::ZERO).map_err(error::internal)?;
+    Ok(conn)
+}
+
 /// What makes a connection compute what every replica computes. `must_end` may end its statements, too.
 fn bind_to_rules(
     conn: &mut Connection,

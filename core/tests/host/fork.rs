@@ -173,3 +173,49 @@ fn a_child_does_not_open_what_its_parent_had_open() {
         use_a_node(Config::new(&open).listen(free_address()).secret(SECRET)).unwrap();
     });
 }
+
+#[test]
+fn a_child_has_nodes_in_memory_of_its_own() {
+    alone("fork::a_child_has_nodes_in_memory_of_its_own", || {
+        let named = || Config::new("file:both?mode=memory&cache=shared");
+        let create = |config| {
+            quorumlite::host::runtime().expect("a runtime").block_on(async {
+                let node = Node::open(config).await?;
+                node.execute("CREATE TABLE t(a)", ()).await.map(|_| node)
+            })
+        };
+        let _parents = create(named()).unwrap();
+        Child::run(|| create(named()).is_ok() && create(Config::new(":memory:")).is_ok())
+            .succeeds("the child");
+        assert!(create(named()).is_err(), "the parent still has its table");
+    });
+}
+
+/// A fork waits for SQLite's mutexes only for a while.
+#[test]
+fn a_child_that_is_forked_in_the_middle_of_something_opens_nothing() {
+    use rusqlite::ffi;
+
+    alone("fork::a_child_that_is_forked_in_the_middle_of_something_opens_nothing", || {
+        use_a_node(Config::new(":memory:")).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let both = std::sync::Barrier::new(2);
+        let is_refused = |place: &Path| {
+            use_a_node(Config::new(place)).is_err_and(|e| e.code() == "CONFIG_FORKED")
+        };
+        std::thread::scope(|scope| {
+            // SAFETY: a static mutex, which this thread leaves again.
+            scope.spawn(|| unsafe {
+                let mutex = ffi::sqlite3_mutex_alloc(ffi::SQLITE_MUTEX_STATIC_MAIN);
+                ffi::sqlite3_mutex_enter(mutex);
+                both.wait();
+                both.wait();
+                ffi::sqlite3_mutex_leave(mutex);
+            });
+            both.wait();
+            let child = Child::run(|| is_refused(Path::new(":memory:")) && is_refused(dir.path()));
+            both.wait();
+            child.succeeds("the child");
+        });
+    });
+}

@@ -2,64 +2,302 @@
 
 use std::path::Path;
 
-use quorumlite::{Config, Node};
+use quorumlite::{
+    BackupOptions, Config, Consistency, ErrorKind, LoadOptions, Node, ReadOptions, Result,
+    SessionOptions, Statement, TransactionOptions, WriteOptions,
+};
 
-use crate::support::alone::ran_alone;
-use crate::support::integer;
+use crate::support::alone::{alone, ran_alone};
+use crate::support::{PATIENCE, free_address, integer, query};
 
 async fn open(name: &str) -> Node {
-    Node::open(Config::new(name)).await.unwrap_or_else(|e| panic!("{name}: {e}"))
+    Node::open(Config::new(name).timeout(PATIENCE)).await.unwrap_or_else(|e| panic!("{name}: {e}"))
+}
+
+async fn number(node: &Node, sql: &str) -> i64 {
+    integer(&node.query(sql, ()).await.unwrap_or_else(|e| panic!("{sql}: {e}")))
+}
+
+async fn run(node: &Node, sql: &str) {
+    node.execute(sql, ()).await.unwrap_or_else(|e| panic!("{sql}: {e}"));
 }
 
 async fn tables(node: &Node) -> i64 {
-    integer(&node.query("SELECT count(*) FROM sqlite_schema", ()).await.expect("a number"))
+    number(node, "SELECT count(*) FROM sqlite_schema").await
 }
 
-/// Those of this process that are there.
-fn directories() -> usize {
-    let prefix = format!("quorumlite-memory-{}-", std::process::id());
-    let in_place = |above: &Path| {
-        let entries = std::fs::read_dir(above).into_iter().flatten().flatten();
-        entries.filter(|e| e.file_name().to_string_lossy().starts_with(&prefix)).count()
-    };
-    in_place(Path::new("/dev/shm")) + in_place(&std::env::temp_dir())
+/// The table `n(i)` of the numbers from 1 to `last`, for the statement that follows.
+fn numbers(last: u32) -> String {
+    format!("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {last})")
+}
+
+/// Makes the table `big`, of so many megabytes.
+async fn fill(node: &Node, megabytes: u32) {
+    run(node, "CREATE TABLE big(id INTEGER PRIMARY KEY, v)").await;
+    let rows = numbers(megabytes * 1000);
+    run(
+        node,
+        &format!("{rows} INSERT INTO big SELECT i, printf('%1000d', i * 7919 % 100003) FROM n"),
+    )
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_in_memory_leaves_nothing_behind() {
-    if ran_alone("memory::a_node_in_memory_leaves_nothing_behind") {
-        return;
-    }
+async fn only_those_with_a_name_share_a_node_and_it_goes_with_the_last() {
     let name = "file:conformance?mode=memory&cache=shared";
     let nodes =
         [open(":memory:").await, open(":memory:").await, open(name).await, open(name).await];
-    nodes[0].execute("CREATE TABLE t(a)", ()).await.expect("a table");
-    nodes[2].execute("CREATE TABLE t(a)", ()).await.expect("a table");
-    nodes[2].execute("CREATE TABLE u(a)", ()).await.expect("a table");
+    run(&nodes[0], "CREATE TABLE t(a)").await;
+    run(&nodes[2], "CREATE TABLE t(a)").await;
+    run(&nodes[2], "CREATE TABLE u(a)").await;
     let mut found = Vec::new();
     for node in &nodes {
         found.push(tables(node).await);
     }
     assert_eq!(found, [1, 0, 2, 2], "only those with a name share");
-    assert_eq!(directories(), 3);
     for node in &nodes[..3] {
         node.close().await.expect("it closes");
     }
     assert_eq!(tables(&nodes[3]).await, 2, "it lives as long as somebody has it open");
     nodes[3].close().await.expect("it closes");
-    assert_eq!(directories(), 0);
     assert_eq!(tables(&open(name).await).await, 0, "another one begins anew");
 }
 
+#[tokio::test]
+async fn a_node_in_memory_is_no_member_of_a_cluster() {
+    let (memory, address) = (|| Config::new(":memory:"), free_address());
+    for config in [
+        memory().listen(&address),
+        memory().join([&address]),
+        memory().peers([&address]),
+        Config::new("file:a?mode=memory&cache=shared").listen(&address),
+    ] {
+        let error = Node::open(config).await.unwrap_err();
+        assert_eq!((error.kind(), error.code()), (ErrorKind::Config, "CONFIG_MEMORY"));
+    }
+}
+
+/// All that a node does, with more data than SQLite keeps in its caches. `file` has the table `loaded`, of 3 rows.
+async fn do_everything(file: &Path) -> Result<()> {
+    let node = open(":memory:").await;
+    fill(&node, 8).await;
+    use Consistency::{Linearizable, None as AsItIs, Session, Strong, Weak};
+    for level in [AsItIs, Session, Weak, Linearizable, Strong] {
+        assert_eq!(integer(&query(&node, "SELECT count(*) FROM big", level).await?), 8000);
+    }
+    // The sorter, a temporary table and the journal of a statement: each is a file to SQLite.
+    let sorted = "SELECT v, id FROM big ORDER BY v DESC";
+    let stream = node.query_stream(Statement::from(sorted), ReadOptions::default()).await?;
+    let mut rows = 0;
+    while let Some(batch) = stream.next_batch().await? {
+        rows += batch.len();
+    }
+    assert_eq!(rows, 8000);
+    assert_eq!(number(&node, "SELECT count(DISTINCT v) FROM big").await, 8000);
+    node.execute_batch(["CREATE INDEX by_v ON big(v)", "UPDATE big SET v = v || 'x'"]).await?;
+
+    let transaction = node.begin(TransactionOptions::default())?;
+    transaction.execute("DELETE FROM big WHERE id <= 10", ()).await?;
+    let left = transaction.query("SELECT count(DISTINCT v || id) FROM big", ()).await?;
+    assert_eq!((integer(&left), number(&node, "SELECT count(*) FROM big").await), (7990, 8000));
+    transaction.commit().await?;
+    let session = node.session(SessionOptions::default())?;
+    for sql in ["BEGIN", "DELETE FROM big WHERE id <= 20", "COMMIT"] {
+        session.execute(sql, ()).await?;
+    }
+    session.close().await;
+    let script =
+        "CREATE VIRTUAL TABLE words USING fts5(w); INSERT INTO words VALUES ('a cat'), ('a dog');";
+    node.execute_script(script, WriteOptions::default()).await?;
+    assert_eq!(number(&node, "SELECT rowid FROM words('dog') ORDER BY rank").await, 2);
+    assert_eq!(number(&node, "SELECT count(*) FROM big").await, 7980);
+    node.content_hash().await?;
+    assert!(node.status()?.applied_index > 0);
+    let bytes = node.serialize().await?;
+    assert!(bytes.starts_with(b"SQLite format 3\0") && bytes.len() > 8_000_000);
+
+    node.load(file, LoadOptions::default()).await?;
+    let booted = Node::open(Config::new(":memory:").boot(file).timeout(PATIENCE)).await?;
+    for node in [node, booted] {
+        run(&node, "INSERT INTO loaded VALUES (4)").await;
+        assert_eq!(number(&node, "SELECT count(*) FROM loaded").await, 4);
+        assert_eq!(tables(&node).await, 2);
+        node.close().await?;
+    }
+    Ok(())
+}
+
+/// Permissions would be no test of it: who tries and goes on without has made a file elsewhere.
+#[cfg(target_os = "linux")]
+#[test]
+fn everything_works_without_so_much_as_a_try_to_make_a_file() {
+    alone("memory::everything_works_without_so_much_as_a_try_to_make_a_file", || {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("plain.db");
+        let sql = "CREATE TABLE loaded(a); CREATE INDEX by_a ON loaded(a); INSERT INTO loaded VALUES (1), (2), (3)";
+        rusqlite::Connection::open(&file).unwrap().execute_batch(sql).unwrap();
+        for name in ["TMPDIR", "SQLITE_TMPDIR"] {
+            // SAFETY: the test is alone in its process, and has started no thread.
+            unsafe { std::env::set_var(name, "/nothing/of/that/name") };
+        }
+        crate::support::no_files::forbid_files();
+        tokio::runtime::Runtime::new().unwrap().block_on(do_everything(&file)).unwrap();
+    });
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn many_nodes_in_memory_are_open_at_once() {
+async fn what_is_serialized_is_the_file_of_a_backup() {
+    let dir = tempfile::tempdir().unwrap();
+    for place in [":memory:", dir.path().join("node").to_str().unwrap()] {
+        let node = open(place).await;
+        fill(&node, 2).await;
+        let path = dir.path().join("backup.db");
+        node.backup(&path, BackupOptions { overwrite: true, ..Default::default() }).await.unwrap();
+        assert!(node.serialize().await.unwrap() == std::fs::read(&path).unwrap(), "{place}");
+        let count = "SELECT count(*) FROM big";
+        let rows = rusqlite::Connection::open(&path).unwrap().query_row(count, [], |r| r.get(0));
+        assert_eq!(rows, Ok(2000_i64), "{place}");
+        node.close().await.unwrap();
+    }
+}
+
+/// Checkpoints come and the log is purged meanwhile.
+#[tokio::test(flavor = "multi_thread")]
+async fn readers_see_whole_states_while_much_is_written() {
+    let node = open(":memory:").await;
+    run(&node, "CREATE TABLE t(round, v)").await;
+    run(&node, &format!("{} INSERT INTO t SELECT 0, '' FROM n", numbers(20))).await;
+    let write = async {
+        for round in 1..=150 {
+            run(&node, &format!("UPDATE t SET round = {round}, v = '{round:>20000}'")).await;
+        }
+    };
+    let read = || async {
+        let whole = "SELECT iif(min(round) = max(round) AND min(v + 0) = max(round), max(round), -1) FROM t";
+        let mut seen = 0;
+        while seen < 150 {
+            let now = number(&node, whole).await;
+            assert!(now >= seen, "{now} after {seen}");
+            seen = now;
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::join!(write, read(), read(), read());
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn hundreds_are_open_at_once_and_hold_no_descriptor() {
+    if ran_alone("memory::hundreds_are_open_at_once_and_hold_no_descriptor") {
+        return;
+    }
+    let limit = libc::rlimit { rlim_cur: 64, rlim_max: 64 };
+    // SAFETY: the call reads one such structure.
+    assert_eq!(unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit) }, 0);
+    let descriptors = || std::fs::read_dir("/proc/self/fd").unwrap().count();
+    let before = descriptors();
     let mut nodes = Vec::new();
-    for i in 0..50 {
+    for i in 0..200 {
         let node = open(":memory:").await;
-        node.execute(format!("CREATE TABLE t{i}(a)"), ()).await.expect("a table");
+        run(&node, &format!("CREATE TABLE t AS SELECT {i} AS a")).await;
         nodes.push(node);
     }
-    for node in &nodes {
-        assert_eq!(tables(node).await, 1);
+    for (i, node) in (0..).zip(&nodes) {
+        assert_eq!(number(node, "SELECT a FROM t").await, i);
     }
+    assert_eq!(descriptors(), before);
+    // Nor does it ask for free ones, when it opens a second connection to read.
+    let _all: Vec<_> = std::iter::from_fn(|| std::fs::File::open("/dev/null").ok()).collect();
+    let transactions = [(); 3].map(|()| nodes[7].begin(TransactionOptions::default()).unwrap());
+    for transaction in &transactions {
+        transaction.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
+        assert_eq!(integer(&transaction.query("SELECT sum(a) FROM t", ()).await.unwrap()), 8);
+    }
+}
+
+/// The bytes that the process has got from its allocator, and not given back.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+fn allocated() -> usize {
+    // SAFETY: it has no precondition.
+    let figures = unsafe { libc::mallinfo2() };
+    figures.uordblks + figures.hblkhd
+}
+
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[tokio::test(flavor = "multi_thread")]
+async fn it_takes_little_memory_and_gives_all_back() {
+    use quorumlite::Value;
+
+    use crate::support::eventually;
+
+    if ran_alone("memory::it_takes_little_memory_and_gives_all_back") {
+        return;
+    }
+    // What is made once in a process.
+    open(":memory:").await.close().await.unwrap();
+    let before = allocated();
+    let is_below = |bytes| async move { (allocated() < before + bytes).then_some(()) };
+    let mut nodes = Vec::new();
+    for _ in 0..40 {
+        nodes.push(open(":memory:").await);
+    }
+    let each = (allocated() - before) / nodes.len();
+    // Most of it is room that Raft has asked for and does not touch.
+    assert!(each < 5 << 19, "an empty node takes {each} bytes");
+    fill(&nodes[0], 20).await;
+    assert!(allocated() > before + 20_000_000);
+    // This one is in the log as well.
+    nodes[0]
+        .execute("INSERT INTO big(v) VALUES (?)", [Value::from(vec![7_u8; 8 << 20])])
+        .await
+        .unwrap();
+    for node in &nodes {
+        node.close().await.unwrap();
+    }
+    eventually("all is back but what the handles take", || is_below(5 << 20)).await;
+    drop(nodes);
+
+    let node = open("file:dropped?mode=memory&cache=shared").await;
+    fill(&node, 20).await;
+    drop(node);
+    eventually("one that is dropped gives it back too", || is_below(1 << 20)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn temporary_data_has_a_bound_that_ends_the_statement_and_nothing_else() {
+    // All nodes of a process have one together.
+    if ran_alone("memory::temporary_data_has_a_bound_that_ends_the_statement_and_nothing_else") {
+        return;
+    }
+    let node = open(":memory:").await;
+    run(&node, "CREATE TABLE t(a)").await;
+    // Of a tenth of a megabyte each.
+    let sort = |rows| {
+        let sorted = "SELECT i, zeroblob(100000) AS v FROM n ORDER BY -i LIMIT -1";
+        format!("{} SELECT sum(length(v)) FROM ({sorted})", numbers(rows))
+    };
+    let set_aside = format!(
+        "{}, m AS MATERIALIZED (SELECT zeroblob(100000), i FROM n) SELECT count(*) FROM m",
+        numbers(20_000)
+    );
+    let refused = |result: Result<()>| {
+        let error = result.unwrap_err();
+        assert_eq!(
+            (error.kind(), error.code()),
+            (ErrorKind::Sql, "SQL_TOO_MUCH_MEMORY"),
+            "{error}"
+        );
+        assert!(error.message().contains("node in memory"), "{error}");
+    };
+    refused(node.query(sort(20_000), ()).await.map(drop));
+    let batch = ["INSERT INTO t VALUES (1)".to_owned(), format!("INSERT INTO t {set_aside}")];
+    refused(node.execute_batch(batch).await.map(drop));
+
+    let transaction = node.begin(TransactionOptions::default()).unwrap();
+    transaction.execute("INSERT INTO t VALUES (2)", ()).await.unwrap();
+    refused(transaction.query(set_aside, ()).await.map(drop));
+    transaction.execute("INSERT INTO t VALUES (3)", ()).await.unwrap();
+    transaction.commit().await.unwrap();
+    assert_eq!(number(&node, "SELECT sum(a) FROM t").await, 5);
+    assert_eq!(number(&node, &sort(1000)).await, 100_000_000, "the room is free again");
 }

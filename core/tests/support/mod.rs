@@ -6,6 +6,8 @@
 pub mod alone;
 pub mod churn;
 #[cfg(unix)]
+#[cfg(target_os = "linux")]
+pub mod no_files;
 pub mod process;
 pub mod proxy;
 pub mod serializable;

@@ -62,8 +62,13 @@ def _number(connection: Connection, name: str) -> int:
 
 def serialized(connection: Connection) -> bytes:
     """Give the bytes of a file of SQLite."""
-    with _copied(connection) as path:
-        return path.read_bytes()
+    if connection.in_transaction:
+        with _copied(connection) as path:
+            return path.read_bytes()
+    try:
+        return connection._node._native.serialize().wait()
+    except Error as error:
+        raise translated(error) from None
 
 
 def deserialize(connection: Connection, data: Any) -> None:

@@ -105,12 +105,17 @@ fn remove_collations(conn: &Connection) -> crate::Result<()> {
 
 /// The functions that a connection has, as "name arguments encoding", with a mark at SQLite's own.
 pub(in crate::sqlite) fn functions(conn: &Connection) -> rusqlite::Result<HashSet<String>> {
+    let mut list = conn.prepare("PRAGMA function_list")?;
+    // Once, not for each of hundreds of rows: every node that opens comes here.
+    let at = |column| list.column_index(column);
+    let (name, encoding, arguments, builtin) =
+        (at("name")?, at("enc")?, at("narg")?, at("builtin")?);
     let describe = |row: &rusqlite::Row<'_>| {
-        let (name, encoding): (String, String) = (row.get("name")?, row.get("enc")?);
-        let (arguments, builtin): (i64, i64) = (row.get("narg")?, row.get("builtin")?);
+        let (name, encoding) = (row.get_ref(name)?.as_str()?, row.get_ref(encoding)?.as_str()?);
+        let (arguments, builtin): (i64, i64) = (row.get(arguments)?, row.get(builtin)?);
         Ok(format!("{name} {arguments} {encoding}{}", if builtin == 0 { "" } else { " *" }))
     };
-    conn.prepare("PRAGMA function_list")?.query_map([], describe)?.collect()
+    list.query_map([], describe)?.collect()
 }
 
 /// Refuses a connection whose functions are not `known` ones, of which peers were told, or whose collations are not
@@ -120,10 +125,10 @@ pub(in crate::sqlite) fn functions(conn: &Connection) -> rusqlite::Result<HashSe
 /// `Config` (`CONFIG_SQL_FUNCTIONS`).
 pub(in crate::sqlite) fn check(conn: &Connection, known: &HashSet<String>) -> crate::Result<()> {
     let functions = functions(conn).map_err(error::internal)?;
-    let mut others = functions.symmetric_difference(known);
+    let other = (functions != *known).then(|| functions.symmetric_difference(known).next());
     let collations = "SELECT 'a' = 'A' COLLATE NOCASE AND 'É' <> 'é' COLLATE NOCASE \
                       AND 'a' = 'a ' COLLATE RTRIM AND 'a' <> 'A' COLLATE RTRIM";
-    let what = match others.next().and_then(|function| function.split(' ').next()) {
+    let what = match other.flatten().and_then(|function| function.split(' ').next()) {
         Some(function) => format!("the function {function}()"),
         None if conn.query_row(collations, [], |row| row.get(0)).map_err(error::internal)? => {
             return Ok(());

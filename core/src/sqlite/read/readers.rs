@@ -11,6 +11,7 @@ use rusqlite::Connection;
 use crate::callbacks::Callbacks;
 use crate::cancel::Cancel;
 use crate::error::{Error, ErrorKind};
+use crate::host::fork;
 use crate::sqlite::apply::execute;
 use crate::sqlite::apply::settings::Switches;
 use crate::sqlite::determinism::analyze;
@@ -43,7 +44,9 @@ impl Readers {
     /// A pool for the database at `path`; connections are opened when they are needed. `applied` is
     /// the applied log index that the writer publishes after each commit.
     pub(crate) fn new(path: &Path, applied: Arc<AtomicU64>) -> Readers {
-        let cores = available_parallelism().map_or(4, usize::from);
+        // Once: on Linux the answer is put together from several files.
+        static CORES: OnceLock<usize> = OnceLock::new();
+        let cores = fork::once(&CORES, || available_parallelism().map_or(4, usize::from));
         let places = (PLACES_PER_CORE * cores).max(MIN_PLACES);
         Readers::with_places(path, applied, places)
     }

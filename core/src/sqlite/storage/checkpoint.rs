@@ -13,8 +13,8 @@ use crate::error::{Error, Result};
 use crate::sqlite::apply::meta::Applied;
 use crate::sqlite::connection;
 use crate::sqlite::database::{Database, Shared};
-use crate::sqlite::error::{self, code_name};
-use crate::sqlite::internal::{self, node_error};
+use crate::sqlite::error::code_name;
+use crate::sqlite::internal::node_error;
 use crate::sqlite::read::gate::ReaderGate;
 use crate::sqlite::storage::image::ImageFile;
 
@@ -58,13 +58,7 @@ pub(in crate::sqlite) enum Mode {
 
 impl Checkpointer {
     pub(in crate::sqlite) fn open(path: &Path) -> Result<Checkpointer> {
-        let conn = connection::open_writer(path)?;
-        conn.busy_timeout(Duration::ZERO).map_err(error::internal)?;
-        internal::batch(&conn, "PRAGMA checkpoint_fullfsync = ON")?;
-        // The first read opens the write-ahead log.
-        internal::with(&conn, "SELECT count(*) FROM sqlite_schema", |s| {
-            s.query_row([], |r| r.get::<_, i64>(0))
-        })?;
+        let conn = connection::open_checkpointer(path)?;
         Ok(Checkpointer { conn: Some(conn), image: Weak::new() })
     }
 
