@@ -67,8 +67,8 @@ pub(super) fn internal(error: rusqlite::Error) -> Error {
 }
 
 fn from_code(code: i32, message: String) -> Failure {
-    if code == temporary::NO_ROOM {
-        return Failure::Statement(temporary::no_room().with_sqlite_code(ffi::SQLITE_TOOBIG));
+    if let Some(error) = temporary::no_room(code) {
+        return Failure::Statement(error);
     }
     let opens = matches!(code & 0xff, ffi::SQLITE_CANTOPEN | ffi::SQLITE_IOERR);
     if opens && open_files::too_many() {

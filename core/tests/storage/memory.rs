@@ -263,6 +263,13 @@ async fn it_takes_little_memory_and_gives_all_back() {
     eventually("one that is dropped gives it back too", || is_below(1 << 20)).await;
 }
 
+#[track_caller]
+fn refused(result: Result<()>) {
+    let error = result.unwrap_err();
+    assert_eq!((error.kind(), error.code()), (ErrorKind::Sql, "SQL_TOO_MUCH_MEMORY"), "{error}");
+    assert!(error.message().contains("node in memory"), "{error}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn temporary_data_has_a_bound_that_ends_the_statement_and_nothing_else() {
     // All nodes of a process have one together.
@@ -280,15 +287,6 @@ async fn temporary_data_has_a_bound_that_ends_the_statement_and_nothing_else() {
         "{}, m AS MATERIALIZED (SELECT zeroblob(100000), i FROM n) SELECT count(*) FROM m",
         numbers(20_000)
     );
-    let refused = |result: Result<()>| {
-        let error = result.unwrap_err();
-        assert_eq!(
-            (error.kind(), error.code()),
-            (ErrorKind::Sql, "SQL_TOO_MUCH_MEMORY"),
-            "{error}"
-        );
-        assert!(error.message().contains("node in memory"), "{error}");
-    };
     refused(node.query(sort(20_000), ()).await.map(drop));
     let batch = ["INSERT INTO t VALUES (1)".to_owned(), format!("INSERT INTO t {set_aside}")];
     refused(node.execute_batch(batch).await.map(drop));
@@ -300,4 +298,37 @@ async fn temporary_data_has_a_bound_that_ends_the_statement_and_nothing_else() {
     transaction.commit().await.unwrap();
     assert_eq!(number(&node, "SELECT sum(a) FROM t").await, 5);
     assert_eq!(number(&node, &sort(1000)).await, 100_000_000, "the room is free again");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_journal_of_savepoints_has_a_bound_too() {
+    if ran_alone("memory::the_journal_of_savepoints_has_a_bound_too") {
+        return;
+    }
+    let node = open(":memory:").await;
+    fill(&node, 20).await;
+    let before = node.content_hash().await.unwrap().hash;
+    // SQLite keeps what a statement has set aside where that has a page which none before it had.
+    let updates = (0..60).map(|i| {
+        format!("UPDATE big SET v = printf('%1000d', {i}) WHERE id <= {}", 19_000 + 10 * i)
+    });
+    refused(node.execute_batch(updates).await.map(drop));
+
+    let transaction = node.begin(TransactionOptions::default()).unwrap();
+    let mut tried = Ok(());
+    for i in 0..60 {
+        tried = async {
+            transaction.begin_savepoint().await?;
+            let update = format!("UPDATE big SET v = printf('%1000d', {i})");
+            transaction.execute(update, ()).await.map(drop)
+        }
+        .await;
+        if tried.is_err() {
+            break;
+        }
+    }
+    refused(tried);
+    transaction.rollback().await;
+    assert_eq!(node.content_hash().await.unwrap().hash, before);
+    run(&node, "UPDATE big SET v = printf('%1000d', 1)").await;
 }

@@ -8,7 +8,7 @@ use std::sync::atomic::{Ordering, fence};
 use rusqlite::ffi;
 
 use super::index::{Index, IndexUser};
-use super::temporary::{NO_ROOM, Room};
+use super::temporary::Room;
 use crate::host::memory_file::MemoryFile;
 use crate::sqlite::storage::connection_locks::{ConnectionLock, FileLocks};
 use crate::sync::Mutex;
@@ -29,7 +29,7 @@ pub(super) struct OpenFile {
     index: Arc<Mutex<Index>>,
     /// From when SQLite asks for the index until it lets go of it.
     user: Option<IndexUser>,
-    /// Where it may not grow at will.
+    /// Of a temporary file.
     room: Option<Room>,
 }
 
@@ -111,8 +111,10 @@ unsafe extern "C" fn write(
     let (open, bytes) =
         unsafe { (ours(file), slice::from_raw_parts(data.cast(), unsigned(length))) };
     let offset = offset.cast_unsigned();
-    if open.room.as_mut().is_some_and(|room| !room.grow_to(offset + bytes.len() as u64)) {
-        return NO_ROOM;
+    if let Some(Err(code)) =
+        open.room.as_mut().map(|room| room.grow_to(offset + bytes.len() as u64))
+    {
+        return code;
     }
     open.file.write_at(bytes, offset).map_or(ffi::SQLITE_IOERR_NOMEM, |()| ffi::SQLITE_OK)
 }

@@ -89,10 +89,11 @@ unsafe extern "C" fn open(
     flags_out: *mut c_int,
 ) -> c_int {
     let opened = if name.is_null() {
-        // The journal of a statement holds pages of the database that it has changed, so it is as bounded as that; and
-        // the node's own statements, which must not fail, write to it too.
         let is_journal = flags & ffi::SQLITE_OPEN_SUBJOURNAL != 0;
-        OpenFile::new(Arc::default(), (!is_journal).then(Room::new))
+        OpenFile::new(
+            Arc::default(),
+            Some(if is_journal { Room::of_journal() } else { Room::new() }),
+        )
     } else {
         open_named(in_memory_or!(xOpen(name, file, flags, flags_out)), flags)
     };

@@ -33,6 +33,11 @@ impl TemporaryFiles {
         // SAFETY: the handle is only compared and asked for its file's name while it is open.
         TemporaryFiles { previous: RUNNING.replace(unsafe { conn.handle() }) }
     }
+
+    /// Whether one lives on this thread.
+    pub(in crate::sqlite) fn are_of_a_statement() -> bool {
+        !RUNNING.get().is_null()
+    }
 }
 
 impl Drop for TemporaryFiles {
