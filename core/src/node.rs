@@ -95,7 +95,8 @@ impl std::fmt::Debug for Node {
 
 impl Node {
     /// Opens a data directory: a standalone database, the first node of a cluster, or a node that
-    /// joins one. `:memory:` stands for one that is gone with its last handle. Returns when the node can serve. Must be called on a tokio runtime, which has to
+    /// joins one. `:memory:` stands for a standalone database without files, which is gone with its last
+    /// handle. Returns when the node can serve. Must be called on a tokio runtime, which has to
     /// live as long as the node.
     ///
     /// # Errors
@@ -132,11 +133,12 @@ impl Node {
         let memory = MemoryFolder::named(config.dir())?;
         let config = match &memory {
             Some(folder) => config.in_memory(folder.path()),
-            None => config,
+            None => {
+                // Once for all: a link on the way may be switched.
+                let dir = canonical(config.dir())?;
+                config.at(dir)
+            }
         };
-        // Once for all: a link on the way may be switched.
-        let dir = canonical(config.dir())?;
-        let config = config.at(dir);
         let slot = Registry::slot(config.dir().to_owned());
         let deadline = Instant::now() + config.timeout;
         let Ok(mut place) = tokio::time::timeout_at(deadline.into(), slot.lock()).await else {
@@ -151,7 +153,6 @@ impl Node {
             }
             None => {
                 let core = ClusterCore::open(&config, deadline, abandoned).await?;
-                core.keep(memory);
                 *place = Arc::downgrade(&core);
                 core
             }

@@ -15,10 +15,9 @@ use crate::sqlite::determinism::{
     clock_vfs, count, full_text, functions, modules, patterns, planner, substring,
 };
 use crate::sqlite::limits::LIMITS;
-use crate::sqlite::overlay;
 use crate::sqlite::read::{catalog, counted};
 use crate::sqlite::storage::image::prepare_to_check;
-use crate::sqlite::{build, error};
+use crate::sqlite::{build, error, in_memory, overlay};
 
 /// Statements that each connection keeps compiled.
 const STATEMENT_CACHE: usize = 256;
@@ -71,10 +70,6 @@ pub(crate) fn open_writer(path: &Path) -> crate::Result<Connection> {
         modules::check(&conn, known)?;
     }
     conn.busy_timeout(Duration::from_secs(5)).map_err(error::internal)?;
-    if MemoryFolder::holds(path) {
-        // A new file has another journal first, whose syncs are not left out by the VFS.
-        conn.execute_batch("PRAGMA synchronous = OFF").map_err(error::internal)?;
-    }
     let mode = write_ahead_mode(&conn).map_err(error::internal)?;
     if !mode.eq_ignore_ascii_case("wal") {
         return Err(Error::new(
@@ -96,6 +91,19 @@ pub(crate) fn open_writer(path: &Path) -> crate::Result<Connection> {
     )
     .map_err(error::internal)?;
     bind_to_rules(&mut conn, || false)?;
+    Ok(conn)
+}
+
+/// Opens the connection that makes checkpoints, with its write-ahead log, after the writer. It runs no statement, and
+/// waits for nobody.
+///
+/// # Errors
+/// As [`open_writer`].
+pub(in crate::sqlite) fn open_checkpointer(path: &Path) -> crate::Result<Connection> {
+    let conn = open(path, SHARED)?;
+    conn.execute_batch("PRAGMA synchronous = NORMAL; PRAGMA checkpoint_fullfsync = ON")
+        .map_err(error::internal)?;
+    conn.busy_timeout(Duration::ZERO).map_err(error::internal)?;
     Ok(conn)
 }
 
@@ -127,7 +135,7 @@ pub(in crate::sqlite) fn open_trial(
     prepare: impl FnOnce(&mut Connection) -> crate::Result<()>,
     must_end: impl FnMut() -> bool + Send + 'static,
 ) -> crate::Result<Connection> {
-    let mut conn = open_unread(path, SHARED, overlay::vfs::name()?)?;
+    let mut conn = open_unread(path, SHARED, overlay::vfs::name(path)?)?;
     planner::install(&conn);
     // It is alone with its locks.
     conn.busy_timeout(Duration::ZERO).map_err(error::internal)?;
@@ -194,7 +202,7 @@ pub(in crate::sqlite) fn open_guest(
     path: &Path,
     prepare: impl FnOnce(&mut Connection) -> crate::Result<()>,
 ) -> crate::Result<Connection> {
-    let mut conn = open_unread(path, SHARED, overlay::vfs::name()?)?;
+    let mut conn = open_unread(path, SHARED, overlay::vfs::name(path)?)?;
     prepare(&mut conn)?;
     touch(&conn, path)?;
     make_reader(&conn, path)?;
@@ -255,8 +263,16 @@ pub(crate) fn absolute(path: &Path) -> crate::Result<PathBuf> {
     Ok(absolute)
 }
 
+/// The name of the VFS through which the database at `path` is used.
+///
+/// # Errors
+/// It cannot be registered.
+pub(in crate::sqlite) fn vfs_of(path: &Path) -> crate::Result<&'static CStr> {
+    if MemoryFolder::holds(path) { in_memory::vfs::name() } else { clock_vfs::name() }
+}
+
 fn open(path: &Path, flags: OpenFlags) -> crate::Result<Connection> {
-    let conn = open_unread(path, flags, clock_vfs::name()?)?;
+    let conn = open_unread(path, flags, vfs_of(path)?)?;
     touch(&conn, path)?;
     Ok(conn)
 }
