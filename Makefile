@@ -5,6 +5,7 @@
 # make fuzz-determinism   generated statements through a cluster, compared throughout
 # make fuzz-sql           generated and mutated SQL against a node: SECONDS=600 for ten minutes
 # make python-free-threaded   the Python tests without a GIL, where there is a python3.14t
+# make node-suites        the tests of better-sqlite3, Kysely, Drizzle, Knex and TypeORM on ours
 # make memory-check       the tests of log/ and sqlite/ under valgrind, and those of log/
 #                         that Miri can run in minutes where it is installed
 # make swift-flat         many opens and calls from Swift, with figures of memory and descriptors
@@ -306,6 +307,12 @@ SUITES ?=
 python-suites: $(STAMPS)/tools
 	$(BIN)/python -m pip install --quiet aiosqlite dbapi-compliance dirty-equals httpx
 	$(BIN)/python bindings-python/suites/run.py $(SUITES)
+
+# The tests of better-sqlite3 and of the libraries that sit on it, on ours; what fails is listed beside them.
+# SUITES="knex --verbose" runs a part; `npx -p node@24 -- make node-suites` on another Node.js.
+.PHONY: node-suites
+node-suites: $(NODE_STAMPS)/package
+	node bindings-node/suites/run.mjs $(SUITES)
 
 # Without a GIL, on an interpreter that `make test` does not ask for: its package is another one (not
 # abi3). The type checks are the same on every interpreter, and mypy may not be there for this one.

@@ -67,6 +67,51 @@ impl FromNapiValue for Parameter {
     }
 }
 
+/// One value as SQLite's own drivers for Node.js take it: every number is a REAL.
+pub struct Plain(pub(crate) Value);
+
+impl FromNapiValue for Plain {
+    unsafe fn from_napi_value(env: sys::napi_env, v: sys::napi_value) -> Result<Self> {
+        Ok(Plain(match type_of!(env, v)? {
+            // SAFETY: both are those that this function was called with; the conversion checks.
+            ValueType::Number => Value::Real(unsafe { f64::from_napi_value(env, v)? }),
+            // SAFETY: as above.
+            _ => unsafe { Parameter::from_napi_value(env, v)? }.0,
+        }))
+    }
+}
+
+impl TypeName for Plain {
+    fn type_name() -> &'static str {
+        "unknown"
+    }
+
+    fn value_type() -> ValueType {
+        ValueType::Unknown
+    }
+}
+
+impl ValidateNapiValue for Plain {
+    /// The conversion checks.
+    unsafe fn validate(_: sys::napi_env, _: sys::napi_value) -> Result<sys::napi_value> {
+        Ok(std::ptr::null_mut())
+    }
+}
+
+/// A statement with plain values, by their places or with a name for each.
+pub(crate) fn plain_statement(
+    sql: String,
+    names: Option<Vec<String>>,
+    values: Vec<Plain>,
+) -> Statement {
+    let values = values.into_iter().map(|plain| plain.0);
+    let params = match names {
+        None => Params::Positional(values.collect()),
+        Some(names) => Params::Named(names.into_iter().zip(values).collect()),
+    };
+    Statement { sql, params }
+}
+
 /// The parameters of a statement as `ts/arguments.ts` gives them: `[names or null, values]`.
 pub struct Parameters(Params);
 

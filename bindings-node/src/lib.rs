@@ -3,7 +3,9 @@
 
 #![cfg_attr(test, allow(dead_code, reason = "napi exports nothing from a test build"))]
 
+mod blocking;
 mod config;
+mod connection;
 mod convert;
 mod directory;
 mod events;
@@ -12,6 +14,7 @@ mod node;
 mod operation;
 mod outcome;
 mod queue;
+mod relay;
 mod runtime;
 mod session;
 mod stream;

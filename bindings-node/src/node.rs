@@ -30,8 +30,8 @@ pub fn open<'e>(env: &'e Env, options: OpenOptions, cancel: Cancel<'_>) -> Resul
 /// The native half of a node. Dropped without `close`, it closes in the background.
 #[napi]
 pub struct NativeNode {
-    node: Node,
-    key: u64,
+    pub(crate) node: Node,
+    pub(crate) key: u64,
     bigint: bool,
 }
 

@@ -2,6 +2,7 @@
 //! leaves it running to its end, unless it only reads: a write is never cut in half.
 
 use std::future::Future;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use napi::bindgen_prelude::{ClassInstance, Object};
@@ -89,6 +90,28 @@ where
         deferred.resolve(move |_: Env| Ok(outcome));
     });
     Ok(promise)
+}
+
+/// Calls the core on this thread, which a panic must not end.
+pub(crate) fn guarded<T>(call: impl FnOnce() -> quorumlite::Result<T>) -> Blocked<T> {
+    Ok(catch_unwind(AssertUnwindSafe(call)).map_err(|_| Failure::Panic)??)
+}
+
+/// How a call ended for which the thread has waited.
+pub(crate) type Blocked<T> = std::result::Result<T, Failure>;
+
+/// Carries `work` out on this thread. Nothing of the core needs the event loop, so that may stand still.
+pub(crate) fn block<T>(work: impl Future<Output = quorumlite::Result<T>>) -> Blocked<T> {
+    guarded(|| runtime()?.block_on(work))
+}
+
+/// As [`start`], but gives the outcome itself when it is there.
+pub(crate) fn wait<'e>(
+    env: &'e Env,
+    work: impl Future<Output = quorumlite::Result<Success>>,
+) -> Result<Object<'e>> {
+    let ending = block(work).map_or_else(Ending::Failure, |s| Ending::Success(Box::new(s)));
+    Outcome { ending, bigint: false }.into_object(env)
 }
 
 /// An outcome that needs no waiting.

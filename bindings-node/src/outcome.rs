@@ -72,7 +72,7 @@ pub(crate) struct Outcome {
 }
 
 /// A value that becomes JavaScript's.
-struct Shown<'a>(&'a Value, bool);
+pub(crate) struct Shown<'a>(pub(crate) &'a Value, pub(crate) bool);
 
 impl ToNapiValue for Shown<'_> {
     unsafe fn to_napi_value(env: sys::napi_env, v: Self) -> Result<sys::napi_value> {

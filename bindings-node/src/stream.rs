@@ -13,7 +13,7 @@ use crate::outcome::Success;
 /// The native half of a stream of rows. Collected, it ends the read.
 #[napi]
 pub struct NativeStream {
-    rows: Arc<RowStream>,
+    pub(crate) rows: Arc<RowStream>,
     bigint: bool,
 }
 

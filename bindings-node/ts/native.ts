@@ -233,7 +233,62 @@ export interface NativeNode {
   close(): Pending<null>;
 }
 
+/** A value as the synchronous drivers bind it: every number is a REAL. */
+export type Plain = null | number | bigint | string | Uint8Array;
+
+/** The call of a function: its number, what is wanted, for which group of rows, and the arguments. */
+export type NativeCall = [
+  number: number,
+  method: "call" | "start" | "step" | "inverse" | "value" | "finalize",
+  group: number,
+  args: Value[],
+];
+
+export interface NativeDefinition {
+  number: number;
+  name: string;
+  arity: number | undefined;
+  kind: "function" | "aggregate" | "window";
+  deterministic: boolean;
+  bigint: boolean;
+}
+
+/** How far a statement has come; null where it has succeeded. */
+export type Step = null | { failure?: Failure; call?: NativeCall };
+
+/** Adds a row to an array. */
+export type AddRow = (this: unknown[], ...values: Value[]) => void;
+
+/** Described in `src/connection.rs`. */
+export interface NativeConnection {
+  start(sql: string, names: string[] | null, values: Plain[], writes: boolean): Step;
+  answer(value: Plain, failed: boolean): Step;
+  rows(
+    expected: string,
+    add: AddRow,
+    into: unknown[],
+    most: number,
+    bigint: boolean,
+  ): number | string[];
+  stream(sql: string, names: string[] | null, values: Plain[]): Outcome<NativeStream | null>;
+  advance(stream: NativeStream): Outcome<true | null>;
+  describe(sql: string): Outcome<StatementInfo>;
+  define(definitions: NativeDefinition[]): void;
+  inTransaction(): boolean;
+  written(): number;
+  changes(place: number): number;
+  rowid(place: number): number | bigint;
+  numbers(): BigInt64Array;
+  close(): Outcome<null>;
+}
+
 interface Native {
+  openBlocking(options: NativeOpenOptions): Outcome<NativeNode>;
+  closeBlocking(node: NativeNode): Outcome<null>;
+  backupBlocking(node: NativeNode, path: string): Outcome<BackupSummary>;
+  loadBlocking(node: NativeNode, path: string): Outcome<BackupSummary>;
+  connect(node: NativeNode, options: Partial<NativeSessionOptions>): Outcome<NativeConnection>;
+  splitScript(script: string): string[];
   open(options: NativeOpenOptions, cancel: Cancel): Pending<NativeNode>;
   check(dir: string): Pending<CheckReport>;
   recoverLostQuorum(dir: string): Pending<Recovery>;

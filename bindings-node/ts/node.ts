@@ -38,6 +38,9 @@ import type {
 const MADE_BY_OPEN = Symbol("made by open");
 let make: (opened: NativeNode) => Node;
 
+/** The native half, for the synchronous drivers. */
+export let nativeOf: (node: Node) => NativeNode;
+
 function callOptions(options: unknown, name: string) {
   const o = check.options(options, name, ["timeout", "signal"]);
   return { timeout: check.seconds(o.timeout, "timeout"), signal: check.signal(o.signal) };
@@ -119,6 +122,7 @@ export class Node {
 
   static {
     make = (opened) => new Node(MADE_BY_OPEN, opened);
+    nativeOf = (node) => node.#native;
   }
 
   private constructor(token: symbol, opened: NativeNode) {

@@ -10,7 +10,14 @@ export type Role = "voter" | "learner";
  * A value that SQLite stores, as it comes out: NULL, INTEGER (a `bigint` where a `number` would
  * lose precision, or always with the option `bigint`), REAL, TEXT, BLOB.
  */
-export type Value = null | number | bigint | string | Buffer;
+export type Value = null | number | bigint | string | Bytes;
+
+/** A `Buffer`; to a program without the types of Node.js, the `Uint8Array` that it is. */
+export type Bytes = typeof globalThis extends {
+  Buffer: { isBuffer(value: unknown): value is infer B };
+}
+  ? B
+  : Uint8Array;
 
 /**
  * A value that can be bound. A boolean is 0 or 1. A safe integer (`Number.isSafeInteger`, but not
@@ -413,6 +420,9 @@ export interface OpenOptions {
   /** Gives up opening; what was begun is closed again. */
   signal?: AbortSignal | undefined;
 }
+
+/** Those of them that the synchronous drivers take. */
+export type NodeOptions = Omit<OpenOptions, "bigint" | "signal">;
 
 /** Options of every call. */
 export interface CallOptions {

@@ -60,7 +60,7 @@ pub(crate) struct Function {
 #[derive(Clone)]
 pub(crate) enum Body {
     Scalar { compute: Arc<Compute>, deterministic: bool },
-    Aggregate { begin: Arc<Begin>, window: bool },
+    Aggregate { begin: Arc<Begin>, window: bool, also_empty: bool },
 }
 
 /// The state of an aggregate function for one group of rows (<https://www.sqlite.org/windowfunctions.html#udfwinfunc>). An
@@ -131,7 +131,20 @@ impl Callbacks {
         window: bool,
         begin: impl Fn() -> Result<Box<dyn Aggregate>> + Send + Sync + 'static,
     ) -> Self {
-        let body = Body::Aggregate { begin: Arc::new(begin), window };
+        let body = Body::Aggregate { begin: Arc::new(begin), window, also_empty: false };
+        self.with(|all| all.functions.push(Function { name: name.into(), arity, body }))
+    }
+
+    /// As [`Callbacks::aggregate`], but a group without rows is begun and finalized like any other, as `count()` gives 0.
+    #[must_use]
+    pub fn fold(
+        self,
+        name: impl Into<String>,
+        arity: Option<u8>,
+        window: bool,
+        begin: impl Fn() -> Result<Box<dyn Aggregate>> + Send + Sync + 'static,
+    ) -> Self {
+        let body = Body::Aggregate { begin: Arc::new(begin), window, also_empty: true };
         self.with(|all| all.functions.push(Function { name: name.into(), arity, body }))
     }
 

@@ -231,17 +231,17 @@ fn define(conn: &Connection, function: &Function, arity: c_int) -> rusqlite::Res
                 called(|| compute(arguments(context)?)).map(result)
             })
         }
-        Body::Aggregate { begin, window: false } => {
-            conn.create_aggregate_function(name, arity, flags, Groups(begin))
+        Body::Aggregate { begin, window: false, also_empty } => {
+            conn.create_aggregate_function(name, arity, flags, Groups(begin, also_empty))
         }
-        Body::Aggregate { begin, window: true } => {
-            conn.create_window_function(name, arity, flags, Groups(begin))
+        Body::Aggregate { begin, window: true, also_empty } => {
+            conn.create_window_function(name, arity, flags, Groups(begin, also_empty))
         }
     }
 }
 
-/// An aggregate function, as rusqlite takes it.
-struct Groups(Arc<Begin>);
+/// An aggregate function, as rusqlite takes it, and whether it is asked about a group without rows.
+struct Groups(Arc<Begin>, bool);
 type Group = AssertUnwindSafe<Box<dyn Aggregate>>;
 
 impl functions::Aggregate<Group, SqlValue> for Groups {
@@ -254,7 +254,12 @@ impl functions::Aggregate<Group, SqlValue> for Groups {
     }
 
     fn finalize(&self, _: &mut Context<'_>, group: Option<Group>) -> rusqlite::Result<SqlValue> {
-        group.map_or(Ok(Value::Null), |mut group| called(|| group.finalize())).map(result)
+        match group {
+            Some(mut group) => called(|| group.finalize()),
+            None if self.1 => called(|| self.0()?.finalize()),
+            None => Ok(Value::Null),
+        }
+        .map(result)
     }
 }
 

@@ -1,0 +1,291 @@
+//! [`NativeConnection`]: a session whose calls block, for the synchronous drivers (`ts/blocking/connection.ts`).
+//!
+//! What a statement gave stays here until the next call takes it. No native object is made for it: Node.js frees those
+//! only when the event loop turns, which a synchronous program may not let it do for millions of statements.
+
+use std::cell::{Cell, RefCell};
+use std::ptr;
+use std::sync::mpsc::{Receiver, SyncSender};
+
+use napi::bindgen_prelude::{BigInt64Array, Either, Null, Object, ToNapiValue, Unknown};
+use napi::{Env, JsValue, Result, check_status, sys};
+use napi_derive::napi;
+use quorumlite::{Cancel, Rows, Session, Statement, TransactionResult, Value};
+
+use crate::convert::{Plain, plain_statement};
+use crate::operation::{Blocked, block, ended, guarded, wait};
+use crate::outcome::{Integer, Shown, Success, given};
+use crate::relay::{self, Definition, Message, Relay};
+use crate::stream::NativeStream;
+
+/// So many rows share the handles of one scope.
+const ROWS_OF_A_SCOPE: usize = 64;
+
+/// Nothing where the statement has succeeded; `{ failure }`; or `{ call }`, which has to be answered.
+type Step<'e> = Result<Option<Object<'e>>>;
+
+/// Rows that were not taken yet.
+enum Held {
+    Result(TransactionResult),
+    Batch(Rows),
+}
+
+/// A statement that waits for the answer of a function.
+struct Waiting {
+    messages: Receiver<Message>,
+    reply: SyncSender<Value>,
+    writes: bool,
+}
+
+/// See the module's documentation. Collected, it rolls back.
+#[napi]
+pub struct NativeConnection {
+    session: Session,
+    never: Cancel,
+    /// Once there are functions.
+    relay: RefCell<Option<Relay>>,
+    waiting: Cell<Option<Waiting>>,
+    held: Cell<Option<Held>>,
+    /// What was started as a write since the last time that no transaction was open.
+    written: RefCell<Vec<TransactionResult>>,
+    /// The last rowid before these.
+    rowid_before: Cell<i64>,
+}
+
+impl NativeConnection {
+    pub(crate) fn new(session: Session) -> Self {
+        NativeConnection {
+            session,
+            never: Cancel::new(),
+            relay: RefCell::default(),
+            waiting: Cell::default(),
+            held: Cell::default(),
+            written: RefCell::default(),
+            rowid_before: Cell::default(),
+        }
+    }
+
+    fn execute<'e>(&self, env: &'e Env, statement: Statement, writes: bool) -> Step<'e> {
+        if !self.session.in_transaction() {
+            self.written.take();
+            self.rowid_before.set(self.session.last_insert_rowid());
+        }
+        let session = self.session.clone();
+        let work = async move { session.execute(statement.sql, statement.params).await };
+        let Some(relay) = self.relay.borrow().clone() else {
+            return self.end(env, block(work), writes);
+        };
+        match relay.start(work) {
+            Ok(messages) => self.follow(env, messages, writes),
+            Err(e) => ended(env, e).map(Some),
+        }
+    }
+
+    fn follow<'e>(&self, env: &'e Env, messages: Receiver<Message>, writes: bool) -> Step<'e> {
+        let call = match relay::next(&messages) {
+            Message::Call(call) => call,
+            Message::Ended(result) => return self.end(env, result, writes),
+        };
+        let arguments: Vec<_> = call.arguments.iter().map(|v| Shown(v, call.bigint)).collect();
+        let mut step = Object::new(env)?;
+        step.set("call", (call.number, call.method, call.group, arguments))?;
+        self.waiting.set(Some(Waiting { messages, reply: call.reply, writes }));
+        Ok(Some(step))
+    }
+
+    fn end<'e>(&self, env: &'e Env, result: Blocked<TransactionResult>, writes: bool) -> Step<'e> {
+        match result {
+            Ok(result) => {
+                if writes {
+                    self.written.borrow_mut().push(result.clone());
+                }
+                self.held.set(Some(Held::Result(result)));
+                Ok(None)
+            }
+            Err(failure) => ended(env, failure).map(Some),
+        }
+    }
+}
+
+#[napi]
+impl NativeConnection {
+    /// Carries out a statement; a read that has to wait for nothing, on this thread.
+    #[napi]
+    pub fn start<'e>(
+        &self,
+        env: &'e Env,
+        sql: String,
+        names: Option<Vec<String>>,
+        values: Vec<Plain>,
+        writes: bool,
+    ) -> Step<'e> {
+        let statement = plain_statement(sql, names, values);
+        if !writes {
+            let now = guarded(|| self.session.query_now(&statement, self.never.clone()));
+            if let Some(result) = now.transpose() {
+                return self.end(env, result, false);
+            }
+        }
+        self.execute(env, statement, writes)
+    }
+
+    /// Answers the call of a function; with `failed`, its statement fails.
+    #[napi]
+    pub fn answer<'e>(&self, env: &'e Env, value: Plain, failed: bool) -> Step<'e> {
+        let Some(Waiting { messages, reply, writes }) = self.waiting.take() else {
+            return Err(napi::Error::from_reason("no function was called"));
+        };
+        if !failed {
+            // The statement may have passed its deadline.
+            _ = reply.send(value.0);
+        }
+        drop(reply);
+        self.follow(env, messages, writes)
+    }
+
+    /// Takes the rows that are held: calls `add` on `into` with the values of each, of `most` at most, and tells how many there
+    /// were. `expected` has the names of the columns that `add` was made for, each followed by a NUL; where they are others,
+    /// this only gives these.
+    #[napi]
+    pub fn rows(
+        &self,
+        env: &Env,
+        expected: String,
+        add: Unknown<'_>,
+        into: Unknown<'_>,
+        most: u32,
+        bigint: bool,
+    ) -> Result<Either<f64, Vec<String>>> {
+        let held = self.held.take();
+        let rows = match &held {
+            None => return Ok(Either::A(0.0)),
+            Some(Held::Result(result)) => result.rows(),
+            Some(Held::Batch(rows)) => rows,
+        };
+        if !rows.is_empty() && !expected.split_terminator('\0').eq(rows.columns().iter()) {
+            let columns = rows.columns().to_vec();
+            self.held.set(held);
+            return Ok(Either::B(columns));
+        }
+        let wanted = &rows.values()[..rows.len().min(most as usize)];
+        let mut arguments = Vec::with_capacity(rows.columns().len());
+        for some in wanted.chunks(ROWS_OF_A_SCOPE) {
+            env.run_in_scope(|| {
+                some.iter().try_for_each(|row| call(env, &add, &into, row, bigint, &mut arguments))
+            })?;
+        }
+        Ok(Either::A(rows.len() as f64))
+    }
+
+    /// `{ value }`: a stream, or null where the statement has to be started instead.
+    #[napi]
+    pub fn stream<'e>(
+        &self,
+        env: &'e Env,
+        sql: String,
+        names: Option<Vec<String>>,
+        values: Vec<Plain>,
+    ) -> Result<Object<'e>> {
+        let statement = plain_statement(sql, names, values);
+        wait(env, async {
+            Ok(self.session.query_stream(&statement).await?.map_or(Success::Done, Success::Stream))
+        })
+    }
+
+    /// Holds the next rows of a stream; `{ value }` is null at its end.
+    #[napi]
+    pub fn advance<'e>(&self, env: &'e Env, stream: &NativeStream) -> Result<Object<'e>> {
+        match block(stream.rows.next_batch()) {
+            Ok(None) => given(env, Null),
+            Ok(Some(rows)) => {
+                self.held.set(Some(Held::Batch(rows)));
+                given(env, true)
+            }
+            Err(failure) => ended(env, failure),
+        }
+    }
+
+    #[napi]
+    pub fn describe<'e>(&self, env: &'e Env, sql: String) -> Result<Object<'e>> {
+        wait(env, async { self.session.describe(sql).await.map(Success::Described) })
+    }
+
+    /// Puts these in the place of all functions.
+    #[napi]
+    pub fn define(&self, definitions: Vec<Definition>) {
+        let mut relay = self.relay.borrow_mut();
+        self.session.set_callbacks(relay.get_or_insert_default().callbacks(definitions));
+    }
+
+    #[napi]
+    pub fn in_transaction(&self) -> bool {
+        self.session.in_transaction()
+    }
+
+    /// How many writes can be asked about, by their places.
+    #[napi]
+    pub fn written(&self) -> f64 {
+        self.written.borrow().len() as f64
+    }
+
+    /// The rows that a write changed. Within a transaction, to ask is to rely on it.
+    #[napi]
+    pub fn changes(&self, place: u32) -> f64 {
+        self.written.borrow().get(place as usize).map_or(0, TransactionResult::rows_affected) as f64
+    }
+
+    /// The last rowid after a write, likewise.
+    #[napi]
+    pub fn rowid(&self, place: u32) -> Integer {
+        let written = self.written.borrow();
+        let up_to = written.iter().take(place as usize + 1);
+        let last = up_to.rev().map(TransactionResult::last_insert_rowid).find(|rowid| *rowid != 0);
+        Integer(last.unwrap_or(self.rowid_before.get()), false)
+    }
+
+    /// Both numbers of each write in turn, for when their transaction has ended.
+    #[napi]
+    pub fn numbers(&self) -> BigInt64Array {
+        let mut last = self.rowid_before.get();
+        let of = |result: &TransactionResult| {
+            last = Some(result.last_insert_rowid()).filter(|rowid| *rowid != 0).unwrap_or(last);
+            [i64::try_from(result.rows_affected()).unwrap_or(i64::MAX), last]
+        };
+        BigInt64Array::with_data_copied(
+            self.written.borrow().iter().flat_map(of).collect::<Vec<_>>(),
+        )
+    }
+
+    /// Rolls back what is open.
+    #[napi]
+    pub fn close<'e>(&self, env: &'e Env) -> Result<Object<'e>> {
+        self.waiting.take();
+        self.held.take();
+        wait(env, async {
+            self.session.close().await;
+            Ok(Success::Done)
+        })
+    }
+}
+
+/// Calls `function` on `this` with the values of a row: one call makes an object faster than one for each property.
+fn call(
+    env: &Env,
+    function: &Unknown<'_>,
+    this: &Unknown<'_>,
+    row: &[Value],
+    bigint: bool,
+    arguments: &mut Vec<sys::napi_value>,
+) -> Result<()> {
+    arguments.clear();
+    for value in row {
+        // SAFETY: `env` is the current environment.
+        arguments.push(unsafe { Shown::to_napi_value(env.raw(), Shown(value, bigint))? });
+    }
+    let (count, first, mut result) = (arguments.len(), arguments.as_ptr(), ptr::null_mut());
+    // SAFETY: all are live values of this environment, and `first` points to `count` of them. What is no function is an error.
+    let status = unsafe {
+        sys::napi_call_function(env.raw(), this.raw(), function.raw(), count, first, &mut result)
+    };
+    check_status!(status)
+}

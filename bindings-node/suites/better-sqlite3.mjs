@@ -1,0 +1,16 @@
+// better-sqlite3's own tests on `quorumlite/compat`.
+
+import { rmSync } from "node:fs";
+import { join } from "node:path";
+import { mocha, project, sources, write } from "./support.mjs";
+
+export default function () {
+  const dir = project("better-sqlite3", { chai: "4", "fs-extra": "11", mocha: "11" });
+  sources("WiseLibs/better-sqlite3", "v13.0.3", ["test"], dir);
+  // About the files of their package, which it loads before any test runs.
+  rmSync(join(dir, "test", "02.entrypoints.js"));
+  // Its one test looks for a file `-wal` beside the path, and leaves a process running where there is none.
+  rmSync(join(dir, "test", "41.at-exit.js"));
+  write(join(dir, "index.js"), 'module.exports = require("quorumlite/compat");\n');
+  return mocha(dir, []);
+}

@@ -1,0 +1,69 @@
+// Runs the tests of other projects on Quorumlite, outside of this checkout: `make node-suites`.
+//
+//   node suites/run.mjs [--verbose] [SUITE…]
+//
+// What is known to fail stands in SUITE.txt, each test below its reason; `*` at its end stands for any rest of a title.
+// The run fails where another test fails, and where a line of that list is no longer needed.
+//
+// Their sources are cloned from GitHub, or taken from a clone that is named by SUITE_REPO_<NAME> (SUITE_REPO_KNEX).
+// Everything goes into SUITE_DIR, by default in the temporary directory, and is used again by the next run.
+
+import { existsSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { parseArgs } from "node:util";
+import { HERE } from "./support.mjs";
+
+const SUITES = ["better-sqlite3"];
+/** Begins the part of a list whose tests are about what is not there at all: they do not count. */
+const OUT = "## Does not apply";
+
+/** The lines of a suite's list. */
+function known(name) {
+  const path = join(HERE, `${name}.txt`);
+  const lines = existsSync(path) ? readFileSync(path, "utf8").split("\n") : [];
+  const out = lines.includes(OUT) ? lines.indexOf(OUT) : lines.length;
+  return lines
+    .map((line, i) => ({ line, applies: i < out, used: false }))
+    .filter(({ line }) => line !== "" && !line.startsWith("#"));
+}
+
+function matches(line, title) {
+  return line.endsWith("*") ? title.startsWith(line.slice(0, -1)) : title === line;
+}
+
+/** Prints what came of the tests `{ title, error }`, and tells whether that is what the list says. */
+function judge(name, tests, verbose) {
+  const list = known(name);
+  const count = { passed: 0, listed: 0, out: 0, failed: 0 };
+  for (const { title, error } of tests) {
+    const entry = list.find(({ line }) => matches(line, title));
+    if (error !== undefined && entry) entry.used = true;
+    const passed = error === undefined;
+    const kind = entry?.applies === false ? "out" : passed ? "passed" : entry ? "listed" : "failed";
+    count[kind] += 1;
+    if (kind === "failed" || (verbose && !passed)) {
+      console.log(`${kind.toUpperCase()} ${title}\n    ${error.split("\n")[0].slice(0, 400)}`);
+    }
+  }
+  const unused = list.filter(({ used }) => !used);
+  for (const { line } of unused) console.log(`LISTED, BUT DOES NOT FAIL ${line}`);
+  const apply = tests.length - count.out;
+  console.log(
+    `== ${name} on Node.js ${process.versions.node}: ${count.passed} of ${apply} pass ` +
+      `(${((100 * count.passed) / apply).toFixed(1)} %), ${count.listed} are listed, ` +
+      `${count.failed} fail otherwise; ${count.out} more do not apply`,
+  );
+  return count.passed > 0 && count.failed === 0 && unused.length === 0;
+}
+
+const { values, positionals } = parseArgs({
+  options: { verbose: { type: "boolean" } },
+  allowPositionals: true,
+});
+for (const name of positionals) {
+  if (!SUITES.includes(name)) throw new Error(`there is no suite ${name}: ${SUITES.join(", ")}`);
+}
+for (const name of positionals.length > 0 ? positionals : SUITES) {
+  const { default: suite } = await import(`./${name}.mjs`);
+  if (!judge(name, await suite(), values.verbose)) process.exitCode = 1;
+}

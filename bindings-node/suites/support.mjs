@@ -1,0 +1,93 @@
+// Shared by the suites: their sources, their packages, and mocha.
+
+import { execFileSync, spawnSync } from "node:child_process";
+import { closeSync, existsSync, mkdirSync, openSync, readFileSync } from "node:fs";
+import { cpSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { fileURLToPath } from "node:url";
+
+export const HERE = dirname(fileURLToPath(import.meta.url));
+const ROOT = process.env.SUITE_DIR ?? join(tmpdir(), "quorumlite-node-suites");
+
+export function write(path, text) {
+  mkdirSync(dirname(path), { recursive: true });
+  writeFileSync(path, text);
+}
+
+/** A folder in which these packages are installed, without their scripts, and this one as `quorumlite`. */
+export function project(name, dependencies, manifest = {}) {
+  const dir = join(ROOT, name);
+  const text = JSON.stringify({ private: true, ...manifest, dependencies });
+  const stamp = join(dir, "node_modules", ".installed");
+  if (!existsSync(stamp) || readFileSync(stamp, "utf8") !== text) {
+    write(join(dir, "package.json"), text);
+    const flags = ["--ignore-scripts", "--legacy-peer-deps", "--no-audit", "--no-fund"];
+    execFileSync("npm", ["install", "--loglevel=error", ...flags], { cwd: dir, stdio: "inherit" });
+    write(stamp, text);
+  }
+  // A copy, which finds the libraries of that project and not those beside this folder.
+  const [from, to] = [dirname(HERE), join(dir, "node_modules", "quorumlite")];
+  rmSync(to, { force: true, recursive: true });
+  for (const part of ["package.json", "dist"]) {
+    cpSync(join(from, part), join(to, part), { recursive: true });
+  }
+  link(join(from, "native"), join(to, "native"));
+  return dir;
+}
+
+export function link(target, path) {
+  rmSync(path, { force: true, recursive: true });
+  symlinkSync(target, path);
+}
+
+/** Has `better-sqlite3` be ours in a project, with the two files that docs/node.md shows. */
+export function standIn(dir) {
+  const folder = join(dir, "node_modules", "better-sqlite3");
+  write(join(folder, "package.json"), '{ "name": "better-sqlite3", "version": "12.99.0" }\n');
+  write(join(folder, "index.js"), 'module.exports = require("quorumlite/compat");\n');
+}
+
+/** Puts these paths of a repository on GitHub, as they are at a tag, into `dir`. */
+export function sources(repository, tag, paths, dir) {
+  const name = repository.split("/")[1];
+  let clone = process.env[`SUITE_REPO_${name.toUpperCase().replaceAll("-", "_")}`];
+  if (clone === undefined) {
+    clone = join(ROOT, "clones", `${name}-${tag}`);
+    const args = ["clone", "--quiet", "--bare", "--depth=1", "--branch", tag];
+    if (!existsSync(clone)) {
+      execFileSync("git", [...args, `https://github.com/${repository}`, clone], {
+        stdio: "inherit",
+      });
+    }
+  }
+  const input = execFileSync("git", ["-C", clone, "archive", tag, ...paths], {
+    maxBuffer: 1 << 30,
+  });
+  for (const path of paths) rmSync(join(dir, path), { recursive: true, force: true });
+  execFileSync("tar", ["-x", "-C", dir], { input });
+}
+
+/** Runs a program with this Node.js, which writes the report `report.json`; what it prints goes into `output.txt`. */
+export function report(dir, args, env = {}) {
+  const [path, output] = [join(dir, "report.json"), join(dir, "output.txt")];
+  rmSync(path, { force: true });
+  const file = openSync(output, "w");
+  const stdio = ["ignore", file, file];
+  spawnSync(process.execPath, args, { cwd: dir, env: { ...process.env, ...env }, stdio });
+  closeSync(file);
+  if (!existsSync(path)) throw new Error(`the suite has ended without a report: see ${output}`);
+  return JSON.parse(readFileSync(path, "utf8"));
+}
+
+/** Runs mocha; a hook that fails counts as a test, and those that it kept from running do not. */
+export function mocha(dir, args, env) {
+  const reporter = ["--reporter", "json", "--reporter-option", "output=report.json"];
+  const program = ["node_modules/mocha/bin/mocha.js", "--exit", "--timeout", "120000"];
+  const { passes, failures } = report(dir, [...program, ...reporter, ...args], env);
+  const title = (test) => test.fullTitle.replace(/\s+/g, " ").trim();
+  return [
+    ...passes.map((test) => ({ title: title(test) })),
+    ...failures.map((test) => ({ title: title(test), error: String(test.err.message) })),
+  ];
+}

@@ -1,0 +1,208 @@
+// quorumlite/compat: what is ours in it. Its shape is tested by better-sqlite3's own tests (make node-suites).
+
+import assert from "node:assert/strict";
+import { readFileSync, writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { join } from "node:path";
+import { test } from "node:test";
+import { inspect } from "node:util";
+import { QuorumliteError } from "quorumlite";
+import Database, { SqliteError } from "quorumlite/compat";
+import { cluster, directory, freeAddresses, run, standalone } from "./support.mjs";
+
+const PATIENT = { node: { timeout: 60 } };
+
+function database(t, source = ":memory:", options = PATIENT) {
+  const db = new Database(source, options);
+  t.after(() => db.close());
+  return db;
+}
+
+/** Two connections to one node. */
+async function pair(t, schema) {
+  const node = await standalone(t);
+  const both = [new Database(node), new Database(node)];
+  both[0].exec(schema);
+  return both;
+}
+
+const numbers = (count) =>
+  `WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ${count})`;
+
+test("import and require give one constructor", () => {
+  const required = createRequire(import.meta.url)("quorumlite/compat");
+  assert.equal(required, Database);
+  assert.equal(required.SqliteError, SqliteError);
+});
+
+test("values come and go as in better-sqlite3", (t) => {
+  const db = database(t);
+  const echo = db.prepare("SELECT ?1 AS v, typeof(?1) AS type").raw();
+  assert.deepEqual(echo.get({ 1: 2 }), [2, "real"]);
+  assert.deepEqual(echo.get({ 1: 2n }), [2, "integer"]);
+  assert.deepEqual(echo.get({ 1: "a\0é" }), ["a\0é", "text"]);
+  assert.deepEqual(echo.get({ 1: Uint16Array.of(1) }), [Buffer.from([1, 0]), "blob"]);
+  assert.deepEqual(echo.get({ 1: 2n ** 53n + 1n }), [2 ** 53, "integer"]);
+  assert.deepEqual(echo.safeIntegers().get({ 1: 2n ** 53n + 1n }), [2n ** 53n + 1n, "integer"]);
+  for (const wrong of [true, new Date(), {}])
+    assert.throws(() => echo.get({ 1: wrong }), TypeError);
+  assert.throws(() => echo.get({ 1: 2n ** 63n }), RangeError);
+});
+
+test("parameters with and without names stand in one text", (t) => {
+  const mixed = database(t).prepare("SELECT ?, '?:b' AS \"@a\", :b /* ? */, :b + ? AS c$d");
+  assert.deepEqual(mixed.get(1, { b: 2 }, [3]), { "?": 1, "@a": "?:b", ":b /* ? */": 2, c$d: 5 });
+});
+
+const ODD_NAMES = `
+  const db = new (require("quorumlite/compat"))(":memory:", ${JSON.stringify(PATIENT)});
+  db.exec("CREATE TABLE __proto__(__proto__); INSERT INTO __proto__ VALUES (1)");
+  const s = db.prepare(\`SELECT *, 2 AS '"}); throw 1; //', 3 AS a, 4 AS a FROM __proto__\`);
+  console.log(JSON.stringify([s.get(), s.expand().get(), s.raw().get(), s.pluck().get()]));`;
+
+test("columns may have any names, also where no code may be compiled", async () => {
+  const rest = String.raw`"\"}); throw 1; //":2,"a":4`;
+  const rows = `[{"__proto__":1,${rest}},{"__proto__":{"__proto__":1},"$":{${rest}}},[1,2,3,4],1]\n`;
+  for (const flags of [[], ["--disallow-code-generation-from-strings"]]) {
+    const { stdout, stderr } = await run(process.execPath, [...flags, "-e", ODD_NAMES]);
+    assert.deepEqual([stderr, stdout], ["", rows]);
+  }
+});
+
+test("a statement follows the schema", (t) => {
+  const db = database(t).exec("CREATE TABLE t(a); INSERT INTO t VALUES (1) -- the end");
+  const all = db.prepare("SELECT * FROM t");
+  assert.deepEqual(all.all(), [{ a: 1 }]);
+  db.exec("ALTER TABLE t RENAME a TO b");
+  assert.deepEqual(all.all(), [{ b: 1 }]);
+  db.exec("ALTER TABLE t ADD c DEFAULT 2");
+  assert.deepEqual([...all.expand().iterate()], [{ t: { b: 1, c: 2 } }]);
+});
+
+test("a script ends at its first error, and what ran before stays", (t) => {
+  const db = database(t);
+  const script = `CREATE TABLE t(a UNIQUE);
+    CREATE TRIGGER g AFTER INSERT ON t WHEN new.a = ';' BEGIN INSERT INTO t VALUES (1); END;
+    INSERT INTO t VALUES (';'); INSERT INTO t VALUES (1); INSERT INTO t VALUES (2)`;
+  assert.throws(() => db.exec(script), {
+    code: "SQLITE_CONSTRAINT_UNIQUE",
+    message: "UNIQUE constraint failed: t.a",
+  });
+  assert.deepEqual(db.prepare("SELECT a FROM t ORDER BY rowid").pluck().all(), [";", 1]);
+  assert.throws(() => db.exec("DELETE FROM t; SELECT 'open"), SqliteError);
+});
+
+test("results beyond the limit of one read come as a stream", (t) => {
+  const db = database(t);
+  const large = db.prepare(`${numbers(70)} SELECT zeroblob(1 << 20) FROM n`).pluck();
+  assert.equal(large.all().length, 70);
+  assert.equal(large.get().length, 1 << 20);
+  const endless = db.prepare(`${numbers("1e18")} SELECT i FROM n`).pluck();
+  for (const i of endless.iterate()) if (i === 2500) break;
+  assert.equal(endless.busy, false);
+});
+
+test("transactions that only insert do not conflict, and tell their rowids afterwards", async (t) => {
+  const [db, other] = await pair(t, "CREATE TABLE t(id INTEGER PRIMARY KEY)");
+  const insert = (on) => on.prepare("INSERT INTO t DEFAULT VALUES").run();
+  const result = db.transaction(() => {
+    const own = insert(db);
+    insert(other);
+    return own;
+  })();
+  insert(db);
+  assert.equal(inspect(result), "{ changes: 1, lastInsertRowid: 2 }");
+  const relying = db.transaction(() => [insert(db).lastInsertRowid, insert(other)]);
+  assert.throws(relying, { code: "SQLITE_BUSY" });
+});
+
+test("a conflict is SQLITE_BUSY, and nothing of it is applied", async (t) => {
+  const [db, other] = await pair(t, "CREATE TABLE t(n); INSERT INTO t VALUES (1)");
+  const read = db.prepare("SELECT n FROM t").pluck();
+  const double = db.transaction(() => {
+    db.prepare("UPDATE t SET n = ?").run(read.get() * 2);
+    other.exec("UPDATE t SET n = 10");
+  });
+  assert.throws(double, (e) => {
+    assert.ok(e instanceof SqliteError && e.cause instanceof QuorumliteError);
+    assert.deepEqual([e.code, e.cause.kind, e.cause.retryable], ["SQLITE_BUSY", "Conflict", true]);
+    return true;
+  });
+  assert.deepEqual([db.inTransaction, read.get()], [false, 10]);
+});
+
+test("one ROLLBACK may follow a COMMIT that failed, as libraries send it", async (t) => {
+  const [db, other] = await pair(t, "CREATE TABLE t(n); INSERT INTO t VALUES (1)");
+  db.exec("BEGIN; SELECT n FROM t; UPDATE t SET n = 2");
+  other.exec("UPDATE t SET n = 10");
+  assert.throws(() => db.prepare("commit").run(), { code: "SQLITE_BUSY" });
+  assert.equal(db.prepare("rollback").run().changes, 0);
+  assert.throws(() => db.exec("COMMIT"), /no transaction is active/);
+  assert.throws(() => db.exec("ROLLBACK"), /no transaction is active/);
+});
+
+test("functions are for reads, also of what a transaction has written", (t) => {
+  const db = database(t).exec("CREATE TABLE t(a)");
+  db.function("twice", (a) => 2 * a);
+  db.aggregate("product", { start: 1, step: (all, a) => all * a });
+  const product = db.prepare("SELECT product(twice(a)) FROM t").pluck();
+  assert.equal(product.get(), 1);
+  db.transaction(() => {
+    db.exec("INSERT INTO t VALUES (2), (3)");
+    assert.equal(product.get(), 24);
+  })();
+  assert.throws(
+    () => db.exec("UPDATE t SET a = twice(a)"),
+    (e) => e.cause.code === "FORBIDDEN_CALLBACK",
+  );
+  const thrown = new Error("mine");
+  db.function("twice", (_) => assert.fail(thrown));
+  assert.throws(() => product.get(), thrown);
+  assert.equal(db.prepare("SELECT sum(a) FROM t").pluck().get(), 5);
+});
+
+test("a backup is a file to begin with, and so are the bytes of serialize", async (t) => {
+  const dir = directory(t);
+  const [file, notes] = [join(dir, "app.db"), join(dir, "notes")];
+  const db = database(t).exec("CREATE TABLE t(a); INSERT INTO t VALUES (7)");
+  const { totalPages } = await db.backup(file);
+  assert.equal(totalPages * 4096, readFileSync(file).length);
+  assert.throws(() => new Database(file), { code: "SQLITE_CANTOPEN", message: /boot/ });
+  const booted = new Database(join(dir, "n"), { node: { ...PATIENT.node, boot: file } });
+  for (const copy of [booted, new Database(db.serialize(), PATIENT)]) {
+    assert.deepEqual(copy.prepare("SELECT a FROM t").all(), [{ a: 7 }]);
+    copy.close();
+  }
+  writeFileSync(notes, "not a database");
+  await assert.rejects(db.backup(notes), { code: "SQLITE_NOTADB" });
+  assert.equal(readFileSync(notes, "utf8"), "not a database");
+});
+
+test("it joins a cluster, and writes through a leader whose event loop stands still", async (t) => {
+  const nodes = await cluster(t);
+  const [listen] = await freeAddresses(1);
+  const leader = nodes.get("n1");
+  const member = { listen, join: [leader.status().address], secret: "conformance" };
+  const dir = join(directory(t), "n4");
+  const db = new Database(dir, { node: { ...PATIENT.node, ...member } });
+  db.exec("CREATE TABLE t(a)");
+  db.transaction(() => db.prepare("INSERT INTO t VALUES (?)").run("ann")).immediate();
+  assert.throws(() => new Database(dir), /open it with the same options/);
+  const same = new Database(dir, { node: { ...PATIENT.node, ...member } });
+  same.prepare("INSERT INTO t VALUES ('bob')").run();
+  same.close();
+  assert.equal(db.prepare("SELECT count(*) FROM t").pluck().get(), 2);
+  db.close();
+  const rows = await leader.query("SELECT a FROM t", [], { consistency: "linearizable" });
+  assert.deepEqual([...rows], [{ a: "ann" }, { a: "bob" }]);
+  assert.throws(() => new Database(dir, { node: { lisen: listen } }), /no option 'lisen'/);
+});
+
+test("a node that was open stays so, and one that is closed is told", async (t) => {
+  const node = await standalone(t);
+  new Database(node).close();
+  const select = new Database(node).prepare("SELECT 1");
+  assert.deepEqual(select.get(), { 1: 1 });
+  await node.close();
+  assert.throws(() => select.get(), { name: "TypeError", message: /not open/ });
+});

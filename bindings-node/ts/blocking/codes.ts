@@ -1,0 +1,29 @@
+/** SQLite's result codes for errors that SQLite itself does not know. */
+
+import type { QuorumliteError } from "../errors.js";
+
+/** A result code by its name and its number. */
+export type ResultCode = readonly [name: string, number: number];
+
+/**
+ * What may be tried again, a conflict too, is `SQLITE_BUSY`: that is what programs try again. So a write that may have
+ * been applied is not, and neither is what is too large.
+ */
+export function resultCode(error: QuorumliteError): ResultCode {
+  if (error.sqliteCode !== null && error.code.startsWith("SQLITE_")) {
+    return [error.code, error.sqliteCode];
+  }
+  if (error.retryable) return ["SQLITE_BUSY", 5];
+  switch (error.kind) {
+    case "Config":
+      return ["SQLITE_CANTOPEN", 14];
+    case "Corruption":
+      return ["SQLITE_CORRUPT", 11];
+    case "Constraint":
+      return ["SQLITE_CONSTRAINT", 19];
+    case "Forbidden":
+      return ["SQLITE_AUTH", 23];
+    default:
+      return ["SQLITE_ERROR", 1];
+  }
+}

@@ -1,0 +1,88 @@
+/** `Functions`: those that the application has defined on one connection, and the groups of rows that they work on. */
+
+import type { NativeCall, NativeDefinition, Plain } from "../native.js";
+import type { Value } from "../types.js";
+
+/** Any function. */
+export type Callable = (...args: any[]) => unknown;
+
+interface Defined {
+  name: string;
+  /** Undefined: any number of arguments. */
+  arity: number | undefined;
+  deterministic: boolean;
+  /** Every argument that is an INTEGER comes as a BigInt; otherwise those that no number holds. */
+  bigint: boolean;
+  /** From what comes to what the application is given. */
+  shown(value: Value): unknown;
+  /** From what the application returns to what SQLite is given; throws where that is no value. */
+  stored(value: unknown): Plain;
+}
+
+/** An aggregate function: each step gives the next state. With `inverse` it is a window function. */
+export interface Fold {
+  start(): unknown;
+  step: Callable;
+  inverse: Callable | undefined;
+  result(state: unknown): unknown;
+}
+
+export type UserFunction = Defined & ({ call: Callable } | { fold: Fold });
+
+/** See the module's documentation. */
+export class Functions {
+  readonly #all: UserFunction[] = [];
+  /** The state of each group of the running statement. */
+  readonly #groups = new Map<number, unknown>();
+  /** Those that were asked for their value so far: SQLite finalizes them only to free them. */
+  readonly #windows = new Set<number>();
+
+  /** Gives all that there are then. */
+  add(added: UserFunction): NativeDefinition[] {
+    const name = added.name.toLowerCase();
+    const old = this.#all.findIndex(
+      (f) => f.arity === added.arity && f.name.toLowerCase() === name,
+    );
+    this.#all[old < 0 ? this.#all.length : old] = added;
+    return this.#all.map((f, number) => ({
+      number,
+      name: f.name,
+      arity: f.arity,
+      kind: "call" in f ? "function" : f.fold.inverse ? "window" : "aggregate",
+      deterministic: f.deterministic,
+      bigint: f.bigint,
+    }));
+  }
+
+  /** Calls the application; throws what that throws. */
+  answer([number, method, group, given]: NativeCall): Plain {
+    const callee = this.#all[number] as UserFunction;
+    const args = given.map(callee.shown);
+    if ("call" in callee) return callee.stored(Reflect.apply(callee.call, undefined, args));
+    const { start, step, inverse, result } = callee.fold;
+    const state = this.#groups.get(group);
+    switch (method) {
+      case "start":
+        this.#groups.set(group, start());
+        return null;
+      case "step":
+        this.#groups.set(group, step(state, ...args));
+        return null;
+      case "inverse":
+        this.#groups.set(group, inverse?.(state, ...args));
+        return null;
+      case "value":
+        this.#windows.add(group);
+        return callee.stored(result(state));
+      default:
+        this.#groups.delete(group);
+        return this.#windows.delete(group) ? null : callee.stored(result(state));
+    }
+  }
+
+  /** A statement that fails leaves its groups unfinished. */
+  forgetGroups(): void {
+    this.#groups.clear();
+    this.#windows.clear();
+  }
+}

@@ -1,0 +1,76 @@
+/** The database as a file of SQLite, or as the bytes of one. What an open transaction has written is not in it. */
+
+import { closeSync, mkdtempSync, openSync, readFileSync, readSync } from "node:fs";
+import { rmSync, statSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { native } from "../native.js";
+import type { Bytes } from "../types.js";
+import { type Connection, sqliteError } from "./connection.js";
+
+const SQLITE_NOTADB = 26;
+const HEADER = Buffer.from("SQLite format 3\0");
+/** That of every node. */
+const PAGE_BYTES = 4096;
+
+function inTemporaryFile<T>(work: (path: string) => T): T {
+  const folder = mkdtempSync(join(tmpdir(), "quorumlite-image-"));
+  try {
+    return work(join(folder, "image.db"));
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
+}
+
+export function serialize(connection: Connection): Bytes {
+  return inTemporaryFile((path) => {
+    connection.unwrap(native.backupBlocking(connection.node, path));
+    return readFileSync(path);
+  });
+}
+
+/** Replaces the whole content. No bytes are an empty database, as in SQLite: meant for one that is new. */
+export function deserialize(connection: Connection, image: Uint8Array): void {
+  if (image.length === 0) return;
+  inTemporaryFile((path) => {
+    writeFileSync(path, image);
+    connection.unwrap(native.loadBlocking(connection.node, path));
+  });
+}
+
+/** Whether a backup would destroy a file that is neither empty nor a database. */
+function isOtherFile(path: string): boolean {
+  const found = statSync(path, { throwIfNoEntry: false });
+  if (!found?.isFile() || found.size === 0) return false;
+  const file = openSync(path, "r");
+  try {
+    const begin = Buffer.alloc(HEADER.length);
+    readSync(file, begin);
+    return !begin.equals(HEADER);
+  } finally {
+    closeSync(file);
+  }
+}
+
+/**
+ * Writes the file, off the event loop, and gives the number of its pages. It is copied in one step, so `progress` is told
+ * once, before it, of about how many these are. What that throws leaves everything as it was.
+ */
+export async function backup(
+  connection: Connection,
+  path: string,
+  progress: ((pages: number) => void) | undefined,
+): Promise<number> {
+  if (isOtherFile(path)) {
+    const message = `file is not a database: ${path} is left as it is`;
+    throw connection.translate(sqliteError("SQLITE_NOTADB", SQLITE_NOTADB, message));
+  }
+  const { node } = connection;
+  if (progress !== undefined) {
+    const local = { consistency: "session", maxStaleness: undefined, timeout: undefined };
+    const counted = await node.query("PRAGMA page_count", [null, []], local, undefined);
+    progress(Number(connection.unwrap(counted).rows[0]?.[0]));
+  }
+  const made = await node.backup(path, "sqlite", true, false, undefined);
+  return connection.unwrap(made).bytes / PAGE_BYTES;
+}

@@ -1,0 +1,179 @@
+/** `Prepared`: a statement of a connection. The compiled one is the core's; this knows its parameters and columns. */
+
+import { QuorumliteError } from "../errors.js";
+import type { AddRow, NativeStream, Plain } from "../native.js";
+import type { StatementInfo } from "../types.js";
+import type { Connection, Count } from "./connection.js";
+import type { Column, Form } from "./forms.js";
+import type { RunResult } from "./ledger.js";
+import { literal, withParameters } from "./text.js";
+
+const ALL = 0xffff_ffff;
+/** A stream reads two batches ahead: only of more rows than these it gives the first one sooner than a whole read does. */
+const MANY = 2000;
+
+/** A column as both drivers describe it; an expression has only a name. */
+export interface ColumnDefinition {
+  name: string;
+  /** Its name in the table that it comes from. */
+  column: string | null;
+  table: string | null;
+  database: string | null;
+  /** As CREATE TABLE has it. */
+  type: string | null;
+}
+
+/** Rows that come as they are asked for. */
+export interface Cursor {
+  /** The next one; undefined at the end. */
+  next(): unknown;
+  close(): void;
+}
+
+/** See the module's documentation. */
+export class Prepared {
+  readonly info: StatementInfo;
+  /** Up to the end of its first statement. */
+  readonly sql: string;
+  readonly #connection: Connection;
+  /** What is sent. The core takes values by place or by name: where both are in one text, each gets its number. */
+  readonly #text: string;
+  readonly #names: string[] | null = null;
+  /** The names of the columns that the last rows had, as the native half compares them. */
+  #expected: string;
+  #columns: Column[];
+  #adder: { form: Form; add: AddRow } | undefined;
+  #hasMany = false;
+
+  constructor(connection: Connection, source: string) {
+    this.#connection = connection;
+    this.info = connection.describe(source);
+    const { parameters, columns, tail } = this.info;
+    this.#text = this.sql = source.slice(0, source.length - tail.length);
+    const named = parameters.filter((name): name is string => name !== null && name[0] !== "?");
+    if (named.length > 0 && named.length < parameters.length) {
+      this.#text = withParameters(this.sql, parameters, (place) => `?${place + 1} `);
+    } else if (named.length > 0) {
+      this.#names = named;
+    }
+    this.#expected = columns.map((c) => `${c.name}\0`).join("");
+    this.#columns = columns.map((c) => [c.name, c.table ?? "$"]);
+  }
+
+  /** By the schema as it is now. */
+  columns(): ColumnDefinition[] {
+    return this.#connection.describe(this.sql).columns.map((c) => ({
+      name: c.name,
+      column: c.origin,
+      table: c.table,
+      database: c.database,
+      type: c.declaredType,
+    }));
+  }
+
+  /** The text with these values in it, for people. */
+  expanded(values: readonly Plain[], most?: number): string {
+    return withParameters(this.sql, this.info.parameters, (i) => literal(values[i] ?? null, most));
+  }
+
+  run(values: Plain[], changes: Count, rowid: Count): RunResult {
+    this.#connection.execute(this.#text, this.#names, values, true);
+    return this.#connection.result(changes, rowid);
+  }
+
+  /** The first row; undefined where there is none. */
+  first(values: Plain[], form: Form): unknown {
+    const stream = this.#hasMany ? this.#stream(values) : null;
+    const cursor = stream ? this.#streamed(stream, form) : this.#execute(values, form);
+    if (cursor === undefined) {
+      const rows: unknown[] = [];
+      this.#hasMany = this.#take(form, rows, 1) > MANY;
+      return rows[0];
+    }
+    this.#hasMany = true;
+    try {
+      return cursor.next();
+    } finally {
+      cursor.close();
+    }
+  }
+
+  all(values: Plain[], form: Form): unknown[] {
+    const rows: unknown[] = [];
+    const cursor = this.#execute(values, form);
+    if (cursor === undefined) {
+      this.#take(form, rows, ALL);
+      return rows;
+    }
+    try {
+      for (let row; (row = cursor.next()) !== undefined;) rows.push(row);
+      return rows;
+    } finally {
+      cursor.close();
+    }
+  }
+
+  /** In bounded memory, where the session streams; otherwise all rows are read now. */
+  cursor(values: Plain[], form: Form): Cursor {
+    const stream = this.#stream(values);
+    if (stream !== null) return this.#streamed(stream, form);
+    const rows = this.all(values, form).values();
+    return { next: () => rows.next().value, close() {} };
+  }
+
+  /** Leaves the rows with the native half; gives a cursor instead where they are too many for one result. */
+  #execute(values: Plain[], form: Form): Cursor | undefined {
+    try {
+      this.#connection.execute(this.#text, this.#names, values, !this.info.readOnly);
+      return undefined;
+    } catch (e) {
+      const cause = e instanceof Error ? e.cause : undefined;
+      const isLarge = cause instanceof QuorumliteError && cause.code === "BUSY_RESULT_TOO_LARGE";
+      const stream = isLarge ? this.#stream(values) : null;
+      if (stream === null) throw e;
+      return this.#streamed(stream, form);
+    }
+  }
+
+  #stream(values: Plain[]): NativeStream | null {
+    return this.#connection.unwrap(this.#connection.native.stream(this.#text, this.#names, values));
+  }
+
+  #streamed(stream: NativeStream, form: Form): Cursor {
+    const connection = this.#connection;
+    let rows: unknown[] = [];
+    let at = 0;
+    const next = () => {
+      if (at === rows.length) {
+        if (connection.unwrap(connection.native.advance(stream)) === null) return undefined;
+        [rows, at] = [[], 0];
+        this.#take(form, rows, ALL);
+      }
+      return rows[at++];
+    };
+    return { next, close: () => stream.close() };
+  }
+
+  /** Adds `most` of the rows that the native half holds, and tells how many it had. */
+  #take(form: Form, into: unknown[], most: number): number {
+    for (;;) {
+      if (this.#adder?.form !== form) this.#adder = { form, add: form.adder(this.#columns) };
+      const { native } = this.#connection;
+      const taken = native.rows(this.#expected, this.#adder.add, into, most, form.bigint);
+      if (typeof taken === "number") return taken;
+      this.#learn(taken);
+    }
+  }
+
+  /** The schema has changed, or a column is named after a parameter that was given a number. */
+  #learn(names: string[]): void {
+    const described = this.#connection.describe(this.sql).columns;
+    const fits = described.length === names.length;
+    this.#columns = names.map((name, i) => {
+      const column = fits ? described[i] : undefined;
+      return [column && this.#text !== this.sql ? column.name : name, column?.table ?? "$"];
+    });
+    this.#expected = names.map((name) => `${name}\0`).join("");
+    this.#adder = undefined;
+  }
+}

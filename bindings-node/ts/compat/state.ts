@@ -1,0 +1,51 @@
+/** `State`: what a database and its statements share, and the calls that better-sqlite3 refuses at the wrong time. */
+
+import type { Connection } from "../blocking/connection.js";
+import { BUSY, NOT_OPEN } from "./error.js";
+
+/** See the module's documentation. */
+export class State {
+  readonly connection: Connection;
+  /** How many iterators are open. */
+  iterators = 0;
+  unsafe = false;
+  safeIntegers = false;
+  /** Tells `verbose` of a statement; undefined without that option. */
+  readonly log: ((sql: string) => void) | undefined;
+
+  constructor(connection: Connection, verbose: ((sql: string) => unknown) | undefined) {
+    this.connection = connection;
+    if (verbose === undefined) return;
+    this.log = (sql) => {
+      connection.isBusy = true;
+      try {
+        verbose(sql);
+      } finally {
+        connection.isBusy = false;
+      }
+    };
+  }
+
+  checkOpen(): void {
+    if (!this.connection.isOpen) throw new TypeError(NOT_OPEN);
+  }
+
+  /** Not from within a function that a statement has called. */
+  checkNotBusy(): void {
+    if (this.connection.isBusy) throw new TypeError(BUSY);
+  }
+
+  checkNoIterators(): void {
+    if (this.iterators > 0) throw new TypeError(BUSY);
+  }
+
+  checkMayRead(): void {
+    this.checkOpen();
+    this.checkNotBusy();
+  }
+
+  checkMayWrite(): void {
+    this.checkMayRead();
+    if (!this.unsafe) this.checkNoIterators();
+  }
+}

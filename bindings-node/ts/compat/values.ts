@@ -1,0 +1,121 @@
+/** Values, parameters and options as better-sqlite3 takes and gives them. */
+
+import { describe } from "../arguments.js";
+import { Form, type Layout } from "../blocking/forms.js";
+import type { Plain } from "../native.js";
+import type { Value } from "../types.js";
+
+/** Without `safeIntegers`: an integer that no number holds comes as the nearest one. */
+export const rounded = (value: Value) => (typeof value === "bigint" ? Number(value) : value);
+export const exact = (value: Value) => value;
+
+function forms(layout: Layout): readonly [rounded: Form, exact: Form] {
+  return [new Form(layout, false, rounded), new Form(layout, true, exact)];
+}
+
+export const FORMS = {
+  object: forms("object"),
+  pluck: forms("first"),
+  expand: forms("tables"),
+  raw: forms("array"),
+};
+
+/** A value for SQLite; `undefined` is NULL. */
+export function plain(value: unknown, what = "a parameter"): Plain {
+  switch (typeof value) {
+    case "number":
+    case "string":
+      return value;
+    case "undefined":
+      return null;
+    case "bigint":
+      if (BigInt.asIntN(64, value) === value) return value;
+      throw new RangeError(`${what} is a bigint that does not fit in 64 bits`);
+    case "object":
+      if (value === null) return null;
+      if (ArrayBuffer.isView(value)) {
+        return value instanceof Uint8Array
+          ? value
+          : new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
+      }
+  }
+  throw new TypeError(
+    `${what} must be a number, string, bigint, Buffer or null, not ${describe(value)}`,
+  );
+}
+
+/** Also one of another realm, whose `Object.prototype` is another one. */
+function isPlainObject(value: object): value is Record<string, unknown> {
+  const prototype: unknown = Object.getPrototypeOf(value);
+  return prototype === null || Object.getPrototypeOf(prototype) === null;
+}
+
+/**
+ * One value for each of the parameters `names`. Those without a name take the arguments in turn, and the items of arrays
+ * among them; the others take the members of one object.
+ */
+export function bound(names: readonly (string | null)[], args: readonly unknown[]): Plain[] {
+  const unnamed: Plain[] = [];
+  let named: Record<string, unknown> | undefined;
+  for (const arg of args) {
+    if (typeof arg !== "object" || arg === null) {
+      unnamed.push(plain(arg));
+    } else if (Array.isArray(arg)) {
+      for (let i = 0; i < arg.length; i++) unnamed.push(plain(arg[i]));
+    } else if (!isPlainObject(arg)) {
+      unnamed.push(plain(arg));
+    } else if (named === undefined) {
+      named = arg;
+    } else {
+      throw new TypeError("named parameters must all be in one object");
+    }
+  }
+  let taken = 0;
+  const values = names.map((name) => {
+    if (name === null) {
+      if (taken === unnamed.length) throw new RangeError("Too few parameter values were provided");
+      return unnamed[taken++] as Plain;
+    }
+    if (named === undefined) {
+      const Class =
+        unnamed.length > names.filter((n) => n === null).length ? RangeError : TypeError;
+      throw new Class(`Missing named parameters: give an object with a value for ${name}`);
+    }
+    const key = name.slice(1);
+    if (!Object.hasOwn(named, key)) throw new RangeError(`Missing named parameter "${key}"`);
+    return plain(named[key]);
+  });
+  if (taken < unnamed.length) throw new RangeError("Too many parameter values were provided");
+  return values;
+}
+
+/** The same values, which later changes of a buffer do not reach. */
+export function copied(values: readonly Plain[]): Plain[] {
+  return values.map((v) => (typeof v === "object" && v !== null ? new Uint8Array(v) : v));
+}
+
+export function string(value: unknown, name: string): string {
+  if (typeof value === "string") return value;
+  throw new TypeError(`${name} must be a string, not ${describe(value)}`);
+}
+
+/** The options of a call; undefined and null are none. As in better-sqlite3, unknown ones are passed over. */
+export function options(value: unknown, call: string): Record<string, unknown> {
+  if (value === undefined || value === null) return {};
+  if (typeof value === "object") return value as Record<string, unknown>;
+  throw new TypeError(`the options of ${call} must be an object, not ${describe(value)}`);
+}
+
+/** An option that is true or false if it is there. */
+export function flag(from: Record<string, unknown>, name: string, otherwise = false): boolean {
+  const value = name in from ? from[name] : otherwise;
+  if (typeof value === "boolean") return value;
+  throw new TypeError(`the option ${name} must be true or false, not ${describe(value)}`);
+}
+
+/** The argument of `pluck()` and its like: none is true. */
+export function toggle(args: readonly unknown[]): boolean {
+  const on = args.length === 0 ? true : args[0];
+  if (typeof on === "boolean") return on;
+  throw new TypeError(`give true, false or nothing, not ${describe(on)}`);
+}
