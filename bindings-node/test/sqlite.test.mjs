@@ -1,0 +1,163 @@
+// quorumlite/sqlite. Where this Node.js has a node:sqlite with all that is used here, the same tests run on that, too.
+
+import assert from "node:assert/strict";
+import { createRequire } from "node:module";
+import { join } from "node:path";
+import { describe, test } from "node:test";
+import ours, { DatabaseSync } from "quorumlite/sqlite";
+import { directory, standalone } from "./support.mjs";
+
+const require = createRequire(import.meta.url);
+const modules = { "quorumlite/sqlite": ours };
+const theirs = parseInt(process.versions.node) >= 24 ? require("node:sqlite") : undefined;
+if (theirs?.DatabaseSync.prototype.serialize) modules["node:sqlite"] = theirs;
+
+const PATIENT = { node: { timeout: 60 } };
+const row = (columns) => ({ __proto__: null, ...columns });
+const STATE = { code: "ERR_INVALID_STATE" };
+
+for (const [name, { DatabaseSync, StatementSync, backup }] of Object.entries(modules)) {
+  function database(t, options = {}) {
+    const db = new DatabaseSync(":memory:", { ...PATIENT, ...options });
+    t.after(() => db[Symbol.dispose]());
+    db.exec("CREATE TABLE t(id INTEGER PRIMARY KEY, name TEXT UNIQUE)");
+    db.exec("INSERT INTO t(name) VALUES ('ann'), ('bob'); -- two");
+    return db;
+  }
+
+  describe(name, () => {
+    test("it is opened and closed once at a time", (t) => {
+      const path = join(directory(t), "db");
+      const missing = () => new DatabaseSync(path, { readOnly: true });
+      assert.throws(missing, { code: "ERR_SQLITE_ERROR", errcode: 14 });
+      const db = new DatabaseSync(path, { ...PATIENT, open: false });
+      assert.throws(() => db.exec("SELECT 1"), STATE);
+      db.open();
+      assert.throws(() => db.open(), STATE);
+      assert.deepEqual([db.isOpen, db.location()], [true, path]);
+      const create = db.prepare("CREATE TABLE t(a)");
+      assert.ok(create instanceof StatementSync);
+      assert.deepEqual(create.all(), []);
+      db.close();
+      assert.throws(() => db.close(), STATE);
+      assert.throws(() => create.run(), STATE);
+      const reader = new DatabaseSync(path, { ...PATIENT, readOnly: true });
+      assert.throws(() => reader.exec("INSERT INTO t VALUES (1)"), { errcode: 8 });
+      reader.close();
+      assert.throws(() => new DatabaseSync(), { code: "ERR_INVALID_ARG_TYPE" });
+      assert.throws(() => new StatementSync(), { code: "ERR_ILLEGAL_CONSTRUCTOR" });
+    });
+
+    test("rows, values and integers", (t) => {
+      const db = database(t);
+      const echo = db.prepare("SELECT ? AS a, ? AS b, typeof(?) AS c, ? AS d; SELECT 2");
+      const a = Uint8Array.of(1, 2);
+      assert.deepEqual(echo.get(Buffer.from(a), 5n, 5), row({ a, b: 5, c: "real", d: null }));
+      assert.equal(echo.expandedSQL, "SELECT x'0102' AS a, 5 AS b, typeof(5.0) AS c, NULL AS d;");
+      assert.throws(() => echo.get(1, undefined), { code: "ERR_INVALID_ARG_TYPE" });
+      assert.throws(() => echo.get(1, 2, 3, 4, 5), { errcode: 25 });
+      const large = db.prepare("SELECT 1, 1 << 53");
+      assert.throws(() => large.all(), { name: "RangeError", code: "ERR_OUT_OF_RANGE" });
+      large.setReadBigInts(true);
+      large.setReturnArrays(true);
+      assert.deepEqual(large.all(), [[1n, 2n ** 53n]]);
+      assert.deepEqual(db.prepare("SELECT id AS n FROM t").columns(), [
+        row({ name: "n", column: "id", table: "t", database: "main", type: "INTEGER" }),
+      ]);
+    });
+
+    test("parameters by name", (t) => {
+      const db = database(t, { returnArrays: true });
+      const mixed = db.prepare("SELECT $a, ?, :b, ?");
+      assert.deepEqual(mixed.get({ $a: 1, b: 3 }, 2, 4), [1, 2, 3, 4]);
+      assert.throws(() => mixed.get({ c: 1 }), { ...STATE, message: /Unknown named .* 'c'/ });
+      mixed.setAllowUnknownNamedParameters(true);
+      mixed.setAllowBareNamedParameters(false);
+      assert.deepEqual(mixed.get({ $a: 1, b: 3, c: 1 }), [1, null, null, null]);
+      assert.throws(() => db.prepare("SELECT $a, :a").get({ a: 1 }), /conflicting names/);
+    });
+
+    test("writes, transactions and errors", (t) => {
+      const db = database(t);
+      const insert = db.prepare("INSERT INTO t(name) VALUES (?)");
+      db.exec("BEGIN");
+      assert.equal(db.isTransaction, true);
+      assert.deepEqual(insert.run("cy"), { changes: 1, lastInsertRowid: 3 });
+      assert.throws(() => insert.run("ann"), {
+        code: "ERR_SQLITE_ERROR",
+        errcode: 2067,
+        errstr: "constraint failed",
+        message: "UNIQUE constraint failed: t.name",
+      });
+      db.exec("ROLLBACK");
+      insert.setReadBigInts(true);
+      assert.deepEqual(insert.run("cy"), { changes: 1n, lastInsertRowid: 3n });
+      const orphan = "CREATE TABLE c(t REFERENCES t); INSERT INTO c VALUES (9)";
+      assert.throws(() => db.exec(orphan), { errcode: 787, message: /^FOREIGN KEY constraint/ });
+      const lax = database(t, { enableForeignKeyConstraints: false });
+      lax.exec(orphan);
+      assert.throws(() => lax.exec("INSERT INTO t VALUES (1, 'x')"), {
+        message: "UNIQUE constraint failed: t.id",
+      });
+    });
+
+    test("iterators", (t) => {
+      const db = database(t);
+      const names = db.prepare("SELECT name FROM t ORDER BY id");
+      const iterator = names.iterate();
+      for (const { name } of iterator)
+        db.prepare("UPDATE t SET name = name WHERE name = ?").run(name);
+      assert.deepEqual({ ...iterator.next() }, { done: true, value: null });
+      const overtaken = names.iterate();
+      assert.deepEqual([...names.iterate()], [row({ name: "ann" }), row({ name: "bob" })]);
+      assert.throws(() => overtaken.next(), STATE);
+    });
+
+    test("functions and aggregates", (t) => {
+      const db = database(t, { returnArrays: true });
+      db.function("kinds", { varargs: true, useBigIntArguments: true }, (...all) =>
+        all.map((v) => v.constructor.name).join(),
+      );
+      db.function("odd", () => ({}));
+      db.aggregate("sums", { start: 10, step: (s, n) => s + n, inverse: (s, n) => s - n });
+      assert.deepEqual(db.prepare("SELECT kinds(1, x'00')").get(), ["BigInt,Uint8Array"]);
+      assert.throws(() => db.prepare("SELECT odd()").get(), { code: "ERR_SQLITE_ERROR" });
+      assert.deepEqual(db.prepare("SELECT sums(id) FROM t WHERE 0").get(), [10]);
+      const window = db.prepare("SELECT sums(id) OVER (ORDER BY id ROWS CURRENT ROW) FROM t");
+      assert.deepEqual(window.all(), [[11], [12]]);
+    });
+
+    test("tagged templates", (t) => {
+      const sql = database(t).createTagStore(2);
+      assert.equal(sql.run`INSERT INTO t(name) VALUES (${"'; --"})`.changes, 1);
+      assert.deepEqual(sql.get`SELECT name FROM t WHERE id = ${3}`, row({ name: "'; --" }));
+      assert.equal(sql.all`SELECT * FROM t`.length, 3);
+      assert.deepEqual([sql.size, sql.capacity], [2, 2]);
+    });
+
+    test("copies", async (t) => {
+      const db = database(t);
+      assert.ok((await backup(db, join(directory(t), "copy.db"))) >= 3);
+      const copy = new DatabaseSync(":memory:", PATIENT);
+      copy.deserialize(db.serialize());
+      assert.deepEqual(copy.prepare("SELECT count(*) AS n FROM t").get(), row({ n: 2 }));
+      copy.close();
+    });
+  });
+}
+
+test("import and require give one module", () => {
+  assert.equal(require("quorumlite/sqlite").DatabaseSync, DatabaseSync);
+});
+
+test("on a node that is open, whose content no image replaces", async (t) => {
+  const node = await standalone(t);
+  const db = new DatabaseSync(node);
+  const empty = db.serialize();
+  db.exec("CREATE TABLE t(a)");
+  assert.throws(() => db.deserialize(empty), /node\.load/);
+  db.function("again", () => db.exec("SELECT 1"));
+  assert.throws(() => db.prepare("SELECT again()").get(), STATE);
+  db.close();
+  assert.deepEqual([...(await node.query("SELECT * FROM t"))], []);
+});

@@ -1,0 +1,170 @@
+/** `StatementSync`, in the shape of node:sqlite's. */
+
+import type { Connection } from "../blocking/connection.js";
+import { type ColumnDefinition, type Cursor, Prepared } from "../blocking/prepared.js";
+import type { Plain } from "../native.js";
+import { coded, invalidState } from "./errors.js";
+import type { SQLOutputValue, SQLParameters, StatementResultingChanges } from "./types.js";
+import { type Habits, boolean, bound, form } from "./values.js";
+
+type Row = Record<string, SQLOutputValue>;
+
+/** `Iterator.prototype`, which has `map`, `toArray` and their like from Node.js 22 on. */
+const ITERATOR: object = Object.getPrototypeOf(Object.getPrototypeOf([].values()));
+
+// Only this package can make a StatementSync.
+const MADE_BY_PREPARE = Symbol("made by prepare");
+
+/** Compiles the first statement of `sql`. */
+export let prepare: (connection: Connection, sql: string, habits: Habits) => StatementSync;
+
+/** A session carries out one statement at a time. */
+export function checkNotBusy(connection: Connection): void {
+  if (!connection.isBusy) return;
+  throw invalidState("a function cannot use the database whose statement has called it");
+}
+
+/** A statement that can be run any number of times; made by `database.prepare`. */
+export class StatementSync {
+  readonly #connection: Connection;
+  readonly #prepared: Prepared;
+  readonly #habits: Habits;
+  /** Those of the last run. */
+  #values: Plain[] = [];
+  /** Ends the iterator of the last run, as the next one does. */
+  #end: (() => void) | undefined;
+  #isClosed = false;
+
+  static {
+    prepare = (connection, sql, habits) =>
+      new StatementSync(MADE_BY_PREPARE, connection, sql, habits);
+  }
+
+  private constructor(token: symbol, connection: Connection, sql: string, habits: Habits) {
+    if (token !== MADE_BY_PREPARE) {
+      const message = "Illegal constructor: a StatementSync is made by database.prepare(sql)";
+      throw coded(new TypeError(message), "ERR_ILLEGAL_CONSTRUCTOR");
+    }
+    this.#connection = connection;
+    this.#prepared = new Prepared(connection, sql);
+    this.#habits = habits;
+  }
+
+  /** The text that it was made of. */
+  get sourceSQL(): string {
+    this.#check();
+    return this.#prepared.sql;
+  }
+
+  /** That text with the values of the last run. */
+  get expandedSQL(): string {
+    this.#check();
+    return this.#prepared.expanded(this.#values);
+  }
+
+  /**
+   * Runs it. Within a transaction, a number that is read before the commit has to be the same at the commit: who reads
+   * `lastInsertRowid` there conflicts with others who insert into that table.
+   */
+  run(...params: SQLParameters): StatementResultingChanges {
+    const count = this.#habits.readBigInts ? BigInt : Number;
+    return this.#prepared.run(this.#begin(params), count, count);
+  }
+
+  /** The first row, or undefined. The others may be read too: say `LIMIT 1` where they are many. */
+  get(...params: SQLParameters): Row | undefined {
+    return this.#prepared.first(this.#begin(params), form(this.#habits)) as Row | undefined;
+  }
+
+  /** All rows. */
+  all(...params: SQLParameters): Row[] {
+    return this.#prepared.all(this.#begin(params), form(this.#habits)) as Row[];
+  }
+
+  /** The rows one by one, all of one state: it does not see what is written meanwhile. */
+  iterate(...params: SQLParameters): IterableIterator<Row> {
+    const values = this.#begin(params);
+    let cursor: Cursor | undefined;
+    let state: "open" | "done" | "overtaken" = "open";
+    const end = (how: typeof state) => {
+      if (state === "open") state = how;
+      cursor?.close();
+      return { __proto__: null, done: true, value: null };
+    };
+    const next = () => {
+      this.#check();
+      if (state === "overtaken") {
+        throw invalidState("iterator was invalidated: its statement was run again");
+      }
+      if (state === "done") return end("done");
+      try {
+        cursor ??= this.#prepared.cursor(values, form(this.#habits));
+        const value = cursor.next();
+        return value === undefined ? end("done") : { __proto__: null, done: false, value };
+      } catch (e) {
+        end("done");
+        throw e;
+      }
+    };
+    this.#end = () => end("overtaken");
+    return Object.assign(Object.create(ITERATOR), { next, return: () => end("done") });
+  }
+
+  /** The columns of its rows, by the schema as it is now. */
+  columns(): ColumnDefinition[] {
+    this.#check();
+    return this.#prepared.columns().map((column) => Object.setPrototypeOf(column, null));
+  }
+
+  /** Integers come as `bigint`. */
+  setReadBigInts(on: boolean): void {
+    this.#set("readBigInts", on);
+  }
+
+  /** Rows come as arrays. */
+  setReturnArrays(on: boolean): void {
+    this.#set("returnArrays", on);
+  }
+
+  /** Names of parameters may be given without their prefix. */
+  setAllowBareNamedParameters(on: boolean): void {
+    this.#set("allowBareNamedParameters", on);
+  }
+
+  /** Names that it does not have are passed over. */
+  setAllowUnknownNamedParameters(on: boolean): void {
+    this.#set("allowUnknownNamedParameters", on);
+  }
+
+  /** Ends its iterator; it cannot be used afterwards. */
+  close(): void {
+    this.#check();
+    this[Symbol.dispose]();
+  }
+
+  /** Closes it, unless it is closed. */
+  [Symbol.dispose](): void {
+    this.#end?.();
+    this.#isClosed = true;
+  }
+
+  #set(name: keyof Habits, on: unknown): void {
+    this.#check();
+    this.#habits[name] = boolean(on, name);
+  }
+
+  #check(): void {
+    if (this.#isClosed || !this.#connection.isOpen) {
+      throw invalidState("statement has been finalized");
+    }
+    checkNotBusy(this.#connection);
+  }
+
+  /** The values for a run, which may begin. */
+  #begin(params: unknown[]): Plain[] {
+    this.#check();
+    this.#end?.();
+    this.#end = undefined;
+    return (this.#values = bound(this.#prepared.info.parameters, params, this.#habits));
+  }
+}

@@ -1,0 +1,89 @@
+/** The options and results of `quorumlite/sqlite`: no code. */
+
+import type { NodeOptions } from "../types.js";
+
+/** What can be bound; a boolean is 0 or 1, and every number a REAL. */
+export type SQLInputValue = null | boolean | number | bigint | string | ArrayBufferView;
+
+/** What comes out. */
+export type SQLOutputValue = null | number | bigint | string | Uint8Array;
+
+/** The parameters of a run: those with names in an object that comes first. */
+export type SQLParameters =
+  SQLInputValue[] | [named: Record<string, SQLInputValue>, ...unnamed: SQLInputValue[]];
+
+/** The options of `prepare`; those of the database by default. */
+export interface PrepareOptions {
+  /** Integers come as `bigint`. Otherwise one beyond 53 bits is an error. */
+  readBigInts?: boolean | undefined;
+  /** Rows come as arrays. */
+  returnArrays?: boolean | undefined;
+  /** Names of parameters may be given without their prefix; true by default. */
+  allowBareNamedParameters?: boolean | undefined;
+  /** Names that the statement does not have are passed over. */
+  allowUnknownNamedParameters?: boolean | undefined;
+}
+
+/** The options of `new DatabaseSync`. */
+export interface DatabaseSyncOptions extends PrepareOptions {
+  /** False: not before `open()`. */
+  open?: boolean | undefined;
+  /** Refuses writes; the directory must exist. */
+  readOnly?: boolean | undefined;
+  /** `PRAGMA foreign_keys` of this connection; true by default. */
+  enableForeignKeyConstraints?: boolean | undefined;
+  /** The milliseconds that `BEGIN IMMEDIATE` waits for its turn (`PRAGMA busy_timeout`). */
+  timeout?: number | undefined;
+  /** Has no effect: that is a setting of the database, the same on all nodes. */
+  enableDoubleQuotedStringLiterals?: boolean | undefined;
+  /** Has no effect: there are no extensions. */
+  allowExtension?: boolean | undefined;
+  /** Has no effect: it always is. */
+  defensive?: boolean | undefined;
+  /** The options of `open`: what makes the database a member of a cluster. */
+  node?: NodeOptions | undefined;
+}
+
+/** What `statement.run` tells. */
+export interface StatementResultingChanges {
+  /** Rows that the statement itself inserted, updated or deleted. */
+  readonly changes: number | bigint;
+  /** The rowid of the last row that this connection has inserted. */
+  readonly lastInsertRowid: number | bigint;
+}
+
+/** The options of `database.function`. */
+export interface FunctionOptions {
+  /** It takes any number of arguments, not as many as its `length` says. */
+  varargs?: boolean | undefined;
+  /** SQLite may use a result more than once. */
+  deterministic?: boolean | undefined;
+  /** Integers come as `bigint`. */
+  useBigIntArguments?: boolean | undefined;
+  /** Has no effect: only a read can call it. */
+  directOnly?: boolean | undefined;
+}
+
+/** The options of `database.aggregate`. */
+export interface AggregateOptions<T> extends FunctionOptions {
+  /** The state before the first row, or what makes it. */
+  start: T | (() => T);
+  /** Adds a row, and gives the next state. */
+  step: (state: T, ...values: any[]) => T;
+  /** Takes the oldest row out; with it, this is a window function. */
+  inverse?: ((state: T, ...values: any[]) => T) | undefined;
+  /** From the state to the result; the state itself by default. */
+  result?: ((state: T) => SQLInputValue) | undefined;
+}
+
+/** The options of `backup`. */
+export interface BackupOptions {
+  /** There is only `main`. */
+  source?: string | undefined;
+  /** Likewise. */
+  target?: string | undefined;
+  /** Has no effect: the copy is made in one step. */
+  rate?: number | undefined;
+  /** Is called once, before that step. */
+  progress?: ((info: { totalPages: number; remainingPages: number }) => void) | undefined;
+}

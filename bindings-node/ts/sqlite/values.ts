@@ -1,0 +1,120 @@
+/** Values, parameters and options as node:sqlite takes and gives them. */
+
+import { Form } from "../blocking/forms.js";
+import type { Plain } from "../native.js";
+import type { Value } from "../types.js";
+import { coded, invalidState, invalidType, sqlError } from "./errors.js";
+
+const SQLITE_RANGE = 25;
+
+/** With `readBigInts`. A BLOB is no `Buffer`. */
+export function exact(value: Value): unknown {
+  if (typeof value !== "object" || value === null) return value;
+  return new Uint8Array(value.buffer, value.byteOffset, value.length);
+}
+
+/** Without: an integer that no number holds is an error. */
+export function checked(value: Value): unknown {
+  if (typeof value !== "bigint") return exact(value);
+  const message = `Value is too large to be represented as a JavaScript number: ${value}`;
+  throw coded(new RangeError(message), "ERR_OUT_OF_RANGE");
+}
+
+const OBJECTS = [new Form("bare", false, checked), new Form("bare", true, exact)] as const;
+const ARRAYS = [new Form("array", false, checked), new Form("array", true, exact)] as const;
+
+/** What the options of a database set for its statements, and each statement for itself. */
+export interface Habits {
+  readBigInts: boolean;
+  returnArrays: boolean;
+  allowBareNamedParameters: boolean;
+  allowUnknownNamedParameters: boolean;
+}
+
+export const HABITS: Readonly<Habits> = {
+  readBigInts: false,
+  returnArrays: false,
+  allowBareNamedParameters: true,
+  allowUnknownNamedParameters: false,
+};
+
+export function habits(o: Record<string, unknown>, otherwise: Readonly<Habits>): Habits {
+  const all = { ...otherwise };
+  for (const name of Object.keys(all) as (keyof Habits)[]) all[name] = flag(o, name, all[name]);
+  return all;
+}
+
+export function form({ returnArrays, readBigInts }: Habits): Form {
+  return (returnArrays ? ARRAYS : OBJECTS)[readBigInts ? 1 : 0];
+}
+
+/** A value for SQLite, or undefined where it is none. */
+export function plain(value: unknown): Plain | undefined {
+  if (value === null || typeof value === "number" || typeof value === "string") return value;
+  if (typeof value === "boolean") return BigInt(value);
+  if (typeof value === "bigint") {
+    if (BigInt.asIntN(64, value) === value) return value;
+    throw coded(new TypeError("BigInt value is too large to bind."), "ERR_INVALID_ARG_VALUE");
+  }
+  if (!ArrayBuffer.isView(value)) return undefined;
+  // A copy: `expandedSQL` and an iterator come back to it.
+  return new Uint8Array(new Uint8Array(value.buffer, value.byteOffset, value.byteLength));
+}
+
+function parameter(value: unknown, place: number): Plain {
+  const stored = plain(value);
+  if (stored !== undefined) return stored;
+  const message = `Provided value cannot be bound to SQLite parameter ${place + 1}.`;
+  throw coded(new TypeError(message), "ERR_INVALID_ARG_TYPE");
+}
+
+/** The place of the parameter that a member of the object of parameters means; -1 for none. */
+function placeOf(key: string, names: readonly (string | null)[], bare: boolean): number {
+  const full = names.indexOf(key);
+  if (full >= 0 || !bare) return full;
+  const [found, other] = names.filter((name) => name?.slice(1) === key);
+  if (other === undefined) return found === undefined ? -1 : names.indexOf(found);
+  throw invalidState(
+    `Cannot create bare named parameter '${key}' because of conflicting names '${found}' and '${other}'.`,
+  );
+}
+
+/** One value for each of the parameters `names`: from an object that comes first, then in turn. The rest is NULL. */
+export function bound(names: readonly (string | null)[], args: unknown[], how: Habits): Plain[] {
+  const values = names.map((): Plain => null);
+  const [first] = args;
+  const isNamed = typeof first === "object" && first !== null && !ArrayBuffer.isView(first);
+  for (const [key, value] of isNamed ? Object.entries(first) : []) {
+    const place = placeOf(key, names, how.allowBareNamedParameters);
+    if (place >= 0) values[place] = parameter(value, place);
+    else if (!how.allowUnknownNamedParameters)
+      throw invalidState(`Unknown named parameter '${key}'`);
+  }
+  let place = 0;
+  for (let i = isNamed ? 1 : 0; i < args.length; i++, place++) {
+    while ((names[place]?.[0] ?? "?") !== "?") place++;
+    if (place >= names.length) throw sqlError(SQLITE_RANGE);
+    values[place] = parameter(args[i], place);
+  }
+  return values;
+}
+
+export function string(value: unknown, name: string): string {
+  if (typeof value === "string") return value;
+  throw invalidType(name, "a string", value);
+}
+
+export function boolean(value: unknown, name: string): boolean {
+  if (typeof value === "boolean") return value;
+  throw invalidType(name, "a boolean", value);
+}
+
+export function options(value: unknown): Record<string, unknown> {
+  if (value === undefined) return {};
+  if (typeof value === "object" && value !== null) return value as Record<string, unknown>;
+  throw invalidType("options", "an object", value);
+}
+
+export function flag(from: Record<string, unknown>, name: string, otherwise = false): boolean {
+  return from[name] === undefined ? otherwise : boolean(from[name], `options.${name}`);
+}
