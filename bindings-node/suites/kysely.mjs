@@ -1,0 +1,32 @@
+// Kysely's tests with DIALECTS=sqlite, with `quorumlite/kysely` in the place of their SqliteDialect.
+
+import suite from "./kysely-compat.mjs";
+
+const IMPORTS = `
+  import { QuorumliteError, open } from "quorumlite";
+  import { QuorumliteDialect, QuorumliteDriver } from "quorumlite/kysely";
+`;
+// They compare the text of BEGIN.
+const DIALECT = `new QuorumliteDialect({
+  node: () => open(":memory:", { timeout: 120 }),
+  transactionMode: "optimistic",
+})`;
+
+/** Where their files name the classes of their dialect. */
+const CHANGES = {
+  "test-setup.ts": [[/new SqliteDialect\(\{[^]*?\n {4}\}\)/, DIALECT]],
+  "transaction.test.ts": [
+    ["instanceOf(SqliteError)", "instanceOf(QuorumliteError)"],
+    ["sqlite: SqliteDriver", "sqlite: QuorumliteDriver"],
+  ],
+};
+
+function adapted(name, source) {
+  if (!(name in CHANGES)) return source;
+  return CHANGES[name].reduce((code, [theirs, ours]) => {
+    if (code.replace(theirs, ours) === code) throw new Error(`${name} has no ${theirs}`);
+    return code.replace(theirs, ours);
+  }, IMPORTS + source);
+}
+
+export default () => suite(adapted);

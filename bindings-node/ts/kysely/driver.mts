@@ -1,0 +1,146 @@
+/** `QuorumliteDriver`: Kysely's connections are sessions, of which there may be any number at once. */
+
+import {
+  CompiledQuery,
+  type DatabaseConnection,
+  type Driver,
+  type QueryResult,
+  type TransactionSettings,
+} from "kysely";
+import type { Node } from "../node.js";
+import type { Session } from "../session.js";
+import type { Params, SessionOptions, SignalOptions, TransactionMode } from "../types.js";
+
+/** What `QuorumliteDialect` is made of. */
+export interface QuorumliteDialectConfig {
+  /** A node that is open, and stays so; or what opens one at the first query, which `db.destroy()` closes. */
+  node: Node | (() => Promise<Node>);
+  /** The options of each session. */
+  session?: SessionOptions;
+  /**
+   * Kysely does not run a transaction again after a `Conflict`. So by default, `"immediate"`, one that is not `read only`
+   * waits for a turn, in which other writers wait for a quarter of a second at most.
+   */
+  transactionMode?: TransactionMode;
+  /** Is called with each new connection, for its PRAGMAs. */
+  onCreateConnection?: (connection: DatabaseConnection) => Promise<void>;
+}
+
+export function quoted(name: string): string {
+  return `"${name.replaceAll('"', '""')}"`;
+}
+
+class Connection implements DatabaseConnection {
+  readonly session: Session;
+  readonly #node: Node;
+  readonly #options: SessionOptions | undefined;
+
+  constructor(node: Node, options: SessionOptions | undefined) {
+    this.session = node.session(options);
+    this.#node = node;
+    this.#options = options;
+  }
+
+  async executeQuery<R>(query: CompiledQuery, options?: SignalOptions): Promise<QueryResult<R>> {
+    const { signal } = options ?? {};
+    const result = await this.session.execute<R>(query.sql, query.parameters as Params, { signal });
+    if (result.rows.columns.length > 0) return { rows: [...result.rows] };
+    return {
+      rows: [],
+      numAffectedRows: BigInt(result.rowsAffected),
+      insertId: BigInt(result.lastInsertRowid),
+    };
+  }
+
+  async *streamQuery<R>(
+    query: CompiledQuery,
+    chunkSize = 100,
+    options?: SignalOptions,
+  ): AsyncIterableIterator<QueryResult<R>> {
+    // Neither what a transaction has written nor the rows of a write come as a stream.
+    if (this.session.inTransaction || query.query.kind !== "SelectQueryNode") {
+      yield await this.executeQuery<R>(query, options);
+      return;
+    }
+    const { consistency, timeout } = this.#options ?? {};
+    const read = { consistency, timeout, signal: options?.signal };
+    let rows: R[] = [];
+    for await (const row of await this.#node.queryStream<R>(query.sql, query.parameters as Params, read)) {
+      if (rows.push(row) < chunkSize) continue;
+      yield { rows };
+      rows = [];
+    }
+    if (rows.length > 0) yield { rows };
+  }
+}
+
+async function send(connection: DatabaseConnection, sql: string): Promise<void> {
+  await connection.executeQuery(CompiledQuery.raw(sql));
+}
+
+/** The driver of `QuorumliteDialect`. */
+export class QuorumliteDriver implements Driver {
+  readonly #config: QuorumliteDialectConfig;
+  readonly #all = new Set<Connection>();
+  readonly #idle: Connection[] = [];
+  #node: Node | undefined;
+
+  constructor(config: QuorumliteDialectConfig) {
+    this.#config = config;
+  }
+
+  async init(): Promise<void> {
+    const { node } = this.#config;
+    this.#node = typeof node === "function" ? await node() : node;
+  }
+
+  async acquireConnection(): Promise<DatabaseConnection> {
+    const idle = this.#idle.pop();
+    if (idle !== undefined) return idle;
+    if (this.#node === undefined) throw new TypeError("call init() of the driver first");
+    const connection = new Connection(this.#node, this.#config.session);
+    await this.#config.onCreateConnection?.(connection);
+    this.#all.add(connection);
+    return connection;
+  }
+
+  /** Every level of isolation is met: a transaction is serializable. */
+  beginTransaction(connection: DatabaseConnection, settings: TransactionSettings): Promise<void> {
+    const waits = this.#config.transactionMode !== "optimistic" && settings.accessMode !== "read only";
+    return send(connection, waits ? "begin immediate" : "begin");
+  }
+
+  commitTransaction(connection: DatabaseConnection): Promise<void> {
+    return send(connection, "commit");
+  }
+
+  async rollbackTransaction(connection: DatabaseConnection): Promise<void> {
+    // An error that has ended the transaction, as a conflict does, must not be hidden by that of this statement.
+    if ((connection as Connection).session.inTransaction) await send(connection, "rollback");
+  }
+
+  savepoint(connection: DatabaseConnection, name: string): Promise<void> {
+    return send(connection, `savepoint ${quoted(name)}`);
+  }
+
+  rollbackToSavepoint(connection: DatabaseConnection, name: string): Promise<void> {
+    return send(connection, `rollback to ${quoted(name)}`);
+  }
+
+  releaseSavepoint(connection: DatabaseConnection, name: string): Promise<void> {
+    return send(connection, `release ${quoted(name)}`);
+  }
+
+  async releaseConnection(released: DatabaseConnection): Promise<void> {
+    const connection = released as Connection;
+    if (!connection.session.inTransaction) return void this.#idle.push(connection);
+    // The next one's writes must not end up in a transaction that nobody commits.
+    this.#all.delete(connection);
+    await connection.session.close();
+  }
+
+  async destroy(): Promise<void> {
+    await Promise.all([...this.#all].map(({ session }) => session.close()));
+    if (typeof this.#config.node === "function") await this.#node?.close();
+  }
+}
