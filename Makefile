@@ -19,6 +19,7 @@
 # make bench              Quorumlite beside plain SQLite, hiqlite and rqlite, and the figures of
 #                         docs/performance.md (make bench-report); BENCH_FLAGS=--help for options
 # make bench-python       calls from Python beside sqlite3 and aiosqlite
+# make bench-node         calls from Node.js beside better-sqlite3
 # make bench-lint         the lints of benchmarks/, which needs hiqlite to be built
 #
 # A fresh machine needs Rust, Python 3.10+ and a C compiler; the rest goes into .venv and target.
@@ -278,6 +279,11 @@ bench: bench-build
 bench-python: $(STAMPS)/package
 	$(BIN)/python -m pip install --quiet aiosqlite
 	$(BIN)/python benchmarks/python_calls.py
+
+.PHONY: bench-node
+bench-node: $(NODE_STAMPS)/package
+	cd benchmarks/node && npm install --silent --no-package-lock --ignore-scripts && npm rebuild --silent better-sqlite3
+	node benchmarks/node/calls.mjs
 
 bench-report:
 	$(PYTHON) benchmarks/report.py write $(BENCH_RESULTS) docs

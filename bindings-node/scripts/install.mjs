@@ -2,7 +2,7 @@
 // otherwise it is built from the sources in the package, or in the clone of the repository.
 
 import { execFileSync } from "node:child_process";
-import { existsSync } from "node:fs";
+import { existsSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { buildNative } from "./native.mjs";
@@ -48,12 +48,25 @@ function compileFront() {
   execFileSync(process.execPath, args, { stdio: "inherit" });
 }
 
+/** npm shows nothing of what an install script prints, unless that fails: so this goes to the terminal itself. */
+function build() {
+  const notice =
+    "\nquorumlite: building the native library with cargo, which takes some minutes the first time " +
+    "(npm install --foreground-scripts shows how far it is)\n";
+  try {
+    writeFileSync("/dev/tty", notice, { flag: "r+" });
+  } catch {
+    process.stderr.write(notice);
+  }
+  buildNative();
+}
+
 try {
   if (IS_CHECKOUT) {
     compileFront();
-    if (!hasPrebuilt()) buildNative();
+    if (!hasPrebuilt()) build();
   } else if (!hasPrebuilt() && !existsSync(nativePath())) {
-    buildNative();
+    build();
   }
 } catch (e) {
   console.error(`quorumlite: ${e.message}`);

@@ -7,9 +7,18 @@ const VERSION = "0.45.2";
 const TESTS = "integration-tests/tests";
 
 export default function () {
-  const dir = project("drizzle", { "drizzle-orm": VERSION, vitest: "3", vite: "6" }, { type: "module" });
+  const dir = project(
+    "drizzle",
+    { "drizzle-orm": VERSION, vitest: "3", vite: "6" },
+    { type: "module" },
+  );
   standIn(dir);
-  const files = ["common.ts", "utils.ts", "sqlite/sqlite-common.ts", "sqlite/better-sqlite.test.ts"];
+  const files = [
+    "common.ts",
+    "utils.ts",
+    "sqlite/sqlite-common.ts",
+    "sqlite/better-sqlite.test.ts",
+  ];
   const paths = [...files.map((file) => `${TESTS}/${file}`), "integration-tests/drizzle2/sqlite"];
   sources("drizzle-team/drizzle-orm", VERSION, paths, dir);
   const root = join(dir, "integration-tests");

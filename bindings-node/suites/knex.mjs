@@ -1,6 +1,7 @@
 // Knex's integration tests with DB=better-sqlite3, on `quorumlite/compat`.
 
-import { mocha, project, sources, standIn } from "./support.mjs";
+import { join } from "node:path";
+import { mocha, project, sources, standIn, write } from "./support.mjs";
 
 const VERSION = "3.3.0";
 
@@ -21,6 +22,8 @@ export default function () {
     tedious: "18",
   });
   standIn(dir);
+  // Some files make a client for it as they are loaded, whichever database is tested.
+  write(join(dir, "node_modules", "sqlite3", "index.js"), "");
   sources("knex/knex", VERSION, ["test", "lib", "bin", "knex.js", "knex.mjs"], dir);
   const env = { DB: "better-sqlite3", KNEX_TEST_TIMEOUT: "120000" };
   return mocha(dir, ["--config", "test/mocha-integration-config-test.js"], env);

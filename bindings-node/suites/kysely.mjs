@@ -8,7 +8,7 @@ const IMPORTS = `
 `;
 // They compare the text of BEGIN.
 const DIALECT = `new QuorumliteDialect({
-  node: () => open(":memory:", { timeout: 120 }),
+  node: () => open(":memory:", { timeoutMs: 120_000 }),
   transactionMode: "optimistic",
 })`;
 

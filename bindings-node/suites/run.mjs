@@ -13,7 +13,15 @@ import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { HERE } from "./support.mjs";
 
-const SUITES = ["better-sqlite3", "kysely", "kysely-compat", "drizzle", "knex", "typeorm"];
+const SUITES = [
+  "better-sqlite3",
+  "kysely",
+  "kysely-compat",
+  "drizzle",
+  "knex",
+  "typeorm",
+  "runtimes",
+];
 /** Begins the part of a list whose tests are about what is not there at all: they do not count. */
 const OUT = "## Does not apply";
 

@@ -42,7 +42,10 @@ export default function () {
   link(library, join(dir, "src"));
   if (!existsSync(join(compiled, "src"))) {
     write(join(dir, "tsconfig.json"), JSON.stringify({ compilerOptions, include: ["test"] }));
-    execFileSync(process.execPath, ["node_modules/typescript/lib/tsc.js"], { cwd: dir, stdio: "inherit" });
+    execFileSync(process.execPath, ["node_modules/typescript/lib/tsc.js"], {
+      cwd: dir,
+      stdio: "inherit",
+    });
     link(library, join(compiled, "src"));
   }
   rmSync(join(dir, "temp"), { recursive: true, force: true });
@@ -51,6 +54,10 @@ export default function () {
   const tests = "build/compiled/test";
   return mocha(dir, [
     ...["--file", `${tests}/utils/test-setup.js`],
-    ...["functional", "github-issues", "other-issues"].map((part) => `${tests}/${part}/**/*.test.js`),
+    // It needs Docker.
+    ...["--ignore", "**/redis-cache-integration.test.js"],
+    ...["functional", "github-issues", "other-issues"].map(
+      (part) => `${tests}/${part}/**/*.test.js`,
+    ),
   ]);
 }

@@ -12,7 +12,7 @@ const ENDLESS =
 test("an aborted call rejects at once, and the node is whole", async (t) => {
   const node = await standalone(t);
   const controller = new AbortController();
-  const call = node.query(ENDLESS, [], { signal: controller.signal, timeout: 20 });
+  const call = node.query(ENDLESS, [], { signal: controller.signal, timeoutMs: 20_000 });
   const began = Date.now();
   controller.abort("enough");
   await assert.rejects(call, (e) => {
@@ -84,7 +84,7 @@ test("aborted does not mean not written: no write is lost, none is cut in half",
 test("AbortSignal.timeout, and listeners are not left behind", async (t) => {
   const node = await standalone(t);
   await assert.rejects(
-    node.query(ENDLESS, [], { signal: AbortSignal.timeout(50), timeout: 20 }),
+    node.query(ENDLESS, [], { signal: AbortSignal.timeout(50), timeoutMs: 20_000 }),
     (e) => {
       assert.equal(e.name, "AbortError");
       assert.equal(e.cause.name, "TimeoutError");
@@ -101,7 +101,7 @@ test("AbortSignal.timeout, and listeners are not left behind", async (t) => {
   await assert.rejects(node.query("SELEKT", [], { signal }), { kind: "Sql" });
   assert.equal(getEventListeners(signal, "abort").length, 0);
   const many = Array.from({ length: 50 }, () =>
-    node.query(ENDLESS, [], { signal, timeout: 1 }).catch((e) => e.name),
+    node.query(ENDLESS, [], { signal, timeoutMs: 1000 }).catch((e) => e.name),
   );
   shared.abort();
   assert.deepEqual(new Set(await Promise.all(many)), new Set(["AbortError"]));
@@ -118,13 +118,13 @@ test("opening is given up, and the directory and port are free again", async (t)
     listen,
     join: [nobody],
     secret: "s",
-    timeout: 60,
+    timeoutMs: 60_000,
     signal: controller.signal,
   });
   setTimeout(() => controller.abort(), 100);
   await assert.rejects(opening, { name: "AbortError" });
   // Opening again waits for the first to be given up.
-  const node = await open(dir, { listen, secret: "s", timeout: 30 });
+  const node = await open(dir, { listen, secret: "s", timeoutMs: 30_000 });
   await node.close();
 });
 
@@ -133,7 +133,10 @@ test("waiting for a leader that will not come", async (t) => {
   const [n1, n2, n3] = nodes.values();
   await Promise.all([n1.close(), n2.close()]);
   const controller = new AbortController();
-  const waiting = n3.execute("CREATE TABLE t(a)", [], { signal: controller.signal, timeout: 60 });
+  const waiting = n3.execute("CREATE TABLE t(a)", [], {
+    signal: controller.signal,
+    timeoutMs: 60_000,
+  });
   setTimeout(() => controller.abort(), 50);
   await assert.rejects(waiting, { name: "AbortError" });
 });
@@ -142,7 +145,7 @@ test("an aborted call does not keep the process alive", async (t) => {
   const began = Date.now();
   const { status, stdout, stderr } = await program(
     `import { open } from "quorumlite";
-     const node = await open(process.argv[1], { timeout: 300 });
+     const node = await open(process.argv[1], { timeoutMs: 300_000 });
      const controller = new AbortController();
      const call = node.query(${JSON.stringify(ENDLESS)}, [], { signal: controller.signal });
      setTimeout(() => controller.abort(), 20);
@@ -183,10 +186,10 @@ test("what was opened in the moment of the abort is closed again", async (t) => 
   const many = "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT x FROM c";
   for (let i = 0; i < 4 * availableParallelism() + 20; i++) {
     const reader = new AbortController();
-    const stream = node.queryStream(many, [], { signal: reader.signal, timeout: 30 });
+    const stream = node.queryStream(many, [], { signal: reader.signal, timeoutMs: 30_000 });
     block(30);
     reader.abort();
     await assert.rejects(stream, aborted);
   }
-  (await node.queryStream(many, [], { timeout: 30 })).close();
+  (await node.queryStream(many, [], { timeoutMs: 30_000 })).close();
 });

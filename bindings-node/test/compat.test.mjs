@@ -10,7 +10,7 @@ import { QuorumliteError } from "quorumlite";
 import Database, { SqliteError } from "quorumlite/compat";
 import { cluster, directory, freeAddresses, run, standalone } from "./support.mjs";
 
-const PATIENT = { node: { timeout: 60 } };
+const PATIENT = { node: { timeoutMs: 60_000 } };
 
 function database(t, source = ":memory:", options = PATIENT) {
   const db = new Database(source, options);

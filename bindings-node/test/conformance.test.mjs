@@ -14,7 +14,7 @@ const LEFT_OVER =
 
 const places = {
   standalone,
-  "in memory": (_, options) => open(":memory:", { timeout: 30, ...options }),
+  "in memory": (_, options) => open(":memory:", { timeoutMs: 30_000, ...options }),
 };
 for (const [place, openNode] of Object.entries(places)) {
   test(place, async (t) => {

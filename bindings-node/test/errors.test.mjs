@@ -39,7 +39,7 @@ test("each kind that a healthy node can give", async (t) => {
       "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT max(x) FROM c",
       [],
       {
-        timeout: 0.2,
+        timeoutMs: 200,
       },
     ),
     { kind: "Timeout" },
@@ -66,10 +66,10 @@ test("options of calls: unknown ones, wrong ones", async (t) => {
     await assert.rejects(call("x"), { name: "TypeError" });
     await assert.rejects(call({ signal: 1 }), { name: "TypeError" });
     if (name === "members" || name === "contentHash") continue;
-    await assert.rejects(call({ timeout: "1" }), { name: "TypeError" });
-    await assert.rejects(call({ timeout: 1e9 }), { name: "RangeError" });
+    await assert.rejects(call({ timeoutMs: "1" }), { name: "TypeError" });
+    await assert.rejects(call({ timeoutMs: 1e9 }), { name: "RangeError" });
   }
-  await assert.rejects(node.waitForLeader(-1), { name: "RangeError" });
+  await assert.rejects(node.waitForLeader({ timeoutMs: -1 }), { name: "RangeError" });
   for (const sql of [undefined, null, 1, {}, Buffer.from("SELECT 1"), new String("SELECT 1")]) {
     await assert.rejects(node.query(sql), { name: "TypeError", message: /^sql must be a string/ });
     await assert.rejects(node.execute(sql), { name: "TypeError" });
@@ -83,7 +83,9 @@ test("without a majority: Unavailable or Timeout, and retryable is said", async 
   await n1.execute("CREATE TABLE t(a)");
   await n2.query("SELECT * FROM t", [], { consistency: "linearizable" });
   await Promise.all([n1.close(), n3.close()]);
-  const error = await n2.execute("INSERT INTO t VALUES (1)", [], { timeout: 1 }).catch((e) => e);
+  const error = await n2
+    .execute("INSERT INTO t VALUES (1)", [], { timeoutMs: 1000 })
+    .catch((e) => e);
   assert.ok(error instanceof QuorumliteError, String(error));
   assert.ok(["Unavailable", "Timeout"].includes(error.kind), error.kind);
   assert.equal(typeof error.retryable, "boolean");
@@ -94,7 +96,7 @@ test("without a majority: Unavailable or Timeout, and retryable is said", async 
 test("joining nobody fails within the timeout, and can be tried again", async (t) => {
   const dir = join(directory(t), "n");
   const [listen, nobody] = await freeAddresses(2);
-  const error = await open(dir, { listen, join: [nobody], secret: "s", timeout: 0.5 }).catch(
+  const error = await open(dir, { listen, join: [nobody], secret: "s", timeoutMs: 500 }).catch(
     (e) => e,
   );
   assert.ok(error instanceof QuorumliteError, String(error));

@@ -18,7 +18,7 @@ test("a key holds over a restart", async (t) => {
   const dir = join(directory(t), "n");
   const results = [];
   for (let i = 0; i < 2; i++) {
-    const node = await open(dir, { timeout: 30 });
+    const node = await open(dir, { timeoutMs: 30_000 });
     await node.execute("CREATE TABLE IF NOT EXISTS t(id INTEGER PRIMARY KEY, v)");
     const batch = await node.executeBatch([[INSERT, ["b"]]], { key: "batch" });
     results.push([await node.execute(INSERT, ["a"], { key: "k" }), ...batch]);
@@ -42,8 +42,8 @@ test("queued writes keep their order, and have results of their own", async (t) 
   // Nobody waits between them.
   const calls = Array.from({ length: 1000 }, (_, i) => node.enqueue(INSERT, [i]));
   const wrong = await node.enqueue("INSERT INTO nowhere VALUES (1)");
-  const last = await node.enqueue(INSERT, ["last"], { key: "k", timeout: 5 });
-  await node.flush({ timeout: 30 });
+  const last = await node.enqueue(INSERT, ["last"], { key: "k", timeoutMs: 5000 });
+  await node.flush({ timeoutMs: 30_000 });
   const writes = await Promise.all(calls);
   const results = await Promise.all(writes.map((write) => write.wait()));
   assert.deepEqual(
@@ -57,11 +57,11 @@ test("queued writes keep their order, and have results of their own", async (t) 
 
 test("closing writes what is queued", async (t) => {
   const dir = join(directory(t), "n");
-  const node = await open(dir, { timeout: 30 });
+  const node = await open(dir, { timeoutMs: 30_000 });
   await node.execute("CREATE TABLE t(v)");
   for (let i = 0; i < 1000; i++) await node.enqueue(INSERT, [i]);
   await node.close();
-  const again = await open(dir, { timeout: 30 });
+  const again = await open(dir, { timeoutMs: 30_000 });
   assert.equal((await again.query("SELECT * FROM t")).length, 1000);
   await again.close();
 });

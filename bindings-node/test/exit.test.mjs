@@ -57,7 +57,7 @@ test("exit while a node opens", async (t) => {
   const { status, signal, stderr } = await program(
     `import { open } from "quorumlite";
      const [dir, listen, nobody] = process.argv.slice(1);
-     open(dir, { listen, join: [nobody], secret: "s", timeout: 60 });
+     open(dir, { listen, join: [nobody], secret: "s", timeoutMs: 60_000 });
      setTimeout(() => process.exit(0), 100);`,
     [join(directory(t), "n"), listen, nobody],
   );

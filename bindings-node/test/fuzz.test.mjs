@@ -22,7 +22,7 @@ const below = (n) => Math.floor(random() * n);
 const pick = (list) => list[below(list.length)];
 
 const NAMES = [
-  "timeout signal consistency maxStaleness nodeId listen join secret role bigint a b __proto__",
+  "timeoutMs signal consistency maxStalenessMs nodeId listen join secret role bigint a b __proto__",
   "constructor toString length 0 then dir maxLogBytes",
 ]
   .join(" ")
@@ -106,7 +106,7 @@ function any(depth = 0) {
 const or = (sound) => (random() < 0.6 ? sound() : any());
 const sql = () => or(() => pick(["SELECT ?", "SELECT :a", "INSERT INTO t VALUES (?)", "SELECT 1"]));
 const params = () => or(() => pick([[any()], { a: any() }, [], undefined]));
-const bounded = () => or(() => ({ timeout: random(), [pick(NAMES)]: any() }));
+const bounded = () => or(() => ({ timeoutMs: 1000 * random(), [pick(NAMES)]: any() }));
 
 function isDocumented(e) {
   return (
@@ -121,7 +121,7 @@ function isDocumented(e) {
 
 test(`random arguments (QUORUMLITE_FUZZ_SEED=${SEED})`, async (t) => {
   const dir = directory(t);
-  const node = await open(join(dir, "node"), { timeout: 2 });
+  const node = await open(join(dir, "node"), { timeoutMs: 2000 });
   await node.execute("CREATE TABLE t(a)");
   const calls = [
     () => node.execute(sql(), params(), bounded()),
@@ -154,7 +154,7 @@ test(`random arguments (QUORUMLITE_FUZZ_SEED=${SEED})`, async (t) => {
         Array.from({ length: below(3) }, () => [pick(NAMES), any()]),
       );
       const opened = await open(isPath ? join(dir, "other") : where, {
-        timeout: 0.2,
+        timeoutMs: 200,
         ...or(() => options),
       });
       await opened.close();

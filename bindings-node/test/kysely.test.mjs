@@ -33,8 +33,12 @@ test("all members migrate at once, and each migration runs once", async (t) => {
 
   // The lease of a process that has died.
   await nodes[0].execute("UPDATE kysely_migration_lock SET is_locked = unixepoch() - 1");
-  const more = { getMigrations: async () => ({ ...(await provider.getMigrations()), c: migration("c") }) };
-  assert.ifError((await new Migrator({ db: kysely(t, nodes[1]), provider: more }).migrateToLatest()).error);
+  const more = {
+    getMigrations: async () => ({ ...(await provider.getMigrations()), c: migration("c") }),
+  };
+  assert.ifError(
+    (await new Migrator({ db: kysely(t, nodes[1]), provider: more }).migrateToLatest()).error,
+  );
   assert.deepEqual(ran, ["a", "b", "c"]);
 });
 
@@ -47,7 +51,10 @@ test("others read and write while a transaction is open, and its conflict is wha
     db.transaction().execute(async (tx) => {
       const { n } = await tx.selectFrom("t").select("n").executeTakeFirstOrThrow();
       await tx.updateTable("t").set({ n: -n }).execute();
-      await own.updateTable("t").set({ n: sql`n + 1` }).execute();
+      await own
+        .updateTable("t")
+        .set({ n: sql`n + 1` })
+        .execute();
     });
   await assert.rejects(overtaken(own), { kind: "Conflict" });
   await assert.rejects(overtaken(theirs), { code: "SQLITE_BUSY" });

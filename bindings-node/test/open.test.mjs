@@ -115,22 +115,22 @@ test("unknown and wrong options are errors, and nothing is opened", async (t) =>
     [{ join: [1] }, "TypeError", /each address in join must be a string/],
     [{ insecure: 1 }, "TypeError", /insecure must be true or false/],
     [{ announce: 1 }, "TypeError", /announce must be true or false/],
-    [{ timeout: "5" }, "TypeError", /timeout must be a number of seconds/],
-    [{ timeout: -1 }, "RangeError", /timeout must be a number of seconds from 0/],
-    [{ timeout: NaN }, "RangeError", /timeout/],
+    [{ timeoutMs: "5" }, "TypeError", /timeoutMs must be a number of milliseconds/],
+    [{ timeoutMs: -1 }, "RangeError", /timeoutMs must be a number of milliseconds from 0/],
+    [{ timeoutMs: NaN }, "RangeError", /timeout/],
     [{ maxLogBytes: 1.5 }, "RangeError", /maxLogBytes must be a whole number/],
     [{ maxLogBytes: 1n }, "TypeError", /maxLogBytes must be a number of bytes, not a bigint/],
-    [{ checkInterval: NaN }, "RangeError", /checkInterval must be a number of seconds/],
+    [{ checkIntervalMs: NaN }, "RangeError", /checkIntervalMs must be a number of milliseconds/],
     [{ bigint: "always" }, "TypeError", /bigint must be true or false/],
     [{ ca: 1 }, "TypeError", /ca must be a path/],
     [{ signal: {} }, "TypeError", /signal must be an AbortSignal/],
     [{ secret: "\ud800" }, "TypeError", /secret: the text contains a lone surrogate/],
-    [{ checkInterval: 0.5 }, "QuorumliteError", /check_interval/, "CONFIG_LIMIT"],
-    [{ nodeId: "a b" }, "QuorumliteError", /node_id/, "CONFIG_NODE_ID"],
+    [{ checkIntervalMs: 500 }, "QuorumliteError", /checkIntervalMs/, "CONFIG_LIMIT"],
+    [{ nodeId: "a b" }, "QuorumliteError", /nodeId/, "CONFIG_NODE_ID"],
     [{ role: "king" }, "QuorumliteError", /role/, "CONFIG_ROLE"],
     [{ consistency: "some" }, "QuorumliteError", /consistency/, "CONFIG_CONSISTENCY"],
-    [{ timeout: 0 }, "QuorumliteError", /timeout/, "CONFIG_TIMEOUT"],
-    [{ maxLogBytes: 1 }, "QuorumliteError", /max_log_bytes/, "CONFIG_LIMIT"],
+    [{ timeoutMs: 0 }, "QuorumliteError", /timeout/, "CONFIG_TIMEOUT"],
+    [{ maxLogBytes: 1 }, "QuorumliteError", /maxLogBytes/, "CONFIG_LIMIT"],
     [{ join: ["127.0.0.1:1"] }, "QuorumliteError", /listen/, "CONFIG_NEEDS_LISTEN"],
     [{ announce: true }, "QuorumliteError", /announce/, "CONFIG_NEEDS_LISTEN"],
     [{ listen: "nowhere" }, "QuorumliteError", /listen/, "CONFIG_ADDRESS"],
@@ -163,8 +163,8 @@ test("three nodes: writes on each, reads on each, leadership, members", async (t
   for (const node of nodes.values()) {
     const rows = await node.query("SELECT who FROM t ORDER BY who", null, {
       consistency: "linearizable",
-      maxStaleness: 60,
-      timeout: 20,
+      maxStalenessMs: 60_000,
+      timeoutMs: 20_000,
     });
     assert.deepEqual(rows.arrays, [["n1"], ["n2"], ["n3"]]);
   }
@@ -173,10 +173,10 @@ test("three nodes: writes on each, reads on each, leadership, members", async (t
     members.map((m) => [m.nodeId, m.role, m.reachable]),
     [1, 2, 3].map((i) => [`n${i}`, "voter", true]),
   );
-  assert.equal(await n3.waitForLeader(5), n1.status().leaderId);
+  assert.equal(await n3.waitForLeader({ timeoutMs: 5000 }), n1.status().leaderId);
   const next = n1.status().leaderId === "n2" ? "n3" : "n2";
-  await n1.transferLeadership(next, { timeout: 20 });
-  assert.equal(await nodes.get(next).waitForLeader({ timeout: 5 }), next);
+  await n1.transferLeadership(next, { timeoutMs: 20_000 });
+  assert.equal(await nodes.get(next).waitForLeader({ timeoutMs: 5000 }), next);
   const hashes = new Set();
   for (const node of nodes.values()) {
     await node.query("SELECT 1", [], { consistency: "linearizable" });
@@ -195,7 +195,9 @@ test("nodes with the same peers make one cluster", async (t) => {
   const dir = directory(t);
   const peers = await freeAddresses(3);
   const nodes = await Promise.all(
-    peers.map((listen, i) => open(join(dir, `${i}`), { listen, peers, secret: "s", timeout: 60 })),
+    peers.map((listen, i) =>
+      open(join(dir, `${i}`), { listen, peers, secret: "s", timeoutMs: 60_000 }),
+    ),
   );
   t.after(() => Promise.all(nodes.map((node) => node.close())));
   assert.equal(new Set(nodes.map((node) => node.status().clusterId)).size, 1);

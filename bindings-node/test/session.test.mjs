@@ -88,7 +88,7 @@ test("an aborted statement takes its transaction along", async (t) => {
 
 test("a session sees what another one has written, and its options are checked", async (t) => {
   const node = await withTable(t, { bigint: true });
-  const session = node.session({ timeout: 9, idleTimeout: 9, totalTimeout: 9 });
+  const session = node.session({ timeoutMs: 9000, idleTimeoutMs: 9000, totalTimeoutMs: 9000 });
   await session.execute("INSERT INTO t(v) VALUES (1)");
   assert.equal(session.lastInsertRowid, 1n);
   const other = node.session({ consistency: "none", after: session.index });
@@ -124,7 +124,7 @@ test("a script runs from text and from a file", async (t) => {
   writeFileSync(path, script);
   assert.equal((await node.executeScriptFile(pathToFileURL(path))).rowsAffected, 3);
   writeFileSync(path, `${script}\nINSERT INTO nowhere VALUES (1);`);
-  await assert.rejects(node.executeScriptFile(path, { timeout: 30 }), {
+  await assert.rejects(node.executeScriptFile(path, { timeoutMs: 30_000 }), {
     kind: "Sql",
     message: /line 3: no such table: nowhere/,
   });

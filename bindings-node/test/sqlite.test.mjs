@@ -12,7 +12,7 @@ const modules = { "quorumlite/sqlite": ours };
 const theirs = parseInt(process.versions.node) >= 24 ? require("node:sqlite") : undefined;
 if (theirs?.DatabaseSync.prototype.serialize) modules["node:sqlite"] = theirs;
 
-const PATIENT = { node: { timeout: 60 } };
+const PATIENT = { node: { timeoutMs: 60_000 } };
 const row = (columns) => ({ __proto__: null, ...columns });
 const STATE = { code: "ERR_INVALID_STATE" };
 

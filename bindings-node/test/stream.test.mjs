@@ -65,18 +65,18 @@ test("a loop that is left closes its stream", async (t) => {
   const node = await standalone(t);
   // Each holds a place while it is open, and there are not so many.
   for (let i = 0; i < 100; i++) {
-    for await (const { x } of await node.queryStream(NUMBERS, [1e7], { timeout: 30 })) {
+    for await (const { x } of await node.queryStream(NUMBERS, [1e7], { timeoutMs: 30_000 })) {
       assert.equal(x, 1);
       break;
     }
     await assert.rejects(async () => {
-      for await (const _ of await node.queryStream(NUMBERS, [1e7], { timeout: 30 })) {
+      for await (const _ of await node.queryStream(NUMBERS, [1e7], { timeoutMs: 30_000 })) {
         throw new Error("out of the loop");
       }
     }, /out of the loop/);
     {
       // What `await using` does.
-      const stream = await node.queryStream(NUMBERS, [1e7], { timeout: 30 });
+      const stream = await node.queryStream(NUMBERS, [1e7], { timeoutMs: 30_000 });
       await stream.next();
       await stream[Symbol.asyncDispose]();
     }
@@ -86,7 +86,7 @@ test("a loop that is left closes its stream", async (t) => {
 
 test("a closed stream is done", async (t) => {
   const node = await standalone(t);
-  const stream = await node.queryStream(STUCK, [3000], { timeout: 60 });
+  const stream = await node.queryStream(STUCK, [3000], { timeoutMs: 60_000 });
   for (let i = 1; i <= 3000; i++) assert.deepEqual((await stream.next()).value, { x: i });
   const waiting = stream.next();
   stream.close();
@@ -126,8 +126,8 @@ test("an aborted read ends, and gives its place up", async (t) => {
   const reads = [];
   for (const consistency of ["none", "session", "weak", "linearizable", "strong"]) {
     for (let i = 0; i < 20; i++) {
-      reads.push(node.query(ENDLESS, [], { consistency, signal, timeout: 3600 }));
-      reads.push(node.queryStream(ENDLESS, [], { consistency, signal, timeout: 3600 }));
+      reads.push(node.query(ENDLESS, [], { consistency, signal, timeoutMs: 3_600_000 }));
+      reads.push(node.queryStream(ENDLESS, [], { consistency, signal, timeoutMs: 3_600_000 }));
     }
   }
   const ends = Promise.allSettled(reads);
@@ -137,7 +137,7 @@ test("an aborted read ends, and gives its place up", async (t) => {
     assert.deepEqual([reason?.name, reason?.cause], ["AbortError", "enough"]);
   }
   // It needs a place, too.
-  await within(5000, "a read", node.query("SELECT 1", [], { timeout: 30 }));
+  await within(5000, "a read", node.query("SELECT 1", [], { timeoutMs: 30_000 }));
   await within(2000, "closing", node.close());
 });
 
@@ -152,7 +152,7 @@ test("a signal ends a stream, waiting or not, and is left alone afterwards", asy
     await node.query("SELECT 1", [], { signal });
   }
   assert.equal(getEventListeners(signal, "abort").length, 0);
-  const waiting = await node.queryStream(STUCK, [3000], { signal, timeout: 60 });
+  const waiting = await node.queryStream(STUCK, [3000], { signal, timeoutMs: 60_000 });
   const buffered = await node.queryStream(NUMBERS, [1e7], { signal });
   for (let i = 1; i <= 3000; i++) assert.deepEqual((await waiting.next()).value, { x: i });
   assert.deepEqual((await buffered.next()).value, { x: 1, t: "a" });
@@ -171,9 +171,9 @@ test("the errors of a stream have their codes", async (t) => {
   await assert.rejects(node.queryStream("SELECT ?"), { code: "SQL_PARAMETERS" });
   await assert.rejects(node.queryStream(5), TypeError);
   await assert.rejects(node.queryStream("SELECT 1", [], { idle: 1 }), TypeError);
-  await assert.rejects(node.query("SELECT 1", [], { idleTimeout: 1 }), TypeError);
-  await assert.rejects(node.queryStream(ENDLESS, [], { timeout: 0.2 }), { kind: "Timeout" });
-  const idle = await node.queryStream(NUMBERS, [1e7], { idleTimeout: 0.05 });
+  await assert.rejects(node.query("SELECT 1", [], { idleTimeoutMs: 1000 }), TypeError);
+  await assert.rejects(node.queryStream(ENDLESS, [], { timeoutMs: 200 }), { kind: "Timeout" });
+  const idle = await node.queryStream(NUMBERS, [1e7], { idleTimeoutMs: 50 });
   await new Promise((resolve) => setTimeout(resolve, 500));
   await assert.rejects(
     async () => {

@@ -20,7 +20,7 @@ export function directory(t) {
 
 /** A standalone node that is closed with the test. */
 export async function standalone(t, options = {}) {
-  const node = await open(join(directory(t), "n"), { timeout: 30, ...options });
+  const node = await open(join(directory(t), "n"), { timeoutMs: 30_000, ...options });
   t.after(() => node.close());
   return node;
 }
@@ -60,7 +60,7 @@ export async function cluster(t, options = {}) {
         listen,
         join: i === 0 ? [] : [addresses[0]],
         secret: "conformance",
-        timeout: 30,
+        timeoutMs: 30_000,
         ...options,
       }),
     );

@@ -98,7 +98,7 @@ test("an exception rolls back and is thrown on", async (t) => {
   };
   // More than may be under way at once: each has to give its place back.
   for (let i = 0; i <= 16 * Math.max(4, availableParallelism()); i++) {
-    await assert.rejects(node.transaction(fails, { timeout: 2 }), (e) => e === mine);
+    await assert.rejects(node.transaction(fails, { timeoutMs: 2000 }), (e) => e === mine);
   }
   // One of a statement may be caught: the transaction goes on without it.
   await node.transaction(async (tx) => {
@@ -191,10 +191,10 @@ test("options are checked and do what they say", async (t) => {
       assert.equal(await value(tx), 0);
       await assert.rejects(tx.execute("UPDATE t SET v = 2"), { kind: "Forbidden" });
     },
-    { readOnly: true, consistency: "linearizable", timeout: 5 },
+    { readOnly: true, consistency: "linearizable", timeoutMs: 5000 },
   );
   assert.equal(
-    await node.transaction(add, { mode: "immediate", idleTimeout: 1, totalTimeout: 9 }),
+    await node.transaction(add, { mode: "immediate", idleTimeoutMs: 1000, totalTimeoutMs: 9000 }),
     1,
   );
   const wrong = node.transaction(add, { mode: "exclusive" });

@@ -7,8 +7,8 @@ import { types } from "node:util";
 import { fileURLToPath } from "node:url";
 import type { NativeOpenOptions, NativeParams } from "./native.js";
 
-/** The longest accepted number of seconds: a day, as in the core. */
-const MAX_SECONDS = 86_400;
+/** The longest accepted duration: a day, as in the core. */
+const MAX_MS = 86_400_000;
 
 class RealNumber {
   readonly #value: number;
@@ -123,10 +123,27 @@ export function params(v: unknown, place = ""): NativeParams {
   return [names, values];
 }
 
+/** Whether it has the shape `{ sql, params }`, as what the tag `sql` gives. */
+function isWhole(v: unknown): v is { sql: unknown; params?: unknown } {
+  if (typeof v !== "object" || v === null || !Object.hasOwn(v, "sql")) return false;
+  return Object.keys(v).every((name) => name === "sql" || name === "params");
+}
+
+/** The first two arguments of a call: a text and its parameters, or both in one. */
+export function statement(sql: unknown, given: unknown): [sql: string, params: NativeParams] {
+  if (!isWhole(sql)) return [text(sql, "sql"), params(given)];
+  if (given !== undefined && given !== null) {
+    throw new TypeError(
+      "this statement has its parameters: give null in their place, then options",
+    );
+  }
+  return [text(sql.sql, "sql"), params(sql.params)];
+}
+
 /** The statements of a batch. */
 export function statements(list: unknown): { sqls: string[]; params: NativeParams[] } {
   const shape =
-    'executeBatch takes an array, or another iterable, whose items are "sql" or ["sql", params]';
+    'executeBatch takes an array, or another iterable, whose items are "sql" or ["sql", params] or { sql, params }';
   if (typeof list !== "object" || list === null || !(Symbol.iterator in list)) {
     throw new TypeError(`${shape}; it was given ${describe(list)}`);
   }
@@ -141,6 +158,9 @@ export function statements(list: unknown): { sqls: string[]; params: NativeParam
     } else if (Array.isArray(item) && (item.length === 1 || item.length === 2)) {
       result.sqls.push(text(item[0], `${place}: sql`));
       result.params.push(params(item[1], `${place}, `));
+    } else if (isWhole(item)) {
+      result.sqls.push(text(item.sql, `${place}: sql`));
+      result.params.push(params(item.params, `${place}, `));
     } else {
       throw new TypeError(`${shape}; item ${i + 1} is ${describe(item)}`);
     }
@@ -148,19 +168,19 @@ export function statements(list: unknown): { sqls: string[]; params: NativeParam
   return result;
 }
 
-/** A number of seconds; undefined and null stay undefined. */
-export function seconds(v: unknown, name: string): number | undefined {
+/** From milliseconds to the seconds of the native half; undefined and null stay undefined. */
+export function duration(v: unknown, name: string): number | undefined {
   if (v === undefined || v === null) return undefined;
   if (typeof v !== "number") {
-    throw new TypeError(`${name} must be a number of seconds, not ${describe(v)}`);
+    throw new TypeError(`${name} must be a number of milliseconds, not ${describe(v)}`);
   }
-  if (!(v >= 0 && v <= MAX_SECONDS)) {
+  if (!(v >= 0 && v <= MAX_MS)) {
     throw new RangeError(
-      `${name} must be a number of seconds from 0 to ${MAX_SECONDS}, not ${v}; leave it out for ` +
+      `${name} must be a number of milliseconds from 0 to ${MAX_MS}, not ${v}; leave it out for ` +
         "the default",
     );
   }
-  return v;
+  return v / 1000;
 }
 
 /** What `check` makes of a value; undefined and null become undefined. */
@@ -245,7 +265,10 @@ export function options<K extends string>(
   const copy: { [name in K]?: unknown } = {};
   for (const [name, option] of Object.entries(v)) {
     if (!(allowed as readonly string[]).includes(name)) {
-      throw new TypeError(`${call} has no option '${name}'; it has ${allowed.join(", ")}`);
+      const advice = (allowed as readonly string[]).includes(`${name}Ms`)
+        ? `say ${name}Ms, in milliseconds`
+        : `it has ${allowed.join(", ")}`;
+      throw new TypeError(`${call} has no option '${name}'; ${advice}`);
     }
     copy[name as K] = option as unknown;
   }
@@ -283,10 +306,10 @@ const OPEN_OPTIONS = [
   "role",
   "failureDomain",
   "voters",
-  "timeout",
+  "timeoutMs",
   "consistency",
   "maxLogBytes",
-  "checkInterval",
+  "checkIntervalMs",
   "boot",
   "bigint",
   "signal",
@@ -319,10 +342,10 @@ export function openOptions(
     role: optional(o.role, "role", text),
     failureDomain: optional(o.failureDomain, "failureDomain", text),
     voters: optional(o.voters, "voters", count),
-    timeout: seconds(o.timeout, "timeout"),
+    timeout: duration(o.timeoutMs, "timeoutMs"),
     consistency: optional(o.consistency, "consistency", text),
     maxLogBytes: optional(o.maxLogBytes, "maxLogBytes", bytes),
-    checkInterval: seconds(o.checkInterval, "checkInterval"),
+    checkInterval: duration(o.checkIntervalMs, "checkIntervalMs"),
     boot: optional(o.boot, "boot", path),
     bigint: optional(o.bigint, "bigint", boolean),
   };

@@ -24,6 +24,24 @@ export interface Failure {
   sqliteCode: number | null;
 }
 
+// The core names calls and options as Rust and Python do. Not where they stand in quotes or in a path: those are the user's.
+const CALLS =
+  "execute_batch|execute_script|execute_script_file|query_stream|recover_lost_quorum|remove_member|" +
+  "transfer_leadership|keep_voters|void_command|retry_apply|reset_clock|content_hash";
+const OPTIONS = "node_id|failure_domain|max_log_bytes|read_only";
+const DURATIONS =
+  "check_interval|max_staleness|idle_timeout|total_timeout|replace_after|remove_after";
+const NAMES = new RegExp(`(?<![\\w"'/.:])(?:${CALLS}|${OPTIONS}|(${DURATIONS}))(?![\\w"'/])`, "g");
+/** These tell of tables, columns and parameters, which may have such names too. */
+const ABOUT_USERS_NAMES = /^(SQLITE_|SQL_PARAMETERS$)/;
+
+function inOurWords(message: string): string {
+  return message.replace(NAMES, (name, duration: string | undefined) => {
+    const ours = name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
+    return duration === undefined ? ours : `${ours}Ms`;
+  });
+}
+
 /** Every error of a node. Wrong types of arguments are a `TypeError` or `RangeError` instead. */
 export class QuorumliteError extends Error {
   /** What the caller should do. */
@@ -38,7 +56,7 @@ export class QuorumliteError extends Error {
   readonly sqliteCode: number | null;
 
   constructor(failure: Failure) {
-    super(failure.message);
+    super(ABOUT_USERS_NAMES.test(failure.code) ? failure.message : inOurWords(failure.message));
     this.kind = failure.kind;
     this.code = failure.code;
     this.retryable = failure.retryable;

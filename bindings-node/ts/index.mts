@@ -12,6 +12,7 @@ export {
   open,
   real,
   recoverLostQuorum,
+  sql,
   startLogging,
 } from "./index.js";
 export type * from "./index.js";

@@ -5,6 +5,7 @@ export { EventStream } from "./events.js";
 export { startLogging } from "./logging.js";
 export { Node, open } from "./node.js";
 export { Session } from "./session.js";
+export { sql } from "./sql.js";
 export { QueuedWrite } from "./queue.js";
 export { RowStream } from "./stream.js";
 export { Transaction } from "./transaction.js";

@@ -1,5 +1,6 @@
 /** Finds and loads the native half: from this package's own build, or a prebuilt package. */
 
+import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import type { Failure } from "./errors.js";
@@ -307,7 +308,21 @@ function platform(): string {
   return parts.join("-");
 }
 
+/** A bundler has put this code into a file of its own, beside which the library is not. */
+function isBundled(): boolean {
+  if (typeof __filename !== "string") return true;
+  // Some put the name that the file had in its place, below a root that is not there.
+  return !__filename.endsWith(join("dist", "native.js")) || !existsSync(__filename);
+}
+
 function load(): Native {
+  if (isBundled()) {
+    throw new Error(
+      "quorumlite has a native library and cannot be bundled: leave it out of the bundle (esbuild: " +
+        '--external:quorumlite; Next.js: serverExternalPackages: ["quorumlite"]; webpack: externals; ' +
+        "Vite: ssr.external)",
+    );
+  }
   const require = createRequire(__filename);
   const name = platform();
   const candidates = [

@@ -1,5 +1,6 @@
 /** `open` and `Node`: the public API. */
 
+import { type InspectOptions, inspect } from "node:util";
 import * as check from "./arguments.js";
 import { type EventStream, toEvents } from "./events.js";
 import { type NativeNode, native } from "./native.js";
@@ -12,19 +13,20 @@ import { type Transaction, runTransaction } from "./transaction.js";
 import type {
   BackupOptions,
   BackupSummary,
+  Bindable,
   CallOptions,
   ContentHash,
   ExecuteResult,
   Member,
   MemberOptions,
   OpenOptions,
-  Params,
   QueryOptions,
   Row,
   Rows,
   ScriptSummary,
   SessionOptions,
   SignalOptions,
+  Sql,
   Statement,
   Status,
   StreamOptions,
@@ -42,35 +44,35 @@ let make: (opened: NativeNode) => Node;
 export let nativeOf: (node: Node) => NativeNode;
 
 function callOptions(options: unknown, name: string) {
-  const o = check.options(options, name, ["timeout", "signal"]);
-  return { timeout: check.seconds(o.timeout, "timeout"), signal: check.signal(o.signal) };
+  const o = check.options(options, name, ["timeoutMs", "signal"]);
+  return { timeout: check.duration(o.timeoutMs, "timeoutMs"), signal: check.signal(o.signal) };
 }
 
 function writeOptions(options: unknown, name: string) {
-  const o = check.options(options, name, ["timeout", "key", "signal"]);
+  const o = check.options(options, name, ["timeoutMs", "key", "signal"]);
   return {
-    timeout: check.seconds(o.timeout, "timeout"),
+    timeout: check.duration(o.timeoutMs, "timeoutMs"),
     key: check.optional(o.key, "key", check.text),
     signal: check.signal(o.signal),
   };
 }
 
 function memberOptions(options: unknown, name: string) {
-  const o = check.options(options, name, ["force", "timeout", "signal"]);
+  const o = check.options(options, name, ["force", "timeoutMs", "signal"]);
   return {
     force: check.optional(o.force, "force", check.boolean) ?? false,
-    timeout: check.seconds(o.timeout, "timeout"),
+    timeout: check.duration(o.timeoutMs, "timeoutMs"),
     signal: check.signal(o.signal),
   };
 }
 
-const READ_OPTIONS = ["consistency", "maxStaleness", "timeout", "signal"] as const;
+const READ_OPTIONS = ["consistency", "maxStalenessMs", "timeoutMs", "signal"] as const;
 
 function readOptions(o: { readonly [name in (typeof READ_OPTIONS)[number]]?: unknown }) {
   return {
     consistency: check.optional(o.consistency, "consistency", check.text),
-    maxStaleness: check.seconds(o.maxStaleness, "maxStaleness"),
-    timeout: check.seconds(o.timeout, "timeout"),
+    maxStaleness: check.duration(o.maxStalenessMs, "maxStalenessMs"),
+    timeout: check.duration(o.timeoutMs, "timeoutMs"),
   };
 }
 
@@ -79,9 +81,9 @@ const TRANSACTION_OPTIONS = [
   "readOnly",
   "mode",
   "consistency",
-  "timeout",
-  "idleTimeout",
-  "totalTimeout",
+  "timeoutMs",
+  "idleTimeoutMs",
+  "totalTimeoutMs",
   "key",
   "signal",
 ] as const;
@@ -136,13 +138,12 @@ export class Node {
    * Runs one write on the cluster, from whichever node, and waits until it is committed. It is
    * retried through a change of leader within the timeout, and never applied twice.
    */
-  async execute<R = Row>(
-    sql: string,
-    params?: Params | null,
+  async execute<R = Row, P extends object = object>(
+    sql: string | Sql,
+    params?: Bindable<P> | null,
     options?: WriteOptions,
   ): Promise<ExecuteResult<R>> {
-    const statement = check.text(sql, "sql");
-    const bound = check.params(params);
+    const [statement, bound] = check.statement(sql, params);
     const { timeout, key, signal } = writeOptions(options, "execute");
     return toResult<R>(
       await call(signal, (cancel) => this.#native.execute(statement, bound, timeout, key, cancel)),
@@ -169,11 +170,14 @@ export class Node {
    * only logged.
    *
    * The queue is in memory: what was not sent is lost with the process; `close` writes what is in it, within 5
-   * seconds. With 16,384 writes or 16 MiB in it this waits until there is room, for `timeout` at most (`Busy`).
+   * seconds. With 16,384 writes or 16 MiB in it this waits until there is room, for `timeoutMs` at most (`Busy`).
    */
-  async enqueue(sql: string, params?: Params | null, options?: WriteOptions): Promise<QueuedWrite> {
-    const statement = check.text(sql, "sql");
-    const bound = check.params(params);
+  async enqueue<P extends object = object>(
+    sql: string | Sql,
+    params?: Bindable<P> | null,
+    options?: WriteOptions,
+  ): Promise<QueuedWrite> {
+    const [statement, bound] = check.statement(sql, params);
     const { timeout, key, signal } = writeOptions(options, "enqueue");
     return toQueuedWrite(
       await call(signal, (cancel) => this.#native.enqueue(statement, bound, timeout, key, cancel)),
@@ -187,13 +191,12 @@ export class Node {
   }
 
   /** Reads. Aborted, the read ends at once, here or on the leader. */
-  async query<R = Row>(
-    sql: string,
-    params?: Params | null,
+  async query<R = Row, P extends object = object>(
+    sql: string | Sql,
+    params?: Bindable<P> | null,
     options?: QueryOptions,
   ): Promise<Rows<R>> {
-    const statement = check.text(sql, "sql");
-    const bound = check.params(params);
+    const [statement, bound] = check.statement(sql, params);
     const o = check.options(options, "query", READ_OPTIONS);
     const given = readOptions(o);
     const rows = await call(check.signal(o.signal), (cancel) =>
@@ -204,19 +207,18 @@ export class Node {
 
   /**
    * Reads a result of any size, row by row, all from one state of the database, in bounded memory:
-   * `for await (const row of await node.queryStream(sql))`. `timeout` is for each look for more rows.
+   * `for await (const row of await node.queryStream(sql))`. `timeoutMs` is for each look for more rows.
    */
-  async queryStream<R = Row>(
-    sql: string,
-    params?: Params | null,
+  async queryStream<R = Row, P extends object = object>(
+    sql: string | Sql,
+    params?: Bindable<P> | null,
     options?: StreamOptions,
   ): Promise<RowStream<R>> {
-    const statement = check.text(sql, "sql");
-    const bound = check.params(params);
-    const o = check.options(options, "queryStream", [...READ_OPTIONS, "idleTimeout"]);
+    const [statement, bound] = check.statement(sql, params);
+    const o = check.options(options, "queryStream", [...READ_OPTIONS, "idleTimeoutMs"]);
     const given = {
       ...readOptions(o),
-      idleTimeout: check.seconds(o.idleTimeout, "idleTimeout"),
+      idleTimeout: check.duration(o.idleTimeoutMs, "idleTimeoutMs"),
     };
     const signal = check.signal(o.signal);
     const opened = await call(
@@ -253,9 +255,9 @@ export class Node {
       readOnly: check.optional(o.readOnly, "readOnly", check.boolean),
       mode: check.optional(o.mode, "mode", check.text),
       consistency: check.optional(o.consistency, "consistency", check.text),
-      timeout: check.seconds(o.timeout, "timeout"),
-      idleTimeout: check.seconds(o.idleTimeout, "idleTimeout"),
-      totalTimeout: check.seconds(o.totalTimeout, "totalTimeout"),
+      timeout: check.duration(o.timeoutMs, "timeoutMs"),
+      idleTimeout: check.duration(o.idleTimeoutMs, "idleTimeoutMs"),
+      totalTimeout: check.duration(o.totalTimeoutMs, "totalTimeoutMs"),
       key: check.optional(o.key, "key", check.text),
     };
     return runTransaction(unwrap(this.#native.attempts(given)), work, check.signal(o.signal));
@@ -266,13 +268,13 @@ export class Node {
    * SQLite. There may be any number of them. In an application, `transaction` is simpler.
    */
   session(options?: SessionOptions): Session {
-    const names = ["consistency", "timeout", "idleTimeout", "totalTimeout", "after"] as const;
+    const names = ["consistency", "timeoutMs", "idleTimeoutMs", "totalTimeoutMs", "after"] as const;
     const o = check.options(options, "session", names);
     const given = {
       consistency: check.optional(o.consistency, "consistency", check.text),
-      timeout: check.seconds(o.timeout, "timeout"),
-      idleTimeout: check.seconds(o.idleTimeout, "idleTimeout"),
-      totalTimeout: check.seconds(o.totalTimeout, "totalTimeout"),
+      timeout: check.duration(o.timeoutMs, "timeoutMs"),
+      idleTimeout: check.duration(o.idleTimeoutMs, "idleTimeoutMs"),
+      totalTimeout: check.duration(o.totalTimeoutMs, "totalTimeoutMs"),
       after: check.optional(o.after, "after", check.logIndex),
     };
     return toSession(unwrap(this.#native.session(given)));
@@ -281,7 +283,7 @@ export class Node {
   /**
    * Runs many statements in one text, such as what `.dump` of the `sqlite3` shell writes. Without a BEGIN and COMMIT
    * of its own it is one transaction, all or nothing. One of more than 16 MB or 100,000 statements goes in pieces,
-   * each all or nothing. An error names the line. `timeout` is for each write, 60 seconds by default.
+   * each all or nothing. An error names the line. `timeoutMs` is for each write, 60 seconds by default.
    */
   async executeScript(script: string, options?: CallOptions): Promise<ScriptSummary> {
     const text = check.text(script, "script");
@@ -348,12 +350,9 @@ export class Node {
     return call(signal, (cancel) => this.#native.members(cancel));
   }
 
-  /** Waits until some node leads, and returns its id. A number is the timeout in seconds. */
-  async waitForLeader(options?: number | CallOptions): Promise<string> {
-    const { timeout, signal } = callOptions(
-      typeof options === "number" ? { timeout: options } : options,
-      "waitForLeader",
-    );
+  /** Waits until some node leads, and returns its id. */
+  async waitForLeader(options?: CallOptions): Promise<string> {
+    const { timeout, signal } = callOptions(options, "waitForLeader");
     return call(signal, (cancel) => this.#native.waitForLeader(timeout, cancel));
   }
 
@@ -401,11 +400,11 @@ export class Node {
    */
   async keepVoters(voters: number | null, options?: VoterOptions): Promise<void> {
     const count = check.optional(voters, "voters", check.count);
-    const names = ["replaceAfter", "removeAfter", "timeout", "signal"] as const;
+    const names = ["replaceAfterMs", "removeAfterMs", "timeoutMs", "signal"] as const;
     const o = check.options(options, "keepVoters", names);
-    const replaceAfter = check.seconds(o.replaceAfter, "replaceAfter");
-    const removeAfter = check.seconds(o.removeAfter, "removeAfter");
-    const timeout = check.seconds(o.timeout, "timeout");
+    const replaceAfter = check.duration(o.replaceAfterMs, "replaceAfterMs");
+    const removeAfter = check.duration(o.removeAfterMs, "removeAfterMs");
+    const timeout = check.duration(o.timeoutMs, "timeoutMs");
     await call(check.signal(o.signal), (cancel) =>
       this.#native.keepVoters(count, replaceAfter, removeAfter, timeout, cancel),
     );
@@ -418,9 +417,9 @@ export class Node {
    */
   async voidCommand(index: number, options?: VoidOptions): Promise<void> {
     const at = check.logIndex(index, "index");
-    const o = check.options(options, "voidCommand", ["force", "timeout", "signal"]);
+    const o = check.options(options, "voidCommand", ["force", "timeoutMs", "signal"]);
     const force = check.optional(o.force, "force", check.boolean) ?? false;
-    const timeout = check.seconds(o.timeout, "timeout");
+    const timeout = check.duration(o.timeoutMs, "timeoutMs");
     const signal = check.signal(o.signal);
     await call(signal, (cancel) => this.#native.voidCommand(at, force, timeout, cancel));
   }
@@ -461,5 +460,17 @@ export class Node {
   /** Closes: `await using node = await open(dir)`. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  static {
+    // Not as a method, which would need the types of Node.js in programs that use ours.
+    const value = function (this: Node, _depth: number, options: InspectOptions) {
+      const status = this.#native.status().value;
+      if (status === undefined) return "Node { closed: true }";
+      const { nodeId, address, state, leaderId, appliedIndex, members } = status;
+      const shown = { nodeId, address, state, leaderId, appliedIndex, members: members.length };
+      return `Node ${inspect(shown, options)}`;
+    };
+    Object.defineProperty(this.prototype, inspect.custom, { value });
   }
 }

@@ -6,9 +6,10 @@ import { inOrder } from "./order.js";
 import { call, unwrap } from "./outcome.js";
 import { toTransactionResult } from "./rows.js";
 import type {
-  Params,
+  Bindable,
   Row,
   SignalOptions,
+  Sql,
   Statement,
   StatementInfo,
   TransactionResult,
@@ -54,13 +55,12 @@ export class Session {
    * Carries out one statement, whatever it is; what it reads is in `rows`. An error of a statement leaves the
    * transaction open, unless `inTransaction` says otherwise.
    */
-  async execute<R = Row>(
-    sql: string,
-    params?: Params | null,
+  async execute<R = Row, P extends object = object>(
+    sql: string | Sql,
+    params?: Bindable<P> | null,
     options?: SignalOptions,
   ): Promise<TransactionResult<R>> {
-    const statement = check.text(sql, "sql");
-    const bound = check.params(params);
+    const [statement, bound] = check.statement(sql, params);
     const signal = signalOption(options, "execute");
     const result = await this.#inOrder(() =>
       call(signal, (cancel) => this.#native.execute(statement, bound, cancel)),

@@ -7,7 +7,7 @@ import { type InOrder, inOrder } from "./order.js";
 import { call, unwrap } from "./outcome.js";
 import { toRows, toTransactionResult } from "./rows.js";
 import { type RowStream, toStream } from "./stream.js";
-import type { Params, Row, Rows, Statement, TransactionResult } from "./types.js";
+import type { Bindable, Row, Rows, Sql, Statement, TransactionResult } from "./types.js";
 
 // Only this module can make a Transaction.
 const MADE_BY_NODE = Symbol("made by transaction");
@@ -50,9 +50,11 @@ export class Transaction {
   }
 
   /** Reads, with what this transaction has written. */
-  async query<R = Row>(sql: string, params?: Params | null): Promise<Rows<R>> {
-    const statement = check.text(sql, "sql");
-    const bound = check.params(params);
+  async query<R = Row, P extends object = object>(
+    sql: string | Sql,
+    params?: Bindable<P> | null,
+  ): Promise<Rows<R>> {
+    const [statement, bound] = check.statement(sql, params);
     const rows = await this.#inOrder(() =>
       call(this.#signal, (cancel) => this.#native.query(statement, bound, cancel)),
     );
@@ -63,9 +65,11 @@ export class Transaction {
    * Reads a result of any size, row by row, in a transaction that is `readOnly`. All its streams and other reads
    * are of one state. A stream ends with its transaction.
    */
-  async queryStream<R = Row>(sql: string, params?: Params | null): Promise<RowStream<R>> {
-    const statement = check.text(sql, "sql");
-    const bound = check.params(params);
+  async queryStream<R = Row, P extends object = object>(
+    sql: string | Sql,
+    params?: Bindable<P> | null,
+  ): Promise<RowStream<R>> {
+    const [statement, bound] = check.statement(sql, params);
     const opened = await this.#inOrder(() =>
       call(
         this.#signal,
@@ -77,9 +81,11 @@ export class Transaction {
   }
 
   /** Writes. */
-  async execute<R = Row>(sql: string, params?: Params | null): Promise<TransactionResult<R>> {
-    const statement = check.text(sql, "sql");
-    const bound = check.params(params);
+  async execute<R = Row, P extends object = object>(
+    sql: string | Sql,
+    params?: Bindable<P> | null,
+  ): Promise<TransactionResult<R>> {
+    const [statement, bound] = check.statement(sql, params);
     const result = await this.#inOrder(() =>
       call(this.#signal, (cancel) => this.#native.execute(statement, bound, cancel)),
     );

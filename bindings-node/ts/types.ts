@@ -1,5 +1,7 @@
 /** What goes in and what comes out: no code. */
 
+/// <reference lib="esnext.disposable" preserve="true" />
+
 /** How fresh the answer of a read must be. */
 export type Consistency = "none" | "session" | "weak" | "linearizable" | "strong";
 
@@ -34,8 +36,20 @@ export interface Real {
 /** An array binds to `?`; an object binds by name to `:name`, `@name`, `$name`. */
 export type Params = readonly Param[] | { readonly [name: string]: Param };
 
-/** A statement of a batch: `"sql"`, `["sql", params]`. */
-export type Statement = string | readonly [sql: string, params?: Params | null];
+/** `Params` for a type `P` of your own, also an `interface`: each of its members must be a value that can be bound. */
+export type Bindable<P> = P & { readonly [K in keyof P]: Param };
+
+/** A statement with its parameters, as the tag `sql` makes it. */
+export interface Sql {
+  readonly sql: string;
+  readonly params?: object | null | undefined;
+}
+
+/**
+ * A statement of a batch: `"sql"`, `["sql", params]`, `{ sql, params }`. The pairs that `map` gives are arrays to
+ * TypeScript, so their shape and their values are checked when the batch is run.
+ */
+export type Statement = string | Sql | readonly (string | object | null | undefined)[];
 
 /** One row: its columns by name. Of two columns with one name the last wins; see `Rows.arrays`. */
 export type Row = { [column: string]: Value };
@@ -196,7 +210,7 @@ export interface Status {
   lastRefusal: string | null;
   /** The latest log index at which this replica was found equal to the others; 0 for never. */
   checkedIndex: number;
-  /** The first difference between replicas that was found; see the option `checkInterval`. */
+  /** The first difference between replicas that was found; see the option `checkIntervalMs`. */
   divergence: string | null;
   /** That clocks of members, or the time of the last command and this clock, are far apart. */
   clockWarning: string | null;
@@ -397,19 +411,19 @@ export interface OpenOptions {
    */
   voters?: number | undefined;
   /**
-   * Seconds that `open` waits until the node has joined and can serve, and the default deadline of
-   * every call; 10 by default.
+   * Milliseconds that `open` waits until the node has joined and can serve, and the default deadline of
+   * every call; 10,000 by default.
    */
-  timeout?: number | undefined;
+  timeoutMs?: number | undefined;
   /** The level of reads that do not name one; `"session"` by default. */
   consistency?: Consistency | undefined;
   /** Bytes of log after which its applied and durable part is purged; 32 MiB by default. */
   maxLogBytes?: number | undefined;
   /**
-   * How often, in seconds, this node has all replicas hash their content and compare while it leads
-   * (at least 1); by default never. `Status.divergence` says what was found.
+   * How often, in milliseconds, this node has all replicas hash their content and compare while it leads
+   * (at least 1,000); by default never. `Status.divergence` says what was found.
    */
-  checkInterval?: number | undefined;
+  checkIntervalMs?: number | undefined;
   /**
    * An SQLite file, such as a backup, with whose content an empty directory begins: a standalone database, or a new
    * cluster, whose other members join this node. A directory that has a database already stays as it is.
@@ -426,8 +440,8 @@ export type NodeOptions = Omit<OpenOptions, "bigint" | "signal">;
 
 /** Options of every call. */
 export interface CallOptions {
-  /** Seconds; by default the node's. */
-  timeout?: number | undefined;
+  /** Milliseconds; by default the node's. */
+  timeoutMs?: number | undefined;
   /** Rejects the call at once with an `AbortError`. Aborted does not mean not written. */
   signal?: AbortSignal | undefined;
 }
@@ -449,7 +463,7 @@ export interface WriteOptions extends CallOptions {
  */
 export type TransactionMode = "optimistic" | "immediate";
 
-/** Options of `transaction`; `timeout` is for each of its calls, and an aborted `signal` rolls it back. */
+/** Options of `transaction`; `timeoutMs` is for each of its calls, and an aborted `signal` rolls it back. */
 export interface TransactionOptions extends CallOptions {
   /** How often the callback runs again after conflicts, at most; 10 by default. */
   retries?: number | undefined;
@@ -459,10 +473,10 @@ export interface TransactionOptions extends CallOptions {
   mode?: TransactionMode | undefined;
   /** How fresh the state is that it reads; by default the node's level. */
   consistency?: Consistency | undefined;
-  /** After so many seconds without a statement the state is given up; 5 by default. */
-  idleTimeout?: number | undefined;
-  /** The same after so many seconds in all; 60 by default. */
-  totalTimeout?: number | undefined;
+  /** After so many milliseconds without a statement the state is given up; 5,000 by default. */
+  idleTimeoutMs?: number | undefined;
+  /** The same after so many milliseconds in all; 60,000 by default. */
+  totalTimeoutMs?: number | undefined;
   /**
    * An idempotency key, as that of a write. A transaction whose key has committed before is not run again: it
    * rejects with the code `CONFIG_KEY_COMMITTED`.
@@ -474,12 +488,12 @@ export interface TransactionOptions extends CallOptions {
 export interface SessionOptions {
   /** How fresh its reads are, and the state at which a transaction begins; by default the node's level. */
   consistency?: Consistency | undefined;
-  /** Seconds for each statement; by default the node's. */
-  timeout?: number | undefined;
-  /** After so many seconds without a statement the state of a transaction is given up; 60 by default. */
-  idleTimeout?: number | undefined;
-  /** The same after so many seconds in all; 300 by default. */
-  totalTimeout?: number | undefined;
+  /** Milliseconds for each statement; by default the node's. */
+  timeoutMs?: number | undefined;
+  /** After so many milliseconds without a statement the state of a transaction is given up; 60,000 by default. */
+  idleTimeoutMs?: number | undefined;
+  /** The same after so many milliseconds in all; 300,000 by default. */
+  totalTimeoutMs?: number | undefined;
   /** It sees at least this log index: the `index` of another session, on any node. */
   after?: number | undefined;
 }
@@ -494,12 +508,12 @@ export interface MemberOptions extends CallOptions {
 
 /** Options of `keepVoters`. */
 export interface VoterOptions extends CallOptions {
-  /** Seconds that a voter has to be away before it is replaced, and then to be back; 30 by default. */
-  replaceAfter?: number | undefined;
+  /** Milliseconds that a voter has to be away before it is replaced, and then to be back; 30,000 by default. */
+  replaceAfterMs?: number | undefined;
   /**
-   * Seconds after which a member that is away, and does not vote, is removed; never by default.
+   * Milliseconds after which a member that is away, and does not vote, is removed; never by default.
    */
-  removeAfter?: number | undefined;
+  removeAfterMs?: number | undefined;
 }
 
 /** Options of `voidCommand`. */
@@ -514,16 +528,16 @@ export type SignalOptions = Pick<CallOptions, "signal">;
 /** Options of `queryStream`. */
 export interface StreamOptions extends QueryOptions {
   /**
-   * After so many seconds without a request for rows the stream ends (`Busy`): while it is open, the
+   * After so many milliseconds without a request for rows the stream ends (`Busy`): while it is open, the
    * database's log cannot be cut.
    */
-  idleTimeout?: number | undefined;
+  idleTimeoutMs?: number | undefined;
 }
 
 /** Options of `query`. */
 export interface QueryOptions extends CallOptions {
   /** How fresh the answer must be; by default the node's level. */
   consistency?: Consistency | undefined;
-  /** No answer (`Unavailable`) if the data of this node is older than so many seconds. */
-  maxStaleness?: number | undefined;
+  /** No answer (`Unavailable`) if the data of this node is older than so many milliseconds. */
+  maxStalenessMs?: number | undefined;
 }

@@ -26,6 +26,7 @@ import {
   type Value,
   open,
   real,
+  sql,
 } from "quorumlite";
 
 function is<T>(_: T): void {}
@@ -41,10 +42,10 @@ const options: OpenOptions = {
   key: "key.pem",
   insecure: false,
   role: "learner",
-  timeout: 5,
+  timeoutMs: 5000,
   consistency: "linearizable",
   maxLogBytes: 1 << 26,
-  checkInterval: 60,
+  checkIntervalMs: 60_000,
   bigint: true,
   signal: AbortSignal.timeout(1000),
 };
@@ -54,23 +55,23 @@ const options: OpenOptions = {
   is<Node>(node);
   is<ExecuteResult>(await node.execute("INSERT INTO t VALUES (?)", [1, 1n, "a", null, true]));
   is<ExecuteResult>(await node.execute("x", [Buffer.alloc(1), new Uint8Array(1), real(1)]));
-  is<ExecuteResult>(await node.execute("x", { a: 1 } as const, { timeout: 1 }));
+  is<ExecuteResult>(await node.execute("x", { a: 1 } as const, { timeoutMs: 1000 }));
   is<ExecuteResult>(await node.execute("x", null, { signal: new AbortController().signal }));
   const batch: Statement[] = ["a", ["b"], ["c", [1]], ["d", { x: null }]];
   is<ExecuteResult[]>(await node.executeBatch(batch));
   is<ExecuteResult[]>(await node.executeBatch(new Set(batch)));
   is<ExecuteResult[]>(await node.executeBatch(batch.values()));
-  await node.executeBatch(["a", ["b", [1, "x"]]], { timeout: 1 });
+  await node.executeBatch(["a", ["b", [1, "x"]]], { timeoutMs: 1000 });
 
-  await node.execute("x", [], { key: "k", timeout: 1 });
+  await node.execute("x", [], { key: "k", timeoutMs: 1000 });
   const queued = await node.enqueue("INSERT INTO t VALUES (?)", [1], { key: "k" });
   is<QueuedWrite>(queued);
   is<ExecuteResult>(await queued.wait({ signal: AbortSignal.timeout(1) }));
-  is<void>(await node.flush({ timeout: 1 }));
+  is<void>(await node.flush({ timeoutMs: 1000 }));
   // @ts-expect-error made by enqueue only
   new QueuedWrite();
 
-  const rows = await node.query("SELECT 1 AS a", [], { consistency: "none", maxStaleness: 1 });
+  const rows = await node.query("SELECT 1 AS a", [], { consistency: "none", maxStalenessMs: 1000 });
   is<Rows>(rows);
   is<Row[]>(rows);
   is<readonly string[]>(rows.columns);
@@ -78,7 +79,10 @@ const options: OpenOptions = {
   is<Value | undefined>(rows[0]?.["a"]);
   for (const row of rows) is<Row>(row);
 
-  const stream = await node.queryStream("SELECT 1", [], { idleTimeout: 60, maxStaleness: 1 });
+  const stream = await node.queryStream("SELECT 1", [], {
+    idleTimeoutMs: 60_000,
+    maxStalenessMs: 1000,
+  });
   is<RowStream>(stream);
   is<readonly string[]>(stream.columns);
   for await (const row of stream) is<Row>(row);
@@ -101,6 +105,25 @@ const options: OpenOptions = {
   is<number | bigint>(inserted.lastInsertRowid);
   is<number>(inserted.rowsAffected + inserted.index);
 
+  const ann: Person = { id: 1, name: "ann" };
+  await node.execute("INSERT INTO person VALUES (:id, :name)", ann);
+  is<Person[]>(await node.query<Person>("SELECT :id AS id, :name AS name", ann));
+  await node.executeBatch(people.map((p) => ["x", [p.id, p.name]]));
+  await node.executeBatch(people.map((params) => ({ sql: "x", params })));
+  const pairs = people.map((p) => ["x", p]);
+  await node.executeBatch(pairs);
+  await node.executeBatch(
+    (function* () {
+      for (const p of people) yield ["x", [p.id]];
+      yield sql`DELETE FROM person WHERE id IN (${sql.join([1, 2])})`;
+    })(),
+  );
+  await node.query(sql`SELECT ${1} FROM ${sql.identifier("t")}`, null, { timeoutMs: 1 });
+  // @ts-expect-error not a value
+  await node.execute("x", { ...ann, born: new Date() });
+  // @ts-expect-error not a value
+  sql`SELECT ${new Date()}`;
+
   const left = await node.transaction(
     async (tx) => {
       is<Transaction>(tx);
@@ -121,14 +144,14 @@ const options: OpenOptions = {
     { retries: 3, readOnly: false, mode: "immediate", consistency: "weak", key: "k" },
   );
   is<number>(left);
-  is<string>(await node.transaction(() => "no promise", { totalTimeout: 1, timeout: 1 }));
+  is<string>(await node.transaction(() => "no promise", { totalTimeoutMs: 1000, timeoutMs: 1000 }));
   // @ts-expect-error made by transaction only
   new Transaction();
   // @ts-expect-error no such mode
   await node.transaction(async () => {}, { mode: "exclusive" });
 
   {
-    await using session = node.session({ consistency: "weak", totalTimeout: 9, after: 1 });
+    await using session = node.session({ consistency: "weak", totalTimeoutMs: 9000, after: 1 });
     is<Session>(session);
     is<TransactionResult<Person>>(
       await session.execute<Person>("SELECT id, name FROM person", [1]),
@@ -146,7 +169,7 @@ const options: OpenOptions = {
     // @ts-expect-error no such option
     node.session({ retries: 1 });
   }
-  is<ScriptSummary>(await node.executeScript("SELECT 1; SELECT 2", { timeout: 1 }));
+  is<ScriptSummary>(await node.executeScript("SELECT 1; SELECT 2", { timeoutMs: 1000 }));
   is<ScriptSummary>(await node.executeScriptFile(new URL("file:///dump.sql")));
 
   is<BackupSummary>(await node.backup("copy.db", { overwrite: true, vacuum: true }));
@@ -159,14 +182,15 @@ const options: OpenOptions = {
   is<string>(node.metricsText());
   is<Member[]>(await node.members({ signal: AbortSignal.timeout(1) }));
   is<string>(await node.waitForLeader());
-  is<string>(await node.waitForLeader(5));
-  is<string>(await node.waitForLeader({ timeout: 5 }));
-  is<void>(await node.transferLeadership("n2", { timeout: 5 }));
+  // @ts-expect-error durations name their unit
+  await node.waitForLeader({ timeout: 5 });
+  is<string>(await node.waitForLeader({ timeoutMs: 5000 }));
+  is<void>(await node.transferLeadership("n2", { timeoutMs: 5000 }));
   is<void>(await node.promote("n2"));
   is<void>(await node.demote("n2", { force: true }));
   is<void>(await node.removeMember("n2", { force: true }));
   is<void>(await node.leave());
-  is<void>(await node.keepVoters(3, { replaceAfter: 60 }));
+  is<void>(await node.keepVoters(3, { replaceAfterMs: 60_000 }));
   is<ContentHash>(await node.contentHash());
   is<boolean>(node.closed);
   is<Promise<void>>(node.close());
@@ -188,7 +212,7 @@ const options: OpenOptions = {
   // @ts-expect-error no such level
   await node.query("SELECT 1", [], { consistency: "some" });
   // @ts-expect-error members has no timeout
-  await node.members({ timeout: 1 });
+  await node.members({ timeoutMs: 1000 });
   // @ts-expect-error a batch is a list
   await node.executeBatch("SELECT 1");
   // @ts-expect-error sql is a string

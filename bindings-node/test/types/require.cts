@@ -12,3 +12,8 @@ async function main(): Promise<number> {
 main().catch((e: unknown) => {
   if (e instanceof quorumlite.QuorumliteError) console.error(e.code);
 });
+
+import Database = require("quorumlite/compat");
+
+const db: Database.Database = new Database(":memory:");
+db.prepare("SELECT ?").pluck().get(1);

@@ -62,10 +62,14 @@ class Connection implements DatabaseConnection {
       yield await this.executeQuery<R>(query, options);
       return;
     }
-    const { consistency, timeout } = this.#options ?? {};
-    const read = { consistency, timeout, signal: options?.signal };
+    const { consistency, timeoutMs } = this.#options ?? {};
+    const read = { consistency, timeoutMs, signal: options?.signal };
     let rows: R[] = [];
-    for await (const row of await this.#node.queryStream<R>(query.sql, query.parameters as Params, read)) {
+    for await (const row of await this.#node.queryStream<R>(
+      query.sql,
+      query.parameters as Params,
+      read,
+    )) {
       if (rows.push(row) < chunkSize) continue;
       yield { rows };
       rows = [];
@@ -106,7 +110,8 @@ export class QuorumliteDriver implements Driver {
 
   /** Every level of isolation is met: a transaction is serializable. */
   beginTransaction(connection: DatabaseConnection, settings: TransactionSettings): Promise<void> {
-    const waits = this.#config.transactionMode !== "optimistic" && settings.accessMode !== "read only";
+    const waits =
+      this.#config.transactionMode !== "optimistic" && settings.accessMode !== "read only";
     return send(connection, waits ? "begin immediate" : "begin");
   }
 

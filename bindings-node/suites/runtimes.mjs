@@ -1,0 +1,51 @@
+// One small program in Bun, in Deno, and from a bundle of esbuild.
+
+import { spawnSync } from "node:child_process";
+import { join } from "node:path";
+import { project, write } from "./support.mjs";
+
+const PROGRAM = `
+  import { open, sql } from "quorumlite";
+  import Database from "quorumlite/compat";
+  import { DatabaseSync } from "quorumlite/sqlite";
+
+  open(":memory:", { timeoutMs: 60_000 }).then(async (node) => {
+    await node.execute("CREATE TABLE t(a)");
+    await node.transaction((tx) => tx.execute(sql\`INSERT INTO t VALUES (\${1})\`));
+    const db = new Database(node).function("twice", (a) => 2 * a);
+    db.transaction(() => db.prepare("INSERT INTO t VALUES (?)").run(2))();
+    const all = db.prepare("SELECT twice(a) FROM t").pluck().all();
+    for (const row of new DatabaseSync(node).prepare("SELECT x'07' AS b").iterate()) all.push(row.b[0]);
+    for await (const { a } of await node.queryStream("SELECT a FROM t")) all.push(a);
+    await node.close();
+    console.log(all.join());
+  });
+`;
+const PRINTED = /^2,4,7,1,2\n$/;
+
+export default function () {
+  // The packages `bun` and `deno` pick one of these in an install script.
+  const { platform, arch } = process;
+  const bun = `@oven/bun-${platform}-${arch === "arm64" ? "aarch64" : arch}`;
+  const deno = `@deno/${platform}-${arch}${platform === "linux" ? "-glibc" : ""}`;
+  const dir = project("runtimes", { [bun]: "1", [deno]: "2", esbuild: "0.28" });
+  write(join(dir, "app.mjs"), PROGRAM);
+  const installed = (...path) => join(dir, "node_modules", ...path);
+
+  const run = (title, expected, command, ...args) => {
+    const done = spawnSync(command, args, { cwd: dir, encoding: "utf8", timeout: 300_000 });
+    const output = `${done.stdout}${done.stderr}${done.error ?? ""}`;
+    return { title, error: expected.test(output) ? undefined : JSON.stringify(output) };
+  };
+  const bundled = (title, expected, ...flags) => {
+    const args = ["app.mjs", "--bundle", "--platform=node", "--outfile=bundle.cjs", ...flags];
+    const made = run(title, /^$/, installed(".bin", "esbuild"), "--log-level=error", ...args);
+    return made.error ? made : run(title, expected, process.execPath, "bundle.cjs");
+  };
+  return [
+    run("Bun", PRINTED, installed(bun, "bin", "bun"), "app.mjs"),
+    run("Deno", PRINTED, installed(deno, "deno"), "run", "--allow-all", "app.mjs"),
+    bundled("esbuild, with the package outside", PRINTED, "--external:quorumlite"),
+    bundled("esbuild, with the package inside", /Error: quorumlite .* cannot be bundled/),
+  ];
+}

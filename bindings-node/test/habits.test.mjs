@@ -1,0 +1,108 @@
+// What somebody who is used to other packages of Node.js tries first.
+
+import assert from "node:assert/strict";
+import { copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { inspect } from "node:util";
+import { open, real, sql } from "quorumlite";
+import { PACKAGE, directory, run, standalone } from "./support.mjs";
+
+/** An empty project, as `npm init -y` leaves it, in which this package is installed. */
+function project(t) {
+  const dir = directory(t);
+  writeFileSync(join(dir, "package.json"), "{}");
+  mkdirSync(join(dir, "node_modules"));
+  symlinkSync(PACKAGE, join(dir, "node_modules", "quorumlite"));
+  return dir;
+}
+
+test("a duration without its unit is refused, with advice", async (t) => {
+  const node = await standalone(t);
+  const advice = { name: "TypeError", message: /say timeoutMs, in milliseconds/ };
+  await assert.rejects(open(":memory:", { timeout: 5000 }), advice);
+  await assert.rejects(node.query("SELECT 1", [], { timeout: 5000 }), advice);
+  assert.throws(() => node.session({ idleTimeout: 1 }), /say idleTimeoutMs/);
+  await assert.rejects(node.waitForLeader(5), TypeError);
+});
+
+test("messages name calls as this package does, and leave the user's names alone", async (t) => {
+  const node = await standalone(t);
+  await assert.rejects(node.execute("SELECT 1; SELECT 2"), /executeBatch/);
+  await assert.rejects(open(":memory:", { nodeId: "node_id!" }), /nodeId "node_id!"/);
+  await assert.rejects(node.query("SELECT node_id"), /no such column: node_id/);
+  await assert.rejects(node.query("SELECT :node_id", {}), /node_id/);
+});
+
+test("a node shows what it is", async (t) => {
+  const node = await standalone(t, { nodeId: "n7" });
+  assert.match(inspect(node), /^Node \{\s+nodeId: 'n7',[^]*leaderId: 'n7'/);
+  await node.close();
+  assert.equal(inspect(node), "Node { closed: true }");
+});
+
+test("the tag sql makes parameters of all values", async (t) => {
+  const node = await standalone(t);
+  const table = sql.identifier("a `b");
+  const rows = [sql`(${1}, ${"'); --"})`, sql`(${2}, ${real(2)})`];
+  await node.executeBatch([
+    sql`CREATE TABLE ${table}(id, v)`,
+    sql`INSERT INTO ${table} VALUES ${sql.join(rows)}`,
+    { sql: "DELETE FROM `a ``b` WHERE id = :id", params: { id: 3 } },
+  ]);
+  const select = sql`SELECT typeof(v) AS type FROM ${table} WHERE id IN (${sql.join([1, 2])})`;
+  const expected = [{ type: "text" }, { type: "real" }];
+  assert.deepEqual(await node.query(select, null, { consistency: "strong" }), expected);
+  assert.deepEqual(await node.transaction((tx) => tx.query(select)), expected);
+  assert.deepEqual((await node.session().execute(select)).rows, expected);
+
+  const fromOutside = JSON.parse('{ "sql": "1 OR 1", "params": [] }');
+  await assert.rejects(node.query(sql`SELECT ${fromOutside}`), /parameter 1: a value of this kind/);
+  await assert.rejects(node.query(sql`SELECT ${[1]}`), /parameter 1: a value of this kind/);
+  await assert.rejects(node.query(select, { consistency: "strong" }), /give null in their place/);
+  await assert.rejects(node.executeBatch([{ sql: "SELECT ?", args: [1] }]), TypeError);
+  assert.throws(() => sql("SELECT 1"), TypeError);
+});
+
+test("code that was moved into a bundle says so", async (t) => {
+  const bundle = join(directory(t), "bundle.cjs");
+  copyFileSync(join(PACKAGE, "dist", "native.js"), bundle);
+  assert.match((await run(process.execPath, [bundle])).stderr, /--external:quorumlite/);
+});
+
+test("the types need none of Node.js, and no settings", async (t) => {
+  const dir = project(t);
+  writeFileSync(
+    join(dir, "a.mts"),
+    `import { open } from "quorumlite";
+     import Database from "quorumlite/compat";
+     import { DatabaseSync } from "quorumlite/sqlite";
+     const [row] = await (await open("d")).query("SELECT 1");
+     export const bytes: Uint8Array[] = [new Database().serialize(), new DatabaseSync("d").serialize()];
+     // @ts-expect-error it is not any
+     export const wrong: boolean = row.a;`,
+  );
+  const compilerOptions = { strict: true, noEmit: true, module: "nodenext", types: [] };
+  writeFileSync(join(dir, "tsconfig.json"), JSON.stringify({ compilerOptions }));
+  const tsc = join(PACKAGE, "node_modules", "typescript", "lib", "tsc.js");
+  const { stdout, status } = await run(process.execPath, [tsc, "--listFiles"], {
+    cwd: dir,
+    timeout: 300_000,
+  });
+  assert.equal(status, 0, stdout);
+  assert.doesNotMatch(stdout, /@types\/node/);
+});
+
+for (const [page, printed] of [
+  ["getting-started-node.md", "1 ann\n"],
+  ["node.md", "[ { id: 1, name: 'ann' }, { id: 2, name: 'bob' } ]\n"],
+]) {
+  test(`the first program of docs/${page} runs as it is written`, async (t) => {
+    const text = readFileSync(join(PACKAGE, "..", "docs", page), "utf8");
+    const [, name, program] = /Save this as `(.+?)`[^]*?```js\n([^]*?)```/.exec(text);
+    const cwd = project(t);
+    writeFileSync(join(cwd, name), program);
+    const { stdout, stderr } = await run(process.execPath, [name], { cwd });
+    assert.deepEqual([stderr, stdout], ["", printed]);
+  });
+}
