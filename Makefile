@@ -356,6 +356,7 @@ node-example-test: $(NODE_STAMPS)/package
 	@echo "== node: examples"
 	cd examples/node && npm install --silent --ignore-scripts --no-package-lock
 	cd examples/node && node hello.mjs | diff - ../hello.expected
+	cd examples/node && npm test --silent
 
 # Maven compiles what has changed, and the native library is built by cargo: no stamp is needed.
 kotlin-test: | check-kotlin

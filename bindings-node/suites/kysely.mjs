@@ -6,19 +6,16 @@ const IMPORTS = `
   import { QuorumliteError, open } from "quorumlite";
   import { QuorumliteDialect, QuorumliteDriver } from "quorumlite/kysely";
 `;
-// They compare the text of BEGIN.
-const DIALECT = `new QuorumliteDialect({
-  node: () => open(":memory:", { timeoutMs: 120_000 }),
-  transactionMode: "optimistic",
-})`;
+const DIALECT = 'new QuorumliteDialect({ node: () => open(":memory:", { timeoutMs: 120_000 }) })';
 
-/** Where their files name the classes of their dialect. */
+/** Where their files name the classes of their dialect, or its way to begin. */
 const CHANGES = {
   "test-setup.ts": [[/new SqliteDialect\(\{[^]*?\n {4}\}\)/, DIALECT]],
   "transaction.test.ts": [
     ["instanceOf(SqliteError)", "instanceOf(QuorumliteError)"],
     ["sqlite: SqliteDriver", "sqlite: QuorumliteDriver"],
   ],
+  "controlled-transaction.test.ts": [[/'begin'/g, "'begin immediate'"]],
 };
 
 function adapted(name, source) {

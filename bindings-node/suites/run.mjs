@@ -20,6 +20,7 @@ const SUITES = [
   "drizzle",
   "knex",
   "typeorm",
+  "prisma",
   "runtimes",
 ];
 /** Begins the part of a list whose tests are about what is not there at all: they do not count. */

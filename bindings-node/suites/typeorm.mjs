@@ -35,7 +35,7 @@ export default function () {
     typescript: "5.9",
   });
   standIn(dir);
-  sources("typeorm/typeorm", VERSION, ["test"], dir);
+  sources("typeorm/typeorm", VERSION, ["test", "extra"], dir);
   // The package in the place of the sources that it was compiled from.
   const compiled = join(dir, "build", "compiled");
   const library = join(dir, "node_modules", "typeorm");

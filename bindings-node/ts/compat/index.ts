@@ -20,6 +20,8 @@ const Database = function Database(...args: unknown[]): unknown {
 Database.prototype = database.Database.prototype;
 Database.prototype.constructor = Database;
 Database.SqliteError = error.SqliteError;
+// Node.js looks for such a line to learn what `import { SqliteError }` may take from a package that hands this one on.
+exports.SqliteError = error.SqliteError;
 
 type Database = database.Database;
 

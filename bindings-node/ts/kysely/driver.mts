@@ -7,6 +7,7 @@ import {
   type QueryResult,
   type TransactionSettings,
 } from "kysely";
+import { QuorumliteError } from "../errors.js";
 import type { Node } from "../node.js";
 import type { Session } from "../session.js";
 import type { Params, SessionOptions, SignalOptions, TransactionMode } from "../types.js";
@@ -43,12 +44,20 @@ class Connection implements DatabaseConnection {
 
   async executeQuery<R>(query: CompiledQuery, options?: SignalOptions): Promise<QueryResult<R>> {
     const { signal } = options ?? {};
-    const result = await this.session.execute<R>(query.sql, query.parameters as Params, { signal });
+    let result;
+    try {
+      result = await this.session.execute<R>(query.sql, query.parameters as Params, { signal });
+    } catch (e) {
+      // From here the chain of awaits leads to the application; from within the session's queue it does not.
+      if (e instanceof QuorumliteError) Error.captureStackTrace(e);
+      throw e;
+    }
     if (result.rows.columns.length > 0) return { rows: [...result.rows] };
     return {
       rows: [],
       numAffectedRows: BigInt(result.rowsAffected),
-      insertId: BigInt(result.lastInsertRowid),
+      // As in SQLite, an INSERT that was ignored tells the one before.
+      insertId: BigInt(this.session.lastInsertRowid),
     };
   }
 

@@ -1,0 +1,48 @@
+/** From the errors of a node to those that Prisma gives its codes, such as P2002. */
+
+import { resultCode } from "../blocking/codes.js";
+import { QuorumliteError } from "../errors.js";
+
+/** Prisma knows it by its name and its `cause`. */
+export function adapterError(message: string, cause: object): Error {
+  return Object.assign(new Error(message, { cause }), { name: "DriverAdapterError" });
+}
+
+/** What `UNIQUE constraint failed: t.a, t.b` and its like name. */
+function violated(message: string): object {
+  const named = [...message.matchAll(/(?:failed:|,) ([^,]+)\.([^,.]+)/g)];
+  if (named.length === 0) return {};
+  return { table: named[0]?.[1], constraint: { fields: named.map((match) => match[2]) } };
+}
+
+function meaning(error: QuorumliteError): object {
+  const { code, kind, message } = error;
+  if (code === "SQLITE_CONSTRAINT_UNIQUE" || code === "SQLITE_CONSTRAINT_PRIMARYKEY") {
+    return { kind: "UniqueConstraintViolation", ...violated(message) };
+  }
+  if (code === "SQLITE_CONSTRAINT_NOTNULL") {
+    return { kind: "NullConstraintViolation", ...violated(message) };
+  }
+  // ON DELETE RESTRICT fails with the code of a trigger.
+  if (kind === "Constraint" && message.startsWith("FOREIGN KEY")) {
+    return { kind: "ForeignKeyConstraintViolation", constraint: { foreignKey: {} } };
+  }
+  if (kind === "Conflict") return { kind: "TransactionWriteConflict" };
+  if (kind === "Closed") return { kind: "ConnectionClosed" };
+  if (kind === "Timeout") return { kind: "SocketTimeout" };
+  if (kind === "Unavailable" && error.retryable) return { kind: "DatabaseNotReachable" };
+  const table = /^no such table: (.*)/.exec(message)?.[1];
+  if (table !== undefined) return { kind: "TableDoesNotExist", table };
+  const column = /(?:^no such column:|has no column named) (.*)/.exec(message)?.[1];
+  if (column !== undefined) return { kind: "ColumnNotFound", column };
+  return { kind: "sqlite", extendedCode: resultCode(error)[1], message };
+}
+
+/** For `catch`. */
+export function rethrow(error: unknown): never {
+  if (!(error instanceof QuorumliteError)) throw error;
+  const original = { originalCode: error.code, originalMessage: error.message };
+  const thrown = adapterError(error.message, { ...original, ...meaning(error) });
+  // Prisma hands the error of a COMMIT on as it is, and programs look at the code to try again.
+  throw error.kind === "Conflict" ? Object.assign(thrown, { code: "P2034" }) : thrown;
+}

@@ -1,0 +1,110 @@
+/** `quorumlite/prisma`: a driver adapter for Prisma 7, whose calls leave the event loop free. */
+
+import * as check from "../arguments.js";
+import { native } from "../native.js";
+import { type Node, open } from "../node.js";
+import type { Session } from "../session.js";
+import type { NodeOptions } from "../types.js";
+import { adapterError, rethrow } from "./errors.js";
+import type {
+  Adapter,
+  AdapterTransaction,
+  PrismaQuorumliteConfig,
+  Queryable,
+  SqlQuery,
+} from "./types.js";
+import { parameters, resultSet } from "./values.js";
+
+export type { PrismaQuorumliteConfig };
+
+const NAMES = { provider: "sqlite", adapterName: "quorumlite" } as const;
+
+/** Gives `work` a session. */
+type Within = <T>(work: (session: Session) => Promise<T>) => Promise<T>;
+
+function queryable(within: Within, timesAsNumbers: boolean): Queryable {
+  const execute = (query: SqlQuery) =>
+    within((session) => session.execute(query.sql, parameters(query, timesAsNumbers))).catch(
+      rethrow,
+    );
+  return {
+    ...NAMES,
+    queryRaw: async (query) => resultSet((await execute(query)).rows),
+    executeRaw: async (query) => (await execute(query)).rowsAffected,
+  };
+}
+
+async function transaction(node: Node, timesAsNumbers: boolean): Promise<AdapterTransaction> {
+  const session = node.session();
+  const send = (sql: string) => session.execute(sql).then(() => {}, rethrow);
+  // Prisma does not run a transaction again, and makes one of every nested write: so each waits for a turn.
+  await send("BEGIN IMMEDIATE");
+  const within: Within = async (work) => {
+    // An error has taken it along. What follows must not be written by itself.
+    if (session.inTransaction) return work(session);
+    const cause = "an earlier error has rolled the transaction back";
+    throw adapterError(cause, { kind: "TransactionAlreadyClosed", cause });
+  };
+  const inside = (sql: string) => within(() => send(sql));
+  return {
+    ...queryable(within, timesAsNumbers),
+    // COMMIT and ROLLBACK are sent here, not by Prisma.
+    options: { usePhantomQuery: true },
+    commit: () => inside("COMMIT").finally(() => session.close()),
+    rollback: () => session.close(),
+    createSavepoint: (name) => inside(`SAVEPOINT ${name}`),
+    rollbackToSavepoint: (name) => inside(`ROLLBACK TO ${name}`),
+    releaseSavepoint: (name) => inside(`RELEASE ${name}`),
+  };
+}
+
+function adapter(node: Node, timesAsNumbers: boolean): Adapter {
+  // A session for each call: they do not wait for each other.
+  const within: Within = async (work) => {
+    const session = node.session();
+    return work(session).finally(() => session.close());
+  };
+  return {
+    ...queryable(within, timesAsNumbers),
+    executeScript: (script) =>
+      within(async (session) => {
+        for (const sql of native.splitScript(script)) await session.execute(sql);
+      }).catch(rethrow),
+    async startTransaction(level = "SERIALIZABLE") {
+      if (level === "SERIALIZABLE") return transaction(node, timesAsNumbers).catch(rethrow);
+      throw adapterError("transactions are serializable", { kind: "InvalidIsolationLevel", level });
+    },
+    dispose: () => node.close(),
+  };
+}
+
+/** `new PrismaClient({ adapter: new PrismaQuorumlite({ dir: "data" }) })`. A conflict is Prisma's P2034. */
+export class PrismaQuorumlite {
+  readonly provider = NAMES.provider;
+  readonly adapterName = NAMES.adapterName;
+  readonly #dir: string;
+  readonly #options: NodeOptions | undefined;
+  readonly #timesAsNumbers: boolean;
+
+  constructor(config: PrismaQuorumliteConfig) {
+    const o = check.options(config, "PrismaQuorumlite", ["dir", "node", "timestampFormat"]);
+    const format = o.timestampFormat ?? "iso8601";
+    if (format !== "iso8601" && format !== "unixepoch-ms") {
+      throw new TypeError('timestampFormat must be "iso8601" or "unixepoch-ms"');
+    }
+    this.#dir = check.directory(o.dir);
+    this.#options = config.node;
+    this.#timesAsNumbers = format === "unixepoch-ms";
+  }
+
+  /** Opens the node, which `dispose()` of what it gives closes. */
+  async connect(): Promise<Adapter> {
+    const node = await open(this.#dir, { ...this.#options, bigint: true });
+    return adapter(node, this.#timesAsNumbers);
+  }
+
+  /** An empty database in memory. */
+  async connectToShadowDb(): Promise<Adapter> {
+    return adapter(await open(":memory:", { bigint: true }), this.#timesAsNumbers);
+  }
+}

@@ -1,0 +1,51 @@
+/** What Prisma 7 asks of a driver adapter, and our options: no code. Written out, so that no package of Prisma's is needed. */
+
+import type { NodeOptions } from "../types.js";
+
+/** What `PrismaQuorumlite` opens. */
+export interface PrismaQuorumliteConfig {
+  /** The data directory, or `":memory:"`. */
+  dir: string | URL;
+  /** The options of `open`: what makes the database a member of a cluster. */
+  node?: NodeOptions;
+  /** How a `DateTime` is stored: as text by default, as Prisma's adapters do; as milliseconds, as its engine did before. */
+  timestampFormat?: "iso8601" | "unixepoch-ms";
+}
+
+export interface SqlQuery {
+  sql: string;
+  args: unknown[];
+  argTypes: { scalarType: string }[];
+}
+
+/** Prisma's numbers for the types of columns that SQLite can have. */
+export type ColumnType = 0 | 1 | 2 | 3 | 4 | 5 | 7 | 8 | 9 | 10 | 11 | 13 | 128;
+
+export interface SqlResultSet {
+  columnNames: string[];
+  columnTypes: ColumnType[];
+  rows: unknown[][];
+}
+
+export interface Queryable {
+  readonly provider: "sqlite";
+  readonly adapterName: string;
+  queryRaw(query: SqlQuery): Promise<SqlResultSet>;
+  executeRaw(query: SqlQuery): Promise<number>;
+}
+
+export interface AdapterTransaction extends Queryable {
+  readonly options: { usePhantomQuery: boolean };
+  commit(): Promise<void>;
+  rollback(): Promise<void>;
+  createSavepoint(name: string): Promise<void>;
+  rollbackToSavepoint(name: string): Promise<void>;
+  releaseSavepoint(name: string): Promise<void>;
+}
+
+export interface Adapter extends Queryable {
+  /** Runs the statements of a text in turn, such as those of a migration. */
+  executeScript(script: string): Promise<void>;
+  startTransaction(isolationLevel?: string): Promise<AdapterTransaction>;
+  dispose(): Promise<void>;
+}

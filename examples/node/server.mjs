@@ -1,0 +1,55 @@
+// A web server of which each process has the whole database. Start it in three terminals:
+//
+//   npm install
+//   node server.mjs 1        # and 2, and 3
+//   curl localhost:3001/notes --json '{"text": "hello"}'
+//   curl localhost:3002/notes
+//
+// Kill any one: the other two go on. Start it again: it catches up.
+
+import Fastify from "fastify";
+import { QuorumliteError, open, sql } from "quorumlite";
+
+const i = Number(process.argv[2]);
+const {
+  PEERS = "127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003",
+  SECRET = "correct horse",
+  DATA = "data",
+  PORT = 3000 + i,
+} = process.env;
+const peers = PEERS.split(",");
+
+const node = await open(`${DATA}/n${i}`, {
+  nodeId: `n${i}`,
+  listen: peers[i - 1],
+  peers,
+  secret: SECRET,
+  timeoutMs: 60_000, // time to start the others
+});
+await node.execute("CREATE TABLE IF NOT EXISTS note(id INTEGER PRIMARY KEY, text TEXT NOT NULL)");
+
+const app = Fastify();
+app.addHook("onClose", () => node.close());
+
+const body = { type: "object", required: ["text"], properties: { text: { type: "string" } } };
+app.post("/notes", { schema: { body } }, async (request, reply) => {
+  const insert = sql`INSERT INTO note(text) VALUES (${request.body.text}) RETURNING *`;
+  // A client that got no answer asks again with the same key, at any of the three: it is written once.
+  const key = request.headers["idempotency-key"];
+  const { rows } = await node.execute(insert, null, { key, timeoutMs: 5000 });
+  return reply.code(201).send(rows[0]);
+});
+
+app.get("/notes", () =>
+  // With all that was acknowledged by any process. Without this option: what this one has, in microseconds.
+  node.query("SELECT * FROM note ORDER BY id DESC LIMIT 100", [], { consistency: "linearizable" }),
+);
+
+app.setErrorHandler((error, _request, reply) => {
+  const later = error instanceof QuorumliteError && (error.retryable || error.kind === "Timeout");
+  return later ? reply.code(503).send({ code: error.code }) : reply.send(error);
+});
+
+// A leader that closes hands over first.
+for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => app.close());
+console.log(await app.listen({ host: "127.0.0.1", port: Number(PORT) }));
