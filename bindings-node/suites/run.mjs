@@ -21,6 +21,7 @@ const SUITES = [
   "knex",
   "typeorm",
   "prisma",
+  "next",
   "runtimes",
 ];
 /** Begins the part of a list whose tests are about what is not there at all: they do not count. */
@@ -28,7 +29,7 @@ const OUT = "## Does not apply";
 
 /** The lines of a suite's list. */
 function known(name) {
-  const path = join(HERE, `${name}.txt`);
+  const path = join(HERE, `${name.replace(/-compat$/, "")}.txt`);
   const lines = existsSync(path) ? readFileSync(path, "utf8").split("\n") : [];
   const out = lines.includes(OUT) ? lines.indexOf(OUT) : lines.length;
   return lines
