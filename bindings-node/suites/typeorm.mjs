@@ -1,4 +1,5 @@
-// TypeORM's tests with its driver for better-sqlite3, on `quorumlite/compat`.
+// TypeORM's tests with its driver for better-sqlite3, on `quorumlite/compat`. Those that are for other databases only have
+// nothing to do then, and count as passed.
 
 import { execFileSync } from "node:child_process";
 import { existsSync, rmSync } from "node:fs";
@@ -29,6 +30,7 @@ export default function () {
     "class-transformer": "0.5",
     mocha: "11",
     mongodb: "7",
+    mysql2: "3",
     sinon: "22",
     "sinon-chai": "4",
     "source-map-support": "0.5",
@@ -56,6 +58,8 @@ export default function () {
     ...["--file", `${tests}/utils/test-setup.js`],
     // It needs Docker.
     ...["--ignore", "**/redis-cache-integration.test.js"],
+    // It installs a new project, with the real better-sqlite3, and removes the manifest of the library.
+    ...["--ignore", "**/issue-8975.test.js"],
     ...["functional", "github-issues", "other-issues"].map(
       (part) => `${tests}/${part}/**/*.test.js`,
     ),
