@@ -5,6 +5,7 @@
 # make fuzz-determinism   generated statements through a cluster, compared throughout
 # make fuzz-sql           generated and mutated SQL against a node: SECONDS=600 for ten minutes
 # make python-free-threaded   the Python tests without a GIL, where there is a python3.14t
+# make node-suites        the tests of better-sqlite3, Kysely, Drizzle, Knex and TypeORM on ours
 # make memory-check       the tests of log/ and sqlite/ under valgrind, and those of log/
 #                         that Miri can run in minutes where it is installed
 # make swift-flat         many opens and calls from Swift, with figures of memory and descriptors
@@ -18,6 +19,7 @@
 # make bench              Quorumlite beside plain SQLite, hiqlite and rqlite, and the figures of
 #                         docs/performance.md (make bench-report); BENCH_FLAGS=--help for options
 # make bench-python       calls from Python beside sqlite3 and aiosqlite
+# make bench-node         calls from Node.js beside better-sqlite3
 # make bench-lint         the lints of benchmarks/, which needs hiqlite to be built
 #
 # A fresh machine needs Rust, Python 3.10+ and a C compiler; the rest goes into .venv and target.
@@ -278,6 +280,11 @@ bench-python: $(STAMPS)/package
 	$(BIN)/python -m pip install --quiet aiosqlite
 	$(BIN)/python benchmarks/python_calls.py
 
+.PHONY: bench-node
+bench-node: $(NODE_STAMPS)/package
+	cd benchmarks/node && npm install --silent --no-package-lock --ignore-scripts && npm rebuild --silent better-sqlite3
+	node benchmarks/node/calls.mjs
+
 bench-report:
 	$(PYTHON) benchmarks/report.py write $(BENCH_RESULTS) docs
 
@@ -306,6 +313,12 @@ SUITES ?=
 python-suites: $(STAMPS)/tools
 	$(BIN)/python -m pip install --quiet aiosqlite dbapi-compliance dirty-equals httpx
 	$(BIN)/python bindings-python/suites/run.py $(SUITES)
+
+# The tests of better-sqlite3 and of the libraries that sit on it, on ours; what fails is listed beside them.
+# SUITES="knex --verbose" runs a part; `npx -p node@24 -- make node-suites` on another Node.js.
+.PHONY: node-suites
+node-suites: $(NODE_STAMPS)/package
+	node bindings-node/suites/run.mjs $(SUITES)
 
 # Without a GIL, on an interpreter that `make test` does not ask for: its package is another one (not
 # abi3). The type checks are the same on every interpreter, and mypy may not be there for this one.
@@ -343,6 +356,7 @@ node-example-test: $(NODE_STAMPS)/package
 	@echo "== node: examples"
 	cd examples/node && npm install --silent --ignore-scripts --no-package-lock
 	cd examples/node && node hello.mjs | diff - ../hello.expected
+	cd examples/node && npm test --silent
 
 # Maven compiles what has changed, and the native library is built by cargo: no stamp is needed.
 kotlin-test: | check-kotlin

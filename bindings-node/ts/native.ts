@@ -1,5 +1,6 @@
 /** Finds and loads the native half: from this package's own build, or a prebuilt package. */
 
+import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import type { Failure } from "./errors.js";
@@ -233,7 +234,62 @@ export interface NativeNode {
   close(): Pending<null>;
 }
 
+/** A value as the synchronous drivers bind it: every number is a REAL. */
+export type Plain = null | number | bigint | string | Uint8Array;
+
+/** The call of a function: its number, what is wanted, for which group of rows, and the arguments. */
+export type NativeCall = [
+  number: number,
+  method: "call" | "start" | "step" | "inverse" | "value" | "finalize",
+  group: number,
+  args: Value[],
+];
+
+export interface NativeDefinition {
+  number: number;
+  name: string;
+  arity: number | undefined;
+  kind: "function" | "aggregate" | "window";
+  deterministic: boolean;
+  bigint: boolean;
+}
+
+/** How far a statement has come; null where it has succeeded. */
+export type Step = null | { failure?: Failure; call?: NativeCall };
+
+/** Adds a row to an array. */
+export type AddRow = (this: unknown[], ...values: Value[]) => void;
+
+/** Described in `src/connection.rs`. */
+export interface NativeConnection {
+  start(sql: string, names: string[] | null, values: Plain[], writes: boolean): Step;
+  answer(value: Plain, failed: boolean): Step;
+  rows(
+    expected: string,
+    add: AddRow,
+    into: unknown[],
+    most: number,
+    bigint: boolean,
+  ): number | string[];
+  stream(sql: string, names: string[] | null, values: Plain[]): Outcome<NativeStream | null>;
+  advance(stream: NativeStream): Outcome<true | null>;
+  describe(sql: string): Outcome<StatementInfo>;
+  define(definitions: NativeDefinition[]): void;
+  inTransaction(): boolean;
+  written(): number;
+  changes(place: number): number;
+  rowid(place: number): number | bigint;
+  numbers(): BigInt64Array;
+  close(): Outcome<null>;
+}
+
 interface Native {
+  openBlocking(options: NativeOpenOptions): Outcome<NativeNode>;
+  closeBlocking(node: NativeNode): Outcome<null>;
+  backupBlocking(node: NativeNode, path: string): Outcome<BackupSummary>;
+  loadBlocking(node: NativeNode, path: string): Outcome<BackupSummary>;
+  connect(node: NativeNode, options: Partial<NativeSessionOptions>): Outcome<NativeConnection>;
+  splitScript(script: string): string[];
   open(options: NativeOpenOptions, cancel: Cancel): Pending<NativeNode>;
   check(dir: string): Pending<CheckReport>;
   recoverLostQuorum(dir: string): Pending<Recovery>;
@@ -252,7 +308,21 @@ function platform(): string {
   return parts.join("-");
 }
 
+/** A bundler has put this code into a file of its own, beside which the library is not. */
+function isBundled(): boolean {
+  if (typeof __filename !== "string") return true;
+  // Some put the name that the file had in its place, below a root that is not there.
+  return !__filename.endsWith(join("dist", "native.js")) || !existsSync(__filename);
+}
+
 function load(): Native {
+  if (isBundled()) {
+    throw new Error(
+      "quorumlite has a native library and cannot be bundled: leave it out of the bundle (esbuild: " +
+        '--external:quorumlite; Next.js: serverExternalPackages: ["quorumlite"]; webpack: externals; ' +
+        "Vite: ssr.external)",
+    );
+  }
   const require = createRequire(__filename);
   const name = platform();
   const candidates = [
