@@ -82,8 +82,6 @@ struct Account {
     /// The most that was held at once while the last statement ran.
     most: [i64; KINDS.len()],
     refused: bool,
-    /// A piece was refused because its read has ended.
-    ended: bool,
     /// See [`STACK_LEFT`].
     stack_left: usize,
 }
@@ -95,7 +93,6 @@ impl Account {
         held: [0; KINDS.len()],
         most: [0; KINDS.len()],
         refused: false,
-        ended: false,
         stack_left: STACK_LEFT,
     };
 
@@ -221,25 +218,14 @@ pub(super) fn take(bytes: c_int) -> Option<u32> {
     ACCOUNTS.with_borrow_mut(|accounts| accounts.take(bytes))
 }
 
-/// Whether the statement that wants `bytes` belongs to a read that has ended; takes note of that.
+/// Whether the statement that wants `bytes` belongs to a read that has ended.
 #[cold]
 fn has_ended(bytes: c_int) -> bool {
     let runs = ACCOUNTS.with_borrow_mut(|accounts| {
         !accounts.granted && accounts.current().is_some_and(|account| !account.compiles)
     });
     // With nothing borrowed: the caller's code may be asked, and may read as well.
-    if !runs || Running::goes_on_after(u64::from(bytes.unsigned_abs()) / BYTES_PER_STEP) {
-        return false;
-    }
-    ACCOUNTS.with_borrow_mut(|accounts| {
-        accounts.current().into_iter().for_each(|account| account.ended = true);
-    });
-    true
-}
-
-/// Whether the statement of this thread was refused a piece because its read has ended.
-pub(super) fn was_ended() -> bool {
-    ACCOUNTS.with_borrow_mut(|accounts| accounts.current().is_some_and(|account| account.ended))
+    runs && !Running::goes_on_after(u64::from(bytes.unsigned_abs()) / BYTES_PER_STEP)
 }
 
 /// Gives a piece back to the account that it was taken from.
@@ -325,7 +311,7 @@ impl Allowance {
                     accounts.command = Account::new(false);
                 }
                 Open::Commands => {
-                    (accounts.command.refused, accounts.command.ended) = (false, false);
+                    accounts.command.refused = false;
                     accounts.command.most = accounts.command.held;
                 }
             }

@@ -12,7 +12,9 @@ use crate::sqlite::apply::bind::{BindError, bind};
 use crate::sqlite::apply::budget::{self, Budget};
 use crate::sqlite::apply::carried;
 use crate::sqlite::apply::compile::{self, compile, reload_schema, with_deep_stack};
-use crate::sqlite::apply::explain::{check_memory, explain, result_too_large, rowid_exhausted};
+use crate::sqlite::apply::explain::{
+    check_memory, check_whole, explain, result_too_large, rowid_exhausted,
+};
 use crate::sqlite::apply::foreign_keys;
 use crate::sqlite::apply::ordinary::is_ordinary;
 use crate::sqlite::apply::rowids::RowidWatch;
@@ -340,6 +342,7 @@ fn step_each(
 
     let mut cursor = prepared.raw_query();
     while let Some(row) = cursor.next().map_err(fail)? {
+        check_whole()?;
         // Stepping may have compiled the statement again, with other columns: count them now.
         let columns = row.as_ref().column_count();
         let mut line = Vec::with_capacity(columns);

@@ -9,6 +9,7 @@ use crate::sqlite::determinism::authorizer::{Role, UserStatement};
 use crate::sqlite::determinism::{clock_vfs, context, local_time};
 use crate::sqlite::error::{self, Failure};
 use crate::sqlite::read::catalog;
+use crate::sqlite::read::running::Running;
 use crate::sqlite::storage::disk_full;
 use crate::sqlite::{allocator, limits, memory};
 
@@ -17,8 +18,8 @@ pub(in crate::sqlite) fn explain(user: &UserStatement, error: rusqlite::Error) -
     if let Some(denial) = user.denial() {
         return Failure::Statement(denial);
     }
-    if memory::was_ended() {
-        return interrupted();
+    if let Err(ended) = check_whole() {
+        return ended;
     }
     match error::failure(error) {
         Failure::Node(e)
@@ -62,16 +63,21 @@ pub(in crate::sqlite) fn explain(user: &UserStatement, error: rusqlite::Error) -
 
 /// Fails a statement that was refused memory, though SQLite says nothing of it: it may have left something out.
 pub(super) fn check_memory() -> Result<(), Failure> {
+    check_whole()?;
     match memory::was_refused() {
-        _ if memory::was_ended() => Err(interrupted()),
         true if Budget::is_spent() => Err(Failure::Statement(too_long())),
         true => Err(Failure::Statement(too_much_memory())),
         false => Ok(()),
     }
 }
 
-fn interrupted() -> Failure {
-    error::failure(rusqlite::Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_INTERRUPT), None))
+/// Fails a statement whose read was cut short, whatever SQLite says of it.
+pub(super) fn check_whole() -> Result<(), Failure> {
+    if !Running::was_cut_short() {
+        return Ok(());
+    }
+    let interrupt = ffi::Error::new(ffi::SQLITE_INTERRUPT);
+    Err(error::failure(rusqlite::Error::SqliteFailure(interrupt, None)))
 }
 
 pub(super) fn result_too_large(role: Role) -> Error {

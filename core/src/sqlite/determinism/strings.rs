@@ -363,10 +363,7 @@ impl Reader<'_> {
                 character = (character << 6).wrapping_add(u32::from(next & 0x3f));
                 rest = after;
             }
-            if character < 0x80
-                || character & 0xffff_f800 == 0xd800
-                || character & 0xffff_fffe == 0xfffe
-            {
+            if character < 0x80 || character & 0xffff_f800 == 0xd800 {
                 character = 0xfffd;
             }
         }

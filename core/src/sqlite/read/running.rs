@@ -17,6 +17,8 @@ thread_local! {
     static RUNNING: RefCell<Option<Read>> = const { RefCell::new(None) };
     /// Steps since the last look.
     static STEPS: Cell<u64> = const { Cell::new(0) };
+    /// See [`Running::was_cut_short`].
+    static CUT_SHORT: Cell<bool> = const { Cell::new(false) };
 }
 
 struct Read {
@@ -30,6 +32,7 @@ struct Read {
 pub(crate) struct Running {
     /// The caller's code may be called while a read runs, and read as well.
     before: Option<Read>,
+    before_was_cut_short: bool,
 }
 
 enum Look {
@@ -39,10 +42,10 @@ enum Look {
 }
 
 impl Running {
-    pub(super) fn begin(deadline: Instant, cancel: &Cancel) -> Running {
+    pub(in crate::sqlite) fn begin(deadline: Instant, cancel: &Cancel) -> Running {
         let ask = cancel.asks().then(|| Instant::now() + ASK);
         let read = Read { deadline, cancel: cancel.clone(), ask };
-        Running { before: RUNNING.replace(Some(read)) }
+        Running { before: RUNNING.replace(Some(read)), before_was_cut_short: CUT_SHORT.take() }
     }
 
     /// Sets another deadline.
@@ -76,7 +79,16 @@ impl Running {
         let steps = STEPS.get().saturating_add(steps);
         let is_due = steps >= STEPS_PER_LOOK;
         STEPS.set(if is_due { 0 } else { steps });
-        !(is_due && Running::is_over())
+        if is_due && Running::is_over() {
+            CUT_SHORT.set(true);
+        }
+        !CUT_SHORT.get()
+    }
+
+    /// Whether the read of this thread was told within an instruction that it does not go on. SQLite passes over some
+    /// failures there, and goes on with less: whatever it answers afterwards counts for nothing.
+    pub(in crate::sqlite) fn was_cut_short() -> bool {
+        CUT_SHORT.get()
     }
 
     fn is_over() -> bool {
@@ -94,6 +106,7 @@ impl Running {
 impl Drop for Running {
     fn drop(&mut self) {
         RUNNING.replace(self.before.take());
+        CUT_SHORT.set(self.before_was_cut_short);
     }
 }
 

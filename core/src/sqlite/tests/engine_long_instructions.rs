@@ -9,6 +9,7 @@ use super::*;
 use crate::cancel::Cancel;
 use crate::params;
 use crate::sqlite::read::readers::Readers;
+use crate::sqlite::read::running::Running;
 
 const SNIPPET: &str = "SELECT snippet(f, 0, '[', ']', '', 8) FROM f('a')";
 
@@ -65,6 +66,28 @@ fn a_read_ends_within_a_long_instruction() {
     let rows =
         readers.query(&"SELECT length(body || body) FROM f".into(), after(60_000)).unwrap().0;
     assert_eq!(rows.into_values(), [[Value::Integer(8_000_000)]]);
+}
+
+/// FTS5 passes over it where the first of its questions fails, and takes the document for one without hits.
+#[test]
+fn a_read_that_is_cut_short_gives_no_answer() {
+    let engine = Engine::new();
+    engine.run("CREATE VIRTUAL TABLE f USING fts5(body)");
+    let body = format!("{}the needle is here", "x ".repeat(1000));
+    engine.run(Statement::new("INSERT INTO f VALUES (?)", params![body]));
+    let (reader, ended) = (engine.reader(), Cancel::new());
+    ended.cancel();
+    let sql = "SELECT snippet(f, 0, '[', ']', '', 4) FROM f('needle')";
+    // So that the look at the end of the read comes at each place in turn.
+    for steps in (15_000..20_000).step_by(25) {
+        assert!(Running::goes_on_after(u64::MAX), "there is no read");
+        assert!(Running::goes_on_after(steps));
+        let _running = Running::begin(after(60_000), &ended);
+        match execute::read(&reader, &sql.into()) {
+            Ok(rows) => assert_eq!(rows.into_values(), [[text("the [needle] is here")]]),
+            Err(failure) => assert_eq!(failure.into_error().code(), "SQLITE_INTERRUPT"),
+        }
+    }
 }
 
 #[test]

@@ -36,6 +36,8 @@ impl Random {
             "é".as_bytes(),
             "€".as_bytes(),
             "😀".as_bytes(),
+            "\u{fffd}".as_bytes(),
+            "\u{ffff}".as_bytes(),
             b"\xc3",
             b"\xa9",
             b"\xf0\x9f",
@@ -95,6 +97,12 @@ fn string_functions_answer_as_sqlites_own() {
         let ours = if i % 4 == 0 { reader } else { writer };
         assert_eq!(answer(ours, &sql), answer(&theirs, &sql), "{i}: {call}");
     }
+}
+
+#[test]
+fn what_is_no_character_in_unicode_is_one_for_like() {
+    let sql = "SELECT char(65535) LIKE char(65533) OR char(65534) GLOB char(65535)";
+    assert_eq!(Engine::new().one(sql), Value::Integer(0));
 }
 
 #[test]
