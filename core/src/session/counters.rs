@@ -3,7 +3,7 @@
 //! Within a transaction each number that somebody has looked at must be the same when it commits. So none is looked
 //! at here before somebody asks for it.
 
-use crate::sqlite::{Counted, mentions, tokens};
+use crate::sqlite::{Counted, identifier, mentions, tokens};
 use crate::statement::Statement;
 use crate::transaction::TransactionResult;
 
@@ -47,11 +47,11 @@ impl Counters {
         if !mentions(sql, "changes") {
             return Replaced::default();
         }
-        let number = |name: &str| match name {
-            _ if name.eq_ignore_ascii_case("total_changes") => Some(self.total_changes()),
-            _ if name.eq_ignore_ascii_case("changes") && self.open.is_empty() => {
-                Some(self.changes())
-            }
+        // Not where the transaction's own last write has succeeded: what SQL finds out by itself is no reason for a conflict.
+        let is_settled = self.open.last().is_none_or(TransactionResult::is_settled);
+        let number = |token: &str| match &*name_in(token) {
+            "total_changes" => Some(self.total_changes()),
+            "changes" if is_settled => Some(self.changes()),
             _ => None,
         };
         let at = |token: &str| token.as_ptr().addr() - sql.as_ptr().addr();
@@ -81,13 +81,15 @@ impl Counters {
     /// Those that `sql` names; the others are 0.
     pub(super) fn named_in(&self, sql: &str) -> Counted {
         let mut counted = Counted::default();
+        if !mentions(sql, "changes") && !mentions(sql, "last_insert_rowid") {
+            return counted;
+        }
         for token in tokens(sql) {
-            if token.eq_ignore_ascii_case("last_insert_rowid") {
-                counted.last_insert_rowid = self.last_insert_rowid();
-            } else if token.eq_ignore_ascii_case("changes") {
-                counted.changes = self.changes();
-            } else if token.eq_ignore_ascii_case("total_changes") {
-                counted.total_changes = self.total_changes();
+            match &*name_in(token) {
+                "last_insert_rowid" => counted.last_insert_rowid = self.last_insert_rowid(),
+                "changes" => counted.changes = self.changes(),
+                "total_changes" => counted.total_changes = self.total_changes(),
+                _ => {}
             }
         }
         counted
@@ -106,6 +108,11 @@ impl Counters {
         let open: u64 = self.open.iter().map(TransactionResult::rows_affected).sum();
         self.settled.total_changes + open
     }
+}
+
+/// The name of a function that `token` may stand for, in lower case; empty where it is none.
+fn name_in(token: &str) -> String {
+    identifier(token).filter(|_| !token.starts_with('\'')).unwrap_or_default().to_ascii_lowercase()
 }
 
 /// What [`Counters::put_into`] has put into a statement, each with the call that stood there.

@@ -21,7 +21,7 @@ use crate::node::{Node, ReadOptions, STREAM_IDLE, WriteOptions};
 use crate::row_stream::RowStream;
 use crate::sqlite::{
     Counted, DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, StatementInfo, first_statement,
-    last_insert_rowid_is, tokens,
+    last_insert_rowid_is, mentions,
 };
 use crate::statement::{Params, Rows, Statement};
 use crate::sync::Mutex;
@@ -417,8 +417,7 @@ impl Session {
             let State { open, settings, .. } = state;
             let mut results = match open {
                 None => {
-                    let asks =
-                        |s: &Statement| tokens(&s.sql).any(|t| t.eq_ignore_ascii_case(LAST_ROWID));
+                    let asks = |s: &Statement| mentions(&s.sql, "last_insert_rowid");
                     let before = self.before(settings, statements.iter().any(asks));
                     let written = self.write_alone(before, statements, &callbacks).await;
                     let written = written.map_err(failed)?;
@@ -595,8 +594,6 @@ impl State {
         self.open.as_ref().map_or(Ok(()), |open| open.transaction.check())
     }
 }
-
-const LAST_ROWID: &str = "last_insert_rowid";
 
 fn no_result() -> Error {
     Error::new(ErrorKind::Corruption, "MALFORMED_MESSAGE", "a statement without a result")

@@ -41,6 +41,11 @@ impl TransactionResult {
         TransactionResult { rows, numbers: self.numbers.clone() }
     }
 
+    /// Whether its numbers hold whatever comes of a commit.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.numbers.committed.get().is_some()
+    }
+
     /// Gives each column of its rows the name that `rename` makes of the one that it has.
     pub(crate) fn rename_columns(&mut self, rename: impl Fn(&str) -> String) {
         let rows = std::mem::take(&mut self.rows);

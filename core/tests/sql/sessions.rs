@@ -165,7 +165,16 @@ async fn counters_are_read_beside_tables_within_a_transaction() {
     }
     run(&session, &["INSERT INTO t VALUES (total_changes())", "COMMIT"]).await;
     assert_eq!(one(&session, "SELECT max(v) FROM t").await, 5.into());
-    run(&session, &["CREATE VIEW counted AS SELECT changes() AS n"]).await;
+    let quoted = r#"SELECT "changes"() || [total_changes]() || `last_insert_rowid`()"#;
+    assert_eq!(one(&session, quoted).await, "162".into());
+    // What has failed is taken back whole.
+    run(&session, &["CREATE UNIQUE INDEX one_each ON t(v)", "BEGIN"]).await;
+    session
+        .execute("INSERT OR FAIL INTO t VALUES (7), (8), (1)", ())
+        .await
+        .expect_err("it is there");
+    assert_eq!(one(&session, "SELECT changes() FROM t LIMIT 1").await, 0.into());
+    run(&session, &["COMMIT", "CREATE VIEW counted AS SELECT changes() AS n"]).await;
     let kept = one(&session, "SELECT sql FROM sqlite_schema WHERE name = 'counted'").await;
     assert_eq!(kept, "CREATE VIEW counted AS SELECT changes() AS n".into());
 }

@@ -36,6 +36,8 @@ use crate::statement::Statement;
 
 /// Statements of which is remembered what they touch: few enough that all of them are still compiled.
 const REMEMBERED: usize = 128;
+/// A write that has changed more rows is not brief, whatever its program.
+const FEW: u64 = 100;
 
 /// What came of a statement.
 #[derive(Debug)]
@@ -277,7 +279,9 @@ impl Trial {
             let cached = usize::try_from(cached.map_err(Failure::Node)?).unwrap_or_default();
             self.changed.set(cached.saturating_sub(TRIAL_CACHE << 10));
         }
+        let changes = self.conn.changes();
         let tables = self.tables(&statement.sql, gathering.end());
+        self.restore_changes(changes).map_err(Failure::Node)?;
         if influence == Influence::Masked {
             compile::forget_all(&self.conn)?;
         }
@@ -325,6 +329,17 @@ impl Trial {
         internal::run(&self.conn, RELEASE_SAVEPOINT)
     }
 
+    /// Makes `changes()` say `changes` again, after the EXPLAIN of a write has set it to 0. There is no call for that;
+    /// the row that is written so often goes with the transaction, like everything on trial.
+    fn restore_changes(&self, changes: u64) -> Result<()> {
+        const COUNT: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ?) \
+                             REPLACE INTO _quorumlite_meta SELECT 'changes', i FROM n";
+        if self.conn.changes() == changes {
+            return Ok(());
+        }
+        internal::with(&self.conn, COUNT, |count| count.execute([changes.cast_signed()])).map(drop)
+    }
+
     fn tables(&mut self, sql: &str, compiled: Option<Tables>) -> Arc<Tables> {
         if let Some(tables) = compiled {
             if self.touched.len() >= REMEMBERED {
@@ -336,8 +351,11 @@ impl Trial {
             return tables;
         }
         let Some(known) = self.touched.get_mut(sql) else { return Arc::default() };
-        let is_brief =
-            || sql.len() <= SMALL && Program::of(&self.conn, sql).is_some_and(|p| p.is_brief);
+        let is_brief = || {
+            sql.len() <= SMALL
+                && (self.conn.changes() <= FEW || is_query(sql))
+                && Program::of(&self.conn, sql).is_some_and(|program| program.is_brief)
+        };
         known.is_brief.get_or_insert_with(is_brief);
         known.tables.clone()
     }

@@ -58,3 +58,19 @@ async fn neither_does_one_instruction_that_takes_long() {
     }
     node.close().await.unwrap();
 }
+
+/// Whether a statement ends at once is looked at when it comes for the second time.
+#[tokio::test(flavor = "multi_thread")]
+async fn to_look_at_a_write_leaves_its_changes_as_they_are() {
+    let (_dir, node) = alone(&["CREATE TABLE t(v)", "INSERT INTO t VALUES (0), (0), (0)"]).await;
+    let transaction = begin(&node);
+    for _ in 0..4 {
+        write(&transaction, "UPDATE t SET v = v + 1").await;
+        assert_eq!(
+            integer(&transaction.query("SELECT changes() FROM t LIMIT 1", ()).await.unwrap()),
+            3
+        );
+    }
+    transaction.commit().await.unwrap();
+    node.close().await.unwrap();
+}
