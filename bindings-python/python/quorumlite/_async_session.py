@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
     from ._quorumlite import NativeSession, TransactionResult
     from ._types import Params, Statement
+    from .aio import AsyncNode
 
 
 @final
@@ -23,17 +24,20 @@ class AsyncSession:
     Cancelling a statement of an open transaction rolls that back; the next statement says so.
     """
 
-    __slots__ = ("_native",)
+    __slots__ = ("_native", "_node")
 
     _native: NativeSession
+    # A node that is collected closes.
+    _node: AsyncNode
 
     def __init__(self) -> None:
         raise TypeError("an AsyncSession is made by node.session()")
 
     @classmethod
-    def _of(cls, native: NativeSession) -> Self:
+    def _of(cls, native: NativeSession, node: AsyncNode) -> Self:
         session = object.__new__(cls)
         session._native = native
+        session._node = node
         return session
 
     async def execute(self, sql: str, params: Params = None) -> TransactionResult:

@@ -508,7 +508,7 @@ class Node:
             after: Everything that it reads includes this log index: ``index`` of another session.
         """
         return Session._of(
-            self._native.session(consistency, timeout, idle_timeout, total_timeout, after)
+            self._native.session(consistency, timeout, idle_timeout, total_timeout, after), self
         )
 
     def execute_script(self, script: str, *, timeout: float | None = None) -> ScriptSummary:

@@ -11,6 +11,7 @@ from ._record import Record
 if TYPE_CHECKING:
     from typing_extensions import Self
 
+    from ._node import Node
     from ._quorumlite import NativeSession, TransactionResult
     from ._types import Params, Statement
 
@@ -75,17 +76,20 @@ class Session:
     too. One statement runs at a time. Closing it rolls back.
     """
 
-    __slots__ = ("_native",)
+    __slots__ = ("_native", "_node")
 
     _native: NativeSession
+    # A node that is collected closes.
+    _node: Node
 
     def __init__(self) -> None:
         raise TypeError("a Session is made by node.session()")
 
     @classmethod
-    def _of(cls, native: NativeSession) -> Self:
+    def _of(cls, native: NativeSession, node: Node) -> Self:
         session = object.__new__(cls)
         session._native = native
+        session._node = node
         return session
 
     def execute(self, sql: str, params: Params = None) -> TransactionResult:

@@ -589,7 +589,7 @@ class AsyncNode:
     ) -> AsyncSession:
         """Open a session, for ``async with``; see ``quorumlite.Node.session``."""
         return AsyncSession._of(
-            self._native.session(consistency, timeout, idle_timeout, total_timeout, after)
+            self._native.session(consistency, timeout, idle_timeout, total_timeout, after), self
         )
 
     async def execute_script(self, script: str, *, timeout: float | None = None) -> ScriptSummary:

@@ -122,13 +122,14 @@ impl Session {
         statement: &Statement,
         cancel: Cancel,
     ) -> Result<Option<TransactionResult>> {
-        // Kept to the end: one statement at a time.
         let Ok(state) = self.inner.state.try_lock() else { return Ok(None) };
         let callbacks = self.callbacks();
         if !self.is_for_node(&state, &statement.sql) || callbacks.watches() || self.is_behind()? {
             return Ok(None);
         }
-        let read = self.read_options(cancel);
+        // The read needs nothing more of the session, and what `cancel` asks on this thread may use that.
+        drop(state);
+        let read = self.read_options(Cancel::child([&cancel, &self.inner.closing]));
         match self.inner.node.query_now(statement, &read) {
             Err(error) if callbacks.missed_by(&error).is_some() => Ok(None),
             rows => Ok(rows?.map(TransactionResult::of_rows)),

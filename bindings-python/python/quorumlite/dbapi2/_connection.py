@@ -114,7 +114,8 @@ class Connection:
         idle, total = (options.pop(name, None) for name in ("idle_timeout", "total_timeout"))
         try:
             self._node, self._owned, read_only = open_database(database, uri, options)
-            self._session = Session._of(self._node._native.session(None, None, idle, total, 0))
+            native = self._node._native.session(None, None, idle, total, 0)
+            self._session = Session._of(native, self._node)
         except errors.Error as error:
             raise translated(error) from None
         self._callbacks = Callbacks(self._node._native, self._session._native)
