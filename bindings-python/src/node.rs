@@ -59,9 +59,9 @@ impl Handle {
     fn closing(&self) -> Option<impl Future<Output = Outcome> + Send + use<>> {
         let _closed = lock(&self.node).take();
         let (process, key) = (self.process, self.key);
-        let node = process.remembered(key)?;
+        let closing = process.remembered(key)?.close();
         Some(async move {
-            let result = node.close().await;
+            let result = closing.await;
             process.forget(key);
             result.map(|()| Success::Done).map_err(Failure::from)
         })

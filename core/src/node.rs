@@ -14,12 +14,13 @@ use crate::cluster::{ClusterCore, Registry, Slot, canonical};
 use crate::config::{Config, Consistency};
 use crate::error::{Error, ErrorKind, Result};
 use crate::host::floats::StandardFloats;
-use crate::host::memory_folder::MemoryFolder;
+use crate::host::memory_folder::{Claim, MemoryFolder};
 use crate::host::{blocking, descriptors};
 use crate::row_stream::RowStream;
 use crate::sqlite::{Key, Pace};
 use crate::statement::{ExecuteResult, Params, Rows, Statement};
 use crate::status::ContentHash;
+use crate::sync::Mutex;
 use crate::transaction::Unwatched;
 use crate::write_queue::WriteQueue;
 
@@ -69,6 +70,8 @@ pub struct Node {
 struct Handle {
     core: Arc<ClusterCore>,
     slot: Slot,
+    /// Of a node in memory, until closing is asked for.
+    memory: Mutex<Option<Arc<Claim>>>,
     /// The highest index that this handle has written or read.
     session: Arc<AtomicU64>,
     queue: Arc<WriteQueue>,
@@ -132,7 +135,7 @@ impl Node {
         }
         let memory = MemoryFolder::named(config.dir())?;
         let config = match &memory {
-            Some(folder) => config.in_memory(folder.path()),
+            Some(claim) => config.in_memory(claim.0.path()),
             None => {
                 // Once for all: a link on the way may be switched.
                 let dir = canonical(config.dir())?;
@@ -164,6 +167,7 @@ impl Node {
             handle: Arc::new(Handle {
                 core,
                 slot,
+                memory: Mutex::new(memory),
                 session: Arc::new(AtomicU64::new(session)),
                 queue: Arc::default(),
                 unwatched: Unwatched::default(),
@@ -595,20 +599,23 @@ impl Node {
     /// # Errors
     /// `Timeout` (`QUEUE_NOT_WRITTEN`): the node is closed, but some of the enqueued writes were not written in
     /// time. Said once.
-    pub fn close(&self) -> impl Future<Output = Result<()>> + Send {
+    pub fn close(&self) -> impl Future<Output = Result<()>> + Send + use<> {
+        // At once: who opens the name next must not find the old content because closing had not begun yet.
+        drop(self.handle.memory.lock().take());
+        let handle = self.handle.clone();
         boxed(async move {
-            if !self.handle.closed.swap(true, Ordering::AcqRel) {
+            if !handle.closed.swap(true, Ordering::AcqRel) {
                 // Also where the task is dropped, with its runtime.
-                let ended = self.handle.ended.clone().drop_guard();
-                let handle = self.handle.clone();
-                self.handle.runtime.spawn(async move {
-                    handle.close().await;
-                    drop(handle);
+                let ended = handle.ended.clone().drop_guard();
+                let closing = handle.clone();
+                handle.runtime.spawn(async move {
+                    closing.close().await;
+                    drop(closing);
                     drop(ended);
                 });
             }
-            self.handle.ended.cancelled().await;
-            self.handle.queue.take_loss().map_or(Ok(()), Err)
+            handle.ended.cancelled().await;
+            handle.queue.take_loss().map_or(Ok(()), Err)
         })
     }
 }

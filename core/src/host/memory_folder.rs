@@ -20,7 +20,7 @@ const ROOT: &str = "/dev/null/:memory:/";
 /// Those that are there, by their numbers.
 static OPEN: Mutex<BTreeMap<u64, Weak<MemoryFolder>>> = Mutex::new(BTreeMap::new());
 /// Those that have a name, by the process that has given it: a child shares none with its parent.
-static NAMED: Mutex<BTreeMap<(u32, String), Weak<MemoryFolder>>> = Mutex::new(BTreeMap::new());
+static NAMED: Mutex<BTreeMap<(u32, String), Weak<Claim>>> = Mutex::new(BTreeMap::new());
 
 /// See the module's documentation. Its files go with it, each once nobody has it open.
 pub(crate) struct MemoryFolder {
@@ -29,6 +29,9 @@ pub(crate) struct MemoryFolder {
     files: Mutex<BTreeMap<PathBuf, Arc<MemoryFile>>>,
 }
 
+/// A name leads to a folder as long as somebody holds this. The folder itself lives longer, while its node closes.
+pub(crate) struct Claim(pub(crate) Arc<MemoryFolder>);
+
 impl MemoryFolder {
     /// The directory that `dir` stands for, if it is one of the names that SQLite has for databases in memory
     /// (<https://www.sqlite.org/inmemorydb.html>): `:memory:`, or `file:name?mode=memory&cache=shared` for one that all
@@ -36,18 +39,18 @@ impl MemoryFolder {
     ///
     /// # Errors
     /// As [`MemoryFolder::new`].
-    pub(crate) fn named(dir: &Path) -> Result<Option<Arc<MemoryFolder>>> {
+    pub(crate) fn named(dir: &Path) -> Result<Option<Arc<Claim>>> {
         let Some(name) = Name::of(dir) else { return Ok(None) };
-        let new = MemoryFolder::new()?;
+        let new = Arc::new(Claim(MemoryFolder::new()?));
         let Name::Shared(name) = name else { return Ok(Some(new)) };
         // A child that was forked in between would wait for the list for ever.
         let _whole = Whole::new();
         let mut named = NAMED.lock();
-        named.retain(|_, folder| folder.strong_count() > 0);
+        named.retain(|_, claim| claim.strong_count() > 0);
         let known = named.entry((std::process::id(), name)).or_default();
-        let folder = known.upgrade().unwrap_or(new);
-        *known = Arc::downgrade(&folder);
-        Ok(Some(folder))
+        let claim = known.upgrade().unwrap_or(new);
+        *known = Arc::downgrade(&claim);
+        Ok(Some(claim))
     }
 
     /// An empty one.

@@ -64,6 +64,14 @@ async fn only_those_with_a_name_share_a_node_and_it_goes_with_the_last() {
 }
 
 #[tokio::test]
+async fn a_name_is_free_as_soon_as_its_last_handle_is_dropped() {
+    for _ in 0..20 {
+        let node = open("file:dropped?mode=memory&cache=shared").await;
+        run(&node, "CREATE TABLE t(a)").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_in_memory_is_no_member_of_a_cluster() {
     let (memory, address) = (|| Config::new(":memory:"), free_address());
     for config in [
