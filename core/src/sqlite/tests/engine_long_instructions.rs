@@ -73,13 +73,13 @@ fn a_read_ends_within_a_long_instruction() {
 fn a_read_that_is_cut_short_gives_no_answer() {
     let engine = Engine::new();
     engine.run("CREATE VIRTUAL TABLE f USING fts5(body)");
-    let body = format!("{}the needle is here", "x ".repeat(1000));
+    let body = format!("{}the needle is here", "x ".repeat(200));
     engine.run(Statement::new("INSERT INTO f VALUES (?)", params![body]));
     let (reader, ended) = (engine.reader(), Cancel::new());
     ended.cancel();
     let sql = "SELECT snippet(f, 0, '[', ']', '', 4) FROM f('needle')";
     // So that the look at the end of the read comes at each place in turn.
-    for steps in (15_000..20_000).step_by(25) {
+    for steps in 19_000..20_000 {
         assert!(Running::goes_on_after(u64::MAX), "there is no read");
         assert!(Running::goes_on_after(steps));
         let _running = Running::begin(after(60_000), &ended);
@@ -146,7 +146,14 @@ fn a_write_pays_for_its_excerpts() {
     Budget::pretend(Some(budget::DEFAULT_STEPS / 8));
     // Of the function that ranks nobody asks the authorizer.
     let rank = "SELECT rank FROM f('a') WHERE rank MATCH 'snippet(0, ''['', '']'', '''', 8)'";
-    for query in [SNIPPET, rank] {
+    let highlight = "SELECT length(highlight(f, 0, '[', ']')) FROM f('a')";
+    engine.run("CREATE VIRTUAL TABLE g USING fts5(title, body UNINDEXED)");
+    engine.run("INSERT INTO g SELECT 'x', body FROM f");
+    let unindexed = &format!(
+        "SELECT length(snippet(g, -1, '', '', '', 1)) FROM g('x') CROSS JOIN json_each('{:?}')",
+        [0; 100]
+    );
+    for query in [SNIPPET, rank, highlight, unindexed] {
         let error = engine.refused(format!("INSERT INTO log {query}").as_str());
         assert_eq!(error.code(), "SQL_TOO_LONG", "{query}: {error}");
     }
