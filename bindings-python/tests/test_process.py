@@ -136,6 +136,39 @@ def test_nobody_waits_for_a_node_whose_descriptors_were_closed(run_python: RunPy
     assert (done.returncode, done.stdout) == (0, "INTERNAL_DESCRIPTORS\n" * 3), done.stderr
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="asks /proc")
+def test_a_statement_without_room_for_its_stack_fails_alone(run_python: RunPython) -> None:
+    said = check(
+        run_python(
+            """
+            import resource, quorumlite
+
+            with quorumlite.open(":memory:") as node, open("/proc/self/statm") as sizes:
+                node.execute("CREATE TABLE t(a)")
+                taken = int(sizes.read().split()[0]) * resource.getpagesize()
+                before = resource.getrlimit(resource.RLIMIT_AS)
+                resource.setrlimit(resource.RLIMIT_AS, (taken + (100 << 20), before[1]))
+                try:
+                    node.execute("INSERT INTO t VALUES (1)")
+                except quorumlite.Error as error:
+                    print(error.code, "ulimit -v" in str(error))
+                resource.setrlimit(resource.RLIMIT_AS, before)
+                print(node.execute("INSERT INTO t VALUES (1)").last_insert_rowid)
+            """
+        )
+    )
+    assert said == "SQLITE_NOMEM True\n1\n"
+
+
+def test_a_session_keeps_its_node(run_python: RunPython) -> None:
+    code = """
+        import quorumlite
+        session = quorumlite.open(":memory:").session()
+        print(session.execute("SELECT 7").rows[0][0])
+        """
+    assert check(run_python(code)) == "7\n"
+
+
 def test_a_blocked_signal_stays_blocked(run_python: RunPython) -> None:
     """None of our threads takes a signal that the application has put off."""
     said = check(

@@ -229,6 +229,27 @@ def test_a_signal_may_close_the_node_in_the_middle_of_a_read(tmp_path: Path) -> 
     assert quorumlite.check(tmp_path / "n").ok
 
 
+@pytest.mark.skipif(sys.platform == "win32", reason="signals are sent differently there")
+def test_a_signal_may_use_and_close_the_session_in_the_middle_of_its_read() -> None:
+    answers = []
+
+    def handle(*_: object) -> None:
+        answers.append(session.execute("SELECT 7").rows[0][0])
+        session.close()
+
+    before = signal.signal(signal.SIGALRM, handle)
+    try:
+        with quorumlite.open(":memory:") as node:
+            session = node.session(timeout=HANG)
+            signal.setitimer(signal.ITIMER_REAL, 0.1)
+            with pytest.raises(quorumlite.Error) as e:
+                session.execute(ENDLESS)
+    finally:
+        signal.signal(signal.SIGALRM, before)
+    assert answers == [7]
+    assert e.value.code in ("CANCELLED", "CLOSED")
+
+
 def test_reads_that_are_cancelled_give_their_places_up(tmp_path: Path) -> None:
     async def main() -> None:
         async with await aio.open(tmp_path / "n") as node:

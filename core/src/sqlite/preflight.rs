@@ -252,7 +252,8 @@ impl Database {
                 let begun = threads::processor_time();
                 let code = compile(connection, sql, Bound::after(begun));
                 (code, threads::processor_time().saturating_sub(begun))
-            });
+            })
+            .map_err(error::internal)?;
             // SQLite does not ask everywhere whether it is to end, and then gives other codes too.
             if code.is_none() || took >= COMPILE_TIME {
                 return Err(compile::too_complex());

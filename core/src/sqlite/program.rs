@@ -56,7 +56,7 @@ impl Program {
             return Ok(None);
         }
         let _bounds = (Budget::free(), Allowance::compiling());
-        let mut explained = with_deep_stack(|| conn.prepare(&format!("EXPLAIN {sql}")))?;
+        let mut explained = with_deep_stack(|| conn.prepare(&format!("EXPLAIN {sql}")))??;
         let mut instructions = explained.raw_query();
         let mut program = Program { is_brief: true, ..Program::default() };
         let mut count = 0;

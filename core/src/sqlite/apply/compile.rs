@@ -72,8 +72,26 @@ pub(in crate::sqlite) fn compile<'conn>(
 pub(crate) const DEEP_STACK: usize = 128 << 20;
 
 /// Runs `work` with that.
-pub(in crate::sqlite) fn with_deep_stack<T>(work: impl FnOnce() -> T) -> T {
-    stacker::maybe_grow(DEEP_STACK * 3 / 4, DEEP_STACK, work)
+///
+/// # Errors
+/// The process has no room for it among its addresses.
+pub(in crate::sqlite) fn with_deep_stack<T>(work: impl FnOnce() -> T) -> rusqlite::Result<T> {
+    if stacker::remaining_stack().is_some_and(|left| left >= DEEP_STACK * 3 / 4) {
+        return Ok(work());
+    }
+    // stacker would panic. Nothing of this is touched.
+    let mut room = Vec::<u8>::new();
+    if room.try_reserve_exact(DEEP_STACK + (1 << 20)).is_err() {
+        let message = format!(
+            "the process has no {} MiB of address space left, which compiling a statement may need for its stack: \
+             raise its limit (ulimit -v)",
+            DEEP_STACK >> 20
+        );
+        let code = rusqlite::ffi::Error::new(rusqlite::ffi::SQLITE_NOMEM);
+        return Err(rusqlite::Error::SqliteFailure(code, Some(message)));
+    }
+    drop(std::hint::black_box(room));
+    Ok(stacker::grow(DEEP_STACK, work))
 }
 
 /// Notices that another connection changed the schema. A SELECT does so by itself; a PRAGMA or EXPLAIN

@@ -26,13 +26,13 @@ use crate::sqlite::determinism::{
     shadow,
 };
 pub(crate) use crate::sqlite::error::Failure;
-use crate::sqlite::internal;
 use crate::sqlite::memory::{self, Allowance};
 use crate::sqlite::read::catalog;
 use crate::sqlite::storage::disk_full;
 #[cfg(unix)]
 use crate::sqlite::storage::temporary::TemporaryFiles;
 use crate::sqlite::text::{after_blanks, first_keyword, only_statement, tokens, trim};
+use crate::sqlite::{error, internal};
 use crate::statement::{DeclaredTypes, Rows, Statement};
 use crate::value::Value;
 
@@ -163,7 +163,7 @@ pub(in crate::sqlite) fn read(conn: &Connection, statement: &Statement) -> Resul
     }
     let read = || step_all(conn, statement, Role::Reader, RESULT_LIMIT).map(|(rows, _)| rows);
     if first_keyword(&statement.sql).eq_ignore_ascii_case("EXPLAIN") {
-        return with_deep_stack(read);
+        return with_deep_stack(read).map_err(error::failure)?;
     }
     // What SQLite needs at most follows from its limits on depth.
     with_stack(read)
@@ -316,7 +316,8 @@ fn step_each(
             // A statement from this node's cache may no longer compile, and another node, without
             // it in its cache, would say so instead.
             prepared.discard();
-            with_deep_stack(|| compile(conn, sql, role, &user).map(drop))?;
+            with_deep_stack(|| compile(conn, sql, role, &user).map(drop))
+                .map_err(error::failure)??;
             return Err(Failure::Statement(error));
         }
         Err(BindError::Sqlite(error)) => return Err(fail(error)),

@@ -22,7 +22,7 @@ use crate::sqlite::determinism::context::{self, CommandContext};
 use crate::sqlite::determinism::refusals;
 use crate::sqlite::determinism::tables::{Gathering, Tables};
 use crate::sqlite::determinism::{analyze, full_text};
-use crate::sqlite::error::Failure;
+use crate::sqlite::error::{self, Failure};
 use crate::sqlite::internal;
 use crate::sqlite::overlay::changed::Changed;
 use crate::sqlite::overlay::vfs;
@@ -211,7 +211,7 @@ impl Trial {
         if is_compiled || is_brief {
             execute::with_stack(run)
         } else {
-            compile::with_deep_stack(run)
+            compile::with_deep_stack(run).map_err(error::failure)?
         }
     }
 

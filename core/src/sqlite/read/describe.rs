@@ -9,7 +9,7 @@ use crate::sqlite::apply::compile::{reload_schema, with_deep_stack};
 use crate::sqlite::apply::explain::explain;
 use crate::sqlite::apply::foreign_keys;
 use crate::sqlite::determinism::authorizer::{Role, UserStatement};
-use crate::sqlite::error::Failure;
+use crate::sqlite::error::{self, Failure};
 use crate::sqlite::memory::Allowance;
 use crate::sqlite::read::calling::{Calling, Purpose};
 use crate::sqlite::read::catalog;
@@ -117,4 +117,5 @@ fn compile(conn: &Connection, sql: &str, role: Role) -> Result<StatementInfo, Fa
             tail: tail.to_string(),
         })
     })
+    .map_err(error::failure)?
 }

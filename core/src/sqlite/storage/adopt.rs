@@ -86,6 +86,7 @@ pub(crate) fn content(dir: &Path, file: &Path, main: &Path, cancel: &Cancel) -> 
             check(conn, file)
         })
     })
+    .map_err(error::internal)?
 }
 
 /// What the schema declares, to be made in this order.

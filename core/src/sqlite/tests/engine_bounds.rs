@@ -531,7 +531,7 @@ fn a_chain_of_deep_tables_does_not_overflow_the_stack() {
     for sql in [chained.as_str(), "SELECT * FROM v119"] {
         assert_eq!(read_error(&engine, sql).code(), "SQL_TOO_COMPLEX");
         let write = format!("INSERT INTO t {sql}");
-        let written = compile::with_deep_stack(|| engine.refused(write.as_str()));
+        let written = compile::with_deep_stack(|| engine.refused(write.as_str())).unwrap();
         assert_eq!(written.code(), "SQLITE_ERROR", "{written}");
     }
 }
