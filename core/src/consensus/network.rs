@@ -10,7 +10,7 @@ use futures_util::{Stream, StreamExt};
 use openraft::OptionalSend;
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, VoteRequest,
     VoteResponse,
@@ -38,6 +38,10 @@ const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// again from nothing, and on a link that is too slow for it would do so for ever. A link of 64 kbit/s carries 8000,
 /// with what TCP and TLS add.
 const SLOWEST_LINK: u64 = 7000;
+
+/// The first and the longest pause before entries are sent again that a follower has not taken.
+const FIRST_PAUSE: Duration = Duration::from_millis(50);
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// How long so many bytes may be on their way.
 pub(crate) fn time_on_the_way(bytes: usize) -> Duration {
@@ -303,6 +307,19 @@ where
 
 impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     type SnapshotData = SnapshotData;
+
+    /// While there is no connection the transport makes the pauses, and ends them when the follower is back. Raft's own
+    /// cannot be ended.
+    fn backoff(&self) -> Option<Backoff> {
+        let (client, address) = (self.client.clone(), self.address());
+        let mut pause = FIRST_PAUSE / 2;
+        let next = move || {
+            let is_refusing = client.is_connected(&address, Lane::Data);
+            pause = if is_refusing { LONGEST_PAUSE.min(pause * 2) } else { FIRST_PAUSE };
+            pause
+        };
+        (self.lane == Lane::Data).then(|| Backoff::new(std::iter::repeat_with(next)))
+    }
 
     async fn append_entries(
         &mut self,

@@ -52,6 +52,8 @@ struct SlotState {
     failures: u32,
     /// Why the last of them failed.
     last_error: Option<Error>,
+    /// Ends the pause before the current attempt.
+    hurry: CancellationToken,
 }
 
 #[derive(Default)]
@@ -205,6 +207,16 @@ impl Client {
         })
     }
 
+    /// Who lives at `address` has shown that he is there: what has failed before is no reason to wait any more.
+    pub(crate) fn is_back(&self, address: &str) {
+        let slots = self.pool.slots.lock();
+        for (_, slot) in slots.iter().filter(|((known, _), _)| **known == *address) {
+            let mut state = slot.0.lock();
+            state.failures = 0;
+            state.hurry.cancel();
+        }
+    }
+
     /// Asks who answers at `address`, over a connection of its own: what the peer says is fresh
     /// (its cluster id, say, which a joining node learns this way).
     ///
@@ -293,7 +305,9 @@ impl Pool {
         lane: Lane,
     ) -> Attempt {
         let (done, result) = oneshot::channel();
+        state.hurry = CancellationToken::new();
         let pause = self.limits.back_off(state.failures);
+        let pause = state.hurry.clone().run_until_cancelled_owned(tokio::time::sleep(pause));
         let attempt: Attempt =
             async move { result.await.unwrap_or_else(|_| Err(Error::closed())) }.boxed().shared();
         state.phase = Phase::Connecting(attempt.clone());
@@ -329,9 +343,9 @@ impl Pool {
         address: &Arc<str>,
         expect: Option<&str>,
         lane: Lane,
-        pause: Duration,
+        pause: impl Future,
     ) -> Result<Arc<Connection>, Error> {
-        tokio::time::sleep(pause).await;
+        pause.await;
         let dialling = dial(address, expect, self.tls.as_deref(), &*self.local, lane);
         let Established { reader, writer, peer } = timeout(self.limits.connect, dialling)
             .await

@@ -190,6 +190,9 @@ pub(crate) trait Handler: Send + Sync + 'static {
     /// `body` is a slice of the connection's read buffer: copy what is to be kept for long.
     fn handle(&self, peer: &Peer, method: u32, body: Bytes) -> BoxFuture<'static, Result<Bytes>>;
 
+    /// This peer has dialled, and neither side has refused the other.
+    fn connected(&self, _peer: &Peer) {}
+
     /// A connection of this peer has ended, and not because this node shuts down.
     fn disconnected(&self, _peer: &Peer) {}
 

@@ -226,6 +226,7 @@ impl Shared {
             },
         };
         let (Established { reader, mut writer, peer }, place) = established;
+        self.handler.connected(&peer);
         let peer = Arc::new(peer);
         let (outbox, mut queue) = Outbox::new(&self.limits);
         let gone = CancellationToken::new();

@@ -46,6 +46,14 @@ impl Handler for Router {
         Box::pin(answer(core, admitted, same_cluster, method, body))
     }
 
+    fn connected(&self, peer: &Peer) {
+        if let Some(core) = self.core.get().and_then(Weak::upgrade)
+            && let Some(address) = &peer.address
+        {
+            core.client.is_back(address);
+        }
+    }
+
     fn disconnected(&self, peer: &Peer) {
         if let Some(core) = self.core.get().and_then(Weak::upgrade) {
             core.turns.disconnected(&peer.node_id);

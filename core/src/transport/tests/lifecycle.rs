@@ -39,6 +39,24 @@ async fn a_client_reconnects_to_a_server_that_came_back_on_the_same_port() {
 }
 
 #[tokio::test]
+async fn nobody_waits_for_the_end_of_a_pause_once_the_peer_is_back() {
+    let first = serve(None, node("n1"), &probe()).await;
+    let address = first.local_addr();
+    first.shutdown().await;
+    let hour = Duration::from_secs(3600);
+    let limits = Limits { min_back_off: hour, max_back_off: hour, ..Limits::default() };
+    let client = Client::with_limits(None, node("n2"), limits);
+    not_sent(call(&client, address, ECHO, Bytes::new()).await);
+    let handler = Arc::new(ProbeHandler(probe()));
+    let second = Server::bind(&address.to_string(), None, node("n1"), handler).await.unwrap();
+    // The call comes first, and begins the pause.
+    let back = async { client.is_back(&address.to_string()) };
+    let (answer, ()) = tokio::join!(biased; call(&client, address, ECHO, Bytes::new()), back);
+    answer.unwrap();
+    second.shutdown().await;
+}
+
+#[tokio::test]
 async fn calls_in_flight_are_lost_when_the_server_dies() {
     let probe = probe();
     let server = serve(None, node("n1"), &probe).await;
