@@ -151,15 +151,13 @@ unsafe extern "C" fn split(
     each: EachWord,
 ) -> c_int {
     CALL.set(CALL.get().map(|call| Call { text: unsigned(bytes), ..call }));
-    pay_and(
-        |call| call.text / SPLIT_PER_STEP,
-        // SAFETY: the arguments are those of the function that this stands for.
-        |api| {
-            Some(unsafe {
-                api.xTokenize_v2?(context, text, bytes, locale, locale_bytes, state, each)
-            })
-        },
-    )
+    let steps = |call: &Call| call.text / SPLIT_PER_STEP;
+    // SAFETY: the arguments are those of the function that this stands for.
+    unsafe {
+        pay_and(steps, |api| {
+            Some(api.xTokenize_v2?(context, text, bytes, locale, locale_bytes, state, each))
+        })
+    }
 }
 
 /// How many phrases the search has, and how many hits these have in the current row.
