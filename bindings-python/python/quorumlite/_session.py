@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from ._node import Node
     from ._quorumlite import NativeSession, TransactionResult
     from ._types import Params, Statement
+    from .aio import AsyncNode
 
 
 @final
@@ -80,13 +81,13 @@ class Session:
 
     _native: NativeSession
     # A node that is collected closes.
-    _node: Node
+    _node: Node | AsyncNode
 
     def __init__(self) -> None:
         raise TypeError("a Session is made by node.session()")
 
     @classmethod
-    def _of(cls, native: NativeSession, node: Node) -> Self:
+    def _of(cls, native: NativeSession, node: Node | AsyncNode) -> Self:
         session = object.__new__(cls)
         session._native = native
         session._node = node
