@@ -24,6 +24,10 @@ const STAR: u64 = 16;
 const PLAIN: u64 = 1;
 const OF_ALTERED: u64 = 4;
 
+/// What each of those eighths costs in a view or a common table that a text uses, in steps: it is copied and resolved anew for
+/// each use, however short the text.
+const COPIED: u64 = 96;
+
 /// The most columns that `*` may stand for.
 const MOST_COLUMNS: u64 = 2000;
 
@@ -65,6 +69,8 @@ struct Part {
 #[derive(Clone, Copy, Default)]
 struct Weight {
     searches: u64,
+    /// Of those, what is due to others.
+    used: u64,
     columns: u64,
 }
 
@@ -108,10 +114,16 @@ impl Cost {
         let mut highest = 0;
         for (object, text) in objects.iter().zip(scanned) {
             let own = if text.names_altered { text.words * (OF_ALTERED - PLAIN) } else { 0 };
-            let searches = text.statements.iter().fold(own, |sum, part| {
-                sum.saturating_add(weights.get(*part).copied().unwrap_or_default().searches)
-            });
-            let steps = text.words.saturating_mul(WORD + searches / 8);
+            let sum = |of: fn(&Weight) -> u64| {
+                text.statements
+                    .iter()
+                    .filter_map(|part| weights.get(*part))
+                    .map(of)
+                    .fold(0, u64::saturating_add)
+            };
+            let searches = sum(|weight| weight.searches).saturating_add(own);
+            let copies = sum(|weight| weight.used).saturating_mul(COPIED);
+            let steps = text.words.saturating_mul(WORD + searches / 8).saturating_add(copies);
             cost.steps = cost.steps.saturating_add(steps);
             if steps > highest {
                 highest = steps;
@@ -356,9 +368,11 @@ fn weigh(parts: &[Part]) -> Vec<Weight> {
                 let read = part.uses.iter().map(of).fold(0, |sum, w| w.columns.saturating_add(sum));
                 let stars = part.stars.saturating_mul(read.min(MOST_COLUMNS));
                 let inner = part.uses.iter().filter(|of| !parts[**of].is_table).map(of);
-                let all = inner.fold(part.searches, |sum, w| w.searches.saturating_add(sum));
+                let used = inner.fold(0, |sum, w| w.searches.saturating_add(sum));
+                let all = part.searches.saturating_add(used);
                 weights[at] = Some(Weight {
                     searches: stars.saturating_mul(STAR).saturating_add(all),
+                    used,
                     columns: stars.saturating_add(part.commas + 1).min(MOST_COLUMNS),
                 });
             }
@@ -387,13 +401,13 @@ mod tests {
         // 15 words and 4 dots of v, 8 and 9 words of w.
         let v = 15 + 4 * 8;
         let alone = 15 * (32 + v / 8);
-        assert_eq!(of("CREATE VIEW w AS SELECT 1 FROM v"), alone + 8 * (32 + (8 + v) / 8));
+        assert_eq!(of("CREATE VIEW w AS SELECT 1 FROM v"), alone + 8 * (32 + (8 + v) / 8) + 96 * v);
         let twice = "CREATE VIEW w AS SELECT 1 FROM v, \"V\"";
-        assert_eq!(of(twice), alone + 9 * (32 + (9 + 2 * v) / 8));
+        assert_eq!(of(twice), alone + 9 * (32 + (9 + 2 * v) / 8) + 96 * 2 * v);
         // A column of that name is none, nor is an alias the beginning of something else.
         assert_eq!(of("CREATE VIEW w AS SELECT v FROM t2"), alone + 8 * (32 + 8 / 8));
         let alias = "CREATE VIEW w AS SELECT 1 FROM x AS with, v";
-        assert_eq!(of(alias), alone + 11 * (32 + (11 + v) / 8));
+        assert_eq!(of(alias), alone + 11 * (32 + (11 + v) / 8) + 96 * v);
     }
 
     #[test]
@@ -439,8 +453,9 @@ mod tests {
                 (steps(&[("trigger", "g", &sql)], "t"), words.count() as u64)
             };
             let ((one, words), (nine, more)) = (of("c"), of("c, c, c, c, c, c, c, c, c"));
-            assert_eq!(one, words * (32 + (words + 6) / 8), "{name}");
-            assert_eq!(nine, more * (32 + (more + 9 * 6) / 8), "{name}");
+            // Once more where it stands.
+            assert_eq!(one, words * (32 + (words + 6) / 8) + 96 * 2 * 6, "{name}");
+            assert_eq!(nine, more * (32 + (more + 9 * 6) / 8) + 96 * 10 * 6, "{name}");
         }
     }
 

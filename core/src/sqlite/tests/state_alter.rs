@@ -55,6 +55,23 @@ fn a_long_trigger_does_not_hold_up_all_nodes_when_another_table_is_altered() {
     }
 }
 
+/// Each text is short, but the widest is copied for each way that leads to it.
+#[test]
+fn short_views_of_a_wide_one_do_not_hold_up_all_nodes_when_a_table_is_altered() {
+    let mut r = replica();
+    r.execute(&[&format!("CREATE VIEW v0 AS SELECT 1 AS x{}", ", 1 + 1 + 1 + 1".repeat(400))])
+        .unwrap();
+    for n in 1..=30 {
+        // Five that double, and all others use the last of those.
+        let from = if n <= 5 { format!("v{0} l, v{0} r", n - 1) } else { "v5 l, v5 r".to_owned() };
+        r.execute(&[&format!("CREATE VIEW v{n} AS SELECT l.x FROM {from}")]).unwrap();
+    }
+    for sql in ALTERS {
+        let refused = r.execute(&[sql]).unwrap_err();
+        assert!(refused.message().contains("most of it for the view"), "{sql}: {refused}");
+    }
+}
+
 #[test]
 fn a_schema_with_a_hundred_triggers_of_five_kilobytes_is_altered() {
     let mut r = replica();
