@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
 
 use crate::operation::detachable;
 use crate::{
@@ -30,6 +31,16 @@ fn wait<T>(future: impl Future<Output = T>) -> T {
             return outcome;
         }
         thread::park();
+    }
+}
+
+/// Waits for what another task does.
+#[track_caller]
+fn until(holds: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !holds() {
+        assert!(Instant::now() < deadline, "it did not happen within a minute");
+        thread::sleep(Duration::from_millis(1));
     }
 }
 
@@ -99,14 +110,13 @@ fn values_go_through_and_a_dropped_call_goes_on() {
             Box::pin(node.execute(sql("INSERT INTO t VALUES (1)", Vec::new()), None, None));
         let _ = call.as_mut().poll(&mut Context::from_waker(Waker::noop()));
     }
-    while count(&node) != (Value::Integer { value: 1 }) {
-        thread::yield_now();
-    }
+    until(|| count(&node) == Value::Integer { value: 1 });
 
     let status = node.status().expect("it is open");
     assert_eq!((status.not_serving, status.waiting_entries), (None, 0));
     let written = format!("quorumlite_writes_total{{node=\"{}\"}} 2\n", status.node_id);
-    assert!(node.metrics_text().expect("it is open").contains(&written));
+    // The dropped call counts its write when it has the answer, which a read may have overtaken.
+    until(|| node.metrics_text().expect("it is open").contains(&written));
     let events = node.events().expect("it is open");
     let first = wait(events.next()).expect("an event").expect("it is open");
     assert_eq!((first.kind.as_str(), first.node_id), ("leader_changed", Some(status.node_id)));
