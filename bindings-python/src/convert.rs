@@ -186,8 +186,12 @@ pub(crate) fn plain_values(p: Any<'_, '_>) -> Option<Vec<Value>> {
 
 /// The values of a row.
 pub(crate) fn values(row: &Bound<'_, PyTuple>) -> PyResult<Vec<Value>> {
-    let place = |i| Place { statement: None, parameter: Parameter::Position(i) };
-    row.iter().enumerate().map(|(i, v)| value(&v, place(i))).collect()
+    row.iter().enumerate().map(|(i, v)| parameter(&v, i)).collect()
+}
+
+/// The value at a place in a row, from 0.
+pub(crate) fn parameter(v: Any<'_, '_>, place: usize) -> PyResult<Value> {
+    value(v, Place { statement: None, parameter: Parameter::Position(place) })
 }
 
 fn named(items: &Bound<'_, PyList>, statement: Option<usize>) -> PyResult<Params> {

@@ -2,6 +2,7 @@
 //! private; the public package around it is written in Python (`python/quorumlite`).
 
 mod arrow;
+mod bulk;
 mod calls;
 mod convert;
 mod delivery;
@@ -27,6 +28,8 @@ use pyo3::prelude::*;
 /// The native part of `quorumlite`. Private: use the package.
 #[pymodule(gil_used = false)]
 mod _quorumlite {
+    #[pymodule_export]
+    use crate::bulk::are_plain;
     #[pymodule_export]
     use crate::directory::{check, recover_lost_quorum};
     #[pymodule_export]

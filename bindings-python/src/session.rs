@@ -4,9 +4,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use pyo3::prelude::*;
-use pyo3::types::PyTuple;
+use pyo3::types::{PyList, PyTuple};
 use quorumlite::{Session, Statement, StatementInfo, TransactionResult};
 
+use crate::bulk;
 use crate::calls::Call;
 use crate::convert;
 use crate::errors::Failure;
@@ -119,6 +120,22 @@ impl NativeSession {
     fn execute_batch(&self, py: Python<'_>, statements: Any<'_, '_>) -> PyResult<Operation> {
         let (_call, session) = self.own.begin(py)?;
         let statements = convert::statements(statements)?;
+        self.own.run(
+            py,
+            async move { session.execute_batch(statements).await.map(Success::TriedBatch) },
+        )
+    }
+
+    /// Like `execute_batch`, for statements that each take the values of so many rows.
+    fn execute_rows(
+        &self,
+        py: Python<'_>,
+        texts: Vec<(String, usize)>,
+        rows: &Bound<'_, PyList>,
+        width: usize,
+    ) -> PyResult<Operation> {
+        let (_call, session) = self.own.begin(py)?;
+        let statements = bulk::statements(texts, rows, width)?;
         self.own.run(
             py,
             async move { session.execute_batch(statements).await.map(Success::TriedBatch) },

@@ -1,6 +1,6 @@
 """Runs the test suites of others on `quorumlite.dbapi2`: `make python-suites`.
 
-    python suites/run.py [SUITE ...] [-k WORD] [--verbose]
+    python suites/run.py [SUITE ...] [-k WORD] [--verbose] [--other-storage]
 
 Nothing of theirs is in here. The suites are `cpython`, the running interpreter's own
 `test.test_sqlite3`; `compliance`, the package dbapi-compliance; `follower`, the same through a node
@@ -10,6 +10,10 @@ SQLite; `sqlmodel`, the examples of SQLModel's documentation; `django`, what Dja
 backends with; and `scripts`, sample databases and the migrations of applications (scripts.py).
 What is known to fail stands in a file beside this one, each name below the reason.
 The run fails for a failure that is not listed, and for one that is and passes.
+
+All run on `:memory:` but SQLAlchemy's and `follower`, which run on disk. With `--other-storage` it
+is the other way round, for those that leave the choice; a line of a list that ends in "on the other
+storage" holds only then.
 """
 
 from __future__ import annotations
@@ -35,6 +39,7 @@ from xml.etree import ElementTree
 
 import quorumlite
 from quorumlite import aio, dbapi2
+from quorumlite.dbapi2 import _database
 
 HERE = Path(__file__).resolve().parent
 DOWNLOADS = HERE.parents[1] / "target" / "suites"
@@ -67,6 +72,8 @@ from quorumlite import dbapi2
 from quorumlite.dbapi2 import _image
 sys.modules["sqlite3"] = sys.modules["sqlite3.dbapi2"] = dbapi2
 """
+# Set with --other-storage: the folder of the suite that runs.
+OTHER_STORAGE = "SUITE_OTHER_STORAGE"
 
 
 class Outcome(NamedTuple):
@@ -191,8 +198,6 @@ def aiosqlite(folder: Path, word: str, verbose: bool) -> Outcome:
     module.setup_logger = lambda: None
     # It says which steps were slow.
     logging.getLogger("asyncio").disabled = True
-    # Its path, /something/that/shouldnt/exist.db, would be made where the user may do so.
-    module.SmokeTest.test_connect_error = unittest.skip("makes directories")(lambda _: None)
     return run_unittest(unittest.defaultTestLoader.loadTestsFromModule(module), word, verbose)
 
 
@@ -247,7 +252,10 @@ def alchemy(folder: Path, word: str, verbose: bool, dialect: str = "quorumlite")
     os.environ["SQLALCHEMY_SOURCE"] = str(source_of("sqlalchemy", sqlalchemy.__version__))
     suite = str(HERE / "alchemy")
     arguments = ["-c", f"{suite}/setup.cfg", "--rootdir", suite, suite]
-    arguments += ["--dburi", f"sqlite+{dialect}:///suite"]
+    arguments += [
+        "--dburi",
+        f"sqlite+{dialect}://" + ("" if OTHER_STORAGE in os.environ else "/suite"),
+    ]
     return run_pytest(folder, arguments, word, verbose)
 
 
@@ -262,6 +270,8 @@ def alembic(folder: Path, word: str, verbose: bool) -> Outcome:
     arguments = [f"tests/test_{name}.py" for name in ALEMBIC]
     # Its options ask for a plugin that runs in parallel.
     arguments += ["--override-ini", "addopts=--tb=short", "--dburi", "sqlite+quorumlite://"]
+    if OTHER_STORAGE in os.environ:
+        arguments[-1] += f"/{folder}/suite"
     return run_pytest(folder, arguments, word, verbose)
 
 
@@ -327,11 +337,20 @@ def read_known(suite: str) -> set[str]:
     """The names in a list, without its comments, and those for later versions of Python."""
     known = set()
     for line in (HERE / f"{suite.removesuffix('-aio')}.txt").read_text("utf-8").splitlines():
-        name, _, since = line.partition(" from 3.")
+        if line.endswith(" on the other storage") and OTHER_STORAGE not in os.environ:
+            continue
+        name, _, since = line.removesuffix(" on the other storage").partition(" from 3.")
         is_due = not since or sys.version_info >= (3, int(since))
         if name and not name.startswith("#") and is_due:
             known.add(name)
     return known
+
+
+def open_on_disk(name: str, **options: Any) -> quorumlite.Node:
+    """As `quorumlite.open`, with a new directory in the place of `:memory:`."""
+    if name == ":memory:":
+        name = tempfile.mkdtemp(dir=os.environ[OTHER_STORAGE])
+    return quorumlite.open(name, **options)
 
 
 def run(suite: str, word: str, verbose: bool) -> bool:
@@ -341,11 +360,15 @@ def run(suite: str, word: str, verbose: bool) -> bool:
     standard = {name: importlib.import_module(name) for name in ("sqlite3", "sqlite3.dbapi2")}
     with tempfile.TemporaryDirectory() as folder:
         os.chdir(folder)
+        if OTHER_STORAGE in os.environ:
+            os.environ[OTHER_STORAGE] = folder
+            vars(_database)["open"] = open_on_disk
         try:
             applicable, failed = SUITES[suite](Path(folder), word, verbose)
         finally:
             os.chdir(before)
             sys.modules.update(standard)
+            vars(_database)["open"] = quorumlite.open
     known = read_known(suite)
     print(f"{suite}: {len(applicable - failed)} of {len(applicable | failed)} pass")
     unknown = sorted(failed - known)
@@ -362,7 +385,10 @@ def main() -> int:
     parser.add_argument("suites", nargs="*", choices=[*SUITES, []], metavar="SUITE")
     parser.add_argument("-k", dest="word", default="", help="only tests with this in their names")
     parser.add_argument("--verbose", action="store_true", help="show each test and its traceback")
+    parser.add_argument("--other-storage", action="store_true", help="disk for memory, and back")
     arguments = parser.parse_args()
+    if arguments.other_storage:
+        os.environ[OTHER_STORAGE] = ""
     sys.path.insert(0, str(HERE))
     print(f"SQLite {dbapi2.sqlite_version}, Python {sys.version.split()[0]}")
     went = [run(s, arguments.word, arguments.verbose) for s in arguments.suites or SUITES]

@@ -119,6 +119,30 @@ def test_writes_are_refused_with_the_reason(
     assert db.execute("SELECT * FROM other").fetchall() == []
 
 
+@pytest.mark.parametrize("level", ["", None])
+def test_writes_call_deterministic_functions_as_in_sqlite3(
+    db: dbapi2.Connection, level: Any
+) -> None:
+    def content(connection: Any) -> Any:
+        connection.isolation_level = level
+        connection.create_function("twice", 1, lambda x: x * 2, deterministic=True)
+        connection.execute("CREATE UNIQUE INDEX i ON other(twice(a))")
+        connection.execute("INSERT INTO other SELECT * FROM doubled")
+        connection.executemany("INSERT INTO other VALUES (?)", [("a",), (b"b",), (0.5,)])
+        connection.executemany("UPDATE t SET name = twice(name) WHERE id = ?", [(1,), (2,), (1,)])
+        with pytest.raises(connection.IntegrityError):
+            connection.execute("INSERT INTO other VALUES (7), ('a')")
+        with pytest.raises(connection.OperationalError, match="user-defined function raised"):
+            connection.execute("INSERT INTO other VALUES (8), (NULL)")
+        connection.commit()
+        looks = ("SELECT * FROM t", "SELECT * FROM other", "PRAGMA integrity_check")
+        return [connection.execute(sql).fetchall() for sql in looks]
+
+    with closing(sqlite3.connect(":memory:")) as plain:
+        plain.executescript(SCHEMA)
+        assert content(db) == content(plain)
+
+
 def test_an_exception_is_the_cause_and_the_transaction_goes_on(db: dbapi2.Connection) -> None:
     db.execute("INSERT INTO other VALUES (NULL)")
     with pytest.raises(dbapi2.OperationalError, match="user-defined function raised") as caught:

@@ -20,7 +20,7 @@ def connection() -> Iterator[dbapi2.Connection]:
     connection.close()
 
 
-ROWS = [(i, f"it's {i}?") for i in range(2_500)]
+ROWS = [(i, f"it's {i}?") for i in range(5_000)]
 NAMED = [{"a": i, "b": b} for i, b in ROWS]
 
 
@@ -33,6 +33,8 @@ NAMED = [{"a": i, "b": b} for i, b in ROWS]
         ("INSERT OR IGNORE INTO t(a, b) VALUES (?, ?)", ROWS + ROWS[:9]),
         ("INSERT INTO t(a, b) VALUES (?, ?)", [*ROWS, ROWS[7], (9_999, "not reached")]),
         ("INSERT INTO t(a, b) VALUES (?, ?)", [*ROWS[:9], (9, "b", "c"), (10,), (11, "b")]),
+        ("INSERT INTO t(a, b) VALUES (?, ?)", [*ROWS, [5_000, None], {"a": 1, "b": 2}, (5_001, 1)]),
+        ("INSERT INTO t(a, b) VALUES (?, ?)", [*ROWS, (5_000, object()), (5_001, 1)]),
         ("INSERT INTO t(a, b) VALUES (:a, :b)", NAMED),
         ("INSERT INTO t(b, a, c) VALUES (:b, :a, :b)", NAMED),
         # No row of parameters alone: each goes by itself.

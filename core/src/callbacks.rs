@@ -10,11 +10,19 @@ use crate::value::Value;
 
 /// Functions, collations, an authorizer and a progress handler, for [`Session::set_callbacks`](crate::Session::set_callbacks).
 ///
-/// They run on this node alone, so **functions and collations are for reads**: a statement that writes and calls one is refused
-/// (`FORBIDDEN_CALLBACK`). Within a transaction such a read sees what the transaction wrote; as no other node can repeat it,
+/// They run on this node alone.
+///
+/// **A write may call functions that are `deterministic`**, also through indexes, triggers, views and DEFAULTs. It is tried here
+/// first, and what they answer goes through the log with it: no other node needs them, and none can compute something else.
+/// Where somebody else has written meanwhile, so that they would be asked other things, the commit is a `Conflict`; outside
+/// of a transaction the statement is tried again. Other functions, aggregates and collations are refused in writes
+/// (`FORBIDDEN_CALLBACK`), and all of them in generated columns and CHECK constraints.
+///
+/// **A read may call all of them.** Within a transaction it sees what the transaction wrote; as no other node can repeat it,
 /// the commit is a `Conflict` where somebody else has written meanwhile to a table on which it depends, or where that
-/// cannot be told. A name that SQL has already
-/// keeps its meaning, which is the same in reads and in writes.
+/// cannot be told.
+///
+/// A name that SQL has already keeps its meaning, which is the same in reads and in writes.
 ///
 /// All are called on a thread of the node's, maybe more often than the result shows, and must not wait for their own session.
 ///
@@ -42,6 +50,16 @@ pub(crate) struct Registered {
     pub collations: Vec<(String, Arc<Compare>)>,
     pub authorizer: Option<Arc<Authorize>>,
     pub progress: Option<(NonZeroU32, Arc<GoesOn>)>,
+}
+
+impl Registered {
+    /// What `name` means with so many arguments.
+    pub(crate) fn function(&self, name: &str, arguments: u8) -> Option<&Function> {
+        let of = |arity| {
+            self.functions.iter().rfind(|f| f.arity == arity && f.name.eq_ignore_ascii_case(name))
+        };
+        of(Some(arguments)).or_else(|| of(None))
+    }
 }
 
 type Compute = dyn Fn(Vec<Value>) -> Result<Value> + Send + Sync;
@@ -108,7 +126,8 @@ pub enum Authorization {
 }
 
 impl Callbacks {
-    /// Adds a function of `arity` arguments, or of any number. `deterministic`: SQLite may use a result more than once.
+    /// Adds a function of `arity` arguments, or of any number. `deterministic`: SQLite may use a result more than once,
+    /// and writes may call it if its name is made of ASCII letters, digits and `_`.
     #[must_use]
     pub fn function(
         self,
@@ -207,20 +226,28 @@ impl Callbacks {
     /// Which of them `error` says that SQLite does not know.
     pub(crate) fn missed_by(&self, error: &Error) -> Option<Missed> {
         let all = self.0.as_ref().filter(|_| error.code().starts_with("SQLITE_ERROR"))?;
-        let name = |after| error.message().split_once(after).map(|(_, name)| name);
-        if let Some(name) = name("no such function: ") {
+        if let Some(name) = missed_function(error) {
             let found = all.functions.iter().find(|f| f.name.eq_ignore_ascii_case(name))?;
             return Some(Missed::Function(found.name.to_ascii_lowercase()));
         }
-        let name = name("no such collation sequence: ")?;
+        let (_, name) = error.message().split_once("no such collation sequence: ")?;
         let (found, _) = all.collations.iter().find(|(n, _)| n.eq_ignore_ascii_case(name))?;
         Some(Missed::Collation(found.to_ascii_lowercase()))
+    }
+
+    /// The function for want of which a write has failed with `error`, in lower case, if writes may call it.
+    pub(crate) fn for_writes(&self, error: &Error) -> Option<String> {
+        let Missed::Function(name) = self.missed_by(error)? else { return None };
+        let all = self.0.as_ref()?;
+        let mut meanings = (0..=u8::MAX).filter_map(|arguments| all.function(&name, arguments));
+        let may = meanings.any(|f| matches!(f.body, Body::Scalar { deterministic: true, .. }));
+        may.then_some(name)
     }
 
     /// The error of a write, with the reason where it has failed for want of one of them.
     pub(crate) fn explain(&self, error: Error) -> Error {
         match self.missed_by(&error) {
-            Some(Missed::Function(name)) => not_in_writes(&format!("the function {name}()")),
+            Some(Missed::Function(name)) => not_deterministic(&name),
             Some(Missed::Collation(name)) => not_in_writes(&format!("the collation {name}")),
             None => error,
         }
@@ -232,6 +259,24 @@ impl Callbacks {
 pub(crate) enum Missed {
     Function(String),
     Collation(String),
+}
+
+/// The function that `error` says SQLite does not know: one that a statement calls, or an index or a DEFAULT.
+pub(crate) fn missed_function(error: &Error) -> Option<&str> {
+    let after = |words| error.message().split_once(words).map(|(_, name)| name);
+    let name =
+        after("no such function: ").or_else(|| after("unknown function: ")?.strip_suffix("()"));
+    name.filter(|_| error.code().starts_with("SQLITE_ERROR"))
+}
+
+pub(crate) fn not_deterministic(name: &str) -> Error {
+    let error = not_in_writes(&format!("the function {name}()"));
+    let message = format!(
+        "{}; or declare it deterministic, if it is a scalar function with a plain name that always gives the same \
+         for the same arguments",
+        error.message()
+    );
+    error.with_message(message)
 }
 
 pub(crate) fn not_in_writes(what: &str) -> Error {

@@ -7,10 +7,13 @@ import os
 import unittest
 from typing import Any
 
-DATABASES = {
+DATABASES: dict[str, dict[str, Any]] = {
     "default": {"ENGINE": "quorumlite.django"},
     "other": {"ENGINE": "quorumlite.django"},
 }
+if folder := os.environ.get("SUITE_OTHER_STORAGE"):
+    for alias, database in DATABASES.items():
+        database.update(NAME=f"{folder}/{alias}", TEST={"NAME": f"{folder}/test_{alias}"})
 SECRET_KEY = "none"
 PASSWORD_HASHERS = ["django.contrib.auth.hashers.MD5PasswordHasher"]
 DEFAULT_AUTO_FIELD = "django.db.models.AutoField"

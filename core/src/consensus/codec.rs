@@ -2,8 +2,9 @@
 //! in is checked here, so that nothing malformed reaches Raft or SQLite.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use prost::Message;
 
 use super::member::{self, MemberEntry, MemberInfo};
@@ -12,7 +13,7 @@ use super::types::{self, EntryData, LogId, Membership, NodeId, Payload, StoredMe
 use crate::config::Role;
 use crate::error::{Error, ErrorKind, Result};
 use crate::proto;
-use crate::sqlite::{Act, Command, Key, LoadAct, LoadStep, Seen, Step};
+use crate::sqlite::{Act, Answers, Command, Key, LoadAct, LoadStep, Seen, Step};
 use crate::statement::{DeclaredTypes, ExecuteResult, Params, Rows, Statement};
 use crate::value::Value;
 
@@ -29,7 +30,10 @@ const ENTRY_LEVEL: u8 = 7;
 const ENTRY_LOAD: u8 = 8;
 /// Commands of any kind, the first of which has reads that may be left out.
 const ENTRY_KNOWN_READS: u8 = 9;
-const COMMANDS: [u8; 4] = [ENTRY_COMMANDS, ENTRY_TRANSACTIONS, ENTRY_KEYS, ENTRY_KNOWN_READS];
+/// Commands of any kind, some of which bring answers of the application's functions along.
+const ENTRY_ANSWERS: u8 = 10;
+const COMMANDS: [u8; 5] =
+    [ENTRY_COMMANDS, ENTRY_TRANSACTIONS, ENTRY_KEYS, ENTRY_KNOWN_READS, ENTRY_ANSWERS];
 
 /// The largest piece of a load, uncompressed, in bytes.
 const LARGEST_PIECE: usize = 1 << 20;
@@ -157,18 +161,12 @@ pub(crate) fn payload_to_bytes(payload: &Payload) -> Bytes {
         Payload::Blank => Bytes::from_static(&[ENTRY_BLANK]),
         // The proposer encodes batches with the tag in front: no copy is made here.
         Payload::Normal(data) => data.0.clone(),
-        Payload::Membership(m) => {
-            let message = membership_to_proto(m);
-            let mut out = BytesMut::with_capacity(1 + message.encoded_len());
-            out.put_u8(ENTRY_MEMBERSHIP);
-            put(&message, &mut out);
-            out.freeze()
-        }
+        Payload::Membership(m) => to_entry(ENTRY_MEMBERSHIP, &membership_to_proto(m)).0,
     }
 }
 
 /// The kinds of entries that are nothing to Raft.
-const NORMAL: [u8; 8] = [
+const NORMAL: [u8; 9] = [
     ENTRY_COMMANDS,
     ENTRY_TRANSACTIONS,
     ENTRY_KEYS,
@@ -177,6 +175,7 @@ const NORMAL: [u8; 8] = [
     ENTRY_LEVEL,
     ENTRY_LOAD,
     ENTRY_KNOWN_READS,
+    ENTRY_ANSWERS,
 ];
 
 /// The inverse of [`payload_to_bytes`].
@@ -200,24 +199,26 @@ pub(super) fn is_verbatim(body: &[u8]) -> bool {
 
 /// Encodes the commands of one log entry.
 pub(crate) fn batch_to_entry(batch: &proto::CommandBatch) -> EntryData {
-    let mut out = BytesMut::with_capacity(1 + batch.encoded_len());
     let any = |is: fn(&proto::Command) -> bool| batch.commands.iter().any(is);
     let first = batch.commands.first().map_or(&[][..], |command| &command.steps);
-    out.put_u8(match () {
+    let kind = match () {
+        () if any(|command| command.steps.iter().any(|step| !step.functions.is_empty())) => {
+            ENTRY_ANSWERS
+        }
         () if first.iter().any(|step| step.holds_after.is_some()) => ENTRY_KNOWN_READS,
         () if any(|command| command.key.is_some()) => ENTRY_KEYS,
         () if any(|command| !command.steps.is_empty()) => ENTRY_TRANSACTIONS,
         () => ENTRY_COMMANDS,
-    });
-    put(batch, &mut out);
-    EntryData(out.freeze())
+    };
+    to_entry(kind, batch)
 }
 
 fn to_entry<M: Message>(kind: u8, message: &M) -> EntryData {
-    let mut out = BytesMut::with_capacity(1 + message.encoded_len());
-    out.put_u8(kind);
-    put(message, &mut out);
-    EntryData(out.freeze())
+    let mut out = Vec::with_capacity(1 + message.encoded_len());
+    out.push(kind);
+    // `encode` would go through all values once more, for their size.
+    message.encode_raw(&mut out);
+    EntryData(out.into())
 }
 
 /// Encodes the entry that voids the one at `index`.
@@ -360,13 +361,6 @@ pub(super) fn batch_from_proto(batch: proto::CommandBatch) -> Result<Batch> {
     Ok(Batch { timestamp_us: batch.timestamp_us, commands, check_replicas: batch.check_replicas })
 }
 
-fn put<M: Message>(message: &M, out: &mut BytesMut) {
-    // Growing a BytesMut cannot fail, which is encode's only error.
-    if message.encode(out).is_err() {
-        tracing::error!("a message was larger than its buffer");
-    }
-}
-
 /// A client id from its 16 bytes.
 pub(crate) fn client_from_bytes(bytes: &[u8]) -> Result<u128> {
     let bytes: [u8; 16] = bytes.try_into().map_err(|_| malformed("a client id"))?;
@@ -416,7 +410,11 @@ const ACTS: [Act; 4] = [Act::Run, Act::Savepoint, Act::Return, Act::Release];
 
 pub(crate) fn step_to_proto(step: &Step) -> proto::Step {
     let act = ACTS.iter().position(|act| *act == step.act).unwrap_or_default();
+    let given = step.answers.iter().flat_map(|answers| &answers.given);
     proto::Step {
+        functions: step.answers.iter().flat_map(|answers| answers.names.clone()).collect(),
+        questions: given.clone().flat_map(|(question, _)| *question).collect(),
+        answers: given.map(|(_, value)| value_to_proto(value)).collect(),
         act: act as u32,
         timestamp_us: step.timestamp_us,
         seed: step.seed,
@@ -448,7 +446,17 @@ fn steps_from_proto(steps: &[proto::Step], statements: usize) -> Result<Vec<Step
             [] => Ok(None),
             bytes => bytes.try_into().map(Some).map_err(|_| wrong()),
         };
+        let (questions, rest) = step.questions.as_chunks();
+        if !rest.is_empty() || questions.len() != step.answers.len() || !questions.is_sorted() {
+            return Err(wrong());
+        }
+        let answers = || {
+            let values = step.answers.iter().cloned().map(value_from_proto);
+            let given = questions.iter().copied().zip(values).collect();
+            Arc::new(Answers { names: step.functions.clone(), given })
+        };
         Ok(Step {
+            answers: (!step.functions.is_empty()).then(answers),
             act,
             timestamp_us: step.timestamp_us,
             seed: step.seed,

@@ -9,9 +9,9 @@ use super::types::EntryData;
 use crate::proto;
 use crate::sync::Mutex;
 
-/// So many entries are kept at most, and none of more than so many bytes.
+/// So many entries are kept at most, and so many bytes of them.
 const ENTRIES: usize = 32;
-const BYTES: usize = 256 << 10;
+const BYTES: usize = 8 << 20;
 
 /// Clones are one.
 #[derive(Clone, Default)]
@@ -26,8 +26,11 @@ impl OwnBatches {
         // What cannot be converted is told where the entry is decoded.
         let Ok(batch) = codec::batch_from_proto(batch) else { return };
         let mut kept = self.0.lock();
-        if kept.len() == ENTRIES {
-            kept.pop_front();
+        let mut bytes = entry.0.len() + kept.iter().map(|(own, _)| own.0.len()).sum::<usize>();
+        while (kept.len() == ENTRIES || bytes > BYTES)
+            && let Some((oldest, _)) = kept.pop_front()
+        {
+            bytes -= oldest.0.len();
         }
         kept.push_back((entry.clone(), batch));
     }
@@ -90,5 +93,12 @@ mod tests {
         }
         assert_eq!(own.0.lock().len(), ENTRIES);
         assert_eq!(sequence(own.take(&entries[1])), Some(1));
+
+        let large = || EntryData(vec![0; BYTES / 2 + 1].into());
+        let (first, second) = (large(), large());
+        own.keep(&first, batch(1));
+        own.keep(&second, batch(2));
+        assert_eq!(own.0.lock().len(), 1);
+        assert_eq!(sequence(own.take(&second)), Some(2));
     }
 }

@@ -98,6 +98,15 @@ pub(crate) struct Step {
     /// Of a read: the log index right after which it need not run again.
     #[prost(uint64, optional, tag = "9")]
     pub holds_after: Option<u64>,
+    /// Of a write: the functions of the application that it needs. Only entries with a tag of their own may hold such steps.
+    #[prost(string, repeated, tag = "10")]
+    pub functions: Vec<String>,
+    /// 16 bytes for each call of them, in ascending order: see `sqlite/apply/answers.rs`.
+    #[prost(bytes = "vec", tag = "11")]
+    pub questions: Vec<u8>,
+    /// What each gave.
+    #[prost(message, repeated, tag = "12")]
+    pub answers: Vec<Value>,
 }
 
 /// The commands of one log entry.

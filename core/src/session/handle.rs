@@ -456,25 +456,42 @@ impl Session {
         statements: Vec<Statement>,
         callbacks: &Callbacks,
     ) -> Result<Vec<TransactionResult>> {
-        let Inner { node, options, .. } = &*self.inner;
         if callbacks.watches() {
-            // They have their say on trial.
-            let (before, statements) = (&before, &statements);
-            let attempt = |transaction: Transaction| async move {
-                *self.inner.transaction.lock() = transaction.canceller();
-                transaction.execute_batch(before.clone()).await?;
-                transaction.set_callbacks(callbacks.clone());
-                transaction.execute_batch(statements.clone()).await
-            };
-            let consistency = Some(Consistency::Linearizable);
-            let options = TransactionOptions { consistency, ..options.of_transaction(false) };
-            return node.transaction_with(options, attempt).await;
+            return self.write_tried(&before, &statements, callbacks).await;
         }
+        let Inner { node, options, .. } = &*self.inner;
         let options = WriteOptions { timeout: options.timeout, ..WriteOptions::default() };
+        // Only the schema says whether it calls a function.
+        let kept = (!callbacks.is_empty()).then(|| (before.clone(), statements.clone()));
         let skipped = before.len();
         let all = before.into_iter().chain(statements).collect();
-        let written = node.execute_batch_with(all, options).await?;
-        Ok(written.into_iter().skip(skipped).map(TransactionResult::committed).collect())
+        match (node.execute_batch_with(all, options).await, kept) {
+            (Err(error), Some((before, statements))) if callbacks.for_writes(&error).is_some() => {
+                self.write_tried(&before, &statements, callbacks).await
+            }
+            (written, _) => {
+                Ok(written?.into_iter().skip(skipped).map(TransactionResult::committed).collect())
+            }
+        }
+    }
+
+    /// The same as a transaction of its own, on whose trial the callbacks have their say.
+    async fn write_tried(
+        &self,
+        before: &[Statement],
+        statements: &[Statement],
+        callbacks: &Callbacks,
+    ) -> Result<Vec<TransactionResult>> {
+        let attempt = |transaction: Transaction| async move {
+            *self.inner.transaction.lock() = transaction.canceller();
+            transaction.execute_batch(before.to_vec()).await?;
+            transaction.set_callbacks(callbacks.clone());
+            transaction.execute_batch(statements.to_vec()).await
+        };
+        let consistency = Some(Consistency::Linearizable);
+        let options =
+            TransactionOptions { consistency, ..self.inner.options.of_transaction(false) };
+        self.inner.node.transaction_with(options, attempt).await
     }
 
     /// What the session brings along, as statements that go before the others. `rowid`: they may ask for the last one.

@@ -25,6 +25,7 @@ mod text;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use apply::answers::Answers;
 pub(crate) use apply::brake::Hold;
 pub(crate) use apply::carried::{
     DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, last_insert_rowid_is, location,

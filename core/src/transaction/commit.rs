@@ -21,6 +21,8 @@ const STEP: Duration = Duration::from_nanos(10);
 /// Reads that take less hold up others for less than a turn does: this, and so many round trips.
 const TURN_COSTS: Duration = Duration::from_millis(5);
 const TURN_ROUND_TRIPS: u32 = 2;
+/// To free statements of more bytes takes milliseconds, for which their caller need not wait.
+const LARGE: usize = 1 << 20;
 
 impl Transaction {
     /// Commits, and returns the log index of the commit: it is durable on a majority of the voters, and applied on
@@ -96,6 +98,9 @@ impl Inner {
         let result = core.commit(&statements, &steps, self.key.as_ref(), turn, deadline).await;
         if let Some(turn) = progress.turn {
             turn.used();
+        }
+        if progress.bytes > LARGE {
+            drop(blocking::run(move || drop(statements)));
         }
         result
     }

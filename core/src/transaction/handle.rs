@@ -70,7 +70,7 @@ pub(super) struct Progress {
     pub(super) turn: Option<Turn>,
     pub(super) snapshot: Option<Arc<Snapshot>>,
     pub(super) recorded: Vec<Recorded>,
-    bytes: usize,
+    pub(super) bytes: usize,
     /// The numbers of the places that are marked.
     savepoints: Vec<u64>,
     /// Not all of its statements were brief.

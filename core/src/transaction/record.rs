@@ -181,7 +181,8 @@ impl Recorded {
         let is_local = tried.influence != Influence::None;
         // Where the replicas do run it, nothing that they find is equal to that.
         let seen = if is_local { Seen { rows: Some([0; 16]), ..Seen::default() } } else { seen };
-        let step = Step { act: Act::Run, timestamp_us, seed, seen, tables, holds_after: None };
+        let answers = tried.answers.clone();
+        let step = Step { timestamp_us, seed, seen, tables, answers, ..Step::default() };
         let Tried { writes, query_steps, .. } = *tried;
         Recorded { statement, writes, query_steps, is_local, step, numbers }
     }

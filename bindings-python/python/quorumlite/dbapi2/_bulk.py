@@ -4,10 +4,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator
-from itertools import chain, islice
-from typing import Any
+from functools import lru_cache
+from itertools import islice
+from typing import TYPE_CHECKING, Any
 
+from .._quorumlite import are_plain
 from ._types import plain_types
+
+if TYPE_CHECKING:
+    from .._quorumlite import NativeSession, Operation, TransactionResult
 
 _NAME = r"""(?:\w+|"[^"]+"|`[^`]+`|\[[^]]+])"""
 # A single row of nothing but parameters, all with names or all without.
@@ -20,7 +25,7 @@ _ONE_ROW = re.compile(
 # So many values go in one statement: more of them gain nothing.
 _VALUES = 500
 # As many rows go in one write.
-_BATCH = 1024
+_BATCH = 4096
 
 
 def batches(items: Iterable[Any], bound: Callable[[Any], Any]) -> Iterator[list[Any]]:
@@ -32,8 +37,7 @@ def batches(items: Iterable[Any], bound: Callable[[Any], Any]) -> Iterator[list[
         # A generator may give one list again and again, with other values.
         if type(items) in (list, tuple):
             some = list(some)
-            are_rows = {tuple, list}.issuperset(map(type, some))
-            if are_rows and plain.issuperset(map(type, chain.from_iterable(some))):
+            if are_plain(some, tuple(plain)):
                 batch, some = some, ()
         try:
             for item in some:
@@ -48,6 +52,7 @@ def batches(items: Iterable[Any], bound: Callable[[Any], Any]) -> Iterator[list[
         yield batch
 
 
+@lru_cache(maxsize=64)
 def _parameters(sql: str) -> tuple[str, tuple[str, ...]]:
     """Take it apart into what stands before its row, and the parameters; none if it is another."""
     match = _ONE_ROW.fullmatch(sql)
@@ -56,27 +61,24 @@ def _parameters(sql: str) -> tuple[str, tuple[str, ...]]:
     return sql[: sql.rindex("(", 0, match.start(1))], tuple(re.split(r"\s*,\s*", match[1]))
 
 
-def joined(sql: str, batch: list[Any]) -> list[tuple[str, Any]]:
-    """Give statements with their parameters that do what ``sql`` does with each item of a batch."""
+def start(session: NativeSession, sql: str, batch: list[Any]) -> Operation[list[TransactionResult]]:
+    """Begin one write that does what ``sql`` does with each item of a batch.
+
+    Raises:
+        ValueError: Not all items have the parameters of the statement.
+    """
     before, names = _parameters(sql)
     together = _VALUES // len(names) if names else 0
-    if together < 2 or len(batch) < 2:
-        return [(sql, values) for values in batch]
-    if names[0] == "?":
-        if dict in map(type, batch) or set(map(len, batch)) != {len(names)}:
-            return [(sql, values) for values in batch]
-        rows = batch
-    else:
-        if any(type(values) is not dict for values in batch):
-            return [(sql, values) for values in batch]
-        rows = [[values[name] for name in names] for values in batch]
+    is_named = together > 0 and names[0] != "?"
+    if together < 2 or (is_named and any(type(values) is not dict for values in batch)):
+        return session.execute_batch([(sql, values) for values in batch])
+    rows = [[values[name] for name in names] for values in batch] if is_named else batch
     row = f"({','.join('?' * len(names))})"
-    statements = []
+    texts = []
     # Powers of two: a table has few texts of statements then, which stay compiled.
-    size, first = 1 << (together.bit_length() - 1), 0
-    while first < len(rows):
-        size = min(size, 1 << ((len(rows) - first).bit_length() - 1))
-        some = rows[first : first + size]
-        statements.append((before + ",".join([row] * size), [*chain.from_iterable(some)]))
-        first += size
-    return statements
+    size, left = 1 << (together.bit_length() - 1), len(rows)
+    while left:
+        size = min(size, 1 << (left.bit_length() - 1))
+        texts += [(before + ",".join([row] * size), size)] * (left // size)
+        left %= size
+    return session.execute_rows(texts, rows, len(names))

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
 
 from .. import _errors as errors
 from .._session import Session
+from . import _bulk
 from ._blob import Blob
-from ._bulk import joined
 from ._callbacks import Callbacks, report
 from ._cursor import Cursor
 from ._database import open_database
@@ -46,6 +46,8 @@ _LEVELS = ("", "DEFERRED", "IMMEDIATE", "EXCLUSIVE")
 _QUERIES = 256
 
 _ENDED = ("COMMAND_VOIDED", "SQLITE_INTERRUPT")
+# A batch that has failed is tried again in so many parts.
+_FEW = 16
 # A batch may be, where each of its statements is not.
 _TOO_LARGE = ("BUSY_COMMAND_TOO_LARGE", "MESSAGE_TOO_LARGE")
 
@@ -285,10 +287,9 @@ class Connection:
         """Run it with each item of `batch`. An error leaves what came before it, as in SQLite."""
         native = self._check()._native
         in_transaction = self.in_transaction
-        if self._trace is None:
-            statements = joined(statement.sql, batch)
+        if self._trace is None and len(batch) > 1:
             try:
-                return self._send(lambda: native.execute_batch(statements))
+                return self._send(lambda: _bulk.start(native, statement.sql, batch))
             except (OverflowError, TypeError, ValueError):
                 # A value that cannot be stored: nothing was sent.
                 pass
@@ -298,6 +299,10 @@ class Connection:
                 alone = e.kind in ("Sql", "Constraint") or e.code in _TOO_LARGE
                 if not alone or e.code in _ENDED or in_transaction != self.in_transaction:
                     raise
+            if len(batch) > _FEW:
+                size = len(batch) // _FEW
+                parts = (batch[i : i + size] for i in range(0, len(batch), size))
+                return [done for part in parts for done in self._execute_batch(statement, part)]
         return [self._execute(statement, values) for values in batch]
 
     def _begin_for(self, statement: Statement) -> None:
@@ -533,8 +538,8 @@ class Connection:
     ) -> None:
         """Define a function of ``narg`` arguments, or of any number (-1); ``None`` removes it.
 
-        It is for reads: a write that calls it raises ``NotSupportedError``, as the other nodes do
-        not have it. A name that SQL has already keeps its meaning.
+        Writes, triggers and indexes may call it if it is ``deterministic``: what it answers here is
+        sent to the other nodes. A name that SQL has already keeps its meaning.
         """
         self._name("deterministic" if deterministic else "function", name, narg, func)
 

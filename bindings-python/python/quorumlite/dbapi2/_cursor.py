@@ -134,7 +134,7 @@ class Cursor:
         """Run a statement that writes once for each item of ``seq_of_parameters``.
 
         That may be a table as well: a data frame of pandas or polars, a table of pyarrow, an array
-        of NumPy. A thousand rows are one write: much faster than as many calls of ``execute``.
+        of NumPy. Thousands of rows are one write: much faster than as many calls of ``execute``.
         """
         connection = self._begin()
         try:

@@ -17,6 +17,7 @@ Database: TypeAlias = str | bytes | os.PathLike[str] | os.PathLike[bytes] | Node
 NODES = (Node, AsyncNode)
 
 _NUMBERS = {"check_interval": float, "voters": int, "max_log_bytes": int}
+_FILES = (".db", ".sqlite", ".sqlite3")
 _LISTS = ("join", "peers")
 OPTIONS = frozenset(open.__annotations__) - {"dir", "return", "timeout"}
 """The options of ``open`` that a URL may have. ``timeout`` is another one in `sqlite3`."""
@@ -37,6 +38,9 @@ def open_database(
         options = from_url | options
     elif uri and name.startswith("file:") and not _is_memory(name):
         name, read_only = _file(name)
+    # Code that was written for `sqlite3` counts on this error.
+    if name.endswith(_FILES) and not os.path.isdir(folder := os.path.dirname(name) or "."):
+        raise _no_directory(folder)
     node = open(name or ":memory:", **options)
     return node, node, read_only
 
@@ -89,8 +93,12 @@ def _file(uri: str) -> tuple[str, bool]:
     name = os.fsdecode(unquote_to_bytes(os.fsencode(parts.path)))
     mode = dict(parse_qsl(parts.query)).get("mode")
     if mode in ("ro", "rw") and name != ":memory:" and not os.path.isdir(name):
-        error = OperationalError(f"unable to open database file: there is no directory {name}")
-        error.sqlite_errorcode = codes.SQLITE_CANTOPEN
-        error.sqlite_errorname = "SQLITE_CANTOPEN"
-        raise error
+        raise _no_directory(name)
     return name, mode == "ro"
+
+
+def _no_directory(name: str) -> OperationalError:
+    error = OperationalError(f"unable to open database file: there is no directory {name}")
+    error.sqlite_errorcode = codes.SQLITE_CANTOPEN
+    error.sqlite_errorname = "SQLITE_CANTOPEN"
+    return error

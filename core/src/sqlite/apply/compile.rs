@@ -134,12 +134,17 @@ const READ_OF_SCHEMA: u64 = 500;
 /// a transaction.
 pub(in crate::sqlite) fn forget_all(conn: &Connection) -> Result<(), Failure> {
     flush_virtual_tables(conn)?;
+    // Where the budget ends, the next statement finds that soon enough.
+    budget::charge(cost_of_schema(conn).map_err(Failure::Node)?);
+    analyze::reload(conn).map_err(Failure::Node)
+}
+
+/// The steps that it takes to read the schema.
+pub(super) fn cost_of_schema(conn: &Connection) -> crate::Result<u64> {
     let count = internal::with(conn, "SELECT count(*) FROM sqlite_schema", |statement| {
         statement.query_row([], |row| row.get::<_, i64>(0))
     });
-    // Where the budget ends, the next statement finds that soon enough.
-    budget::charge(READ_OF_SCHEMA * u64::try_from(count.map_err(Failure::Node)?).unwrap_or(0));
-    analyze::reload(conn).map_err(Failure::Node)
+    Ok(READ_OF_SCHEMA * u64::try_from(count?).unwrap_or(0))
 }
 
 /// The tables that `sql` reads and writes, also through views, triggers and foreign keys; none where it does not compile,

@@ -3,6 +3,7 @@
 
 mod alter;
 mod alter_cost;
+pub(super) mod answers;
 mod bind;
 pub(super) mod brake;
 pub(super) mod budget;

@@ -88,7 +88,10 @@ impl Running<'_> {
             }
             let context = CommandContext { timestamp_us: step.timestamp_us, seed: step.seed };
             let context = context::enter(context);
-            let now = known(run_whole(conn, statement, self.virtual_tables))?;
+            let now = known(match &step.answers {
+                Some(answers) => answers.replay(conn, statement, self.virtual_tables),
+                None => run_whole(conn, statement, self.virtual_tables),
+            })?;
             drop(context);
             if conn.is_autocommit() {
                 return match now {

@@ -1,9 +1,12 @@
 //! [`Step`]: one statement of a transaction as it was tried, with what its caller saw of it. The digest is part
 //! of the replicated format.
 
+use std::sync::Arc;
+
 use sha2::{Digest, Sha256};
 
 use crate::error::{Error, Result};
+use crate::sqlite::apply::answers::Answers;
 use crate::sqlite::apply::execute::StatementOutcome;
 use crate::sqlite::text::tokens;
 use crate::statement::{Rows, Statement};
@@ -39,12 +42,15 @@ pub(crate) struct Step {
     /// Of a statement that only reads: a log index up to which nobody has written what it depends on. Where the transaction is the
     /// very next command, it does not run again.
     pub holds_after: Option<u64>,
+    /// Of a write that calls functions of the application.
+    pub answers: Option<Arc<Answers>>,
 }
 
 impl Step {
     /// The size that counts towards limits, in bytes: no less than it takes in a message.
     pub(crate) fn size(&self) -> usize {
-        108 + self.tables.iter().map(|table| table.len() + 6).sum::<usize>()
+        let answers = self.answers.as_ref().map_or(0, |answers| answers.size());
+        108 + answers + self.tables.iter().map(|table| table.len() + 6).sum::<usize>()
     }
 
     /// Whether something is taken back within the transaction.
@@ -75,6 +81,9 @@ impl Seen {
     ) -> Option<&'static str> {
         let now = match (now, self.error) {
             (Err(error), Some(seen)) if digest_error(error) == seen => return None,
+            (Err(error), _) if Answers::were_lacking(error) => {
+                return Some("call a function of the application with other values");
+            }
             (Err(_), Some(_)) => return Some("fail for another reason"),
             (Err(_), None) => return Some("fail"),
             (Ok(_), Some(_)) => return Some("succeed, though it had failed"),
@@ -123,11 +132,11 @@ pub(super) fn half(hash: Sha256) -> [u8; 16] {
     std::array::from_fn(|i| hash[i])
 }
 
-const NULL: u8 = 0;
-const INTEGER: u8 = 1;
-const REAL: u8 = 2;
+pub(super) const NULL: u8 = 0;
+pub(super) const INTEGER: u8 = 1;
+pub(super) const REAL: u8 = 2;
 pub(super) const TEXT: u8 = 3;
-const BLOB: u8 = 4;
+pub(super) const BLOB: u8 = 4;
 
 pub(super) fn hash_row(row: &[Value]) -> [u8; 32] {
     let mut hash = Sha256::new();

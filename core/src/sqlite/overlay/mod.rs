@@ -12,6 +12,7 @@
 //! Nothing here decides what is applied. A mistake would show a transaction something wrong, and the
 //! comparison at its commit (`apply/replay.rs`) would refuse it.
 
+mod answering;
 pub(super) mod changed;
 pub(super) mod footprint;
 pub(super) mod trial;

@@ -7,6 +7,7 @@ use rusqlite::{Connection, ffi};
 
 use crate::callbacks::Callbacks;
 use crate::error::{Error, ErrorKind, Result};
+use crate::sqlite::apply::answers::Answers;
 use crate::sqlite::apply::budget::Budget;
 use crate::sqlite::apply::carried::{Carried, carried};
 use crate::sqlite::apply::compile;
@@ -24,6 +25,7 @@ use crate::sqlite::determinism::tables::{Gathering, Tables};
 use crate::sqlite::determinism::{analyze, full_text};
 use crate::sqlite::error::{self, Failure};
 use crate::sqlite::internal;
+use crate::sqlite::overlay::answering;
 use crate::sqlite::overlay::changed::Changed;
 use crate::sqlite::overlay::vfs;
 use crate::sqlite::overlay::wal_index::LogState;
@@ -38,6 +40,8 @@ use crate::statement::Statement;
 const REMEMBERED: usize = 128;
 /// A write that has changed more rows is not brief, whatever its program.
 const FEW: u64 = 100;
+/// Takes back the statement that is tried.
+const UNDO: &str = "ROLLBACK TO quorumlite_statement";
 
 /// What came of a statement.
 #[derive(Debug)]
@@ -52,6 +56,8 @@ pub(crate) struct Tried {
     pub query_steps: Option<u64>,
     /// What the session's callbacks had to do with it.
     pub influence: Influence,
+    /// What the replicas need of them to do the same.
+    pub answers: Option<Arc<Answers>>,
 }
 
 impl Tried {
@@ -63,6 +69,7 @@ impl Tried {
             tables: Arc::default(),
             query_steps: None,
             influence: Influence::None,
+            answers: None,
         }
     }
 }
@@ -221,7 +228,7 @@ impl Trial {
             self.touched.get(&statement.sql).is_some_and(|known| known.is_brief == Some(true))
                 || matches!(carried(statement), Some(Carried::LastInsertRowid(_)))
         };
-        self.schema.is_some() && statement.size() <= SMALL && is_known()
+        self.schema.is_some() && is_known() && statement.size() <= SMALL
     }
 
     fn run_here(
@@ -249,8 +256,14 @@ impl Trial {
             internal::run(&self.conn, "SAVEPOINT quorumlite_statement").map_err(Failure::Node)?;
         }
         let purpose = if is_query { Purpose::TryQuery } else { Purpose::TryOther };
-        let run = || run_whole(&self.conn, statement, self.virtual_tables);
-        let (outcome, influence) = Calling::run(&self.conn, callbacks, purpose, run);
+        let (conn, virtual_tables, mut answers) = (&self.conn, self.virtual_tables, None);
+        let run = || match is_query || only_reads {
+            true => run_whole(conn, statement, virtual_tables),
+            false => answering::run(conn, statement, virtual_tables, callbacks, UNDO, &mut answers),
+        };
+        let (outcome, influence) = Calling::run(conn, callbacks, purpose, run);
+        // Without the functions it did not compile.
+        let writes = writes || answers.is_some();
         let query_steps = is_query.then(|| self.steps.saturating_sub(Budget::left()));
         self.steps = Budget::left();
         let outcome = match outcome {
@@ -266,8 +279,7 @@ impl Trial {
             }
             Err(Failure::Statement(error)) if !may_leave_something => Err(error),
             Err(Failure::Statement(error)) => {
-                compile::roll_back_to(&self.conn, "ROLLBACK TO quorumlite_statement")
-                    .map_err(Failure::Node)?;
+                compile::roll_back_to(&self.conn, UNDO).map_err(Failure::Node)?;
                 Err(error)
             }
         };
@@ -285,7 +297,7 @@ impl Trial {
         if influence == Influence::Masked {
             compile::forget_all(&self.conn)?;
         }
-        if influence != Influence::None || callbacks.watches() {
+        if influence != Influence::None || callbacks.watches() || answers.is_some() {
             self.touched.clear();
         }
         if switches_keys(statement) {
@@ -302,7 +314,7 @@ impl Trial {
             self.schema = None;
         }
         self.undone.ran(statement, outcome.is_err());
-        Ok(Tried { outcome, writes, tables, query_steps, influence })
+        Ok(Tried { outcome, writes, tables, query_steps, influence, answers })
     }
 
     /// To compile something on it.

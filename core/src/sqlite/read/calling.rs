@@ -1,7 +1,8 @@
 //! [`Calling`]: the callbacks of a session, on a connection that serves everybody, for the time of one statement.
 //!
 //! A function or collation is defined when SQLite says that it lacks it, and removed afterwards. So none takes the place of one
-//! that SQL has, and those that nobody calls cost nothing. Never on the writer's connection.
+//! that SQL has, and those that nobody calls cost nothing. Never on the writer's connection: a write
+//! takes their answers along (`overlay/answering.rs`).
 
 use std::cell::{Cell, RefCell};
 use std::cmp::Ordering;
@@ -16,7 +17,7 @@ use rusqlite::{Connection, ffi};
 
 use crate::callbacks::{
     Action, Aggregate, Authorization, Begin, Body, Callbacks, Function, Missed, Registered,
-    not_in_writes,
+    not_deterministic, not_in_writes,
 };
 use crate::error::{Error, ErrorKind, Result};
 use crate::sqlite::apply::budget::INSTRUCTIONS_PER_TICK;
@@ -181,6 +182,25 @@ impl Calling {
         called(|| if goes_on() { Ok(()) } else { Err(interrupted()) }).is_err()
     }
 
+    /// Calls the deterministic function `name` for a write, and hands its result to `keep`.
+    pub(in crate::sqlite) fn compute(
+        name: &str,
+        context: &Context<'_>,
+        keep: impl FnOnce(&Value) -> Result<()>,
+    ) -> rusqlite::Result<Value> {
+        let all = Calling::current().map(|calling| calling.all.clone()).unwrap_or_default();
+        called(|| match u8::try_from(context.len()).ok().and_then(|n| all.function(name, n)) {
+            Some(Function { body: Body::Scalar { compute, deterministic: true }, .. }) => {
+                let value = compute(arguments(context)?)?;
+                keep(&value).map(|()| value)
+            }
+            Some(_) => Err(not_deterministic(name)),
+            None => {
+                Err(Callbacks::failure(format!("wrong number of arguments to function {name}()")))
+            }
+        })
+    }
+
     fn fail(&self, error: Error) {
         self.stopped.set(true);
         self.failure.borrow_mut().get_or_insert(error);
@@ -188,13 +208,8 @@ impl Calling {
 
     /// What `name` means, for each number of arguments. None is defined for any number: what another session has removed
     /// leaves an empty place, which SQLite would find first.
-    fn functions(&self, name: &str) -> impl Iterator<Item = (&Function, c_int)> {
-        let named: Vec<_> =
-            self.all.functions.iter().filter(|f| f.name.eq_ignore_ascii_case(name)).collect();
-        (0..=MOST_ARGUMENTS).filter_map(move |count| {
-            let of = |arity| named.iter().rfind(|function| function.arity == arity);
-            Some((*of(Some(count)).or_else(|| of(None))?, count.into()))
-        })
+    fn functions<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a Function, c_int)> {
+        (0..=MOST_ARGUMENTS).filter_map(move |n| Some((self.all.function(name, n)?, n.into())))
     }
 
     fn define(&self, conn: &Connection, missed: &Missed) -> rusqlite::Result<()> {
@@ -228,7 +243,7 @@ fn define(conn: &Connection, function: &Function, arity: c_int) -> rusqlite::Res
         Body::Scalar { compute, deterministic } => {
             flags.set(FunctionFlags::SQLITE_DETERMINISTIC, deterministic);
             conn.create_scalar_function(name, arity, flags, move |context| {
-                called(|| compute(arguments(context)?)).map(result)
+                called(|| compute(arguments(context)?)).map(to_sql)
             })
         }
         Body::Aggregate { begin, window: false, also_empty } => {
@@ -259,14 +274,14 @@ impl functions::Aggregate<Group, SqlValue> for Groups {
             None if self.1 => called(|| self.0()?.finalize()),
             None => Ok(Value::Null),
         }
-        .map(result)
+        .map(to_sql)
     }
 }
 
 impl functions::WindowAggregate<Group, SqlValue> for Groups {
     fn value(&self, group: Option<&mut Group>) -> rusqlite::Result<SqlValue> {
         // The first frames may be empty.
-        called(|| group.map_or_else(|| self.0()?.value(), |group| group.value())).map(result)
+        called(|| group.map_or_else(|| self.0()?.value(), |group| group.value())).map(to_sql)
     }
 
     fn inverse(&self, context: &mut Context<'_>, group: &mut Group) -> rusqlite::Result<()> {
@@ -299,7 +314,7 @@ fn arguments(context: &Context<'_>) -> Result<Vec<Value>> {
     (0..context.len()).map(argument).collect()
 }
 
-fn result(value: Value) -> SqlValue {
+pub(in crate::sqlite) fn to_sql(value: Value) -> SqlValue {
     match value {
         Value::Null => SqlValue::Null,
         Value::Integer(v) => SqlValue::Integer(v),

@@ -4,18 +4,22 @@
 //! It is written anew, with the pages that a replica has and the same rowids. What it declares is run once in an empty
 //! database, under the rules of the writer: so it is refused for what writes are refused for.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 
-use rusqlite::types::{ToSqlOutput, ValueRef};
 use rusqlite::{Connection, OpenFlags, OptionalExtension};
 
+use crate::callbacks::missed_function;
 use crate::cancel::Cancel;
 use crate::error::{Error, Result};
 use crate::host::files::{self, File};
+use crate::sqlite::apply::answers::Answers;
 use crate::sqlite::apply::command::Command;
 use crate::sqlite::apply::compile::{reload_schema, with_deep_stack};
 use crate::sqlite::apply::meta::{Applied, Position};
+use crate::sqlite::apply::step::Step;
 use crate::sqlite::apply::writer::{Entry, EntryKind};
 use crate::sqlite::database::{Database, Files, disk_error};
 use crate::sqlite::determinism::analyze::read_statistics;
@@ -23,10 +27,13 @@ use crate::sqlite::determinism::authorizer::INTERNAL_PREFIX;
 use crate::sqlite::determinism::content_hash::{quote, rowid_name};
 use crate::sqlite::determinism::{functions, modules};
 use crate::sqlite::limits::LONGEST_VALUE;
-use crate::sqlite::storage::copy::{INSTRUCTIONS, beside, keep_journal, leave_room, on_copy};
+use crate::sqlite::storage::copy::{
+    INSTRUCTIONS, beside, keep_journal, leave_room, on_copy, vacuum_into,
+};
 use crate::sqlite::storage::image::{
     open_immutable, open_immutable_for, open_to_read, prepare_to_check,
 };
+use crate::sqlite::text::{identifier, tokens};
 use crate::sqlite::{connection, error, internal};
 
 /// Where such a database stands in the log: behind an entry that nobody has, so that members who join are sent a copy.
@@ -81,8 +88,7 @@ pub(crate) fn content(dir: &Path, file: &Path, main: &Path, cancel: &Cancel) -> 
         on_copy(main, cancel, modules::install, |conn| check_rows(conn, file))?;
         on_copy(main, cancel, prepare_to_check, |conn| {
             keep_journal(conn, "delete")?;
-            // Other versions of SQLite write some numbers with other digits, and indexes on expressions keep them.
-            internal::batch(conn, "REINDEX").map_err(refused)?;
+            reindex(conn).map_err(refused)?;
             check(conn, file)
         })
     })
@@ -166,8 +172,7 @@ fn write_anew(
     // What a statement may use is counted in pages of this size.
     internal::batch(conn, "PRAGMA page_size = 4096; PRAGMA auto_vacuum = NONE")
         .map_err(&refused)?;
-    let name = ToSqlOutput::Borrowed(ValueRef::Text(main.as_os_str().as_encoded_bytes()));
-    internal::with(conn, "VACUUM INTO ?1", |s| s.execute([name])).map_err(&refused)?;
+    vacuum_into(conn, main).map_err(&refused)?;
     check_rowids(conn, &open_immutable(main)?, file)
 }
 
@@ -234,9 +239,29 @@ fn open(file: &Path, main: &Path) -> Result<Connection> {
     Ok(conn)
 }
 
+/// Other versions of SQLite write some numbers with other digits, and indexes on expressions keep them. One on a function of
+/// the application stays as it is.
+fn reindex(conn: &Connection) -> Result<()> {
+    let is_missed = |result: &Result<()>| result.as_ref().err().and_then(missed_function).is_some();
+    let all = internal::batch(conn, "REINDEX");
+    if !is_missed(&all) {
+        return all;
+    }
+    let indexes = "SELECT name FROM sqlite_schema WHERE type = 'index'";
+    let indexes: Vec<String> =
+        internal::with(conn, indexes, |s| s.query_map([], |row| row.get(0))?.collect())?;
+    let each =
+        indexes.iter().map(|name| internal::batch(conn, &format!("REINDEX main.{}", quote(name))));
+    each.filter(|one| !is_missed(one)).collect()
+}
+
 fn check(conn: &Connection, file: &Path) -> Result<()> {
-    let problem: String =
-        internal::with(conn, "PRAGMA integrity_check(1)", |s| s.query_row([], |row| row.get(0)))?;
+    let ask = |sql| internal::with(conn, sql, |s| s.query_row([], |row| row.get::<_, String>(0)));
+    let problem = match ask("PRAGMA integrity_check(1)") {
+        // The other indexes were just made from their tables.
+        Err(e) if missed_function(&e).is_some() => ask("PRAGMA quick_check(1)")?,
+        problem => problem?,
+    };
     if problem != "ok" {
         return Err(unusable(file, format!("it is damaged: {problem}")));
     }
@@ -270,7 +295,7 @@ fn try_out(dir: &Path, objects: Vec<(String, String, String)>) -> Result<()> {
     files::create_dir_all(dir).map_err(|e| disk_error("create", dir, e))?;
     let (database, mut writer) = Database::open(dir)?;
     let mut index = 0;
-    let mut run = |sql: String| {
+    let mut run = |sql: String, steps: Vec<Step>| {
         index += 1;
         let command = Command {
             client: 0,
@@ -278,7 +303,7 @@ fn try_out(dir: &Path, objects: Vec<(String, String, String)>) -> Result<()> {
             acked_below: index,
             seed: 0,
             statements: vec![sql.into()],
-            steps: Vec::new(),
+            steps,
             key: None,
         };
         let kind = EntryKind::Commands { timestamp_us: 1, commands: vec![command] };
@@ -287,7 +312,7 @@ fn try_out(dir: &Path, objects: Vec<(String, String, String)>) -> Result<()> {
         results.pop().and_then(|mut results| results.pop()).unwrap_or_else(|| Ok(Vec::new()))
     };
     // SQLite takes names in double quotes for texts wherever a schema has them already.
-    run("PRAGMA quorumlite_dqs_ddl = ON".into())?;
+    run("PRAGMA quorumlite_dqs_ddl = ON".into(), Vec::new())?;
     let mut made = Ok(());
     for (kind, name, sql) in objects {
         // Virtual tables have made theirs.
@@ -295,14 +320,19 @@ fn try_out(dir: &Path, objects: Vec<(String, String, String)>) -> Result<()> {
             "SELECT 1 FROM sqlite_schema WHERE type = '{kind}' AND name = '{}' COLLATE NOCASE",
             name.replace('\'', "''")
         );
-        let there = run(exists)?;
+        let there = run(exists, Vec::new())?;
         let mut tried = Ok(Vec::new());
         if there.first().is_none_or(|found| found.rows.is_empty()) {
-            tried = run(sql);
+            tried = run(sql.clone(), Vec::new());
+        }
+        if kind == "index" && tried.as_ref().err().and_then(missed_function).is_some() {
+            // Its table is empty: nothing is asked of them.
+            let answers = Some(Arc::new(Answers { names: called_in(&sql), given: Vec::new() }));
+            tried = run(sql, vec![Step { answers, ..Step::default() }]).or(tried);
         }
         // SQLite compiles that when it copies the table, without asking whether it takes too much.
         if tried.is_ok() && kind == "table" {
-            tried = run(format!("SELECT * FROM {} LIMIT 0", quote(&name)));
+            tried = run(format!("SELECT * FROM {} LIMIT 0", quote(&name)), Vec::new());
         }
         if let Err(e) = tried {
             made = Err(e.context(format_args!("{kind} {name}")));
@@ -312,6 +342,15 @@ fn try_out(dir: &Path, objects: Vec<(String, String, String)>) -> Result<()> {
     drop(writer);
     database.close();
     made
+}
+
+/// What may be the names of the functions that `sql` calls, in lower case.
+fn called_in(sql: &str) -> Vec<String> {
+    let tokens: Vec<&str> = tokens(sql).collect();
+    let called =
+        tokens.windows(2).filter(|pair| pair[1] == "(").filter_map(|pair| identifier(pair[0]));
+    let names: BTreeSet<String> = called.map(|name| name.to_ascii_lowercase()).collect();
+    names.into_iter().collect()
 }
 
 fn unusable(file: &Path, why: impl std::fmt::Display) -> Error {

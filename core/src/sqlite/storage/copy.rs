@@ -24,6 +24,7 @@ use crate::sqlite::error;
 use crate::sqlite::internal::{self, node_error};
 use crate::sqlite::storage::image::{Image, prepare_to_check};
 use crate::sqlite::storage::soundness;
+use crate::sqlite::storage::stand_ins::with_stand_ins;
 #[cfg(unix)]
 use crate::sqlite::storage::temporary::TemporaryFiles;
 
@@ -117,11 +118,16 @@ pub(crate) fn vacuum_copy(copy: &Path, to: &Path, cancel: &Cancel) -> Result<()>
     files::len(copy)
         .and_then(|bytes| leave_room(&file, bytes))
         .map_err(|e| backup_failed("write", to, e))?;
-    on_copy(copy, cancel, prepare_to_check, |conn| {
-        // Not always UTF-8.
-        let name = ToSqlOutput::Borrowed(ValueRef::Text(to.as_os_str().as_encoded_bytes()));
-        internal::with(conn, "VACUUM INTO ?1", |s| s.execute([name])).map(|_| ())
-    })
+    on_copy(copy, cancel, prepare_to_check, |conn| vacuum_into(conn, to))
+}
+
+/// Writes the database of `conn` anew into `to`, which is empty.
+pub(super) fn vacuum_into(conn: &Connection, to: &Path) -> Result<()> {
+    // Not always UTF-8.
+    let name = ToSqlOutput::Borrowed(ValueRef::Text(to.as_os_str().as_encoded_bytes()));
+    // What fails is rolled back, which leaves the file empty.
+    with_stand_ins(conn, || internal::with(conn, "VACUUM INTO ?1", |s| s.execute([&name])))
+        .map(drop)
 }
 
 /// Takes away what makes the database a replica; returns the index that was applied.

@@ -18,6 +18,7 @@ pub(super) mod load;
 pub(super) mod new_names;
 pub(super) mod open_files;
 pub(super) mod soundness;
+mod stand_ins;
 #[cfg(unix)]
 pub(super) mod temporary;
 pub(super) mod wal_writes;

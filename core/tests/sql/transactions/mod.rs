@@ -2,6 +2,7 @@
 
 mod at_once;
 mod compared;
+mod functions;
 mod savepoints;
 mod unwritten;
 use std::time::{Duration, Instant};

@@ -1,0 +1,210 @@
+//! Writes that call functions of the application: what these answer goes through the log.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use quorumlite::{BackupOptions, Callbacks, Session};
+
+use super::*;
+
+fn twice(arguments: Vec<Value>) -> Result<Value> {
+    match arguments[0].as_i64() {
+        Some(13) => Err(Callbacks::failure("unlucky")),
+        number => Ok(number.map_or(Value::Null, |n| Value::Integer(2 * n))),
+    }
+}
+
+fn calling(node: &Node) -> Session {
+    let session = node.session(Default::default()).unwrap();
+    let callbacks = Callbacks::default()
+        .function("Twice", Some(1), true, twice)
+        .function("first", None, true, |mut arguments| Ok(arguments.remove(0)))
+        .function("impure", Some(1), false, twice);
+    session.set_callbacks(callbacks);
+    session
+}
+
+async fn run(session: &Session, statements: &[&str]) {
+    for sql in statements {
+        session.execute(*sql, ()).await.unwrap_or_else(|e| panic!("{sql}: {e}"));
+    }
+}
+
+async fn text(node: &Node, sql: &str) -> String {
+    let rows = query(node, sql, Consistency::Linearizable).await.unwrap();
+    rows.get(0).unwrap()[0].as_str().unwrap().to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_without_the_function_apply_its_answers_also_when_they_catch_up() {
+    let mut cluster = Cluster::start().await;
+    let leader = cluster.leader().await;
+    let (here, away) = ((leader + 1) % 3, (leader + 2) % 3);
+    cluster.nodes[away].close().await.unwrap();
+    // It says that it is deterministic, and is not.
+    let calls = Arc::new(AtomicI64::new(100));
+    let lying = cluster.nodes[here].session(Default::default()).unwrap();
+    let next = move |_| Ok(Value::Integer(calls.fetch_add(1, Ordering::Relaxed)));
+    lying.set_callbacks(Callbacks::default().function("next", Some(1), true, next));
+    let session = calling(&cluster.nodes[here]);
+    run(&session, &[
+        "CREATE TABLE t(a, b DEFAULT (twice(21)))",
+        "CREATE TABLE told(a)",
+        "CREATE TRIGGER tells AFTER INSERT ON t BEGIN INSERT INTO told VALUES (twice(new.a)); END",
+        "INSERT INTO t(a) VALUES (1), (first(twice(2), 0))",
+        "CREATE INDEX doubled ON t(twice(a)) WHERE first(a) > 0",
+        "BEGIN",
+        "UPDATE t SET a = TWICE(a) WHERE a = 4",
+        "ALTER TABLE t RENAME COLUMN b TO c",
+        "CREATE TABLE copy AS SELECT twice(a) AS a FROM t",
+        "COMMIT",
+    ])
+    .await;
+    run(&lying, &["INSERT INTO told SELECT next(column1) FROM (VALUES (1), (2), (1))"]).await;
+
+    cluster.nodes[away] = cluster.open(away).await.unwrap();
+    let node = &cluster.nodes[away];
+    assert_eq!(text(node, "SELECT group_concat(a || ':' || c) FROM t").await, "1:42,8:42");
+    assert_eq!(text(node, "SELECT group_concat(a) FROM told").await, "2,8,100,101,100");
+    assert_eq!(text(node, "SELECT group_concat(a) FROM copy").await, "2,16");
+    let checked = calling(node).execute("PRAGMA integrity_check", ()).await.unwrap();
+    assert_eq!(checked.rows().values(), [[Value::from("ok")]]);
+    // As in SQLite, who lacks the function cannot write what is indexed by it.
+    let error = node.execute("UPDATE t SET a = 5", ()).await.unwrap_err();
+    assert!(error.message().contains("unknown function"), "{error}");
+    equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_arguments_at_the_commit_are_a_conflict_and_other_rows_are_none() {
+    let (_dir, node) =
+        alone(&["CREATE TABLE t(k, v)", "INSERT INTO t VALUES (1, 1), (2, 2)"]).await;
+    let session = calling(&node);
+    run(&session, &["BEGIN", "UPDATE t SET v = twice(v) WHERE k = 1"]).await;
+    node.execute("UPDATE t SET v = 3 WHERE k = 1", ()).await.unwrap();
+    let said = conflict(session.execute("COMMIT", ()).await.map(|_| 0));
+    assert!(said.contains("call a function of the application with other values"), "{said}");
+
+    run(&session, &["BEGIN", "UPDATE t SET v = twice(v) WHERE k = 1"]).await;
+    node.execute("UPDATE t SET v = 5 WHERE k = 2", ()).await.unwrap();
+    run(&session, &["COMMIT"]).await;
+    assert_eq!(text(&node, "SELECT group_concat(v) FROM t").await, "6,5");
+
+    // Outside of a transaction each is tried until it holds.
+    let doubling = (0..4).map(|_| {
+        let session = calling(&node);
+        tokio::spawn(
+            async move { run(&session, &["UPDATE t SET v = twice(v) WHERE k = 2"; 3]).await },
+        )
+    });
+    for task in doubling.collect::<Vec<_>>() {
+        task.await.unwrap();
+    }
+    assert_eq!(integer(&node.query("SELECT v FROM t WHERE k = 2", ()).await.unwrap()), 5 << 12);
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_fails_has_no_effect_and_virtual_tables_let_the_functions_go() {
+    let (_dir, node) = alone(&[
+        "CREATE TABLE t(a UNIQUE)",
+        "CREATE VIRTUAL TABLE docs USING fts5(a)",
+        "CREATE VIRTUAL TABLE boxes USING rtree(id, low, high)",
+        "CREATE TRIGGER both AFTER INSERT ON t BEGIN INSERT INTO docs VALUES (new.a); \
+         INSERT INTO boxes SELECT new.a, 0, count(*) FROM docs('4'); END",
+    ])
+    .await;
+    let session = calling(&node);
+    run(&session, &["BEGIN", "INSERT INTO t VALUES (twice(1)), (twice(2))"]).await;
+    for (sql, code) in [
+        ("INSERT OR FAIL INTO t VALUES (twice(3)), (twice(1))", "SQLITE_CONSTRAINT_UNIQUE"),
+        ("INSERT INTO t VALUES (twice(4)), (twice(13))", "SQLITE_ERROR"),
+        ("INSERT INTO t VALUES (twice(4, 5))", "SQLITE_ERROR"),
+        ("INSERT INTO t VALUES (twice(4)), (impure(5))", "FORBIDDEN_CALLBACK"),
+        ("CREATE TABLE u(a CHECK (twice(a) > 0))", "FORBIDDEN_CALLBACK"),
+        ("CREATE TABLE u(a, b AS (\"twice\" (a)))", "FORBIDDEN_CALLBACK"),
+        ("ALTER TABLE t ADD COLUMN b CHECK (twice(a))", "FORBIDDEN_CALLBACK"),
+    ] {
+        assert_eq!(session.execute(sql, ()).await.unwrap_err().code(), code, "{sql}");
+    }
+    run(&session, &["INSERT INTO t VALUES (twice(5))", "COMMIT"]).await;
+    assert_eq!(text(&node, "SELECT group_concat(a) FROM docs").await, "2,4,10");
+    assert_eq!(text(&node, "SELECT group_concat(id) FROM boxes").await, "2,4,10");
+
+    // On trial it succeeds; when it is applied it fails half way, or takes the writer's transaction along.
+    for (how, n) in [("ABORT", 20), ("ROLLBACK", 30)] {
+        let sql = format!("INSERT OR {how} INTO t VALUES (twice({n})), (twice({n} + 1))");
+        run(&session, &["BEGIN", &sql]).await;
+        node.execute("INSERT INTO t VALUES (?)", params![2 * n + 2]).await.unwrap();
+        conflict(session.execute("COMMIT", ()).await.map(|_| 0));
+    }
+    assert_eq!(text(&node, "SELECT group_concat(a) FROM docs").await, "2,4,10,42,62");
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_writer_remembers_nothing_that_a_restarted_one_does_not_know() {
+    let (_dir, node) = alone(&[
+        "CREATE TABLE t(a)",
+        "CREATE TABLE u(a, b)",
+        "CREATE VIEW doubled AS SELECT twice(a) AS b FROM t",
+        "CREATE TRIGGER swallows INSTEAD OF INSERT ON doubled BEGIN SELECT 1; END",
+    ])
+    .await;
+    let session = calling(&node);
+    for (sql, then) in [
+        ("INSERT INTO t VALUES (twice(1))", "INSERT INTO t VALUES (twice(1))"),
+        ("INSERT INTO doubled VALUES (1)", "INSERT INTO doubled VALUES (1)"),
+    ] {
+        run(&session, &[sql]).await;
+        let error = node.execute(then, ()).await.unwrap_err();
+        assert_eq!(error.message(), "no such function: twice", "{then}");
+    }
+
+    // An error may say anything. Were it believed, the writer would lose a function of SQL's.
+    let session = node.session(Default::default()).unwrap();
+    session.set_callbacks(Callbacks::default().function("upper", Some(1), true, twice));
+    let says = "INSERT INTO t SELECT 1 FROM \"no such function: upper\"";
+    assert!(session.execute(says, ()).await.is_err());
+    let result = node.execute("INSERT INTO t VALUES (upper('a')) RETURNING a", ()).await.unwrap();
+    assert_eq!(result.rows.values(), [[Value::from("A")]]);
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_index_on_a_function_is_backed_up_and_loaded_without_it() {
+    let (dir, node) = alone(&["CREATE TABLE t(a)", "INSERT INTO t VALUES (3), (1), (2)"]).await;
+    let beside = tempfile::tempdir().unwrap();
+    run(&calling(&node), &["CREATE INDEX doubled ON t(twice(first(a)))"]).await;
+    let file = beside.path().join("copy.db");
+    node.backup(&file, BackupOptions { vacuum: true, ..Default::default() }).await.unwrap();
+    node.execute("DROP TABLE t", ()).await.unwrap();
+    node.load(&file, Default::default()).await.unwrap();
+    node.close().await.unwrap();
+
+    let node = Node::open(Config::new(dir.path())).await.unwrap();
+    let session = calling(&node);
+    run(&session, &["DELETE FROM t WHERE a = 1"]).await;
+    let found = "SELECT a FROM t INDEXED BY doubled WHERE twice(first(a)) < 6";
+    assert_eq!(session.execute(found, ()).await.unwrap().rows().values(), [[Value::Integer(2)]]);
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_index_that_another_function_has_filled_stops_no_node() {
+    let (_dir, node) = alone(&["CREATE TABLE t(a)", "INSERT INTO t VALUES (1), (2)"]).await;
+    let (old, new) = (calling(&node), node.session(Default::default()).unwrap());
+    new.set_callbacks(
+        Callbacks::default().function("twice", Some(1), true, |_| Ok("other".into())),
+    );
+    run(&old, &["CREATE INDEX doubled ON t(twice(a))", "BEGIN", "DELETE FROM t WHERE a = 1"]).await;
+    run(&new, &["REINDEX doubled"]).await;
+    // Whether SQLite finds the entry all the same is its own affair.
+    _ = old.execute("COMMIT", ()).await;
+    _ = old.execute("DELETE FROM t WHERE a = 2", ()).await;
+    run(&old, &["REINDEX", "DELETE FROM t WHERE a < 3", "INSERT INTO t VALUES (7)"]).await;
+    let checked = old.execute("PRAGMA integrity_check", ()).await.unwrap();
+    assert_eq!(checked.rows().values(), [[Value::from("ok")]]);
+    node.close().await.unwrap();
+}
