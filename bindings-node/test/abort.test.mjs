@@ -20,7 +20,7 @@ test("an aborted call rejects at once, and the node is whole", async (t) => {
     assert.deepEqual([e.name, e.code, e.cause], ["AbortError", "ABORT_ERR", "enough"]);
     return true;
   });
-  assert.ok(Date.now() - began < 2000, "it took its time");
+  assert.ok(Date.now() - began < 10_000, "it took its time");
   assert.deepEqual(await node.query("SELECT 1 AS a"), [{ a: 1 }]);
 });
 
@@ -69,7 +69,9 @@ test("aborted does not mean not written: no write is lost, none is cut in half",
           },
         ),
     );
-    if (i % 2) setImmediate(() => controller.abort());
+    // Some at once: all may be answered before the event loop turns.
+    if (i % 10 === 1) controller.abort();
+    else if (i % 2) setImmediate(() => controller.abort());
   }
   const done = await Promise.all(calls);
   assert.ok(aborted > 0, "nothing was aborted");

@@ -42,6 +42,7 @@ test("process.exit with calls in flight", async (t) => {
   const busy = `
     const go = async () => { for (;;) await node.execute("INSERT INTO t VALUES (2)"); };
     for (let i = 0; i < 32; i++) go().catch(() => {});
+    while ((await node.query("SELECT 1 FROM t LIMIT 2")).length < 2) await new Promise(setImmediate);
     setTimeout(() => process.exit(7), 150);`;
   assert.ok((await ends(t, busy, 7)).rows > 1);
 });

@@ -122,7 +122,7 @@ function isDocumented(e) {
 test(`random arguments (QUORUMLITE_FUZZ_SEED=${SEED})`, async (t) => {
   const dir = directory(t);
   const node = await open(join(dir, "node"), { timeoutMs: 2000 });
-  await node.execute("CREATE TABLE t(a)");
+  await node.execute("CREATE TABLE t(a)", [], { timeoutMs: 30_000 });
   const calls = [
     () => node.execute(sql(), params(), bounded()),
     () =>

@@ -21,8 +21,17 @@ test(
     await node.execute("CREATE TABLE t(a)");
     await node.contentHash();
     const field = (status, name) => status.match(new RegExp(`^${name}:\\s*(.*)$`, "m"))[1];
+    const statusOf = (id) => {
+      try {
+        return [readFileSync(`/proc/self/task/${id}/status`, "utf8")];
+      } catch (e) {
+        // It has ended meanwhile.
+        if (e.code === "ENOENT" || e.code === "ESRCH") return [];
+        throw e;
+      }
+    };
     const ours = readdirSync("/proc/self/task")
-      .map((id) => readFileSync(`/proc/self/task/${id}/status`, "utf8"))
+      .flatMap(statusOf)
       .filter((status) => field(status, "Name").startsWith("quorumlite"));
     assert.ok(ours.length >= 6, `${ours.length}`);
     for (const status of ours) {

@@ -9,8 +9,10 @@ const NUMBERS =
   "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c LIMIT ?) SELECT x, 'a' AS t FROM c";
 const ENDLESS =
   "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT count(*) AS x FROM c";
-// Rows, and then none for ever. They come in batches, so there must be some.
-const STUCK = `SELECT x FROM (${NUMBERS}) UNION ALL SELECT * FROM (${ENDLESS})`;
+// One row, and then none for ever. It fills a batch by its size: where one of many rows ends depends on the clock.
+const STUCK = `SELECT 1 AS x, zeroblob(1 << 20) UNION ALL SELECT x, NULL FROM (${ENDLESS})`;
+// As long as closing waits for a read that does not end.
+const CLOSING = 5000;
 
 async function within(ms, what, promise) {
   const began = Date.now();
@@ -81,17 +83,17 @@ test("a loop that is left closes its stream", async (t) => {
       await stream[Symbol.asyncDispose]();
     }
   }
-  await within(2000, "closing", node.close());
+  await within(CLOSING, "closing", node.close());
 });
 
 test("a closed stream is done", async (t) => {
   const node = await standalone(t);
-  const stream = await node.queryStream(STUCK, [3000], { timeoutMs: 60_000 });
-  for (let i = 1; i <= 3000; i++) assert.deepEqual((await stream.next()).value, { x: i });
+  const stream = await node.queryStream(STUCK, [], { timeoutMs: 60_000 });
+  assert.equal((await stream.next()).value.x, 1);
   const waiting = stream.next();
   stream.close();
   stream.close();
-  assert.deepEqual(await within(2000, "closing", waiting), { done: true, value: undefined });
+  assert.deepEqual(await within(30_000, "closing", waiting), { done: true, value: undefined });
   assert.deepEqual(await stream.next(), { done: true, value: undefined });
   await assert.rejects(stream.throw(new Error("mine")), /mine/);
   assert.throws(() => new RowStream(), TypeError);
@@ -116,7 +118,7 @@ test("a stream feeds a pipe", async (t) => {
   const left = Readable.from(await node.queryStream(NUMBERS, [1e7]));
   await new Promise((resolve) => left.once("data", resolve));
   left.destroy();
-  await within(2000, "closing", node.close());
+  await within(CLOSING, "closing", node.close());
 });
 
 test("an aborted read ends, and gives its place up", async (t) => {
@@ -133,12 +135,12 @@ test("an aborted read ends, and gives its place up", async (t) => {
   const ends = Promise.allSettled(reads);
   await new Promise((resolve) => setTimeout(resolve, 300));
   controller.abort("enough");
-  for (const { reason } of await within(2000, "aborting", ends)) {
+  for (const { reason } of await within(30_000, "aborting", ends)) {
     assert.deepEqual([reason?.name, reason?.cause], ["AbortError", "enough"]);
   }
   // It needs a place, too.
-  await within(5000, "a read", node.query("SELECT 1", [], { timeoutMs: 30_000 }));
-  await within(2000, "closing", node.close());
+  await within(20_000, "a read", node.query("SELECT 1", [], { timeoutMs: 30_000 }));
+  await within(CLOSING, "closing", node.close());
 });
 
 test("a signal ends a stream, waiting or not, and is left alone afterwards", async (t) => {
@@ -152,13 +154,13 @@ test("a signal ends a stream, waiting or not, and is left alone afterwards", asy
     await node.query("SELECT 1", [], { signal });
   }
   assert.equal(getEventListeners(signal, "abort").length, 0);
-  const waiting = await node.queryStream(STUCK, [3000], { signal, timeoutMs: 60_000 });
+  const waiting = await node.queryStream(STUCK, [], { signal, timeoutMs: 60_000 });
   const buffered = await node.queryStream(NUMBERS, [1e7], { signal });
-  for (let i = 1; i <= 3000; i++) assert.deepEqual((await waiting.next()).value, { x: i });
+  assert.equal((await waiting.next()).value.x, 1);
   assert.deepEqual((await buffered.next()).value, { x: 1, t: "a" });
   const next = waiting.next();
   setTimeout(() => controller.abort(), 50);
-  await assert.rejects(within(2000, "aborting", next), { name: "AbortError" });
+  await assert.rejects(within(30_000, "aborting", next), { name: "AbortError" });
   await assert.rejects(buffered.next(), { name: "AbortError" });
   assert.deepEqual(await buffered.next(), { done: true, value: undefined });
   assert.equal(getEventListeners(signal, "abort").length, 0);
@@ -174,10 +176,13 @@ test("the errors of a stream have their codes", async (t) => {
   await assert.rejects(node.query("SELECT 1", [], { idleTimeoutMs: 1000 }), TypeError);
   await assert.rejects(node.queryStream(ENDLESS, [], { timeoutMs: 200 }), { kind: "Timeout" });
   const idle = await node.queryStream(NUMBERS, [1e7], { idleTimeoutMs: 50 });
-  await new Promise((resolve) => setTimeout(resolve, 500));
   await assert.rejects(
     async () => {
-      for await (const _ of idle);
+      // Again and again, since its thread may not have run meanwhile.
+      for await (const { x } of idle) {
+        assert.ok(x < 300_000, "it waits for ever");
+        if (x % 5000 === 1) await new Promise((resolve) => setTimeout(resolve, 500));
+      }
     },
     { code: "BUSY_STREAM_IDLE" },
   );

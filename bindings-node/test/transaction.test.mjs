@@ -96,9 +96,10 @@ test("an exception rolls back and is thrown on", async (t) => {
     await add(tx);
     throw mine;
   };
-  // More than may be under way at once: each has to give its place back.
+  // More than may be under way at once: each has to give its place back, before it is taken away.
+  const options = { timeoutMs: 30_000, idleTimeoutMs: 60_000 };
   for (let i = 0; i <= 16 * Math.max(4, availableParallelism()); i++) {
-    await assert.rejects(node.transaction(fails, { timeoutMs: 2000 }), (e) => e === mine);
+    await assert.rejects(node.transaction(fails, options), (e) => e === mine);
   }
   // One of a statement may be caught: the transaction goes on without it.
   await node.transaction(async (tx) => {
@@ -194,7 +195,7 @@ test("options are checked and do what they say", async (t) => {
     { readOnly: true, consistency: "linearizable", timeoutMs: 5000 },
   );
   assert.equal(
-    await node.transaction(add, { mode: "immediate", idleTimeoutMs: 1000, totalTimeoutMs: 9000 }),
+    await node.transaction(add, { mode: "immediate", idleTimeoutMs: 8000, totalTimeoutMs: 9000 }),
     1,
   );
   const wrong = node.transaction(add, { mode: "exclusive" });

@@ -8,6 +8,7 @@ import subprocess
 import sys
 import sysconfig
 import textwrap
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -75,6 +76,14 @@ def run_python(tmp_path: Path) -> RunPython:
         )
 
     return run
+
+
+def until(holds: Callable[[], object]) -> None:
+    """Wait for what another thread or process does."""
+    end = time.monotonic() + HANG
+    while not holds():
+        assert time.monotonic() < end, "it did not happen"
+        time.sleep(0.005)
 
 
 def check(done: subprocess.CompletedProcess[str]) -> str:

@@ -86,23 +86,18 @@ def test_many_at_once(tmp_path: Path) -> None:
 
 
 def test_the_loop_runs_while_a_call_waits(tmp_path: Path, free_port: Callable[[], int]) -> None:
+    async def join(name: str, timeout: float) -> None:
+        here, nobody = (f"127.0.0.1:{free_port()}" for _ in range(2))
+        await aio.open(tmp_path / name, listen=here, join=[nobody], secret="s", timeout=timeout)
+
     async def main() -> None:
-        joining = asyncio.create_task(
-            aio.open(
-                tmp_path / "n",
-                listen=f"127.0.0.1:{free_port()}",
-                join=[f"127.0.0.1:{free_port()}"],
-                secret="correct horse",
-                timeout=1,
-            )
-        )
-        turns = 0
-        while not joining.done():
+        joining = asyncio.create_task(join("patient", HANG))
+        for _ in range(50):
             await asyncio.sleep(0.001)
-            turns += 1
-        assert turns > 50
         with pytest.raises((quorumlite.TimeoutError, quorumlite.UnavailableError)):
-            await joining
+            await join("hasty", 0.5)
+        assert not joining.done()
+        joining.cancel()
 
     asyncio.run(main())
 

@@ -377,7 +377,7 @@ def test_a_transaction_that_executemany_has_lost_is_not_committed() -> None:
         quorumlite.open(":memory:", timeout=1) as node,
         contextlib.closing(dbapi2.connect(node)) as connection,
     ):
-        connection.execute("CREATE TABLE t(a)")
+        node.execute("CREATE TABLE t(a)", timeout=30)
         connection.execute("INSERT INTO t VALUES ('first')")
         with pytest.raises(dbapi2.OperationalError):
             connection.executemany(endless, [(1,), (2,)])

@@ -42,6 +42,7 @@ def started(
         [sys.executable, EXAMPLES / name, *arguments],
         cwd=directory,
         env=environ,
+        stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
@@ -84,7 +85,9 @@ def test_fastapi(tmp_path: Path, free_port: Callable[[], int]) -> None:
         first = ask("POST", url(http + 1), b"text=hello")
         assert isinstance(first, dict)
         assert first["text"] == "hello"
-        assert ask("GET", url(http + 3)) == [first]
+        # Only who answers is known to vote already, as both must when the first is gone.
+        for other in (2, 3):
+            assert ask("GET", url(http + other)) == [first]
         servers[0].kill()
         second = ask("POST", url(http + 2), b"still here")
         assert ask("GET", url(http + 3)) == [first, second]
@@ -143,19 +146,43 @@ def ask_until_answered(method: str, url: str, body: bytes | None = None) -> Any:
             pass
 
 
+def said_until(process: subprocess.Popen[str], *words: str) -> str:
+    """What it says, up to a line with one of these words."""
+    assert process.stdout is not None
+    said = ""
+    for line in process.stdout:
+        said += line
+        if any(word in line for word in words):
+            return said
+    pytest.fail(f"it has ended: {said}")
+
+
 def test_workers(tmp_path: Path, free_port: Callable[[], int]) -> None:
     raft = first_of(3, free_port)
     with ExitStack() as stack:
-        arguments = (["1", "--add", "30"], ["2", "--add", "30"], ["3", "--add", "30"])
         workers = [
-            stack.enter_context(started("worker.py", each, tmp_path, RAFT_PORT=raft, LEASE=2))
-            for each in arguments
+            stack.enter_context(
+                started(
+                    "worker.py", [n, "--add", "30", "--stay"], tmp_path, RAFT_PORT=raft, LEASE=2
+                )
+            )
+            for n in "123"
         ]
-        # One dies at its work.
-        assert workers[0].stdout is not None
-        assert "square" in workers[0].stdout.readline()
-        workers[0].kill()
-        outputs = [worker.communicate(timeout=HANG)[0] for worker in workers[1:]]
-    for said in outputs:
+        # Only when all three vote can one be done without.
+        outputs = {worker: said_until(worker, "ready") for worker in workers}
+        # One dies at its work: the first, unless the others have left nothing for it.
+        for victim in workers:
+            outputs[victim] += said_until(victim, "square", "all done")
+            if "square" in outputs[victim]:
+                break
+        assert "square" in outputs.pop(victim)
+        victim.kill()
+        for worker in outputs:
+            if "all done" not in outputs[worker]:
+                outputs[worker] += said_until(worker, "all done")
+        # Each needs the other one until then.
+        for worker in outputs:
+            outputs[worker] += worker.communicate(timeout=HANG)[0]
+    for said in outputs.values():
         assert said.endswith("all done\n"), said
         assert "Traceback" not in said, said

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from conftest import HANG, RunPython, check
+from conftest import HANG, RunPython, check, until
 
 
 def needs(module: str) -> pytest.MarkDecorator:
@@ -130,6 +130,9 @@ def test_gunicorn_with_preload(tmp_path: Path, free_port: Callable[[], int]) -> 
             """
         )
     )
+    (tmp_path / "gunicorn.conf.py").write_text(
+        "def post_worker_init(worker): open(f'booted-{worker.pid}', 'w').close()"
+    )
     address = f"127.0.0.1:{free_port()}"
     options = ["--preload", "--workers", "2", "--bind", address]
     with subprocess.Popen(
@@ -140,6 +143,8 @@ def test_gunicorn_with_preload(tmp_path: Path, free_port: Callable[[], int]) -> 
     ) as server:
         try:
             answers = {ask(f"http://{address}/") for _ in range(10)}
+            # A worker that was just forked loses SIGTERM, and is killed in the end.
+            until(lambda: len(list(tmp_path.glob("booted-*"))) >= 2)
         finally:
             server.terminate()
             try:

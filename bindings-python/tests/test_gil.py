@@ -1,66 +1,46 @@
+"""Each test sees a call in its middle, which it could not if that held the GIL throughout."""
+
 from __future__ import annotations
 
-import threading
-import time
+import contextlib
+import socket
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import pytest
 import quorumlite
+from conftest import HANG, until
 
 
 def test_others_run_while_a_call_waits(tmp_path: Path, free_port: Callable[[], int]) -> None:
-    """A thread waits in `open` for a cluster that never comes; this one must not even stutter."""
-    ends: list[str] = []
+    """A thread waits in `open` for a cluster, which this one begins only then."""
+    port = free_port()
+    here, first = f"127.0.0.1:{port}", f"127.0.0.1:{free_port()}"
 
-    def join() -> None:
-        try:
-            quorumlite.open(
-                tmp_path / "n",
-                listen=f"127.0.0.1:{free_port()}",
-                join=[f"127.0.0.1:{free_port()}"],
-                secret="correct horse",
-                timeout=2,
-            )
-        except quorumlite.Error as e:
-            ends.append(e.kind)
+    def listens() -> bool:
+        with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port)):
+            return True
+        return False
 
-    waiting = threading.Thread(target=join)
-    begin = last = time.monotonic()
-    waiting.start()
-    longest = 0.0
-    while waiting.is_alive():
-        now = time.monotonic()
-        longest = max(longest, now - last)
-        last = now
-    took = time.monotonic() - begin
-    assert ends, "open ended without an error"
-    # Held throughout, the GIL would stop this thread for the whole call.
-    assert longest < took / 2, f"this thread stood still for {longest:.2f} of {took:.2f} seconds"
+    with ThreadPoolExecutor(1) as thread:
+        joining = thread.submit(
+            quorumlite.open, tmp_path / "n", listen=here, join=[first], secret="s", timeout=HANG
+        )
+        until(lambda: joining.done() or listens())
+        with (
+            quorumlite.open(tmp_path / "first", listen=first, secret="s") as founder,
+            joining.result() as joined,
+        ):
+            assert joined.status().cluster_id == founder.status().cluster_id
 
 
 def test_others_run_while_a_read_computes(node: quorumlite.Node) -> None:
     """The same for a read that runs on the calling thread."""
-    begun = threading.Event()
-    answers: list[object] = []
-
-    def compute() -> None:
-        begun.set()
-        rows = node.query(
-            "WITH RECURSIVE s(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM s WHERE i < 3000000) "
-            "SELECT count(*) FROM s",
-            timeout=60,
-        )
-        answers.append(rows[0][0])
-
-    computing = threading.Thread(target=compute)
-    computing.start()
-    begun.wait()
-    begin = last = time.monotonic()
-    longest = 0.0
-    while computing.is_alive():
-        now = time.monotonic()
-        longest = max(longest, now - last)
-        last = now
-    took = time.monotonic() - begin
-    assert answers == [3_000_000]
-    assert longest < took / 2, f"this thread stood still for {longest:.2f} of {took:.2f} seconds"
+    endless = "WITH RECURSIVE s(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM s) SELECT max(i) FROM s"
+    with ThreadPoolExecutor(1) as thread:
+        computing = thread.submit(node.query, endless, timeout=HANG)
+        until(lambda: computing.done() or node.status().running_reads)
+        node.close()
+        with pytest.raises(quorumlite.ClosedError):
+            computing.result()

@@ -74,11 +74,15 @@ def test_who_stops_waiting_for_an_event_loses_none(
 
 
 LOG = """
-    import logging, sys, quorumlite
+    import logging, sys, threading, quorumlite
+
+    heard = {name: threading.Event() for name in ("loud", "parent", "child")}
 
     class Handler(logging.Handler):
         def emit(self, record):
             print(record.name, record.levelname, record.node_id, record.getMessage(), flush=True)
+            if record.getMessage().startswith("refused a peer"):
+                heard[record.node_id].set()
 
     logging.getLogger("quorumlite").addHandler(Handler())
     address, other = sys.argv[1:]
@@ -86,9 +90,11 @@ LOG = """
     def refuse(name):
         with quorumlite.open(name, node_id=name, listen=address, secret="right"):
             try:
-                quorumlite.open(name + "2", listen=other, join=[address], secret="wrong", timeout=1)
+                quorumlite.open(name + "2", listen=other, join=[address], secret="wrong")
             except quorumlite.Error:
                 pass
+            # It is logged after the other one was told, and handled on another thread.
+            assert name not in heard or heard[name].wait(30)
 """
 
 

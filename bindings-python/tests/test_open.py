@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 import quorumlite
-from conftest import RunPython, check
+from conftest import RunPython, check, until
 
 
 def test_first_words(run_python: RunPython) -> None:
@@ -105,6 +105,8 @@ def test_status_says_who_was_turned_away(tmp_path: Path, free_port: Callable[[],
                 secret="wrong",
             )
         assert refused.value.code == "FORBIDDEN_SECRET"
+        # It is noted after the other one was told.
+        until(lambda: a.status().last_refusal)
         refusal = a.status().last_refusal
         assert refusal is not None
         assert "secret" in refusal

@@ -10,6 +10,7 @@ from typing import Any, cast
 
 import pytest
 import quorumlite
+from conftest import until
 
 README = Path(__file__).resolve().parents[2] / "README.md"
 
@@ -55,7 +56,9 @@ def test_cluster(
         exec(transaction, {"node": nodes[1]})
         rows = nodes[1].query("SELECT name FROM t ORDER BY id")
         assert [name for (name,) in rows] == ["one of 3", "eve"] * 3
-        assert {node.wait_for_leader() for node in nodes} == {"n1"}
+        # Mostly n1, but a pause of the process is reason enough for an election.
+        agreed = [{"n1"}, {"n2"}, {"n3"}]
+        until(lambda: {node.wait_for_leader() for node in nodes} in agreed)
     finally:
         for node in nodes:
             node.close()

@@ -9,6 +9,7 @@ import sys
 import textwrap
 import time
 from concurrent.futures import ThreadPoolExecutor
+from itertools import islice
 from pathlib import Path
 
 import pytest
@@ -100,10 +101,15 @@ def test_the_errors_of_a_stream(node: quorumlite.Node) -> None:
     with pytest.raises(TypeError):
         node.query_stream(5)  # type: ignore[arg-type]
     rows = node.query_stream(NUMBERS, [10_000_000], idle_timeout=0.05)
-    next(rows)
-    time.sleep(0.5)
+
+    def dawdle() -> None:
+        # Again and again, since its thread may not have run meanwhile.
+        for i, _ in islice(rows, 300_000):
+            if i % 5000 == 1:
+                time.sleep(0.5)
+
     with pytest.raises(quorumlite.BusyError) as e:
-        list(rows)
+        dawdle()
     assert e.value.code == "BUSY_STREAM_IDLE"
     with pytest.raises(quorumlite.TimeoutError):
         list(node.query_stream(ENDLESS, timeout=0.2))
@@ -149,17 +155,16 @@ def test_ctrl_c_ends_a_read(tmp_path: Path, read: str) -> None:
             child.kill()
 
 
-# As many rows as are read together, and then one that never comes.
-PIECE = 1000
-STUCK = f"SELECT * FROM ({NUMBERS}) UNION ALL SELECT 0, c FROM ({ENDLESS})"
+# One row, and then one that never comes. It fills a batch by its size: where a batch of many rows
+# ends depends on the clock.
+STUCK = f"SELECT zeroblob(1 << 20) UNION ALL SELECT c FROM ({ENDLESS})"
 
 
 def test_an_abandoned_stream_never_looks_complete(tmp_path: Path) -> None:
     async def main() -> None:
         async with await aio.open(tmp_path / "n") as node:
-            rows = await node.query_stream(STUCK, [PIECE], timeout=HANG)
-            for _ in range(PIECE):
-                await rows.__anext__()
+            rows = await node.query_stream(STUCK, timeout=HANG)
+            await rows.__anext__()
             first, *others = (asyncio.ensure_future(rows.__anext__()) for _ in range(4))
             await asyncio.sleep(0)  # each has begun to wait
             first.cancel()
@@ -191,11 +196,10 @@ def test_an_abandoned_stream_never_looks_complete(tmp_path: Path) -> None:
 def test_an_interrupted_stream_never_looks_complete(node: quorumlite.Node) -> None:
     before = signal.signal(signal.SIGALRM, signal.default_int_handler)
     try:
-        rows = node.query_stream(STUCK, [PIECE], timeout=HANG)
-        for _ in range(PIECE):
-            next(rows)
-        signal.setitimer(signal.ITIMER_REAL, 0.1)
-        with pytest.raises(KeyboardInterrupt):
+        rows = node.query_stream(STUCK, timeout=HANG)
+        next(rows)
+        with pytest.raises(KeyboardInterrupt):  # noqa: PT012
+            signal.setitimer(signal.ITIMER_REAL, 0.1)
             next(rows)
     finally:
         signal.signal(signal.SIGALRM, before)
@@ -211,6 +215,9 @@ def test_a_signal_may_close_the_node_in_the_middle_of_a_read(tmp_path: Path) -> 
     codes = []
 
     def close(*_: object) -> None:
+        if not node.status().running_reads:
+            signal.setitimer(signal.ITIMER_REAL, 0.1)  # it has not begun yet
+            return
         node.close()
         with pytest.raises(quorumlite.ConfigError) as e:
             quorumlite.check(tmp_path / "n")

@@ -5,13 +5,15 @@
     python worker.py 1 --add 20        # with twenty new jobs
 
 Each has a node of its own, and no server is needed. Kill one with kill -9: what it was at work on
-is taken up again.
+is taken up again. A worker that ends takes its node along, and the last one cannot write alone:
+with --stay each keeps its node open when the work is done, until its input ends (Ctrl-D).
 """
 
 from __future__ import annotations
 
 import argparse
 import os
+import sys
 import time
 from pathlib import Path
 
@@ -48,6 +50,7 @@ def main() -> None:
     options = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     options.add_argument("number", type=int, choices=(1, 2, 3))
     options.add_argument("--add", type=int, default=0, metavar="JOBS")
+    options.add_argument("--stay", action="store_true", help="for the others, until input ends")
     given = options.parse_args()
     worker = f"n{given.number}"
     with quorumlite.open(
@@ -62,6 +65,7 @@ def main() -> None:
                 id INTEGER PRIMARY KEY, number INTEGER, worker TEXT, taken REAL, result INTEGER
             )"""
         )
+        print(f"{worker}: ready", flush=True)
         if given.add:
             numbers = range(given.add)
             node.execute_batch([("INSERT INTO job(number) VALUES (?)", [n]) for n in numbers])
@@ -77,6 +81,8 @@ def main() -> None:
             else:
                 time.sleep(0.1)
         print(f"{worker}: all done", flush=True)
+        if given.stay:
+            sys.stdin.read()
 
 
 if __name__ == "__main__":

@@ -15,7 +15,7 @@ final class FuzzTests: NodeTestCase {
         random = Random(state: UInt64(bitPattern: Int64(seed)))
         let dir = try directory()
         let node = try await open(Config(directory: dir + "/node", timeout: 2))
-        try await node.execute("CREATE TABLE t(a)")
+        try await node.execute("CREATE TABLE t(a)", timeout: 30)
         var (succeeded, failed) = (0, 0)
         for round in 0..<rounds {
             do {

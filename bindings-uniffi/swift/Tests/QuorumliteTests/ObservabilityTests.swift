@@ -32,7 +32,7 @@ final class ObservabilityTests: NodeTestCase {
             _ = try await open(
                 Config(
                     directory: dir + "/2", listen: addresses[1], join: [addresses[0]],
-                    secret: "wrong", timeout: 1))
+                    secret: "wrong", timeout: 30))
             XCTFail("it has another secret")
         } catch is QuorumliteError {}
         let refused = await records.first { $0.message.hasPrefix("refused a peer") }

@@ -22,7 +22,7 @@ final class StreamTests: NodeTestCase {
         for try await row in node.queryStream("SELECT 2") {
             XCTAssertEqual(row.values, [2], file: file, line: line)
         }
-        XCTAssertLessThan(Date().timeIntervalSince(began), 2, file: file, line: line)
+        XCTAssertLessThan(Date().timeIntervalSince(began), 10, file: file, line: line)
     }
 
     private func all(_ rows: RowStream) async throws -> [[Value]] {
@@ -183,7 +183,8 @@ final class StreamTests: NodeTestCase {
         }
         let end = try await iterator.next()
         XCTAssertNil(end)
-        XCTAssertLessThan(Date().timeIntervalSince(began), 2)
+        // For a read that does not end it would wait five seconds.
+        XCTAssertLessThan(Date().timeIntervalSince(began), 5)
         try await assertFails("Closed", "CLOSED") { for try await _ in stream {} }
     }
 

@@ -132,12 +132,12 @@ final class TransactionTests: NodeTestCase {
     func testACancelledTaskRollsBack() async throws {
         let node = try await standalone()
         try await count(node)
-        // More than may be under way at once: each has to give its place back.
+        // More than may be under way at once: each has to give its place back, not lose it.
         for i in 0...16 * max(4, ProcessInfo.processInfo.activeProcessorCount) {
             let (begun, begin) = AsyncStream.makeStream(of: Void.self)
             let task = Task {
                 defer { begin.finish() }
-                try await node.transaction(timeout: 2) { tx in
+                try await node.transaction(timeout: 30, idleTimeout: 60) { tx in
                     try await add(tx)
                     begin.finish()
                     if i % 2 == 0 {

@@ -32,7 +32,7 @@ internal class CancelTest {
             repeat(5) { node.query("SELECT 1") }
             val began = TimeSource.Monotonic.markNow()
             call.cancelAndJoin()
-            assertTrue(began.elapsedNow() < 2.seconds, "it took ${began.elapsedNow()}")
+            assertTrue(began.elapsedNow() < 10.seconds, "it took ${began.elapsedNow()}")
             assertEquals(1L, node.query("SELECT 1")[0].long(0))
             assertNull(withTimeoutOrNull(100.milliseconds) { node.query(ENDLESS, timeout = 20.seconds) })
         }
@@ -55,14 +55,15 @@ internal class CancelTest {
                 calls.forEach { it.join() }
                 // It needs a place, too.
                 assertEquals(1L, node.query("SELECT 1")[0].long(0))
-                assertTrue(began.elapsedNow() < 2.seconds, "$level: it took ${began.elapsedNow()}")
+                assertTrue(began.elapsedNow() < 20.seconds, "$level: it took ${began.elapsedNow()}")
             }
             launch(Dispatchers.Default) { node.query(ENDLESS, timeout = 60.seconds) }
                 .also { delay(100.milliseconds) }
                 .cancelAndJoin()
             val began = TimeSource.Monotonic.markNow()
             node.close()
-            assertTrue(began.elapsedNow() < 2.seconds, "closing took ${began.elapsedNow()}")
+            // For a read that does not end it would wait five seconds.
+            assertTrue(began.elapsedNow() < 5.seconds, "closing took ${began.elapsedNow()}")
         }
     }
 

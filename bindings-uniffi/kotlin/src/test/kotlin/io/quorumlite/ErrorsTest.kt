@@ -53,6 +53,8 @@ internal class ErrorsTest {
         cluster(dir) { nodes ->
             val left = nodes.getValue("n3")
             left.execute("CREATE TABLE t(a)")
+            // A follower is answered before it has applied the write.
+            left.query("SELECT * FROM t")
             nodes.getValue("n1").shutdown()
             nodes.getValue("n2").shutdown()
             val e =

@@ -32,6 +32,7 @@ internal object Exit {
                 "busy" -> {
                     repeat(32) { GlobalScope.launch { while (true) node.execute("INSERT INTO t VALUES (2)") } }
                     thread(isDaemon = true) { runBlocking { while (true) node.query("SELECT 1") } }
+                    while (node.query("SELECT count(*) FROM t")[0].long(0) < 2L) delay(1)
                     delay(200)
                     exitProcess(7)
                 }

@@ -106,7 +106,7 @@ internal class FuzzTest {
     @Test
     fun `random arguments`() = test {
         val node = Quorumlite.open(Config(dir.resolve("node")).copy(timeout = 2.seconds))
-        node.execute("CREATE TABLE t(a)")
+        node.execute("CREATE TABLE t(a)", timeout = 30.seconds)
         val calls =
             listOf<suspend () -> Unit>(
                 { node.execute(sql(), any(), timeout = duration()) },

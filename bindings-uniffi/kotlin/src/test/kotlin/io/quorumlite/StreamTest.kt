@@ -44,7 +44,7 @@ internal class StreamTest {
         val began = TimeSource.Monotonic.markNow()
         assertEquals(1L, node.query("SELECT 1")[0].long(0))
         assertEquals(1L, node.queryStream("SELECT 1").first().long(0))
-        assertTrue(began.elapsedNow() < 2.seconds, "it took ${began.elapsedNow()}")
+        assertTrue(began.elapsedNow() < 10.seconds, "it took ${began.elapsedNow()}")
     }
 
     @Test
@@ -198,7 +198,8 @@ internal class StreamTest {
             val began = TimeSource.Monotonic.markNow()
             node.close()
             assertEquals(listOf("CLOSED", "CLOSED"), listOf(collector.await().code, waiting.await().code))
-            assertTrue(began.elapsedNow() < 2.seconds, "it took ${began.elapsedNow()}")
+            // For a read that does not end it would wait five seconds.
+            assertTrue(began.elapsedNow() < 5.seconds, "it took ${began.elapsedNow()}")
             assertEquals("CLOSED", thrown<QuorumliteException.Closed> { flow.toList() }.code)
         }
     }

@@ -140,12 +140,12 @@ internal class TransactionTest {
     fun `a cancelled coroutine rolls back`() = test {
         standalone(dir) { node ->
             count(node)
-            // More than may be under way at once: each has to give its place back.
+            // More than may be under way at once: each has to give its place back, before it is taken away.
             repeat(16 * Runtime.getRuntime().availableProcessors().coerceAtLeast(4) + 1) { i ->
                 val begun = CompletableDeferred<Unit>()
                 val job =
                     launch(Dispatchers.Default) {
-                        node.transaction(timeout = 2.seconds) { tx ->
+                        node.transaction(timeout = 30.seconds, idleTimeout = 60.seconds) { tx ->
                             add(tx)
                             begun.complete(Unit)
                             if (i % 2 == 0) tx.query(ENDLESS) else awaitCancellation()
@@ -172,10 +172,12 @@ internal class TransactionTest {
             val bounds = 9.seconds
             assertEquals(1L, node.transaction(mode = immediate, totalTimeout = bounds) { add(it) })
             thrown<QuorumliteException.Busy> {
-                node.transaction(idleTimeout = 50.milliseconds) {
-                    add(it)
-                    delay(1.seconds)
-                    add(it)
+                node.transaction(idleTimeout = 50.milliseconds) { tx ->
+                    // Again and again, since what watches it may not have run meanwhile.
+                    repeat(30) {
+                        add(tx)
+                        delay(1.seconds)
+                    }
                 }
             }
             thrown<IllegalArgumentException> { node.transaction(retries = -1) { add(it) } }
