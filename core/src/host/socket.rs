@@ -55,6 +55,12 @@ pub(crate) async fn listen(address: &str) -> io::Result<Own<TcpListener>> {
     Err(refused)
 }
 
+/// Frees the address now. To close the listener would not, while a child that was just forked has not let go of its copy.
+pub(crate) fn stop_listening(listener: &TcpListener) {
+    // Not every system does that for a listener.
+    let _ = socket2::SockRef::from(listener).shutdown(std::net::Shutdown::Both);
+}
+
 fn listen_at(address: SocketAddr) -> io::Result<Own<TcpListener>> {
     let _whole = Whole::new();
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
@@ -122,5 +128,19 @@ impl AsyncWrite for Own<TcpStream> {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut **self).poll_shutdown(cx)
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_address_is_free_though_a_copy_of_its_listener_is_open() {
+        let first = listen("127.0.0.1:0").await.unwrap();
+        let address = first.local_addr().unwrap();
+        assert_eq!(listen_at(address).unwrap_err().kind(), io::ErrorKind::AddrInUse);
+        stop_listening(&first);
+        listen_at(address).unwrap();
     }
 }

@@ -125,6 +125,7 @@ impl Server {
                 () = stop.cancelled() => {}
                 () = accept => {}
             }
+            socket::stop_listening(listener);
         });
         Ok(Server { shared, local_addr, _kill: kill.drop_guard() })
     }

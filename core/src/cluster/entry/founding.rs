@@ -101,7 +101,7 @@ impl ClusterCore {
     async fn wait_for_all(&self, peers: &[String], deadline: Instant) {
         let patience = deadline.min(Instant::now() + ALL_IN);
         let all = distinct(peers).len();
-        while self.consensus.members().len() < all
+        while self.consensus.members().iter().filter(|m| !m.info.joining).count() < all
             && self.stopped().is_none()
             && Instant::now() + MIN_PAUSE < patience
         {

@@ -38,7 +38,7 @@ impl ClusterCore {
             leader_id: raft.leader,
             term: raft.term,
             not_serving: self.not_serving(),
-            last_log_index: raft.last_log_index,
+            last_log_index: raft.last_log_index.max(commit_index),
             commit_index,
             applied_index,
             durable_index: database.durable().map_or(0, |p| p.index),
