@@ -32,7 +32,7 @@ pub fn open<'e>(env: &'e Env, options: OpenOptions, cancel: Cancel<'_>) -> Resul
 pub struct NativeNode {
     pub(crate) node: Node,
     pub(crate) key: u64,
-    bigint: bool,
+    pub(crate) bigint: bool,
 }
 
 impl NativeNode {

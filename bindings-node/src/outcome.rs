@@ -10,6 +10,7 @@ use quorumlite::{
     TransactionResult, Value,
 };
 
+use crate::lock::{NativeLock, set_holder};
 use crate::node::NativeNode;
 use crate::queue::NativeQueuedWrite;
 use crate::stream::NativeStream;
@@ -30,6 +31,9 @@ pub(crate) enum Success {
     Queued(QueuedWrite),
     TriedBatch(Vec<TransactionResult>),
     Again(bool),
+    Locked(quorumlite::Lock),
+    Holder(Option<quorumlite::LockHolder>),
+    Step(quorumlite::MigrationStep),
     Number(u64),
     Described(StatementInfo),
     Script(ScriptSummary),
@@ -348,6 +352,9 @@ fn success<'e>(env: &'e Env, s: Success, bigint: bool) -> Result<Object<'e>> {
             o.set(value, array)?
         }
         Success::Again(again) => o.set(value, again)?,
+        Success::Locked(lock) => o.set(value, NativeLock { lock })?,
+        Success::Holder(holder) => set_holder(env, &mut o, holder)?,
+        Success::Step(step) => o.set(value, crate::migration::step(env, step, bigint)?)?,
         Success::Number(number) => o.set(value, number as f64)?,
         Success::Described(info) => o.set(value, described(env, &info)?)?,
         Success::Backup(summary) => {

@@ -88,8 +88,8 @@ impl NativeAttempts {
 /// The native half of a transaction. Collected, it is rolled back.
 #[napi]
 pub struct NativeTransaction {
-    tx: Transaction,
-    bigint: bool,
+    pub(crate) tx: Transaction,
+    pub(crate) bigint: bool,
 }
 
 impl NativeTransaction {

@@ -2,6 +2,7 @@
 export {
   AbortError,
   EventStream,
+  Lock,
   Node,
   QueuedWrite,
   QuorumliteError,

@@ -2,7 +2,9 @@
 
 export { check, recoverLostQuorum } from "./directory.js";
 export { EventStream } from "./events.js";
+export { Lock, type LockHolder, type LockOptions } from "./lock.js";
 export { startLogging } from "./logging.js";
+export type { MigrateOptions, Migration, MigrationReport } from "./migration.js";
 export { Node, open } from "./node.js";
 export { Session } from "./session.js";
 export { sql } from "./sql.js";

@@ -4,6 +4,8 @@ import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import type { Failure } from "./errors.js";
+import type { LockHolder } from "./lock.js";
+import type { MigrationReport } from "./migration.js";
 import type {
   CheckReport,
   BackupSummary,
@@ -124,6 +126,29 @@ export interface NativeQueuedWrite {
 export interface NativeAttempts {
   begin(): Outcome<NativeTransaction>;
   again(last: NativeTransaction, cancel: Cancel): Pending<boolean>;
+}
+
+export interface NativeLock {
+  readonly token: number;
+  readonly guard: string;
+  readonly held: boolean;
+  whenLost(callback: () => void): void;
+  release(): Pending<null>;
+}
+
+export interface NativeMigration {
+  version: number;
+  name: string;
+  sql: string | undefined;
+  foreignKeysOff: boolean;
+}
+
+export interface NativeMigrator {
+  next(
+    cancel: Cancel,
+  ): Pending<{ version: number; transaction: NativeTransaction } | MigrationReport>;
+  again(): Pending<boolean>;
+  close(): Pending<null>;
 }
 
 export interface NativeSession {
@@ -291,6 +316,28 @@ interface Native {
   connect(node: NativeNode, options: Partial<NativeSessionOptions>): Outcome<NativeConnection>;
   splitScript(script: string): string[];
   open(options: NativeOpenOptions, cancel: Cancel): Pending<NativeNode>;
+  takeLock(
+    node: NativeNode,
+    name: string,
+    ttl: Seconds,
+    timeout: Seconds,
+    wait: boolean,
+    cancel: Cancel,
+  ): Pending<NativeLock | null>;
+  lockHolder(node: NativeNode, name: string, cancel: Cancel): Pending<LockHolder | null>;
+  nextLockHolder(
+    node: NativeNode,
+    name: string,
+    known: number | undefined,
+    cancel: Cancel,
+  ): Pending<LockHolder | null>;
+  migrator(
+    node: NativeNode,
+    folder: string | undefined,
+    list: NativeMigration[],
+    dryRun: boolean,
+    timeout: Seconds,
+  ): Outcome<NativeMigrator>;
   check(dir: string): Pending<CheckReport>;
   recoverLostQuorum(dir: string): Pending<Recovery>;
   startLogging(level: string, callback: (records: Partial<LogRecord>[]) => void): Outcome<null>;

@@ -3,6 +3,9 @@
 import { type InspectOptions, inspect } from "node:util";
 import * as check from "./arguments.js";
 import { type EventStream, toEvents } from "./events.js";
+import * as locks from "./lock.js";
+import type { Lock, LockHolder, LockOptions } from "./lock.js";
+import { type MigrateOptions, type Migration, type MigrationReport, migrate } from "./migration.js";
 import { type NativeNode, native } from "./native.js";
 import { call, unwrap } from "./outcome.js";
 import { type QueuedWrite, toQueuedWrite } from "./queue.js";
@@ -337,6 +340,53 @@ export class Node {
    */
   events(): EventStream {
     return toEvents(unwrap(this.#native.events()));
+  }
+
+  /**
+   * Takes the lock `name`, of which there is one in the whole cluster, and waits while somebody else has it
+   * (`TIMEOUT_LOCK`): `await using lock = await node.lock("report")`. It is not reentrant.
+   */
+  async lock(name: string, options?: LockOptions): Promise<Lock> {
+    return (await locks.takeLock(this.#native, name, options, true)) as Lock;
+  }
+
+  /** As `lock`, but gives null where somebody else has it. */
+  async tryLock(name: string, options?: LockOptions): Promise<Lock | null> {
+    return locks.takeLock(this.#native, name, options, false);
+  }
+
+  /** Takes a lock, hands it to `work`, and releases it however that ends; `LOCK_LOST` where it was lost before. */
+  async withLock<T>(
+    name: string,
+    work: (lock: Lock) => T | PromiseLike<T>,
+    options?: LockOptions,
+  ): Promise<T> {
+    if (typeof work !== "function") {
+      throw new TypeError(`withLock takes a function, not ${check.describe(work)}`);
+    }
+    return locks.whileHeld(await this.lock(name, options), work);
+  }
+
+  /** Tells who holds a lock, as fresh as a read; null where nobody does. */
+  async lockHolder(name: string, options?: SignalOptions): Promise<LockHolder | null> {
+    return locks.lockHolder(this.#native, name, signalOption(options, "lockHolder"));
+  }
+
+  /** Gives that, and then each change, until the node is closed. One who comes and goes quickly may be left out. */
+  watchLock(name: string, options?: SignalOptions): AsyncGenerator<LockHolder | null, void> {
+    return locks.watchLock(this.#native, name, signalOption(options, "watchLock"));
+  }
+
+  /**
+   * Applies those of `migrations` (a list, or a folder with files like `0001_people.sql`) that the database has not
+   * been through, each all or nothing and once in the whole cluster, however many call this at the same time. When it
+   * resolves, this node reads the new schema.
+   */
+  async migrate(
+    migrations: string | URL | readonly Migration[],
+    options?: MigrateOptions,
+  ): Promise<MigrationReport> {
+    return migrate(this.#native, migrations, options);
   }
 
   /** Gives the figures of this node in Prometheus's text format; never waits. */

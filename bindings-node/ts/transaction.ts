@@ -135,6 +135,20 @@ export class Transaction {
   }
 }
 
+/** Runs `work` in a transaction that somebody else ends, and waits for the statements that it has left running. */
+export async function lend(
+  native: NativeTransaction,
+  work: (tx: Transaction) => unknown,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  const next = inOrder();
+  try {
+    await work(make(native, next, signal));
+  } finally {
+    await next(() => Promise.resolve());
+  }
+}
+
 /** Runs `work` in a transaction and commits it, again after each conflict while `attempts` says so. */
 export async function runTransaction<T>(
   attempts: NativeAttempts,

@@ -9,7 +9,9 @@ mod directory;
 mod errors;
 mod events;
 mod lock;
+mod locks;
 mod logging;
+mod migrations;
 mod node;
 mod operation;
 mod process;
@@ -32,7 +34,11 @@ mod _quorumlite {
     #[pymodule_export]
     use crate::events::NativeEvents;
     #[pymodule_export]
+    use crate::locks::{NativeLock, lock_holder, next_lock_holder, take_lock};
+    #[pymodule_export]
     use crate::logging::start_logging;
+    #[pymodule_export]
+    use crate::migrations::{NativeMigrator, migrator};
     #[pymodule_export]
     use crate::node::{NativeNode, open};
     #[pymodule_export]

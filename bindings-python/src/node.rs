@@ -259,7 +259,7 @@ impl NativeNode {
     }
 
     /// Begins a call.
-    fn begin(&self, py: Python<'_>) -> PyResult<(Call, Node)> {
+    pub(crate) fn begin(&self, py: Python<'_>) -> PyResult<(Call, Node)> {
         let begun = Call::begin(self.handle.process);
         begun.and_then(|call| Ok((call, self.handle.node()?))).map_err(|f| f.into_py(py))
     }

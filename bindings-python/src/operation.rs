@@ -18,6 +18,7 @@ use crate::calls::Call;
 use crate::delivery::Target;
 use crate::errors::Failure;
 use crate::lock::lock;
+use crate::locks::NativeLock;
 use crate::node::{Handle, NativeNode};
 use crate::process::Process;
 use crate::queue::NativeQueuedWrite;
@@ -47,6 +48,9 @@ pub(crate) enum Success {
     /// A place in the log, or a savepoint's number.
     Index(u64),
     Again(bool),
+    Locked(quorumlite::Lock),
+    Holder(Option<quorumlite::LockHolder>),
+    Step(quorumlite::MigrationStep),
     Described(quorumlite::StatementInfo),
     Script(quorumlite::ScriptSummary),
     Backup(quorumlite::BackupSummary),
@@ -80,6 +84,9 @@ impl Success {
             Success::Queued(write) => Py::new(py, NativeQueuedWrite::new(write))?.into_any(),
             Success::Index(index) => index.into_pyobject(py)?.into_any().unbind(),
             Success::Again(again) => PyBool::new(py, again).to_owned().into_any().unbind(),
+            Success::Locked(lock) => Py::new(py, NativeLock::new(lock))?.into_any(),
+            Success::Holder(h) => h.map(|h| (h.node_id, h.token)).into_pyobject(py)?.unbind(),
+            Success::Step(step) => crate::migrations::step_to_py(py, step)?,
             Success::Described(info) => crate::session::described(py, info)?,
             Success::Script(s) => {
                 let fields = (s.statements, s.rows_affected, s.index, s.commands);

@@ -23,7 +23,7 @@ use crate::value::{ExecuteResult, Rows, Statement};
 /// The native half of a node. Where it goes without `shutdown`, it closes in the background.
 #[derive(uniffi::Object)]
 pub struct NativeNode {
-    node: Node,
+    pub(crate) node: Node,
     key: u64,
     /// Made by the first `shutdown`; its sender goes when the node is closed.
     ending: OnceLock<watch::Receiver<()>>,

@@ -105,7 +105,7 @@ impl NativeAttempts {
 /// gives none, and ends the transaction.
 #[derive(uniffi::Object)]
 pub struct NativeTransaction {
-    tx: Transaction,
+    pub(crate) tx: Transaction,
 }
 
 #[uniffi::export]

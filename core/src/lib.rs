@@ -67,8 +67,10 @@ mod events;
 #[cfg(test)]
 mod fuzz;
 pub mod host;
+mod lock;
 mod log;
 mod metrics;
+mod migration;
 mod node;
 mod node_members;
 mod node_status;
@@ -117,6 +119,10 @@ pub use check::{CheckReport, Finding, Severity, check};
 pub use config::{Config, Consistency, Role, Security};
 pub use error::{Error, ErrorKind, Result};
 pub use events::{Event, EventKind, EventStream};
+pub use lock::{Lock, LockHolder, LockOptions};
+pub use migration::{
+    MigrateOptions, Migration, MigrationReport, MigrationStep, Migrations, Migrator,
+};
 pub use node::{Node, ReadOptions, WriteOptions};
 pub use recover::{Recovery, recover_lost_quorum};
 pub use row_stream::RowStream;

@@ -16,6 +16,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::host::floats::StandardFloats;
 use crate::host::memory_folder::{Claim, MemoryFolder};
 use crate::host::{blocking, descriptors};
+use crate::lock::Queues;
 use crate::row_stream::RowStream;
 use crate::sqlite::{Key, Pace};
 use crate::statement::{ExecuteResult, Params, Rows, Statement};
@@ -76,6 +77,7 @@ struct Handle {
     session: Arc<AtomicU64>,
     queue: Arc<WriteQueue>,
     unwatched: Unwatched,
+    lock_queues: Queues,
     closed: AtomicBool,
     /// Closing has ended.
     ended: CancellationToken,
@@ -171,6 +173,7 @@ impl Node {
                 session: Arc::new(AtomicU64::new(session)),
                 queue: Arc::default(),
                 unwatched: Unwatched::default(),
+                lock_queues: Queues::default(),
                 closed: AtomicBool::new(false),
                 ended: CancellationToken::new(),
                 closing: Cancel::new(),
@@ -212,6 +215,10 @@ impl Node {
 
     pub(crate) fn unwatched(&self) -> &Unwatched {
         &self.handle.unwatched
+    }
+
+    pub(crate) fn lock_queues(&self) -> &Queues {
+        &self.handle.lock_queues
     }
 
     /// What the node was opened on.

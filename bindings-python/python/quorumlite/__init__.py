@@ -42,7 +42,9 @@ from ._errors import (
     TimeoutError,
     UnavailableError,
 )
+from ._lock import Lock, LockHolder
 from ._logging import start_logging
+from ._migrations import Migration, MigrationReport
 from ._node import EventStream, Node, QueuedWrite, open
 from ._quorumlite import Result, Row, Rows, TransactionResult, __version__
 from ._session import ColumnInfo, ScriptSummary, Session, StatementInfo
@@ -89,7 +91,11 @@ __all__ = [
     "IntegrityError",
     "InterfaceError",
     "InternalError",
+    "Lock",
+    "LockHolder",
     "Member",
+    "Migration",
+    "MigrationReport",
     "Node",
     "NotSupportedError",
     "OperationalError",

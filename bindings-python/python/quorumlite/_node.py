@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import os
 import warnings
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, TypeVar, final
 
 from . import _exit, _quorumlite
 from ._errors import ConflictError
 from ._fastapi import introduce_rows
+from ._lock import Lock, LockHolder, holder_of, watch
+from ._migrations import MigrationReport, migrate
 from ._session import ScriptSummary, Session
 from ._stream import RowStream
 from ._transaction import Transaction
@@ -27,6 +29,7 @@ from ._types import (
 if TYPE_CHECKING:
     from typing_extensions import Self
 
+    from ._migrations import Migrations
     from ._quorumlite import (
         NativeEvents,
         NativeNode,
@@ -573,6 +576,60 @@ class Node:
         the next event, until the node is closed: in a thread of its own.
         """
         return EventStream._of(self._native.events())
+
+    def lock(self, name: str, ttl: float | None = None, *, timeout: float | None = None) -> Lock:
+        """Take a lock of the whole cluster: ``with node.lock("report") as lock:``.
+
+        It waits while somebody else has it, and is not reentrant. See docs/locks.md.
+
+        Args:
+            name: 1 to 255 bytes.
+            ttl: For how many seconds it stays taken after its holder was last heard of; 15 by
+                default.
+            timeout: Seconds to wait for it; by default the node's.
+
+        Raises:
+            TimeoutError: ``TIMEOUT_LOCK``: it was not to be had in time.
+        """
+        native = _quorumlite.take_lock(self._native, name, ttl, timeout, True).wait()
+        return Lock._of(self, native)
+
+    def try_lock(
+        self, name: str, ttl: float | None = None, *, timeout: float | None = None
+    ) -> Lock | None:
+        """Take a lock as ``lock`` does, but return None where somebody else has it."""
+        native = _quorumlite.take_lock(self._native, name, ttl, timeout, False).wait()
+        return None if native is None else Lock._of(self, native)
+
+    def lock_holder(self, name: str) -> LockHolder | None:
+        """Tell who holds a lock, as fresh as a read; None where nobody does."""
+        return holder_of(_quorumlite.lock_holder(self._native, name).wait())
+
+    def watch_lock(self, name: str) -> Iterator[LockHolder | None]:
+        """Give who holds a lock, and then wait for each change, until the node is closed.
+
+        One who comes and goes quickly may be left out.
+        """
+        return watch(self, name)
+
+    def migrate(
+        self, migrations: Migrations, *, dry_run: bool = False, timeout: float | None = None
+    ) -> MigrationReport:
+        """Apply the migrations that the database has not been through. See docs/migrations.md.
+
+        Each is applied all or nothing, and once in the whole cluster, however many call this at the
+        same time. When it returns, this node reads the new schema.
+
+        Args:
+            migrations: A folder with files like ``0001_people.sql``; or a list, each a
+                ``Migration`` or ``(version, name, SQL or function)``.
+            dry_run: Run all that are pending in one transaction on this node, and roll it back.
+            timeout: Seconds to wait for others who migrate, and for each migration; 600 by default.
+
+        Raises:
+            ConfigError: One that was applied is changed or missing, or a new one comes before it.
+        """
+        return migrate(self._native, migrations, dry_run, timeout)
 
     def metrics_text(self) -> str:
         """Give the figures of this node in Prometheus's text format; never waits."""

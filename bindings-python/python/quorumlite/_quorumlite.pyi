@@ -9,6 +9,8 @@ _T = TypeVar("_T")
 __all__ = [
     "NativeAttempts",
     "NativeEvents",
+    "NativeLock",
+    "NativeMigrator",
     "NativeNode",
     "NativeQueuedWrite",
     "NativeSession",
@@ -29,9 +31,13 @@ __all__ = [
     "_shutdown",
     "_start_logging",
     "check",
+    "lock_holder",
+    "migrator",
+    "next_lock_holder",
     "open",
     "recover_lost_quorum",
     "sqlite_version",
+    "take_lock",
     "unraisable",
 ]
 
@@ -233,6 +239,44 @@ class NativeEvents:
     def ready(self) -> Operation[None]: ...
     def take(self) -> tuple[bool, _EventFields | None]: ...
     def close(self) -> None: ...
+
+@final
+class NativeLock:
+    @property
+    def name(self) -> str: ...
+    @property
+    def token(self) -> int: ...
+    @property
+    def guard(self) -> str: ...
+    @property
+    def held(self) -> bool: ...
+    @property
+    def forked(self) -> bool: ...
+    def lost(self, timeout: object) -> Operation[bool]: ...
+    def release(self) -> Operation[None]: ...
+
+# A NativeLock, or None where it is not to wait.
+def take_lock(
+    node: NativeNode, name: object, ttl: object, timeout: object, wait: bool
+) -> Operation[Any]: ...
+def lock_holder(node: NativeNode, name: object) -> Operation[tuple[str, int] | None]: ...
+def next_lock_holder(
+    node: NativeNode, name: str, known: int | None
+) -> Operation[tuple[str, int] | None]: ...
+
+@final
+class NativeMigrator:
+    def next(self) -> Operation[tuple[int, NativeTransaction] | list[list[int]]]: ...
+    def again(self) -> Operation[bool]: ...
+    def close(self) -> Operation[None]: ...
+
+def migrator(
+    node: NativeNode,
+    folder: object,
+    list: Sequence[tuple[int, str, str | None, bool]],
+    dry_run: object,
+    timeout: object,
+) -> NativeMigrator: ...
 
 @final
 class NativeStream:

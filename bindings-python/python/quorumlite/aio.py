@@ -26,9 +26,12 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar, final
 
 from . import _exit, _quorumlite
+from ._async_lock import AsyncLock, watch
 from ._async_session import AsyncSession
 from ._errors import ConflictError, Error
 from ._fastapi import introduce_rows
+from ._lock import LockHolder, holder_of
+from ._migrations import MigrationReport, migrate_async
 from ._node import _describe
 from ._request import Request
 from ._session import ScriptSummary
@@ -50,6 +53,7 @@ if TYPE_CHECKING:
     from ._async_connection import Connection as Connection
     from ._async_connection import Cursor as Cursor
     from ._async_connection import connect as connect
+    from ._migrations import Migrations
     from ._quorumlite import (
         NativeEvents,
         NativeNode,
@@ -99,6 +103,7 @@ _T = TypeVar("_T")
 
 __all__ = [
     "AsyncEventStream",
+    "AsyncLock",
     "AsyncNode",
     "AsyncQueuedWrite",
     "AsyncRowStream",
@@ -624,6 +629,42 @@ class AsyncNode:
     def events(self) -> AsyncEventStream:
         """Follow what happens on the node and in its cluster; see ``quorumlite.Node.events``."""
         return AsyncEventStream._of(self._native.events())
+
+    def lock(
+        self, name: str, ttl: float | None = None, *, timeout: float | None = None
+    ) -> Request[AsyncLock]:
+        """Take a lock of the whole cluster; see ``quorumlite.Node.lock``.
+
+        ``async with node.lock(name) as lock``, or ``lock = await node.lock(name)``. A task that is
+        cancelled while it waits holds nothing.
+        """
+
+        async def taken() -> AsyncLock:
+            native = await settle(_quorumlite.take_lock, self._native, name, ttl, timeout, True)
+            return AsyncLock._of(self, native)
+
+        return Request(taken())
+
+    async def try_lock(
+        self, name: str, ttl: float | None = None, *, timeout: float | None = None
+    ) -> AsyncLock | None:
+        """Take a lock as ``lock`` does, but return None where somebody else has it."""
+        native = await settle(_quorumlite.take_lock, self._native, name, ttl, timeout, False)
+        return None if native is None else AsyncLock._of(self, native)
+
+    async def lock_holder(self, name: str) -> LockHolder | None:
+        """Tell who holds a lock, as fresh as a read; None where nobody does."""
+        return holder_of(await settle(_quorumlite.lock_holder, self._native, name))
+
+    def watch_lock(self, name: str) -> AsyncIterator[LockHolder | None]:
+        """Give who holds a lock, and then each change; see ``quorumlite.Node.watch_lock``."""
+        return watch(self, name)
+
+    async def migrate(
+        self, migrations: Migrations, *, dry_run: bool = False, timeout: float | None = None
+    ) -> MigrationReport:
+        """Apply migrations, whose functions are ``async``; see ``quorumlite.Node.migrate``."""
+        return await migrate_async(self._native, migrations, dry_run, timeout, AsyncTransaction._of)
 
     async def metrics_text(self) -> str:
         """Give the figures of this node in Prometheus's text format; never waits."""

@@ -19,5 +19,5 @@ pub(crate) use control::{Control, control};
 pub use handle::Session;
 pub(crate) use open::{REFERRING, too_late};
 pub use options::SessionOptions;
-pub(crate) use pragmas::{Answer, OWN, Settings, pragma};
+pub(crate) use pragmas::{Answer, CONTENT_FOREIGN_KEYS, OWN, Settings, pragma};
 pub(crate) use verb::{Verb, dropped_table};

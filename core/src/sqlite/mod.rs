@@ -32,8 +32,10 @@ pub(crate) use apply::carried::{
 pub(crate) use apply::command::{Command, CommandResult};
 pub(crate) use apply::compile::{DEEP_STACK, too_complex};
 pub(crate) use apply::execute::StatementOutcome;
+pub(crate) use apply::foreign_keys::FOREIGN_KEYS_HOLD;
 pub(crate) use apply::halt::{ApplyPace, Longest, halted_in};
 pub(crate) use apply::keys::Key;
+pub(crate) use apply::leases;
 pub(crate) use apply::meta::{Applied, Position};
 pub(crate) use apply::record::result_dropped;
 #[cfg(test)]

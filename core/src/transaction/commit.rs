@@ -5,6 +5,7 @@
 //! that index, which the log alone tells. For reads that take long a turn sees to that.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::handle::{Inner, Progress, Transaction};
@@ -31,6 +32,23 @@ impl Transaction {
     /// key is violated. Otherwise as [`Node::execute`](crate::Node::execute): a `Timeout` with the code
     /// `TIMEOUT_MAYBE_APPLIED` may still be applied.
     pub fn commit(&self) -> impl Future<Output = Result<u64>> + Send {
+        boxed(async move {
+            if self.inner.is_lent.load(Ordering::Acquire) {
+                let message = "a migration does not commit its transaction: just return";
+                return Err(Error::config("CONFIG_MIGRATION", message));
+            }
+            self.inner.commit().await
+        })
+    }
+
+    /// For the function of a migration, which must not commit a half of it, nor a dry run.
+    pub(crate) fn lent(self) -> Transaction {
+        self.inner.is_lent.store(true, Ordering::Release);
+        self
+    }
+
+    /// Commits one that is [lent](Transaction::lent).
+    pub(crate) fn commit_lent(&self) -> impl Future<Output = Result<u64>> + Send {
         boxed(self.inner.commit())
     }
 }

@@ -1,7 +1,7 @@
 //! [`Transaction`]: the handle of one interactive transaction.
 
 use std::fmt;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -63,6 +63,8 @@ pub(super) struct Inner {
     pub(super) callbacks: Mutex<Callbacks>,
     pub(super) clock: Mutex<Clock>,
     seeds: AtomicU64,
+    /// Its user may not commit it.
+    pub(super) is_lent: AtomicBool,
 }
 
 #[derive(Default)]
@@ -136,6 +138,7 @@ impl Node {
                 callbacks: Mutex::default(),
                 clock: Mutex::new(Clock::new()),
                 seeds: AtomicU64::new(seed),
+                is_lent: AtomicBool::new(false),
             }),
         })
     }
@@ -474,7 +477,7 @@ const FEW: usize = 64;
 const OVER: &str = "CONFIG_TRANSACTION_OVER";
 
 /// What `'now'` is: this node's clock, but never before the time of what it has applied.
-fn command_time(core: &ClusterCore) -> i64 {
+pub(crate) fn command_time(core: &ClusterCore) -> i64 {
     let consensus = &core.consensus;
     let recorded = consensus.database().applied().timestamp_us;
     consensus.clock().stamp_us(recorded).max(recorded)

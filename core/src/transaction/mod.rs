@@ -18,5 +18,6 @@ mod streams;
 pub use attempts::Attempts;
 pub(crate) use clock::Unwatched;
 pub use handle::Transaction;
+pub(crate) use handle::command_time;
 pub use options::{TransactionMode, TransactionOptions};
 pub use record::TransactionResult;

@@ -51,7 +51,7 @@ private let closeAtExit: Void = {
 ///
 /// A node that is let go of without `shutdown` closes in the background.
 public final class Node: Sendable {
-    private let native: NativeNode
+    let native: NativeNode
 
     init(_ native: NativeNode) {
         self.native = native

@@ -10,6 +10,7 @@ use crate::sqlite::apply::carried;
 use crate::sqlite::apply::compile;
 use crate::sqlite::apply::execute::{self, reset_connection_state};
 use crate::sqlite::apply::keys::Key;
+use crate::sqlite::apply::leases;
 use crate::sqlite::apply::ordinary::is_ordinary;
 use crate::sqlite::apply::repair::Repairs;
 use crate::sqlite::apply::step::Step;
@@ -251,7 +252,10 @@ impl Running<'_> {
                 Some((_, true)) => compile::forget_all(conn),
                 _ => Ok(()),
             }
-            .and_then(|()| execute::run(conn, statement, result_left));
+            .and_then(|()| {
+                leases::run_claim(conn, statement, index, timestamp_us)
+                    .unwrap_or_else(|| execute::run(conn, statement, result_left))
+            });
             match outcome {
                 Ok(o) => {
                     result_left = result_left.saturating_sub(o.result_bytes);

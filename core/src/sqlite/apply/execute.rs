@@ -147,6 +147,12 @@ fn run_own(
             .and_then(|request| settings::run(conn, request).map_err(Failure::Node));
         return Some(rows.map(|rows| StatementOutcome { rows, ..StatementOutcome::default() }));
     }
+    if let Some(outcome) = super::leases::run_guard(conn, statement) {
+        return Some(outcome);
+    }
+    if statement.sql == foreign_keys::FOREIGN_KEYS_HOLD {
+        return Some(foreign_keys::require_all(conn, result_limit));
+    }
     foreign_keys::is_check_of_all(statement).then(|| foreign_keys::check_all(conn, result_limit))
 }
 

@@ -1,8 +1,9 @@
 //! `PRAGMA foreign_key_check` of all tables, in a write: SQLite goes through them in the order of a hash table, which is
 //! another one on each node, and so is the first error that it finds.
 
-use rusqlite::Connection;
+use rusqlite::{Connection, ffi};
 
+use crate::error::{Error, ErrorKind};
 use crate::sqlite::apply::execute::{self, StatementOutcome};
 use crate::sqlite::error::Failure;
 use crate::sqlite::internal;
@@ -10,6 +11,9 @@ use crate::sqlite::text::tokens;
 use crate::statement::{Rows, Statement};
 
 pub(in crate::sqlite) const COLUMNS: [&str; 4] = ["table", "rowid", "parent", "fkid"];
+
+/// The same as a statement that fails where a row is found, and its write with it.
+pub(crate) const FOREIGN_KEYS_HOLD: &str = "PRAGMA quorumlite_references_hold";
 
 /// Whether `statement` is that.
 pub(in crate::sqlite) fn is_check_of_all(statement: &Statement) -> bool {
@@ -45,4 +49,23 @@ pub(in crate::sqlite) fn check_all(
     }
     let rows = Rows::new(COLUMNS.map(String::from).to_vec(), rows);
     Ok(StatementOutcome { rows, result_bytes, ..StatementOutcome::default() })
+}
+
+/// Runs [`FOREIGN_KEYS_HOLD`].
+///
+/// # Errors
+/// `Constraint`, with the first row that lacks its parent; as [`check_all`].
+pub(in crate::sqlite) fn require_all(
+    conn: &Connection,
+    result_limit: usize,
+) -> Result<StatementOutcome, Failure> {
+    let found = check_all(conn, result_limit)?.rows;
+    let Some(row) = found.get(0) else { return Ok(StatementOutcome::default()) };
+    let [table, parent] = [0, 2].map(|column| row[column].as_str().unwrap_or_default());
+    let message = format!(
+        "FOREIGN KEY constraint failed: a row of {table} refers to one that {parent} does not have ({} in all)",
+        found.len()
+    );
+    let error = Error::new(ErrorKind::Constraint, "SQLITE_CONSTRAINT_FOREIGNKEY", message);
+    Err(Failure::Statement(error.with_sqlite_code(ffi::SQLITE_CONSTRAINT_FOREIGNKEY)))
 }

@@ -17,6 +17,7 @@ pub(super) mod fault;
 pub(super) mod foreign_keys;
 pub(super) mod halt;
 pub(super) mod keys;
+pub(crate) mod leases;
 pub(super) mod meta;
 mod ordinary;
 pub(super) mod recent;

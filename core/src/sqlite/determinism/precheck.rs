@@ -5,7 +5,7 @@
 //! and equally on each node.
 
 use crate::error::{Error, Result};
-use crate::sqlite::apply::{carried, settings};
+use crate::sqlite::apply::{carried, foreign_keys, leases, settings};
 use crate::sqlite::determinism::{local_time, refusals};
 use crate::sqlite::text::{after_blanks, first_keyword, only_statement, trim};
 use crate::statement::Statement;
@@ -32,6 +32,9 @@ fn refusal(statement: &Statement) -> Option<Error> {
         return only_statement(sql).err();
     }
     if carried::carried(statement).is_some() {
+        return None;
+    }
+    if leases::is_about_locks(statement) || sql == foreign_keys::FOREIGN_KEYS_HOLD {
         return None;
     }
     if let Some(request) = settings::request(statement) {

@@ -394,6 +394,52 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      */
     public fun events(): Flow<Event> = eventFlow { open().events() }
 
+    /**
+     * Takes the lock [name], of which there is one in the whole cluster, and waits while somebody else has it. It is not
+     * reentrant. A coroutine that is cancelled meanwhile holds nothing.
+     *
+     * @param ttl for how long it stays taken after its holder was last heard of; 15 seconds by default.
+     * @param timeout how long to wait for it (`TIMEOUT_LOCK`).
+     */
+    public suspend fun lock(name: String, ttl: Duration? = null, timeout: Duration? = null): Lock =
+        checkNotNull(takeLock(open(), name, ttl, timeout, wait = true))
+
+    /** As [lock], but gives null where somebody else has it. */
+    public suspend fun tryLock(name: String, ttl: Duration? = null, timeout: Duration? = null): Lock? =
+        takeLock(open(), name, ttl, timeout, wait = false)
+
+    /** Takes a [lock], hands it to [work], and releases it however that ends; `LOCK_LOST` where it was lost before. */
+    public suspend fun <T> withLock(
+        name: String,
+        ttl: Duration? = null,
+        timeout: Duration? = null,
+        work: suspend (Lock) -> T,
+    ): T = whileHeld(lock(name, ttl, timeout), work)
+
+    /** Tells who holds a lock, as fresh as a read; null where nobody does. */
+    public suspend fun lockHolder(name: String): LockHolder? = holderOf(open(), name)
+
+    /** Gives that, and then each change, until the node is closed. One who comes and goes quickly may be left out. */
+    public fun watchLock(name: String): Flow<LockHolder?> = holderFlow(::open, name)
+
+    /**
+     * Applies those of [migrations] that the database has not been through, in the order of their versions, each all or
+     * nothing and once in the whole cluster, however many call this at the same time. When it returns, this node reads
+     * the new schema.
+     *
+     * @param dryRun runs all that are pending in one transaction on this node, and rolls it back.
+     * @param timeout how long to wait for others who migrate, and how long each migration may take; 10 minutes by default.
+     */
+    public suspend fun migrate(
+        migrations: List<Migration>,
+        dryRun: Boolean = false,
+        timeout: Duration? = null,
+    ): MigrationReport = runMigrations(open(), null, migrations, dryRun, timeout)
+
+    /** The same with the files of a folder that are called like `0001_people.sql`. */
+    public suspend fun migrate(folder: String, dryRun: Boolean = false, timeout: Duration? = null): MigrationReport =
+        runMigrations(open(), path(folder, "folder"), emptyList(), dryRun, timeout)
+
     /** Gives the figures of this node in Prometheus's text format; never waits. */
     public fun metricsText(): String {
         val native = open()

@@ -1,0 +1,143 @@
+/** `Lock`: a lock of the whole cluster, and who holds one. */
+
+import * as check from "./arguments.js";
+import { QuorumliteError } from "./errors.js";
+import { type NativeLock, type NativeNode, native } from "./native.js";
+import { call } from "./outcome.js";
+import type { SignalOptions } from "./types.js";
+
+/** How a lock is taken. A `signal` ends the waiting, and nothing is held then. */
+export interface LockOptions extends SignalOptions {
+  /** For how long it stays taken after its holder was last heard of: 100 ms to a day, 15 s by default. */
+  ttlMs?: number | undefined;
+  /** How long to wait for it; by default the node's timeout. */
+  timeoutMs?: number | undefined;
+}
+
+/** Who holds a lock. */
+export interface LockHolder {
+  /** The node on which it was taken. */
+  nodeId: string;
+  /** Its fencing token. */
+  token: number;
+}
+
+// Only this module can make a Lock.
+const MADE_BY_NODE = Symbol("made by lock");
+let make: (name: string, from: NativeLock, node: NativeNode) => Lock;
+
+/**
+ * A lock that was taken by `node.lock`. It is renewed by threads of the node, also while the event loop is blocked,
+ * until it is released, its node is closed, or it is collected as garbage. It does not keep the process alive.
+ */
+export class Lock {
+  /** Its name. */
+  readonly name: string;
+  /** The fencing token: greater than that of every earlier holder. */
+  readonly token: number;
+  /**
+   * A statement that fails (`LOCK_LOST`) once the lock is released or somebody else has taken it. A batch or a
+   * transaction that has it is applied only while that is not so.
+   */
+  readonly guard: string;
+  // With its node, which closes when it is collected.
+  readonly #native: { lock: NativeLock; node: NativeNode };
+  #signal: AbortSignal | undefined;
+
+  static {
+    make = (name, from, node) => new Lock(MADE_BY_NODE, name, from, node);
+  }
+
+  private constructor(token: symbol, name: string, lock: NativeLock, node: NativeNode) {
+    if (token !== MADE_BY_NODE) throw new TypeError("a Lock is made by: await node.lock(name)");
+    this.name = name;
+    this.token = lock.token;
+    this.guard = lock.guard;
+    this.#native = { lock, node };
+  }
+
+  /** Whether it is held for certain; once it is not, it never is again. Asks nobody. */
+  get held(): boolean {
+    return this.#native.lock.held;
+  }
+
+  /** Is aborted when it is held no longer: lost, released, or closed with its node. */
+  get signal(): AbortSignal {
+    return (this.#signal ??= signalOf(this.#native.lock, this.name));
+  }
+
+  /**
+   * Releases it. Doing so again is harmless. Rejects with `LOCK_LOST` where it had been lost before, so that somebody
+   * else may have had it meanwhile.
+   */
+  async release(): Promise<void> {
+    await call(undefined, () => this.#native.lock.release());
+  }
+
+  /** Releases: `await using lock = await node.lock("name")`. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.release();
+  }
+}
+
+function signalOf(lock: NativeLock, name: string): AbortSignal {
+  const controller = new AbortController();
+  const abort = () => controller.abort(new Error(`the lock "${name}" is held no longer`));
+  if (lock.held) lock.whenLost(abort);
+  else abort();
+  return controller.signal;
+}
+
+/** Takes a lock; null where somebody else has it and it is not to `wait`. */
+export async function takeLock(
+  node: NativeNode,
+  name: string,
+  options: unknown,
+  wait: boolean,
+): Promise<Lock | null> {
+  const o = check.options(options, wait ? "lock" : "tryLock", ["ttlMs", "timeoutMs", "signal"]);
+  const ttl = check.duration(o.ttlMs, "ttlMs");
+  const timeout = check.duration(o.timeoutMs, "timeoutMs");
+  const taken = await call(
+    check.signal(o.signal),
+    (cancel) => native.takeLock(node, check.text(name, "name"), ttl, timeout, wait, cancel),
+    (late) => void late?.release(),
+  );
+  return taken && make(name, taken, node);
+}
+
+/** Runs `work`, and releases `lock` however that ends. */
+export async function whileHeld<T>(
+  lock: Lock,
+  work: (lock: Lock) => T | PromiseLike<T>,
+): Promise<T> {
+  let result: T;
+  try {
+    result = await work(lock);
+  } catch (e) {
+    await lock.release().catch(() => {});
+    throw e;
+  }
+  await lock.release();
+  return result;
+}
+
+/** Who holds a lock now. */
+export function lockHolder(node: NativeNode, name: string, signal: AbortSignal | undefined) {
+  return call(signal, (cancel) => native.lockHolder(node, check.text(name, "name"), cancel));
+}
+
+/** That, and then each change. */
+export async function* watchLock(node: NativeNode, name: string, signal: AbortSignal | undefined) {
+  let holder = await lockHolder(node, name, signal);
+  for (;;) {
+    const known = holder?.token;
+    yield holder;
+    try {
+      holder = await call(signal, (cancel) => native.nextLockHolder(node, name, known, cancel));
+    } catch (e) {
+      if (e instanceof QuorumliteError && e.kind === "Closed") return;
+      throw e;
+    }
+  }
+}

@@ -1,0 +1,86 @@
+/** What `node.migrate` takes and gives, and the loop that calls the functions of migrations. */
+
+import * as check from "./arguments.js";
+import { QuorumliteError } from "./errors.js";
+import { type NativeMigration, type NativeNode, native } from "./native.js";
+import { call, unwrap } from "./outcome.js";
+import { type Transaction, lend } from "./transaction.js";
+import type { SignalOptions } from "./types.js";
+
+type Run = (tx: Transaction) => unknown;
+
+/** One numbered change of the database: a text of SQL statements, or a function that may be called more than once. */
+export type Migration = {
+  /** Its place among the others: a whole number from 0 on. */
+  version: number;
+  /** For people. It is recorded, and must not change. */
+  name: string;
+  /** Foreign keys are off while it runs, and checked at its end: for rebuilding a table. */
+  foreignKeysOff?: boolean | undefined;
+} & ({ sql: string; run?: undefined } | { run: Run; sql?: undefined });
+
+/** How migrations are applied. */
+export interface MigrateOptions extends SignalOptions {
+  /** Runs all that are pending in one transaction on this node, and rolls it back. */
+  dryRun?: boolean | undefined;
+  /** How long to wait for others who migrate, and how long each migration may take; 10 minutes by default. */
+  timeoutMs?: number | undefined;
+}
+
+/** What `node.migrate` has found and done: versions, in rising order. */
+export interface MigrationReport {
+  /** Those that this call has applied. */
+  applied: number[];
+  /** Those that a dry run has tried and rolled back. */
+  pending: number[];
+  /** Those that were applied before, or by somebody else meanwhile. */
+  present: number[];
+  /** Those of the database that come after all of this program. */
+  newer: number[];
+}
+
+function checked(migration: unknown, functions: Map<number, Run>): NativeMigration {
+  const fields = ["version", "name", "sql", "run", "foreignKeysOff"] as const;
+  const m = check.options(migration, "a migration", fields);
+  const version = m.version as number;
+  if (!Number.isSafeInteger(version) || version < 0) {
+    throw new TypeError("the version of a migration must be a whole number from 0 on");
+  }
+  const sql = check.optional(m.sql, "sql", check.text);
+  if ((sql === undefined) !== (typeof m.run === "function")) {
+    throw new TypeError(`migration ${version} must have either sql or a function run`);
+  }
+  if (sql === undefined) functions.set(version, m.run as Run);
+  const foreignKeysOff = check.optional(m.foreignKeysOff, "foreignKeysOff", check.boolean) ?? false;
+  return { version, name: check.text(m.name, "name"), sql, foreignKeysOff };
+}
+
+/** Does what `node.migrate` says. */
+export async function migrate(
+  node: NativeNode,
+  migrations: unknown,
+  options: unknown,
+): Promise<MigrationReport> {
+  const o = check.options(options, "migrate", ["dryRun", "timeoutMs", "signal"]);
+  const dryRun = check.optional(o.dryRun, "dryRun", check.boolean) ?? false;
+  const [timeout, signal] = [check.duration(o.timeoutMs, "timeoutMs"), check.signal(o.signal)];
+  const functions = new Map<number, Run>();
+  const [folder, list] = Array.isArray(migrations)
+    ? [undefined, migrations.map((migration) => checked(migration, functions))]
+    : [check.path(migrations, "migrations that are no array"), []];
+  const migrator = unwrap(native.migrator(node, folder, list, dryRun, timeout));
+  try {
+    for (;;) {
+      const step = await call(signal, (cancel) => migrator.next(cancel));
+      if (!("transaction" in step)) return step;
+      try {
+        await lend(step.transaction, functions.get(step.version) as Run, signal);
+      } catch (e) {
+        const conflict = e instanceof QuorumliteError && e.kind === "Conflict";
+        if (!conflict || !(await call(undefined, () => migrator.again()))) throw e;
+      }
+    }
+  } finally {
+    await migrator.close();
+  }
+}

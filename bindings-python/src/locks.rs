@@ -1,0 +1,111 @@
+//! [`NativeLock`]: the core's locks, behind the same checks as a node.
+
+use pyo3::prelude::*;
+use quorumlite::{Lock, LockOptions};
+
+use crate::convert;
+use crate::node::NativeNode;
+use crate::operation::{Operation, Success};
+use crate::transaction::Own;
+
+type Any<'a, 'py> = &'a Bound<'py, PyAny>;
+
+/// Gives a `NativeLock`; or None, where it is not to `wait`.
+#[pyfunction]
+pub(crate) fn take_lock(
+    py: Python<'_>,
+    node: &NativeNode,
+    name: Any<'_, '_>,
+    ttl: Any<'_, '_>,
+    timeout: Any<'_, '_>,
+    wait: bool,
+) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let name = convert::required_text("name", name)?;
+    let ttl = convert::seconds("ttl", ttl)?;
+    let options = LockOptions { ttl, timeout: convert::seconds("timeout", timeout)? };
+    Operation::start_here(py, &call, async move {
+        let lock = match wait {
+            true => Some(node.lock(&name, options).await?),
+            false => node.try_lock(&name, options).await?,
+        };
+        Ok(lock.map_or(Success::Done, Success::Locked))
+    })
+}
+
+/// Gives the fields of a `quorumlite.LockHolder`, or None.
+#[pyfunction]
+pub(crate) fn lock_holder(
+    py: Python<'_>,
+    node: &NativeNode,
+    name: Any<'_, '_>,
+) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let name = convert::required_text("name", name)?;
+    let work = async move { node.lock_holder(&name).await.map(Success::Holder) };
+    Operation::start_here(py, &call, work)
+}
+
+/// The same, once that is another than the one with the token `known`.
+#[pyfunction]
+pub(crate) fn next_lock_holder(
+    py: Python<'_>,
+    node: &NativeNode,
+    name: String,
+    known: Option<u64>,
+) -> PyResult<Operation> {
+    let (call, node) = node.begin(py)?;
+    let work = async move { node.next_lock_holder(&name, known).await.map(Success::Holder) };
+    Operation::start_here(py, &call, work)
+}
+
+/// The native part of a lock. Dropped, it is released.
+#[pyclass(frozen, module = "quorumlite._quorumlite")]
+pub(crate) struct NativeLock {
+    lock: Own<Lock>,
+    #[pyo3(get)]
+    name: String,
+    #[pyo3(get)]
+    token: u64,
+    #[pyo3(get)]
+    guard: String,
+}
+
+impl NativeLock {
+    /// A lock of this process.
+    pub(crate) fn new(lock: Lock) -> Self {
+        let (name, token, guard) = (lock.name().to_owned(), lock.token(), lock.guard());
+        NativeLock { lock: Own::new(lock), name, token, guard }
+    }
+}
+
+#[pymethods]
+impl NativeLock {
+    /// Not in a child of the process, nor while the interpreter exits.
+    #[getter]
+    fn held(&self, py: Python<'_>) -> bool {
+        self.lock.begin(py).is_ok_and(|(_call, lock)| lock.is_held())
+    }
+
+    /// Whether the caller is a child of the process that took it.
+    #[getter]
+    fn forked(&self) -> bool {
+        self.lock.process().forked()
+    }
+
+    /// Gives whether it is held no longer, within `timeout`.
+    fn lost(&self, py: Python<'_>, timeout: Any<'_, '_>) -> PyResult<Operation> {
+        let (_call, lock) = self.lock.begin(py)?;
+        let timeout = convert::seconds("timeout", timeout)?.unwrap_or(std::time::Duration::MAX);
+        let lost = lock.lost();
+        self.lock.run(py, async move {
+            Ok(Success::Again(tokio::time::timeout(timeout, lost).await.is_ok()))
+        })
+    }
+
+    fn release(&self, py: Python<'_>) -> PyResult<Operation> {
+        let (_call, lock) = self.lock.begin(py)?;
+        let released = lock.release();
+        self.lock.run(py, async move { released.await.map(|()| Success::Done) })
+    }
+}

@@ -1,0 +1,79 @@
+//! [`NativeMigrator`]: the core's `Migrator`. `_migrations.py` calls the functions.
+
+use pyo3::prelude::*;
+use quorumlite::host::absolute;
+use quorumlite::{MigrateOptions, Migration, MigrationStep, Migrations, Migrator};
+
+use crate::convert;
+use crate::node::NativeNode;
+use crate::operation::{Operation, Success};
+use crate::transaction::{NativeTransaction, Own};
+
+type Any<'a, 'py> = &'a Bound<'py, PyAny>;
+
+/// Version, name, the text unless it is a function, and whether foreign keys are off.
+type Fields = (u64, String, Option<String>, bool);
+
+/// For those of `folder`, or else of `list`.
+#[pyfunction]
+pub(crate) fn migrator(
+    py: Python<'_>,
+    node: &NativeNode,
+    folder: Any<'_, '_>,
+    list: Vec<Fields>,
+    dry_run: Any<'_, '_>,
+    timeout: Any<'_, '_>,
+) -> PyResult<NativeMigrator> {
+    let (_call, node) = node.begin(py)?;
+    let migration = |(version, name, sql, keys_off): Fields| match sql {
+        Some(sql) => Migration::sql(version, name, sql).foreign_keys_off(keys_off),
+        None => Migration::external(version, name).foreign_keys_off(keys_off),
+    };
+    let migrations = match convert::optional_path("migrations", folder)? {
+        Some(folder) => Migrations::Folder(absolute(folder)),
+        None => Migrations::List(list.into_iter().map(migration).collect()),
+    };
+    let dry_run = convert::boolean("dry_run", dry_run)?;
+    let options = MigrateOptions { dry_run, timeout: convert::seconds("timeout", timeout)? };
+    Ok(NativeMigrator(Own::new(node.migrator(migrations, options))))
+}
+
+/// The native part of what applies migrations. Dropped, it is closed.
+#[pyclass(frozen, module = "quorumlite._quorumlite")]
+pub(crate) struct NativeMigrator(Own<Migrator>);
+
+#[pymethods]
+impl NativeMigrator {
+    /// Gives what [`step_to_py`] makes.
+    fn next(&self, py: Python<'_>) -> PyResult<Operation> {
+        let (_call, migrator) = self.0.begin(py)?;
+        self.0.run(py, async move { migrator.next().await.map(Success::Step) })
+    }
+
+    fn again(&self, py: Python<'_>) -> PyResult<Operation> {
+        let (_call, migrator) = self.0.begin(py)?;
+        self.0.run(py, async move { Ok(Success::Again(migrator.again().await)) })
+    }
+
+    /// Goes on where nobody waits for it.
+    fn close(&self, py: Python<'_>) -> PyResult<Operation> {
+        let (_call, migrator) = self.0.begin(py)?;
+        let work = async move {
+            migrator.close().await;
+            Ok(Success::Done)
+        };
+        Operation::start(self.0.process, work).map_err(|f| f.into_py(py))
+    }
+}
+
+/// A version with its transaction; or, at the end, a list of the fields of a `quorumlite.MigrationReport`.
+pub(crate) fn step_to_py(py: Python<'_>, step: MigrationStep) -> PyResult<Py<PyAny>> {
+    Ok(match step {
+        MigrationStep::Call { version, transaction } => {
+            (version, NativeTransaction::new(transaction)).into_pyobject(py)?.into_any().unbind()
+        }
+        MigrationStep::Done(r) => {
+            vec![r.applied, r.pending, r.present, r.newer].into_pyobject(py)?.unbind()
+        }
+    })
+}

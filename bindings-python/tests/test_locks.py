@@ -1,0 +1,83 @@
+"""Locks and migrations, as Python shows them; what they guarantee is tested in the core."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+import quorumlite
+from conftest import HANG
+from quorumlite import LockHolder, Migration, MigrationReport, Node, Transaction, aio
+
+LONG = 3600
+
+
+def test_a_lock_is_held_for_its_block_and_guards_writes(node: Node) -> None:
+    holders = node.watch_lock("job")
+    assert next(holders) is None
+    with node.lock("job", ttl=LONG) as lock:
+        assert next(holders) == LockHolder(node.status().node_id, lock.token)
+        assert (lock.held, lock.wait_lost(0), node.try_lock("job")) == (True, False, None)
+        with pytest.raises(quorumlite.TimeoutError) as waited:
+            node.lock("job", timeout=0.01)
+        assert waited.value.code == "TIMEOUT_LOCK"
+        node.execute_batch([lock.guard, "INSERT INTO t(v) VALUES (1)"])
+    assert (lock.held, lock.wait_lost(), next(holders)) == (False, True, None)
+    with pytest.raises(quorumlite.ConflictError) as fenced:
+        node.execute_batch([lock.guard, "INSERT INTO t(v) VALUES (2)"])
+    assert (fenced.value.code, len(node.query("SELECT * FROM t"))) == ("LOCK_LOST", 1)
+
+    node.lock("job", ttl=LONG)  # nobody keeps it
+    with pytest.raises(quorumlite.ConflictError), node.lock("job", timeout=HANG):
+        node.close()
+    assert list(holders) == []
+
+
+def test_migrations_are_texts_functions_or_files(node: Node, tmp_path: Path) -> None:
+    seen = []
+
+    def fill(tx: Transaction) -> None:
+        seen.append(len(tx.query("SELECT * FROM t")))
+        if len(seen) == 2:
+            node.execute("INSERT INTO t(v) VALUES ('a conflict')")
+        tx.execute("INSERT INTO u VALUES (?)", [seen[-1]])
+
+    def fail(tx: Transaction) -> None:
+        tx.execute("DROP TABLE u")
+        raise KeyError
+
+    async def never(tx: Transaction) -> None: ...
+
+    both = [Migration(1, "u", "CREATE TABLE u(n)"), Migration(2, "fill", fill)]
+    assert node.migrate(both, dry_run=True) == MigrationReport((), (1, 2), (), ())
+    with pytest.raises(KeyError):
+        node.migrate([*both, (3, "fail", fail)])
+    with pytest.raises(TypeError, match="is async"):
+        node.migrate([*both, (3, "never", lambda tx: (c := never(tx), c.close())[0])])
+    assert (seen, node.query("SELECT n FROM u")[0][0]) == ([0, 0, 1], 1)
+    assert node.lock_holder("quorumlite_migrations") is None
+    (tmp_path / "001_u.sql").write_text("CREATE TABLE u(n)\n")
+    assert node.migrate(tmp_path) == MigrationReport((), (), (1,), (2,))
+
+
+def test_both_are_awaited(tmp_path: Path) -> None:
+    async def fill(tx: aio.AsyncTransaction) -> None:
+        await tx.execute("INSERT INTO u VALUES (1)")
+
+    async def main() -> None:
+        async with aio.open(tmp_path, timeout=HANG) as node:
+            both = [Migration(1, "u", "CREATE TABLE u(n)"), Migration(2, "fill", fill)]
+            reports = await asyncio.gather(node.migrate(both), node.migrate(both))
+            assert sorted(v for report in reports for v in report.applied) == [1, 2]
+            async with node.lock("job", ttl=LONG) as lock:
+                holders = node.watch_lock("job")
+                assert await anext(holders) == await node.lock_holder("job") is not None
+                assert await node.try_lock("job") is None
+                with pytest.raises(asyncio.TimeoutError):
+                    await asyncio.wait_for(node.lock("job", ttl=LONG), 0.02)
+            assert await lock.wait_lost()
+            assert await anext(holders) is None
+            assert (await node.lock("job")).token > lock.token
+
+    asyncio.run(main())

@@ -1,0 +1,171 @@
+//! [`Node::lock`] and [`Node::try_lock`].
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use super::held::Lock;
+use super::keeper::{Taken, take};
+use super::watch::Looks;
+use crate::boxed::boxed;
+use crate::consensus::agreement::random_u64;
+use crate::error::{Error, ErrorKind, Result};
+use crate::node::Node;
+use crate::sqlite::leases::{Claim, LONGEST_NAME};
+use crate::sync::Mutex;
+
+const TTL: Duration = Duration::from_secs(15);
+const SHORTEST_TTL: Duration = Duration::from_millis(100);
+const LONGEST_TTL: Duration = Duration::from_secs(24 * 3600);
+/// What the cluster has to answer, however short the wait is to be.
+const ANSWER: Duration = Duration::from_secs(2);
+/// Between two requests of one waiter, where the clock of the log has not come as far as this node's.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// How a lock is taken.
+#[derive(Debug, Clone, Default)]
+pub struct LockOptions {
+    /// For how long the lock stays taken after its holder was last heard of: 0.1 s to a day, 15 s if unset. It has to
+    /// outlast a change of the leader, and the longest write of the cluster.
+    pub ttl: Option<Duration>,
+    /// How long to wait for it; the node's timeout if unset.
+    pub timeout: Option<Duration>,
+}
+
+/// Those of one handle who wait for the same lock. Only the first of them watches it, and asks when it is free.
+#[derive(Default)]
+pub(crate) struct Queues(Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>);
+
+impl Queues {
+    fn of(&self, name: &str) -> Arc<tokio::sync::Mutex<()>> {
+        let mut all = self.0.lock();
+        if let Some(queue) = all.get(name).and_then(Weak::upgrade) {
+            return queue;
+        }
+        if all.len() == all.capacity() {
+            all.retain(|_, queue| queue.strong_count() > 0);
+        }
+        let queue = Arc::default();
+        all.insert(name.to_owned(), Arc::downgrade(&queue));
+        queue
+    }
+}
+
+impl Node {
+    /// Takes the lock `name`, of which there is one in the whole cluster, and waits while somebody else has it. It is
+    /// renewed in the background until it is released or dropped, or this handle is closed. It is not reentrant.
+    ///
+    /// Reads of this handle then see all that earlier holders wrote. Who drops the future holds nothing: what it took
+    /// meanwhile is released.
+    ///
+    /// # Errors
+    /// `Timeout` (`TIMEOUT_LOCK`) where it was not to be had in time; `Config` (`CONFIG_LOCK`) for a name that has not 1 to
+    /// 255 bytes, and a `ttl` out of range; `Unavailable`, `Closed`.
+    pub fn lock(
+        &self,
+        name: &str,
+        options: LockOptions,
+    ) -> impl Future<Output = Result<Lock>> + Send {
+        let name = name.to_owned();
+        boxed(async move {
+            let name = &*name;
+            let deadline = self.deadline(options.timeout);
+            let waiting = async {
+                let queue = self.lock_queues().of(name);
+                self.claim(name, &options)?;
+                let first = tokio::time::timeout_at(deadline.into(), queue.lock()).await;
+                let _first = first.map_err(|_| not_in_time(name, HELD))?;
+                loop {
+                    let left = match self.ask_for_lock(name, &options, deadline).await? {
+                        Taken::Yes(lock) => return Ok(lock),
+                        Taken::No { left } => left,
+                    };
+                    let free = self.seems_free(name, left.max(PAUSE));
+                    let free = tokio::time::timeout_at(deadline.into(), free).await;
+                    free.map_err(|_| not_in_time(name, HELD))??;
+                }
+            };
+            self.closing().unless(waiting).await
+        })
+    }
+
+    /// As [`Node::lock`], but gives `None` where somebody else has it. The timeout is for the cluster's answer.
+    ///
+    /// # Errors
+    /// As [`Node::lock`].
+    pub fn try_lock(
+        &self,
+        name: &str,
+        options: LockOptions,
+    ) -> impl Future<Output = Result<Option<Lock>>> + Send {
+        let name = name.to_owned();
+        boxed(async move {
+            let name = &*name;
+            let asked = self.ask_for_lock(name, &options, self.deadline(options.timeout));
+            Ok(match self.closing().unless(asked).await? {
+                Taken::Yes(lock) => Some(lock),
+                Taken::No { .. } => None,
+            })
+        })
+    }
+
+    async fn ask_for_lock(
+        &self,
+        name: &str,
+        options: &LockOptions,
+        deadline: Instant,
+    ) -> Result<Taken> {
+        let deadline = deadline.max(Instant::now() + ANSWER);
+        take(self, self.claim(name, options)?, deadline).await.map_err(|e| match e.kind() {
+            ErrorKind::Timeout => not_in_time(name, e.message()).with_source(e),
+            _ => e,
+        })
+    }
+
+    fn claim(&self, name: &str, options: &LockOptions) -> Result<Claim> {
+        check_name(name)?;
+        let ttl = options.ttl.unwrap_or(TTL);
+        if !(SHORTEST_TTL..=LONGEST_TTL).contains(&ttl) {
+            let message = format!("the ttl of a lock is 0.1 s to a day, not {ttl:?}");
+            return Err(Error::config("CONFIG_LOCK", message));
+        }
+        Ok(Claim {
+            name: name.to_owned(),
+            holder: random_u64()?.cast_signed(),
+            ttl_us: ttl.as_micros() as i64,
+            node_id: self.core()?.node_id().to_owned(),
+        })
+    }
+
+    /// Waits, by the local copy alone, until the lock is released, or was not renewed for as long as it had `left`.
+    async fn seems_free(&self, name: &str, left: Duration) -> Result<()> {
+        let mut runs_out = Instant::now() + left;
+        let mut looks = Looks::new(self, name)?;
+        let Some(mut known) = looks.now().await? else { return Ok(()) };
+        loop {
+            looks.wait(runs_out).await?;
+            let Some(lease) = looks.now().await? else { return Ok(()) };
+            if lease != known {
+                runs_out = Instant::now() + Duration::from_micros(lease.ttl_us.cast_unsigned());
+                known = lease;
+            } else if Instant::now() >= runs_out {
+                return Ok(());
+            }
+        }
+    }
+}
+
+pub(super) fn check_name(name: &str) -> Result<()> {
+    if name.is_empty() || name.len() > LONGEST_NAME || name.contains('\0') {
+        let message = format!("the name of a lock has 1 to {LONGEST_NAME} bytes, and no NUL");
+        return Err(Error::config("CONFIG_LOCK", message));
+    }
+    Ok(())
+}
+
+const HELD: &str = "somebody else holds it, or is waiting for it; give it more time";
+
+fn not_in_time(name: &str, why: &str) -> Error {
+    let message = format!("the lock {name:?} was not taken in time: {why}");
+    Error::new(ErrorKind::Timeout, "TIMEOUT_LOCK", message).with_retryable(true)
+}

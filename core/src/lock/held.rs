@@ -1,0 +1,142 @@
+//! [`Lock`]: what the holder has, and [`Tenure`]: how long it can be sure of it.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio_util::sync::CancellationToken;
+
+use crate::error::Result;
+use crate::host::sleep::asleep;
+use crate::sqlite::leases::{guard, lock_lost};
+use crate::sync::Mutex;
+
+/// A lock that was taken by [`Node::lock`](crate::Node::lock). Dropping it releases it in the background.
+pub struct Lock {
+    pub(super) name: String,
+    pub(super) token: u64,
+    pub(super) tenure: Arc<Tenure>,
+}
+
+impl Lock {
+    /// Its name.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The fencing token: the log index at which it was taken, so greater than that of every earlier holder. Whatever
+    /// is outside of the database can refuse who comes with a smaller one than it has seen.
+    pub fn token(&self) -> u64 {
+        self.token
+    }
+
+    /// A statement that fails (`LOCK_LOST`) once the lock is released or somebody else has taken it. A batch or a
+    /// transaction that has it is applied only while that is not so.
+    pub fn guard(&self) -> String {
+        guard(&self.name, self.token)
+    }
+
+    /// Whether it is held for certain. That ends for good when no renewal was confirmed for four fifths of the ttl, by
+    /// this machine's monotonic clock; the rest is for stopping, and for clocks that differ. Asks nobody.
+    pub fn is_held(&self) -> bool {
+        self.tenure.left().is_some()
+    }
+
+    /// Waits until it [is held](Lock::is_held) no longer: lost, released, or closed with its node.
+    pub fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
+        let tenure = self.tenure.clone();
+        async move { tenure.over.cancelled().await }
+    }
+
+    /// Releases it, and waits until others can have it. Where the cluster does not answer, it runs out by itself. Doing
+    /// so again is harmless; who stops waiting does not stop it.
+    ///
+    /// # Errors
+    /// `Conflict` (`LOCK_LOST`): it had been lost before, so that somebody else may have had it meanwhile. Said once.
+    pub fn release(&self) -> impl Future<Output = Result<()>> + Send + use<> {
+        let was_lost = self.tenure.give_up();
+        let result = if was_lost { Err(lock_lost(&self.name, self.token)) } else { Ok(()) };
+        let tenure = self.tenure.clone();
+        async move {
+            tenure.released.cancelled().await;
+            result
+        }
+    }
+}
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        self.tenure.give_up();
+    }
+}
+
+impl fmt::Debug for Lock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut lock = f.debug_struct("Lock");
+        lock.field("name", &self.name).field("token", &self.token).finish_non_exhaustive()
+    }
+}
+
+/// A point in time from which on also that counts for which the machine sleeps.
+#[derive(Clone, Copy)]
+pub(super) struct Moment(Instant, Duration);
+
+impl Moment {
+    pub(super) fn now() -> Moment {
+        Moment(Instant::now(), asleep())
+    }
+
+    pub(super) fn elapsed(self) -> Duration {
+        self.0.elapsed() + asleep().saturating_sub(self.1)
+    }
+}
+
+/// What a [`Lock`] shares with the task that keeps it.
+pub(super) struct Tenure {
+    /// When the last request was made that the log has confirmed: its time there began later.
+    asked: Mutex<Moment>,
+    certain: Duration,
+    /// It is not held any more.
+    pub(super) over: CancellationToken,
+    /// Its holder is done with it.
+    pub(super) given_up: CancellationToken,
+    /// Its task has ended.
+    pub(super) released: CancellationToken,
+}
+
+impl Tenure {
+    pub(super) fn new(asked: Moment, ttl: Duration) -> Tenure {
+        let (over, given_up, released) = Default::default();
+        Tenure { asked: Mutex::new(asked), certain: ttl * 4 / 5, over, given_up, released }
+    }
+
+    /// For how long it is held for certain; none from the first time on that it is not.
+    pub(super) fn left(&self) -> Option<Duration> {
+        self.left_since(*self.asked.lock())
+    }
+
+    fn left_since(&self, asked: Moment) -> Option<Duration> {
+        let left = self.certain.checked_sub(asked.elapsed());
+        if left.is_none() {
+            self.over.cancel();
+        }
+        left.filter(|_| !self.over.is_cancelled())
+    }
+
+    /// A renewal that was asked for then is confirmed. One that comes too late changes nothing.
+    pub(super) fn renewed(&self, asked: Moment) {
+        let mut last = self.asked.lock();
+        if self.left_since(*last).is_some() {
+            *last = asked;
+        }
+    }
+
+    /// Says whether it had been lost, to the first who gives it up.
+    fn give_up(&self) -> bool {
+        let asked = self.asked.lock();
+        let was_lost = !self.given_up.is_cancelled() && self.left_since(*asked).is_none();
+        self.over.cancel();
+        self.given_up.cancel();
+        was_lost
+    }
+}

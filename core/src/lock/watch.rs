@@ -1,0 +1,120 @@
+//! Who holds a lock, by this node's copy. Nothing here goes through the log.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::watch;
+
+use super::acquire::check_name;
+use crate::boxed::boxed;
+use crate::error::{Error, Result};
+use crate::node::{FOR_EVER, Node, ReadOptions};
+use crate::sqlite::leases::Lease;
+use crate::transaction::command_time;
+
+/// Between two looks, however much is written.
+const PAUSE: Duration = Duration::from_millis(10);
+/// Between two looks where nothing is: clocks are set, and nodes stop.
+const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+
+/// Who holds a lock.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LockHolder {
+    /// The node on which it was taken.
+    pub node_id: String,
+    /// Its [token](crate::Lock::token).
+    pub token: u64,
+}
+
+impl Node {
+    /// Who holds the lock `name`; `None` where nobody does, or its ttl has run out by this node's clock. It is as fresh
+    /// as a read of this handle, and may have changed when it is looked at: only taking a lock decides.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_LOCK`) for the name; as [`Node::query`].
+    pub fn lock_holder(
+        &self,
+        name: &str,
+    ) -> impl Future<Output = Result<Option<LockHolder>>> + Send {
+        let name = name.to_owned();
+        boxed(async move {
+            let name = &*name;
+            check_name(name)?;
+            let rows = self.query_with(Lease::query(name), ReadOptions::default()).await?;
+            Ok(self.holder_of(Lease::of(&rows))?.0)
+        })
+    }
+
+    /// Waits, for however long, until the [holder](Node::lock_holder) is another than the one with the token `known`
+    /// (`None`: nobody), and says who it is then. One who came and went in between may be left out.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_LOCK`) for the name; `Closed`; `Unavailable` where this node has stopped.
+    pub fn next_lock_holder(
+        &self,
+        name: &str,
+        known: Option<u64>,
+    ) -> impl Future<Output = Result<Option<LockHolder>>> + Send {
+        let name = name.to_owned();
+        boxed(self.closing().unless(async move {
+            let name = &*name;
+            check_name(name)?;
+            let mut looks = Looks::new(self, name)?;
+            loop {
+                let (holder, lasts) = self.holder_of(looks.now().await?)?;
+                if holder.as_ref().map(|holder| holder.token) != known {
+                    return Ok(holder);
+                }
+                looks.wait(Instant::now() + lasts).await?;
+            }
+        }))
+    }
+
+    /// With how long that stays so unless something is written.
+    fn holder_of(&self, lease: Option<Lease>) -> Result<(Option<LockHolder>, Duration)> {
+        let now_us = command_time(self.core()?);
+        Ok(match lease.map(|lease| (lease.left_us(now_us), lease)) {
+            Some((left_us @ 1.., Lease { node_id, token, .. })) => {
+                let left = Duration::from_micros(left_us.cast_unsigned());
+                (Some(LockHolder { node_id, token }), left.min(FOR_EVER))
+            }
+            _ => (None, FOR_EVER),
+        })
+    }
+}
+
+/// Looks at one lock whenever this node has applied something.
+pub(super) struct Looks<'a> {
+    node: &'a Node,
+    name: &'a str,
+    applied: watch::Receiver<u64>,
+}
+
+impl<'a> Looks<'a> {
+    pub(super) fn new(node: &'a Node, name: &'a str) -> Result<Looks<'a>> {
+        Ok(Looks { node, name, applied: node.core()?.consensus.applied() })
+    }
+
+    /// The lease, in a state that is not older than what the handle has seen.
+    pub(super) async fn now(&mut self) -> Result<Option<Lease>> {
+        let (node, core) = (self.node, self.node.core()?);
+        core.wait_applied(node.seen(), Instant::now() + FOR_EVER).await?;
+        self.applied.mark_unchanged();
+        let (query, kept) = (Arc::new(Lease::query(self.name)), node.reads().token());
+        let read = node.begin_read(&ReadOptions::default());
+        let (rows, _) = core.query_local(query, read.deadline, &read.cancel, kept).await?;
+        Ok(Lease::of(&rows))
+    }
+
+    /// Waits until there may be something new since the last look, at most `until` then.
+    pub(super) async fn wait(&mut self, until: Instant) -> Result<()> {
+        tokio::time::sleep(PAUSE).await;
+        let until = until.min(Instant::now() + LONGEST_PAUSE);
+        let changed = tokio::time::timeout_at(until.into(), self.applied.changed()).await;
+        match (self.node.core()?.stopped(), changed) {
+            (Some(error), _) => Err(error),
+            (None, Ok(Err(_))) => Err(Error::closed()),
+            (None, _) => Ok(()),
+        }
+    }
+}

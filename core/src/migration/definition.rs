@@ -1,0 +1,133 @@
+//! [`Migration`] and [`Migrations`]: what a program wants its database to have been through.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use sha2::{Digest, Sha256};
+
+use crate::boxed::{Boxed, boxed};
+use crate::error::{Error, Result};
+use crate::host::blocking;
+use crate::transaction::Transaction;
+
+/// Every language has whole numbers up to this one.
+const LAST_VERSION: u64 = (1 << 53) - 1;
+
+pub(super) type Function = Arc<dyn Fn(Transaction) -> Boxed<'static, Result<()>> + Send + Sync>;
+
+#[derive(Clone)]
+pub(super) enum Work {
+    Sql(Arc<str>),
+    /// None where it is up to who drives a [`Migrator`](crate::Migrator).
+    Function(Option<Function>),
+}
+
+/// One numbered change of the database. Versions go from 0 to 2<sup>53</sup> − 1, with any gaps.
+#[derive(Clone)]
+pub struct Migration {
+    pub(super) version: u64,
+    pub(super) name: String,
+    pub(super) work: Work,
+    pub(super) keys_off: bool,
+}
+
+impl Migration {
+    /// One that runs the statements of a text.
+    pub fn sql(version: u64, name: impl Into<String>, sql: impl Into<String>) -> Migration {
+        Migration::of(version, name.into(), Work::Sql(sql.into().into()))
+    }
+
+    /// One that calls `work` with a transaction, which it must not end. As with
+    /// [`Node::transaction`](crate::Node::transaction), `work` may run more than once.
+    pub fn function<F, Fut>(version: u64, name: impl Into<String>, work: F) -> Migration
+    where
+        F: Fn(Transaction) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<()>> + Send + 'static,
+    {
+        let work: Function = Arc::new(move |transaction| boxed(work(transaction)));
+        Migration::of(version, name.into(), Work::Function(Some(work)))
+    }
+
+    /// One whose function is called by who drives a [`Migrator`](crate::Migrator): in another language, say.
+    pub fn external(version: u64, name: impl Into<String>) -> Migration {
+        Migration::of(version, name.into(), Work::Function(None))
+    }
+
+    /// Whether foreign keys are off while it runs, and checked at its end: for rebuilding a table. A text can also say
+    /// `PRAGMA foreign_keys = OFF`.
+    pub fn foreign_keys_off(self, off: bool) -> Migration {
+        Migration { keys_off: off, ..self }
+    }
+
+    fn of(version: u64, name: String, work: Work) -> Migration {
+        Migration { version, name, work, keys_off: false }
+    }
+
+    /// Of a text, without what a checkout on another system or an editor changes by itself. A function has none.
+    pub(super) fn checksum(&self) -> Option<String> {
+        let Work::Sql(sql) = &self.work else { return None };
+        let sql = sql.trim_start_matches('\u{feff}').trim().replace("\r\n", "\n");
+        Some(Sha256::digest(sql).iter().map(|byte| format!("{byte:02x}")).collect())
+    }
+
+    /// How messages name it.
+    pub(super) fn title(&self) -> String {
+        format!("migration {} ({})", self.version, self.name)
+    }
+}
+
+impl fmt::Debug for Migration {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.title())
+    }
+}
+
+/// All migrations of a program, those that are applied as well.
+#[derive(Debug, Clone)]
+pub enum Migrations {
+    /// The files of a folder that are called like `0001_people.sql`.
+    Folder(PathBuf),
+    /// These, in any order.
+    List(Vec<Migration>),
+}
+
+impl Migrations {
+    /// In the order of their versions.
+    pub(super) async fn load(&self) -> Result<Vec<Migration>> {
+        let mut all = match self.clone() {
+            Migrations::List(all) => all,
+            Migrations::Folder(path) => blocking::run(move || super::folder::read(&path))
+                .await
+                .map_err(|e| Error::closed().with_source(e))??,
+        };
+        all.sort_by_key(|migration| migration.version);
+        if let Some([one, other]) = all.windows(2).find(|two| two[0].version == two[1].version) {
+            let (one, other) = (one.title(), other.title());
+            return Err(wrong(format!("{one} and {other} have one version: give each its own")));
+        }
+        match all.last() {
+            None => Err(wrong("there is no migration at all: is this the right folder or list?")),
+            Some(last) if last.version > LAST_VERSION => {
+                Err(wrong(format!("{}: a version is {LAST_VERSION} at most", last.title())))
+            }
+            Some(_) => Ok(all),
+        }
+    }
+}
+
+impl From<Vec<Migration>> for Migrations {
+    fn from(all: Vec<Migration>) -> Self {
+        Migrations::List(all)
+    }
+}
+
+impl From<&Path> for Migrations {
+    fn from(folder: &Path) -> Self {
+        Migrations::Folder(folder.to_owned())
+    }
+}
+
+pub(super) fn wrong(message: impl Into<String>) -> Error {
+    Error::config("CONFIG_MIGRATION", message)
+}

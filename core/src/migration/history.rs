@@ -1,0 +1,111 @@
+//! What the database has recorded of its migrations, and how that compares with those of the program.
+//!
+//! The table is an ordinary one: it describes the schema, so it goes wherever that goes, into backups and dumps.
+
+use std::collections::BTreeMap;
+
+use super::definition::Migration;
+use crate::config::Consistency;
+use crate::error::{Error, Result};
+use crate::node::{Node, ReadOptions};
+use crate::statement::Statement;
+use crate::value::Value;
+
+const CREATE: &str = "CREATE TABLE IF NOT EXISTS quorumlite_migrations(version INTEGER PRIMARY KEY, \
+                      name TEXT NOT NULL, checksum TEXT, applied_at TEXT NOT NULL)";
+const RECORD: &str = "INSERT INTO quorumlite_migrations VALUES (?, ?, ?, CURRENT_TIMESTAMP)";
+const EXISTS: &str = "SELECT 1 FROM sqlite_schema WHERE name = 'quorumlite_migrations'";
+const ALL: &str = "SELECT version, name, checksum FROM quorumlite_migrations";
+
+/// What [`Node::migrate`] has found and done: versions, in rising order.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct MigrationReport {
+    /// Those that this call has applied.
+    pub applied: Vec<u64>,
+    /// Those that a dry run has tried and rolled back; empty after any other.
+    pub pending: Vec<u64>,
+    /// Those that were applied before, or by somebody else meanwhile.
+    pub present: Vec<u64>,
+    /// Those of the database that come after all of this program: a newer one has applied them.
+    pub newer: Vec<u64>,
+}
+
+/// What records `migration`, in its own write. That fails where it is recorded already.
+pub(super) fn record(migration: &Migration) -> [Statement; 2] {
+    let version = Value::from(migration.version.cast_signed());
+    let row = [version, migration.name.as_str().into(), migration.checksum().into()];
+    [CREATE.into(), Statement::new(RECORD, row)]
+}
+
+/// Names and checksums, by version.
+pub(super) struct History(BTreeMap<u64, (String, Option<String>)>);
+
+impl History {
+    /// As the cluster has it now; this node's copy is as new afterwards.
+    pub(super) async fn read(node: &Node, options: ReadOptions) -> Result<History> {
+        let newest = ReadOptions { consistency: Some(Consistency::Linearizable), ..options };
+        if node.query_with(EXISTS.into(), newest.clone()).await?.is_empty() {
+            return Ok(History(BTreeMap::new()));
+        }
+        let rows = node.query_with(ALL.into(), newest).await?;
+        let text = |value: &Value| value.as_str().map(String::from);
+        let records = rows.iter().filter_map(|row| {
+            let version = u64::try_from(row[0].as_i64()?).ok()?;
+            Some((version, (text(&row[1]).unwrap_or_default(), text(&row[2]))))
+        });
+        Ok(History(records.collect()))
+    }
+
+    /// Sorts the versions into those that are present, pending and newer. `all` are in their order.
+    ///
+    /// # Errors
+    /// `Config`, where the two do not tell the same story.
+    pub(super) fn compare(&self, all: &[Migration]) -> Result<MigrationReport> {
+        let mut report = MigrationReport::default();
+        for (&version, (name, checksum)) in &self.0 {
+            match all.binary_search_by_key(&version, |migration| migration.version) {
+                Ok(at) if all[at].name == *name && all[at].checksum() == *checksum => {
+                    report.present.push(version);
+                }
+                Ok(at) => return Err(changed(&all[at], name)),
+                Err(at) if at == all.len() => report.newer.push(version),
+                Err(_) => return Err(missing(version, name)),
+            }
+        }
+        let last = self.0.keys().next_back();
+        for migration in all.iter().filter(|migration| !self.0.contains_key(&migration.version)) {
+            if let Some(last) = last.filter(|last| **last > migration.version) {
+                return Err(out_of_order(migration, *last));
+            }
+            report.pending.push(migration.version);
+        }
+        Ok(report)
+    }
+}
+
+fn changed(migration: &Migration, name: &str) -> Error {
+    let (title, checksum) = (migration.title(), migration.checksum());
+    let how = match checksum {
+        _ if migration.name != name => format!("it was called {name:?}"),
+        Some(checksum) => format!("its text has the checksum {checksum} now"),
+        None => "it was a text, and is a function now".to_owned(),
+    };
+    let message = format!(
+        "{title} is not the one that was applied ({how}): bring that back, and put the change into a new migration"
+    );
+    Error::config("CONFIG_MIGRATION_CHANGED", message)
+}
+
+fn missing(version: u64, name: &str) -> Error {
+    let message = format!(
+        "migration {version} ({name}) was applied, and this program has later ones but not that: bring it back"
+    );
+    Error::config("CONFIG_MIGRATION_MISSING", message)
+}
+
+fn out_of_order(migration: &Migration, last: u64) -> Error {
+    let title = migration.title();
+    let message =
+        format!("{title} is not applied, but the later {last} is: give it a version after that");
+    Error::config("CONFIG_MIGRATION_ORDER", message)
+}

@@ -1,0 +1,345 @@
+//! [`Node::migrate`], and [`Migrator`], which applies what is pending and hands out what only its caller can run.
+//!
+//! The lock saves work and keeps the order. That nothing is applied twice or half does not depend on it: a migration,
+//! its record and the guard of the lock are one write.
+
+use std::fmt;
+use std::time::Duration;
+
+use super::definition::{Migration, Migrations, Work, wrong};
+use super::history::{History, MigrationReport};
+use super::text::{Origin, Statements, on_line};
+use crate::boxed::boxed;
+use crate::config::Consistency;
+use crate::error::{Error, ErrorKind, Result};
+use crate::lock::{Lock, LockOptions};
+use crate::node::{Node, ReadOptions, WriteOptions};
+use crate::session::CONTENT_FOREIGN_KEYS;
+use crate::sqlite::{FOREIGN_KEYS_HOLD, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON};
+use crate::transaction::{Attempts, Transaction, TransactionOptions};
+
+const LOCK: &str = "quorumlite_migrations";
+const TIMEOUT: Duration = Duration::from_secs(600);
+/// How often one migration is begun again because the lock was lost.
+const LOSSES: u32 = 3;
+
+/// How migrations are applied.
+#[derive(Debug, Clone, Default)]
+pub struct MigrateOptions {
+    /// Runs all that are pending in one transaction on this node, and rolls it back.
+    pub dry_run: bool,
+    /// How long to wait for others who migrate, and how long each migration may take; 10 minutes if unset.
+    pub timeout: Option<Duration>,
+}
+
+impl Node {
+    /// Applies those of `migrations` that the database has not been through, in the order of their versions, each all
+    /// or nothing and once in the whole cluster, however many call this at the same time. When it returns, this node
+    /// reads the new schema. Where nothing is pending, nothing is written.
+    ///
+    /// A database that a newer program has taken further is no error: see [`MigrationReport::newer`].
+    ///
+    /// # Errors
+    /// That of the first one that fails; those before it stay applied. `Config`, before anything is applied, where the
+    /// history does not fit (`CONFIG_MIGRATION_CHANGED`, `_MISSING`, `_ORDER`) or they cannot be read
+    /// (`CONFIG_MIGRATION`); `Timeout` (`TIMEOUT_LOCK`) where somebody else migrates for too long. After any error it is
+    /// safe to call this again.
+    pub fn migrate(
+        &self,
+        migrations: impl Into<Migrations>,
+        options: MigrateOptions,
+    ) -> impl Future<Output = Result<MigrationReport>> + Send + 'static {
+        self.migrator(migrations.into(), options).run()
+    }
+
+    /// See [`Migrator`]. Does nothing before its first step.
+    pub fn migrator(&self, migrations: Migrations, options: MigrateOptions) -> Migrator {
+        let run = Run {
+            node: self.clone(),
+            migrations,
+            dry_run: options.dry_run,
+            timeout: options.timeout.unwrap_or(TIMEOUT),
+            all: Vec::new(),
+            lock: None,
+            losses: 0,
+            checks_keys: true,
+            done: Vec::new(),
+            attempts: None,
+            transaction: None,
+            called: None,
+        };
+        Migrator(tokio::sync::Mutex::new(Some(run)))
+    }
+}
+
+/// What [`Node::migrate`] does, step by step, for functions that the core cannot call: those of another language.
+/// Dropping it, or the future of a step, gives up what is not committed, and the lock.
+pub struct Migrator(tokio::sync::Mutex<Option<Run>>);
+
+/// What [`Migrator::next`] wants.
+#[derive(Debug)]
+pub enum MigrationStep {
+    /// Call the function of this migration. Where it returns, go on with [`Migrator::next`]; where it fails with a
+    /// `Conflict`, ask [`Migrator::again`]; otherwise [`Migrator::close`].
+    Call {
+        /// Which one.
+        version: u64,
+        /// What it is called with.
+        transaction: Transaction,
+    },
+    /// Nothing: all is done.
+    Done(MigrationReport),
+}
+
+impl Migrator {
+    /// Commits what the function of the last step has done, and goes on to the next function, or to the end.
+    ///
+    /// # Errors
+    /// As [`Node::migrate`]; it is closed then.
+    pub fn next(&self) -> impl Future<Output = Result<MigrationStep>> + Send {
+        boxed(async move {
+            let mut place = self.0.lock().await;
+            let mut run = place.take().ok_or_else(|| wrong("these migrations have ended"))?;
+            let step = run.next().await;
+            match step {
+                Ok(MigrationStep::Call { .. }) => *place = Some(run),
+                _ => run.end().await,
+            }
+            step
+        })
+    }
+
+    /// Rolls back what the function of the last step has done, and says whether to go on with [`Migrator::next`], which
+    /// has it called again. If not, it is closed.
+    pub fn again(&self) -> impl Future<Output = bool> + Send {
+        boxed(async move {
+            let mut place = self.0.lock().await;
+            let Some(mut run) = place.take() else { return false };
+            run.called = None;
+            if run.again().await {
+                *place = Some(run);
+            } else {
+                run.end().await;
+            }
+            place.is_some()
+        })
+    }
+
+    /// Rolls back what is not committed, and releases the lock. Doing so again is harmless.
+    pub fn close(&self) -> impl Future<Output = ()> + Send {
+        boxed(async move {
+            if let Some(run) = self.0.lock().await.take() {
+                run.end().await;
+            }
+        })
+    }
+
+    fn run(self) -> impl Future<Output = Result<MigrationReport>> + Send + 'static {
+        boxed(async move {
+            loop {
+                let transaction = match self.next().await? {
+                    MigrationStep::Call { transaction, .. } => transaction,
+                    MigrationStep::Done(report) => return Ok(report),
+                };
+                let called = self.0.lock().await.as_ref().and_then(|run| run.called.clone());
+                let Some(migration) = called else { continue };
+                let result = match &migration.work {
+                    Work::Function(Some(function)) => function(transaction).await,
+                    _ => Err(wrong("it has no function: that is for who drives a Migrator")),
+                };
+                if let Err(error) = result
+                    && !(error.kind() == ErrorKind::Conflict && self.again().await)
+                {
+                    self.close().await;
+                    return Err(error.context(migration.title()));
+                }
+            }
+        })
+    }
+}
+
+impl fmt::Debug for Migrator {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Migrator").finish_non_exhaustive()
+    }
+}
+
+struct Run {
+    node: Node,
+    migrations: Migrations,
+    dry_run: bool,
+    timeout: Duration,
+    /// In their order; empty until they are read.
+    all: Vec<Migration>,
+    lock: Option<Lock>,
+    /// Since the last one was applied.
+    losses: u32,
+    /// Whether the content has foreign keys checked.
+    checks_keys: bool,
+    /// What was applied, or tried.
+    done: Vec<u64>,
+    attempts: Option<Attempts>,
+    /// That of one function, or of a whole dry run.
+    transaction: Option<Transaction>,
+    /// The one whose function was handed out.
+    called: Option<Migration>,
+}
+
+impl Run {
+    async fn next(&mut self) -> Result<MigrationStep> {
+        if self.all.is_empty() {
+            self.all = self.migrations.load().await?;
+        }
+        if let Some(migration) = self.called.take() {
+            let finished = self.finish(&migration).await;
+            self.settle(&migration, finished).await?;
+        }
+        loop {
+            // Anew for each: after a lost lock others may have gone on.
+            let mut report = History::read(&self.node, self.reading()).await?.compare(&self.all)?;
+            let is_next =
+                |m: &&Migration| report.pending.contains(&m.version) && !self.was_tried(m);
+            let Some(migration) = self.all.iter().find(is_next).cloned() else {
+                if !self.dry_run {
+                    report.present.retain(|version| !self.done.contains(version));
+                    report.applied = std::mem::take(&mut self.done);
+                }
+                return Ok(MigrationStep::Done(report));
+            };
+            let is_trying = self.transaction.is_some();
+            let Some(lock) = self.lock.as_ref().filter(|lock| lock.is_held() || is_trying) else {
+                self.take_lock().await?;
+                continue;
+            };
+            let statements = Statements::of(&migration, lock.guard());
+            let statements = statements.map_err(|e| e.context(migration.title()))?;
+            let result = match migration.work {
+                Work::Sql(_) => self.apply(statements).await,
+                Work::Function(_) => match self.try_out(statements).await {
+                    Ok(transaction) => {
+                        let version = migration.version;
+                        self.called = Some(migration);
+                        return Ok(MigrationStep::Call { version, transaction });
+                    }
+                    Err(error) => Err(error),
+                },
+            };
+            self.settle(&migration, result).await?;
+        }
+    }
+
+    fn was_tried(&self, migration: &Migration) -> bool {
+        self.dry_run && self.done.contains(&migration.version)
+    }
+
+    fn reading(&self) -> ReadOptions {
+        // A node that applies a long migration is behind for as long.
+        let timeout = self.lock.as_ref().map(|_| self.timeout);
+        let consistency = Some(Consistency::Session);
+        ReadOptions { timeout, consistency, ..ReadOptions::default() }
+    }
+
+    async fn take_lock(&mut self) -> Result<()> {
+        self.lock = None;
+        let options = LockOptions { ttl: None, timeout: Some(self.timeout) };
+        self.lock = Some(self.node.lock(LOCK, options).await?);
+        let rows = self.node.query_with(CONTENT_FOREIGN_KEYS.into(), self.reading()).await?;
+        self.checks_keys = rows.get(0).is_none_or(|row| row[0].as_i64() != Some(0));
+        Ok(())
+    }
+
+    /// A text is one write, which meets no conflicts and is not bound by the memory of a transaction.
+    async fn apply(&mut self, mut statements: Statements) -> Result<()> {
+        if statements.keys_off && self.checks_keys {
+            statements.all.push((FOREIGN_KEYS_HOLD.into(), Origin::Ours));
+        }
+        if self.dry_run {
+            return self.try_out(statements).await.map(drop);
+        }
+        let (statements, origins): (Vec<_>, Vec<_>) = statements.all.into_iter().unzip();
+        let options = WriteOptions { timeout: Some(self.timeout), key: None };
+        let written = self.node.execute_batch_with(statements, options).await;
+        written.map(drop).map_err(|e| on_line(e, &origins))
+    }
+
+    /// Runs them in the transaction, which is begun where there is none.
+    async fn try_out(&mut self, statements: Statements) -> Result<Transaction> {
+        let transaction = match self.transaction.clone() {
+            Some(transaction) => {
+                // The one before may have switched them.
+                let keys = if self.checks_keys { FOREIGN_KEYS_ON } else { FOREIGN_KEYS_OFF };
+                transaction.execute(keys, ()).await?;
+                transaction
+            }
+            None => {
+                let options = TransactionOptions {
+                    consistency: Some(Consistency::Session),
+                    timeout: Some(self.timeout),
+                    idle_timeout: self.timeout,
+                    total_timeout: self.timeout,
+                    ..TransactionOptions::default()
+                };
+                let attempts = self.attempts.get_or_insert_with(|| self.node.attempts(options));
+                self.transaction.insert(attempts.begin()?.lent()).clone()
+            }
+        };
+        for (statement, origin) in statements.all {
+            transaction.execute(statement.sql, statement.params).await.map_err(|e| origin.of(e))?;
+        }
+        Ok(transaction)
+    }
+
+    /// Ends a migration whose function has returned.
+    async fn finish(&self, migration: &Migration) -> Result<()> {
+        let transaction = self.transaction.as_ref().ok_or_else(Error::closed)?;
+        transaction.check()?;
+        if migration.keys_off && self.checks_keys {
+            transaction.execute(FOREIGN_KEYS_HOLD, ()).await?;
+        }
+        if self.dry_run { Ok(()) } else { transaction.commit_lent().await.map(drop) }
+    }
+
+    /// Notes how a migration has ended. Where this gives no error, it is done or will be begun again.
+    async fn settle(&mut self, migration: &Migration, result: Result<()>) -> Result<()> {
+        match result {
+            Ok(()) => {
+                self.done.push(migration.version);
+                if !self.dry_run {
+                    tracing::info!(migration.version, migration.name, "a migration is applied");
+                    (self.transaction, self.attempts, self.losses) = (None, None, 0);
+                }
+            }
+            Err(error) if error.code() == "LOCK_LOST" && self.losses < LOSSES => {
+                self.roll_back().await;
+                (self.lock, self.losses) = (None, self.losses + 1);
+            }
+            Err(error) if error.kind() == ErrorKind::Conflict && self.again().await => {}
+            Err(error) => return Err(error.context(migration.title())),
+        }
+        Ok(())
+    }
+
+    async fn again(&mut self) -> bool {
+        match (self.roll_back().await, &self.attempts) {
+            (Some(ended), Some(attempts)) => attempts.again(&ended).await,
+            _ => false,
+        }
+    }
+
+    async fn roll_back(&mut self) -> Option<Transaction> {
+        let transaction = self.transaction.take()?;
+        transaction.rollback().await;
+        if self.dry_run {
+            self.done.clear();
+        }
+        Some(transaction)
+    }
+
+    async fn end(mut self) {
+        self.roll_back().await;
+        if let Some(lock) = self.lock {
+            // That it was lost does not matter: every write had its guard.
+            _ = lock.release().await;
+        }
+    }
+}
