@@ -18,9 +18,12 @@ test("a lock is held until it is disposed of, and guards writes", async (t) => {
   assert.deepEqual((await holders.next()).value, { nodeId: "n", token: lock.token });
   assert.deepEqual([lock.held, lock.signal.aborted], [true, false]);
   assert.equal(await node.tryLock("job"), null);
-  await assert.rejects(node.lock("job", { timeoutMs: 10 }), { code: "TIMEOUT_LOCK" });
+  const other = await node.lock("other", LONG);
+  await assert.rejects(node.lock("other", { timeoutMs: 10 }), { code: "TIMEOUT_LOCK" });
   const signal = AbortSignal.timeout(10);
-  await assert.rejects(node.lock("job", { ...LONG, signal }), { name: "AbortError" });
+  await assert.rejects(node.lock("other", { ...LONG, signal }), { name: "AbortError" });
+  await other.release();
+  await node.withLock("other", () => {});
   const write = () => node.executeBatch([lock.guard, "INSERT INTO t VALUES (1)"]);
   await write();
 

@@ -14,13 +14,13 @@ type Any<'a, 'py> = &'a Bound<'py, PyAny>;
 /// Version, name, the text unless it is a function, and whether foreign keys are off.
 type Fields = (u64, String, Option<String>, bool);
 
-/// For those of `folder`, or else of `list`.
+/// For those of `folder`, or else of `listed`.
 #[pyfunction]
 pub(crate) fn migrator(
     py: Python<'_>,
     node: &NativeNode,
     folder: Any<'_, '_>,
-    list: Vec<Fields>,
+    listed: Vec<Fields>,
     dry_run: Any<'_, '_>,
     timeout: Any<'_, '_>,
 ) -> PyResult<NativeMigrator> {
@@ -31,7 +31,7 @@ pub(crate) fn migrator(
     };
     let migrations = match convert::optional_path("migrations", folder)? {
         Some(folder) => Migrations::Folder(absolute(folder)),
-        None => Migrations::List(list.into_iter().map(migration).collect()),
+        None => Migrations::List(listed.into_iter().map(migration).collect()),
     };
     let dry_run = convert::boolean("dry_run", dry_run)?;
     let options = MigrateOptions { dry_run, timeout: convert::seconds("timeout", timeout)? };

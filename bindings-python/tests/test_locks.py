@@ -19,8 +19,8 @@ def test_a_lock_is_held_for_its_block_and_guards_writes(node: Node) -> None:
     with node.lock("job", ttl=LONG) as lock:
         assert next(holders) == LockHolder(node.status().node_id, lock.token)
         assert (lock.held, lock.wait_lost(0), node.try_lock("job")) == (True, False, None)
-        with pytest.raises(quorumlite.TimeoutError) as waited:
-            node.lock("job", timeout=0.01)
+        with pytest.raises(quorumlite.TimeoutError) as waited, node.lock("other"):
+            node.lock("other", timeout=0.01)
         assert waited.value.code == "TIMEOUT_LOCK"
         node.execute_batch([lock.guard, "INSERT INTO t(v) VALUES (1)"])
     assert (lock.held, lock.wait_lost(), next(holders)) == (False, True, None)
@@ -74,10 +74,11 @@ def test_both_are_awaited(tmp_path: Path) -> None:
                 holders = node.watch_lock("job")
                 assert await anext(holders) == await node.lock_holder("job") is not None
                 assert await node.try_lock("job") is None
-                with pytest.raises(asyncio.TimeoutError):
-                    await asyncio.wait_for(node.lock("job", ttl=LONG), 0.02)
             assert await lock.wait_lost()
             assert await anext(holders) is None
+            async with node.lock("job", ttl=LONG):
+                with pytest.raises(asyncio.TimeoutError):
+                    await asyncio.wait_for(node.lock("job", ttl=LONG), 0.02)
             assert (await node.lock("job")).token > lock.token
 
     asyncio.run(main())

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from contextlib import suppress
 from types import TracebackType
 from typing import TYPE_CHECKING, final
 
@@ -47,8 +46,11 @@ class AsyncLock(BaseLock):
         # In a forked child it is the parent's.
         if self._native.forked:
             return
-        with suppress(ConflictError) if exc_type else suppress():
+        try:
             await self.release()
+        except ConflictError:
+            if exc_type is None:
+                raise
 
 
 async def watch(node: AsyncNode, name: str) -> AsyncIterator[LockHolder | None]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import suppress
 from types import TracebackType
 from typing import TYPE_CHECKING, final
 
@@ -107,8 +106,11 @@ class Lock(BaseLock):
         # In a forked child it is the parent's.
         if self._native.forked:
             return
-        with suppress(ConflictError) if exc_type else suppress():
+        try:
             self.release()
+        except ConflictError:
+            if exc_type is None:
+                raise
 
 
 def holder_of(fields: tuple[str, int] | None) -> LockHolder | None:

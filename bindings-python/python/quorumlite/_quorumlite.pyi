@@ -273,7 +273,7 @@ class NativeMigrator:
 def migrator(
     node: NativeNode,
     folder: object,
-    list: Sequence[tuple[int, str, str | None, bool]],
+    listed: Sequence[tuple[int, str, str | None, bool]],
     dry_run: object,
     timeout: object,
 ) -> NativeMigrator: ...

@@ -189,6 +189,8 @@ impl Run {
     async fn next(&mut self) -> Result<MigrationStep> {
         if self.all.is_empty() {
             self.all = self.migrations.load().await?;
+            // That there is no quorum is said in the usual time, not in that of a migration.
+            self.node.wait_for_leader(None).await?;
         }
         if let Some(migration) = self.called.take() {
             let finished = self.finish(&migration).await;
@@ -234,8 +236,7 @@ impl Run {
 
     fn reading(&self) -> ReadOptions {
         // A node that applies a long migration is behind for as long.
-        let timeout = self.lock.as_ref().map(|_| self.timeout);
-        let consistency = Some(Consistency::Session);
+        let (timeout, consistency) = (Some(self.timeout), Some(Consistency::Session));
         ReadOptions { timeout, consistency, ..ReadOptions::default() }
     }
 

@@ -13,9 +13,6 @@ final class LockTests: NodeTestCase {
             seen.append(try await holders.next())
             let other = try await node.tryLock("job")
             XCTAssertTrue(lock.isHeld && other == nil)
-            let waiter = Task { try await node.lock("job", ttl: 3600) }
-            waiter.cancel()
-            _ = await waiter.result
             try await node.executeBatch([Statement(lock.guardSQL), "CREATE TABLE t(v)"])
             return lock
         }
@@ -26,7 +23,13 @@ final class LockTests: NodeTestCase {
         } catch let error as QuorumliteError {
             XCTAssertEqual(error.code, "LOCK_LOST")
         }
-        let next = try await node.withLock("job") { $0.token }
+        try await node.withLock("other", ttl: 3600) { _ in
+            let waiter = Task { try await node.lock("other", ttl: 3600) }
+            _ = try await node.tryLock("other")
+            waiter.cancel()
+            _ = await waiter.result
+        }
+        let next = try await node.withLock("other") { $0.token }
         XCTAssertGreaterThan(next, lock.token)
         seen.append(try await holders.next())
         try await node.shutdown()

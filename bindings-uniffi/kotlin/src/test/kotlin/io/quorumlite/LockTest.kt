@@ -26,7 +26,6 @@ class LockTest {
                     assertEquals(lock.token, holders.receive()?.token)
                     assertTrue(lock.isHeld)
                     assertNull(node.tryLock("job"))
-                    assertNull(withTimeoutOrNull(20.milliseconds) { node.lock("job", ttl = 1.hours) })
                     node.executeBatch(listOf(Statement(lock.guard), Statement("CREATE TABLE t(v)")))
                     lock
                 }
@@ -35,6 +34,9 @@ class LockTest {
             assertNull(holders.receive())
             val fenced = runCatching { node.execute(lock.guard) }.exceptionOrNull()
             assertEquals("LOCK_LOST", (fenced as QuorumliteException.Conflict).code)
+            node.withLock("job", ttl = 1.hours) {
+                assertNull(withTimeoutOrNull(20.milliseconds) { node.lock("job", ttl = 1.hours) })
+            }
             assertTrue(node.withLock("job") { it.token } > lock.token)
             // The flow ends with the node, or this test would not.
         }
