@@ -10,10 +10,10 @@ from . import _quorumlite
 from ._errors import ConflictError
 from ._record import Record
 from ._transaction import Transaction
+from ._types import Path
 
 if TYPE_CHECKING:
     from ._quorumlite import NativeMigrator, NativeNode, NativeTransaction
-    from ._types import Path
 
 
 @final
@@ -63,8 +63,7 @@ class MigrationReport(Record):
     newer: tuple[int, ...]
 
 
-if TYPE_CHECKING:
-    Migrations = Path | Iterable[Migration | tuple[int, str, str | Callable[[Any], object]]]
+Migrations = Path | Iterable[Migration | tuple[int, str, str | Callable[[Any], object]]]
 
 
 def _begin(
