@@ -46,14 +46,14 @@ PYTHON_FOLDERS := bindings-python examples/python examples/mixed conformance doc
 
 # What the installed Python package is built from.
 PACKAGE_SOURCES := Cargo.toml Cargo.lock $(wildcard .cargo/config.toml) \
-	$(shell find core bindings-python -type f \( -name '*.rs' -o -name '*.py' -o -name '*.pyi' \
+	$(shell find core cli bindings-python -type f \( -name '*.rs' -o -name '*.py' -o -name '*.pyi' \
 	-o -name '*.toml' -o -name '*.proto' -o -name 'py.typed' -o -name '*.md' \) \
 	-not -path '*/tests/*' -not -path '*/benches/*' -not -path '*/.*')
 
 NODE_STAMPS := bindings-node/node_modules/.stamps
 
 # What the Node.js package is built from.
-NODE_SOURCES := Cargo.toml Cargo.lock $(shell find core bindings-node -type f \( -name '*.rs' \
+NODE_SOURCES := Cargo.toml Cargo.lock $(shell find core cli bindings-node -type f \( -name '*.rs' \
 	-o -name '*.ts' -o -name '*.mts' -o -name 'Cargo.toml' -o -name 'tsconfig.json' \) \
 	-not -path '*/tests/*' -not -path '*/test/*' -not -path '*/benches/*' \
 	-not -path '*/node_modules/*' -not -path '*/dist/*' -not -path '*/rust/*')

@@ -12,7 +12,7 @@ rmSync(STAGE, { recursive: true, force: true });
 if (!process.argv.includes("--remove")) {
   mkdirSync(join(STAGE, "bindings-node"), { recursive: true });
   const manifest = readFileSync(join(ROOT, "Cargo.toml"), "utf8");
-  const members = 'members = ["bindings-node", "core", "patches/base2histogram"]';
+  const members = 'members = ["bindings-node", "cli", "core", "patches/base2histogram"]';
   const staged = manifest.replace(/^members = \[[^\]]*\]$/m, members);
   if (!staged.includes(members)) throw new Error("Cargo.toml has no line with members = [...]");
   writeFileSync(join(STAGE, "Cargo.toml"), staged);
@@ -24,6 +24,9 @@ if (!process.argv.includes("--remove")) {
   }
   for (const name of ["Cargo.toml", "src", "proto"]) {
     cpSync(join(ROOT, "core", name), join(STAGE, "core", name), { recursive: true });
+  }
+  for (const name of ["Cargo.toml", "src"]) {
+    cpSync(join(ROOT, "cli", name), join(STAGE, "cli", name), { recursive: true });
   }
   cpSync(join(ROOT, "patches"), join(STAGE, "patches"), { recursive: true });
 }

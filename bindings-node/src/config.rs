@@ -20,6 +20,7 @@ pub struct OpenOptions {
     pub key: Option<String>,
     pub insecure: Option<bool>,
     pub announce: Option<bool>,
+    pub socket: Option<bool>,
     pub role: Option<String>,
     pub failure_domain: Option<String>,
     pub voters: Option<u32>,
@@ -68,6 +69,7 @@ impl TryFrom<OpenOptions> for Config {
             .join(o.join.unwrap_or_default())
             .peers(o.peers.unwrap_or_default())
             .insecure(o.insecure.unwrap_or_default())
+            .socket(o.socket.unwrap_or(true))
             .announce(o.announce.unwrap_or_default());
         if let Some(id) = o.node_id {
             config = config.node_id(id);

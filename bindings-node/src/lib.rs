@@ -3,6 +3,7 @@
 
 #![cfg_attr(test, allow(dead_code, reason = "napi exports nothing from a test build"))]
 
+mod backup;
 mod blocking;
 mod config;
 mod connection;
@@ -18,4 +19,5 @@ mod relay;
 mod runtime;
 mod session;
 mod stream;
+mod tool;
 mod transaction;

@@ -6,6 +6,7 @@ use napi_derive::napi;
 use quorumlite::host::absolute;
 use quorumlite::{BackupOptions, Config, LoadOptions, Node, ReadOptions, WriteOptions};
 
+use crate::backup::{NativeBackup, NativeUpload};
 use crate::config::{OpenOptions, seconds, voter_policy};
 use crate::convert::{Parameters, statement};
 use crate::events::NativeEvents;
@@ -269,25 +270,39 @@ impl NativeNode {
         }
     }
 
+    /// As `status`. Without a path its steps have the bytes.
     #[napi]
+    #[allow(clippy::too_many_arguments, reason = "one for each option, named by the front")]
     pub fn backup<'e>(
         &self,
         env: &'e Env,
-        path: String,
+        path: Option<String>,
         format: String,
         overwrite: bool,
         vacuum: bool,
-        cancel: Cancel<'_>,
+        compress: bool,
+        after: f64,
     ) -> Result<Object<'e>> {
-        let (node, path) = (self.node.clone(), absolute(path.into()));
+        let (path, after) = (path.map(|path| absolute(path.into())), after as u64);
         match format.parse() {
-            Ok(format) => self.start_read(env, cancel, async move {
-                let options =
-                    BackupOptions { format, overwrite, vacuum, ..BackupOptions::default() };
-                node.backup(path, options).await.map(Success::Backup)
-            }),
+            Ok(format) => {
+                let options = BackupOptions {
+                    format,
+                    overwrite,
+                    vacuum,
+                    compress,
+                    after,
+                    ..BackupOptions::default()
+                };
+                given(env, NativeBackup { backup: self.node.begin_backup(path, options).into() })
+            }
             Err(e) => ended(env, e),
         }
+    }
+
+    #[napi]
+    pub fn upload(&self) -> NativeUpload {
+        NativeUpload { upload: self.node.begin_load().into() }
     }
 
     #[napi]

@@ -62,7 +62,7 @@ function project(t) {
     `const { QuorumliteError, open } = require("quorumlite"); (async () => {${PROGRAM}})();`,
   );
   // What cargo builds anew for it, since its sources are elsewhere, need not be fast.
-  const slow = ["openraft", "quorumlite", "quorumlite-node"];
+  const slow = ["openraft", "quorumlite", "quorumlite-cli", "quorumlite-node"];
   const settings = slow.map((name) => `[profile.release.package.${name}]\nopt-level = 0\n`);
   mkdirSync(join(dir, ".cargo"));
   writeFileSync(join(dir, ".cargo", "config.toml"), settings.join(""));
@@ -85,6 +85,8 @@ test("the packed tarball", { timeout: 30 * MINUTES }, async (t) => {
   const installed = join(dir, "node_modules", "quorumlite");
   assert.ok(readdirSync(installed).includes("native"), "it was not built");
   await works(dir);
+  const tool = join(dir, "node_modules", ".bin", "quorumlite");
+  assert.equal((await run(tool, ["shell", ":memory:", "SELECT 6 * 7"])).stdout, "42\n");
 
   // TypeScript of that project, strict, finds the types by both ways of importing.
   writeFileSync(

@@ -6,6 +6,7 @@ import { join } from "node:path";
 import type { Failure } from "./errors.js";
 import type {
   CheckReport,
+  BackupProgress,
   BackupSummary,
   ContentHash,
   Event,
@@ -59,6 +60,7 @@ export interface NativeOpenOptions {
   key?: string;
   insecure?: boolean;
   announce?: boolean;
+  socket?: boolean;
   role?: string;
   failureDomain?: string;
   voters?: number;
@@ -150,6 +152,17 @@ export interface NativeSessionOptions {
   after: number | undefined;
 }
 
+export interface NativeBackup {
+  next(cancel: Cancel): Pending<{ piece?: Uint8Array; progress?: BackupProgress; done?: BackupSummary }>;
+  close(): void;
+}
+
+export interface NativeUpload {
+  write(piece: Uint8Array, cancel: Cancel): Pending<null>;
+  finish(cancel: Cancel): Pending<BackupSummary>;
+  close(): void;
+}
+
 export interface NativeEvents {
   ready(callback: () => void): void;
   take(): { value?: Event | null };
@@ -203,12 +216,14 @@ export interface NativeNode {
   executeScript(script: string, timeout: Seconds, cancel: Cancel): Pending<ScriptSummary>;
   executeScriptFile(path: string, timeout: Seconds, cancel: Cancel): Pending<ScriptSummary>;
   backup(
-    path: string,
+    path: string | undefined,
     format: string,
     overwrite: boolean,
     vacuum: boolean,
-    cancel: Cancel,
-  ): Pending<BackupSummary>;
+    compress: boolean,
+    after: number,
+  ): Outcome<NativeBackup>;
+  upload(): NativeUpload;
   load(path: string, cancel: Cancel): Pending<BackupSummary>;
   status(): Outcome<Status>;
   events(): Outcome<NativeEvents>;
@@ -294,6 +309,7 @@ interface Native {
   check(dir: string): Pending<CheckReport>;
   recoverLostQuorum(dir: string): Pending<Recovery>;
   startLogging(level: string, callback: (records: Partial<LogRecord>[]) => void): Outcome<null>;
+  runTool(args: string[]): number;
   shutdown(): void;
   Cancellation: new () => Cancellation;
 }

@@ -2,6 +2,7 @@
 
 import { type InspectOptions, inspect } from "node:util";
 import * as check from "./arguments.js";
+import { backup, upload } from "./backup.js";
 import { type EventStream, toEvents } from "./events.js";
 import { type NativeNode, native } from "./native.js";
 import { call, unwrap } from "./outcome.js";
@@ -13,6 +14,7 @@ import { type Transaction, runTransaction } from "./transaction.js";
 import type {
   BackupOptions,
   BackupSummary,
+  BackupTarget,
   Bindable,
   CallOptions,
   ContentHash,
@@ -302,26 +304,24 @@ export class Node {
    * Writes the database of this node into a file that everything opens that knows SQLite, while everything goes on. It
    * is of one state, with all that was written and read here before. Under its name it is there complete and checked,
    * or not at all.
+   *
+   * A stream gets its first byte when all are checked, and is not ended; the data directory needs room for the backup then.
    */
-  async backup(path: string | URL, options?: BackupOptions): Promise<BackupSummary> {
-    const file = check.path(path, "path");
-    const o = check.options(options, "backup", ["format", "overwrite", "vacuum", "signal"]);
-    const format = check.optional(o.format, "format", check.text) ?? "sqlite";
-    const overwrite = check.optional(o.overwrite, "overwrite", check.boolean) ?? false;
-    const vacuum = check.optional(o.vacuum, "vacuum", check.boolean) ?? false;
-    return call(check.signal(o.signal), (cancel) =>
-      this.#native.backup(file, format, overwrite, vacuum, cancel),
-    );
+  async backup(path: string | URL | BackupTarget, options?: BackupOptions): Promise<BackupSummary> {
+    return backup(this.#native, path, options);
   }
 
   /**
    * Replaces the whole content of the database, on all nodes, by that of an SQLite file: a backup, or a database that was
    * never replicated. Everybody reads and writes the old content until then; what the file has that cannot be replicated
-   * is refused before anything changes.
+   * is refused before anything changes. It may be compressed with gzip. A stream is read to its end first.
    */
-  async load(path: string | URL, options?: SignalOptions): Promise<BackupSummary> {
-    const file = check.path(path, "path");
+  async load(path: string | URL | AsyncIterable<Uint8Array>, options?: SignalOptions): Promise<BackupSummary> {
     const signal = signalOption(options, "load");
+    if (typeof path === "object" && path !== null && Symbol.asyncIterator in path) {
+      return upload(this.#native, path, signal);
+    }
+    const file = check.path(path, "path");
     return call(signal, (cancel) => this.#native.load(file, cancel));
   }
 

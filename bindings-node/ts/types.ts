@@ -139,7 +139,32 @@ export interface BackupOptions extends SignalOptions {
   overwrite?: boolean;
   /** Whether free pages are left out, for which it is written once more. */
   vacuum?: boolean;
+  /** Whether it is compressed with gzip; `load`, `boot` and `executeScriptFile` take it as it is. */
+  compress?: boolean;
+  /** It has at least all up to this log index, such as that of a write on another node. */
+  after?: number;
+  /** Is told now and then how far it is. What it throws ends the backup. */
+  progress?: (progress: BackupProgress) => void;
 }
+
+/** How far a backup is. */
+export interface BackupProgress {
+  /** What is being done; in this order, as far as they are wanted. */
+  stage: "copy" | "vacuum" | "check" | "dump" | "compress";
+  /** Bytes of this stage that are done. */
+  done: number;
+  /** Bytes that this stage reads. */
+  total: number;
+}
+
+/** What takes the bytes of a backup: a `Writable` of Node.js, or a `WritableStream` of the web. */
+export type BackupTarget =
+  | {
+      write(piece: Uint8Array, written: (error?: Error | null) => void): unknown;
+      on(event: "error", listener: (error: Error) => void): unknown;
+      off(event: "error", listener: (error: Error) => void): unknown;
+    }
+  | { getWriter(): { write(piece: Uint8Array): Promise<void>; releaseLock(): void } };
 
 /** What a file has in it that was written or loaded. */
 export interface BackupSummary {
@@ -397,6 +422,11 @@ export interface OpenOptions {
    * belongs to the cluster.
    */
   announce?: boolean | undefined;
+  /**
+   * Let the command line tool attach to the running node, through a socket in its directory that only
+   * this user can use; on by default.
+   */
+  socket?: boolean | undefined;
   /** `"voter"` by default, or `"learner"` for a copy that does not vote. */
   role?: Role | undefined;
   /**

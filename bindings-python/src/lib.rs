@@ -2,6 +2,7 @@
 //! private; the public package around it is written in Python (`python/quorumlite`).
 
 mod arrow;
+mod backup;
 mod calls;
 mod convert;
 mod delivery;
@@ -19,6 +20,7 @@ mod rows;
 mod session;
 mod signals;
 mod stream;
+mod tool;
 mod transaction;
 mod tuples;
 
@@ -27,6 +29,8 @@ use pyo3::prelude::*;
 /// The native part of `quorumlite`. Private: use the package.
 #[pymodule(gil_used = false)]
 mod _quorumlite {
+    #[pymodule_export]
+    use crate::backup::{NativeBackup, NativeUpload};
     #[pymodule_export]
     use crate::directory::{check, recover_lost_quorum};
     #[pymodule_export]
@@ -49,6 +53,8 @@ mod _quorumlite {
     use crate::session::NativeSession;
     #[pymodule_export]
     use crate::stream::NativeStream;
+    #[pymodule_export]
+    use crate::tool::run_tool;
     #[pymodule_export]
     use crate::transaction::{NativeAttempts, NativeTransaction, TransactionResult};
     #[pymodule_export]

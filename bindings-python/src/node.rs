@@ -15,6 +15,7 @@ use quorumlite::{
     VoterPolicy, WriteOptions,
 };
 
+use crate::backup::{NativeBackup, NativeUpload};
 use crate::calls::Call;
 use crate::convert;
 use crate::errors::{Failure, to_py};
@@ -85,7 +86,7 @@ impl Drop for Handle {
 
 /// Starts to open a node.
 #[pyfunction]
-#[pyo3(signature = (dir, node_id, listen, advertise, join, peers, secret, ca, cert, key, insecure, announce,
+#[pyo3(signature = (dir, node_id, listen, advertise, join, peers, secret, ca, cert, key, insecure, announce, socket,
                     role, failure_domain, voters, timeout, consistency, max_log_bytes, check_interval, boot))]
 #[expect(clippy::too_many_arguments, reason = "one for each option, named by the Python front")]
 pub(crate) fn open(
@@ -102,6 +103,7 @@ pub(crate) fn open(
     key: Any<'_, '_>,
     insecure: Any<'_, '_>,
     announce: Any<'_, '_>,
+    socket: Any<'_, '_>,
     role: Any<'_, '_>,
     failure_domain: Any<'_, '_>,
     voters: Any<'_, '_>,
@@ -117,6 +119,7 @@ pub(crate) fn open(
         .join(convert::addresses("join", join)?)
         .peers(convert::addresses("peers", peers)?)
         .insecure(convert::boolean("insecure", insecure)?)
+        .socket(convert::boolean("socket", socket)?)
         .announce(convert::boolean("announce", announce)?);
     if let Some(id) = convert::optional_text("node_id", node_id)? {
         config = config.node_id(id);
@@ -486,6 +489,8 @@ impl NativeNode {
         })
     }
 
+    /// Without a path its steps have the bytes.
+    #[expect(clippy::too_many_arguments, reason = "one for each option, named by the Python front")]
     fn backup(
         &self,
         py: Python<'_>,
@@ -493,19 +498,26 @@ impl NativeNode {
         format: Any<'_, '_>,
         overwrite: Any<'_, '_>,
         vacuum: Any<'_, '_>,
-    ) -> PyResult<Operation> {
+        compress: Any<'_, '_>,
+        after: u64,
+    ) -> PyResult<NativeBackup> {
         let (_call, node) = self.begin(py)?;
-        let path = absolute(convert::path("path", path)?);
+        let path = convert::optional_path("path", path)?.map(absolute);
         let format = convert::required_text("format", format)?;
-        let cancel = Cancel::new();
         let options = BackupOptions {
             format: format.parse::<BackupFormat>().map_err(|e| to_py(py, e))?,
             overwrite: convert::boolean("overwrite", overwrite)?,
             vacuum: convert::boolean("vacuum", vacuum)?,
-            cancel: Some(cancel.clone()),
+            compress: convert::boolean("compress", compress)?,
+            after,
+            ..BackupOptions::default()
         };
-        let work = async move { node.backup(path, options).await.map(Success::Backup) };
-        Ok(self.start(py, work)?.ending_with(move || cancel.cancel()))
+        Ok(NativeBackup::new(node.begin_backup(path, options)))
+    }
+
+    fn upload(&self, py: Python<'_>) -> PyResult<NativeUpload> {
+        let (_call, node) = self.begin(py)?;
+        Ok(NativeUpload::new(node.begin_load()))
     }
 
     fn serialize(&self, py: Python<'_>) -> PyResult<Operation> {

@@ -1,14 +1,19 @@
 //! [`Cli`]: what can be said on the command line.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand, value_parser};
+use quorumlite::BackupFormat;
 
-use crate::node_options::NodeOptions;
+use crate::node_options::{NodeOptions, seconds};
 use crate::shell::format::Mode;
 
 /// SQLite inside the application, with a quorum of copies: a shell for its databases, backups, checks, and nodes
 /// without an application.
+///
+/// Where a node runs in the data directory, in whatever application, a command attaches to it. Otherwise it opens the
+/// directory for as long as it takes.
 #[derive(Debug, Parser)]
 #[command(name = "quorumlite", version, after_help = EXIT_STATUS)]
 pub struct Cli {
@@ -38,7 +43,10 @@ Example, a third copy that votes:
   quorumlite serve data/n3 --listen 10.0.0.3:7001 --join 10.0.0.1:7001 --secret-file secret")]
     Serve(NodeArgs),
     /// Write the database into a plain SQLite file.
-    #[command(after_help = "Example:\n  quorumlite backup data/app backup.db")]
+    #[command(after_help = "\
+Examples:
+  quorumlite backup data/app backup.db
+  quorumlite backup --compress data/app - | ssh vault 'cat > app.db.gz'")]
     Backup(BackupArgs),
     /// Print the database as SQL statements.
     #[command(after_help = "Example:\n  quorumlite dump data/app | sqlite3 copy.db")]
@@ -53,14 +61,33 @@ Examples:
   quorumlite load --replace data/app old.db
   sqlite3 old.db .dump | quorumlite load data/app -")]
     Load(LoadArgs),
-    /// Open the node, and say how it is.
+    /// Say how the node is.
     #[command(after_help = "Example:\n  quorumlite status --json data/app")]
     Status(NodeArgs),
     /// List the members of the node's cluster.
     ///
-    /// With --listen the node takes part, and asks each of them. Otherwise they are those that the directory names.
+    /// A node that runs asks each of them, and so does one that is opened with --listen. Otherwise they are those that the directory names.
     #[command(after_help = "Example:\n  quorumlite members data/n1")]
     Members(NodeArgs),
+    /// Remove a member from the cluster of the node.
+    #[command(after_help = "Example:\n  quorumlite remove data/n1 n3")]
+    Remove {
+        #[command(flatten)]
+        member: MemberArgs,
+        /// Also where too few of the voters that are left answer now: writes wait for them then.
+        #[arg(long, help_heading = None)]
+        force: bool,
+    },
+    /// Have another voter lead the cluster of the node.
+    #[command(after_help = "Example:\n  quorumlite transfer data/n1 n2")]
+    Transfer(MemberArgs),
+    /// Measure how fast the node and its cluster read and write, without changing any data.
+    ///
+    /// The writes go through the log of all members, and touch no table. The application has to share the node meanwhile.
+    #[command(
+        after_help = "Example:\n  quorumlite bench data/n1 --clients 64 --consistency linearizable"
+    )]
+    Bench(BenchArgs),
     /// Check all data of a directory that no node has open.
     #[command(after_help = "Example:\n  quorumlite check data/n1 || echo 'restore it'")]
     Check {
@@ -86,12 +113,48 @@ Example:
         /// The shell that it is for.
         shell: clap_complete::Shell,
     },
+    /// Print the manual page, or write it and those of all commands into a directory.
+    #[command(after_help = "Example:\n  quorumlite man ~/.local/share/man/man1")]
+    Man {
+        /// Where the pages are to be.
+        dir: Option<PathBuf>,
+    },
 }
 
 #[derive(Debug, Args)]
 pub struct NodeArgs {
     /// The data directory.
     pub dir: PathBuf,
+    #[command(flatten)]
+    pub node: NodeOptions,
+}
+
+#[derive(Debug, Args)]
+pub struct MemberArgs {
+    /// The data directory of any member.
+    pub dir: PathBuf,
+    /// The id of the member that is meant, as `quorumlite members` shows it.
+    pub member: String,
+    #[command(flatten)]
+    pub node: NodeOptions,
+}
+
+#[derive(Debug, Args)]
+pub struct BenchArgs {
+    /// The data directory.
+    pub dir: PathBuf,
+    /// How many ask at the same time.
+    #[arg(long, default_value_t = 16, value_parser = value_parser!(u32).range(1..=64))]
+    pub clients: u32,
+    /// How long it reads, and how long it writes.
+    #[arg(long, default_value = "3", value_parser = seconds)]
+    pub seconds: Duration,
+    /// How large each write is.
+    #[arg(long, default_value_t = 100, value_parser = value_parser!(u32).range(..=1 << 20))]
+    pub bytes: u32,
+    /// What is read. A statement that would write is refused.
+    #[arg(long, value_name = "SQL", default_value = "SELECT count(*) FROM sqlite_schema")]
+    pub query: String,
     #[command(flatten)]
     pub node: NodeOptions,
 }
@@ -120,7 +183,7 @@ pub struct ShellArgs {
 pub struct BackupArgs {
     /// The data directory.
     pub dir: PathBuf,
-    /// The file to write.
+    /// The file to write; `-` for standard output.
     pub file: PathBuf,
     /// Replace the file if there is one, in one step.
     #[arg(long)]
@@ -128,6 +191,18 @@ pub struct BackupArgs {
     /// Leave free pages out.
     #[arg(long)]
     pub vacuum: bool,
+    /// `sqlite` for a database file, `sql` for a text of statements.
+    #[arg(long, default_value = "sqlite")]
+    pub format: BackupFormat,
+    /// Compress it with gzip; `load` takes it as it is.
+    #[arg(long)]
+    pub compress: bool,
+    /// Wait until the node has all up to this index of the log.
+    #[arg(long, value_name = "INDEX", default_value_t = 0, hide_default_value = true)]
+    pub after: u64,
+    /// Tell on standard error how far it is.
+    #[arg(long)]
+    pub progress: bool,
     #[command(flatten)]
     pub node: NodeOptions,
 }
@@ -136,7 +211,7 @@ pub struct BackupArgs {
 pub struct LoadArgs {
     /// The data directory, which is made where there is none.
     pub dir: PathBuf,
-    /// The SQLite file, or the script; `-` for a script from standard input.
+    /// The SQLite file, or the script, compressed with gzip or not; `-` for standard input.
     pub file: PathBuf,
     /// Let an SQLite file take the place of what is there.
     #[arg(long)]

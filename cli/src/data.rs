@@ -1,35 +1,67 @@
 //! What goes out of a database and into it: backups, dumps, scripts.
 
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Cursor, Read, Write};
+use std::io::{self, BufRead, BufReader, Cursor, IsTerminal, Read, Write};
 use std::path::Path;
+use std::time::{Duration, Instant};
 
-use quorumlite::{BackupFormat, BackupOptions, BackupSummary, LoadOptions, Node, WriteOptions};
+use quorumlite::attach::{Client, Unpacked};
+use quorumlite::{BackupFormat, BackupOptions, BackupProgress, BackupSummary, Node};
 use serde_json::json;
 use tokio::runtime::Handle;
 
 use crate::args::{BackupArgs, LoadArgs, NodeArgs};
-use crate::failure::Failure;
+use crate::failure::{Failure, complain};
+use crate::reach::Reached;
 use crate::run::{check_there, with_node};
 use crate::shell::output::Output;
 
 /// With what every SQLite file begins.
 const DATABASE: &[u8] = b"SQLite format 3\0";
+/// Stands for standard input, or output.
+const STANDARD: &str = "-";
+/// Between two lines about the same stage of a backup.
+const TELL_AGAIN: Duration = Duration::from_secs(1);
+
+type Content = Box<dyn Read + Send>;
 
 /// Carries out `quorumlite backup`.
 pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
     check_there(&args.dir)?;
-    let BackupArgs { overwrite, vacuum, file, .. } = &args;
-    let options = BackupOptions { overwrite: *overwrite, vacuum: *vacuum, ..Default::default() };
-    let made =
-        with_node(&args.dir, &args.node, async |node| Ok(node.backup(file, options).await?))?;
-    tell(file, made, json)
+    let BackupArgs { overwrite, vacuum, format, compress, after, ref file, .. } = args;
+    let options =
+        BackupOptions { overwrite, vacuum, format, compress, after, ..Default::default() };
+    let mut told = ("", Instant::now());
+    let progress = |BackupProgress { stage, done, total }| {
+        if args.progress && (stage != told.0 || done == total || told.1.elapsed() >= TELL_AGAIN) {
+            told = (stage, Instant::now());
+            match json {
+                true => complain(json!({ "stage": stage, "done": done, "total": total })),
+                false => complain(format_args!("{stage}: {done} of {total} bytes")),
+            }
+        }
+    };
+    if file != Path::new(STANDARD) {
+        let reached = Reached::new(&args.dir, &args.node)?;
+        let made = reached.once(async |node| Ok(node.backup(file, options, progress).await?))?;
+        return tell(file, made, json, io::stdout());
+    }
+    if io::stdout().is_terminal() {
+        return Err(Failure::wrong("a backup is not for a terminal: send it to a file or a pipe"));
+    }
+    // On a thread that nobody waits for after Ctrl-C: whoever reads may have stopped.
+    let write = async |bytes: Vec<u8>| {
+        let write = move || io::stdout().write_all(&bytes).and_then(|()| io::stdout().flush());
+        Ok(tokio::task::spawn_blocking(write).await.map_err(io::Error::other)??)
+    };
+    let reached = Reached::new(&args.dir, &args.node)?;
+    let made = reached.once(async |node| node.backup_to(&options, progress, write).await)?;
+    tell(file, made, json, io::stderr())
 }
 
 /// Says how large `file` is, and to which index of the log it belongs.
-fn tell(file: &Path, done: BackupSummary, json: bool) -> Result<(), Failure> {
+fn tell(file: &Path, done: BackupSummary, json: bool, mut out: impl Write) -> Result<(), Failure> {
     let BackupSummary { index, bytes } = done;
-    let mut out = io::stdout();
     if json {
         return Ok(writeln!(out, "{}", json!({ "index": index, "bytes": bytes }))?);
     }
@@ -37,20 +69,34 @@ fn tell(file: &Path, done: BackupSummary, json: bool) -> Result<(), Failure> {
 }
 
 /// Carries out `quorumlite dump`.
-pub fn dump(args: NodeArgs) -> Result<(), Failure> {
+pub fn dump(args: NodeArgs, json: bool) -> Result<(), Failure> {
     check_there(&args.dir)?;
-    with_node(&args.dir, &args.node, async |node| {
-        let dump = make_dump(node).await?;
+    Reached::new(&args.dir, &args.node)?.once(async |node| {
+        let (dump, index) = make_dump(node).await?;
         let threads = Handle::current();
         // On a thread that nobody waits for after Ctrl-C: whoever reads may have stopped.
-        let write = move || threads.block_on(copy(dump, &mut Output::standard()));
+        let write = move || match json {
+            true => copy_as_json(dump, index, &mut Output::standard()),
+            false => threads.block_on(copy(dump, &mut Output::standard())),
+        };
         tokio::task::spawn_blocking(write).await.map_err(io::Error::other)?
     })
 }
 
 /// Writes all of the database as SQL.
-pub async fn write_dump(node: &Node, out: &mut Output) -> Result<(), Failure> {
-    copy(make_dump(node).await?, out).await
+pub async fn write_dump(node: &Client, out: &mut Output) -> Result<(), Failure> {
+    copy(make_dump(node).await?.0, out).await
+}
+
+/// One object, whose text is never in memory as a whole.
+fn copy_as_json(dump: File, index: u64, out: &mut Output) -> Result<(), Failure> {
+    write!(out, "{{\"index\":{index},\"sql\":\"")?;
+    for line in BufReader::new(dump).split(b'\n') {
+        let quoted = json!(String::from_utf8_lossy(&line.map_err(unusable)?)).to_string();
+        write!(out, "{}\\n", &quoted[1..quoted.len() - 1])?;
+    }
+    writeln!(out, "\"}}")?;
+    Ok(out.flush()?)
 }
 
 /// Line by line, and ready to end after each.
@@ -72,25 +118,28 @@ fn unusable(error: io::Error) -> Failure {
     ))
 }
 
-/// The database as SQL, in a file that goes with the process, however that ends.
-async fn make_dump(node: &Node) -> Result<File, Failure> {
+/// The database as SQL, in a file that goes with the process, however that ends; and its index.
+async fn make_dump(node: &Client) -> Result<(File, u64), Failure> {
     let folder = tempfile::tempdir().map_err(unusable)?;
     let file = folder.path().join("dump.sql");
     let options = BackupOptions { format: BackupFormat::Sql, ..Default::default() };
-    node.backup(&file, options).await?;
+    let made = node.backup(&file, options, |_| {}).await?;
     let dump = File::open(&file).map_err(unusable)?;
     folder.close().map_err(unusable)?;
-    Ok(dump)
+    Ok((dump, made.index))
 }
 
 /// Carries out `quorumlite load`.
 pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
     // Before the node is opened, which makes a directory.
-    let Some(script) = open_script(&args.file)? else { return load_database(args, json) };
-    let options = WriteOptions { timeout: args.node.timeout, ..Default::default() };
-    let done = with_node(&args.dir, &args.node, async |node| {
-        Ok(node.execute_script_from(script, options).await?)
-    })?;
+    let (is_database, content) = open_content(&args.file)?;
+    if is_database {
+        // A pipe cannot be read again.
+        let is_file = args.file != Path::new(STANDARD) && args.file.is_file();
+        return load_database(args, (!is_file).then_some(content), json);
+    }
+    let reached = Reached::new(&args.dir, &args.node)?;
+    let done = reached.once(async |node| Ok(node.execute_script(content).await?))?;
     let mut out = io::stdout();
     if json {
         let done = json!({
@@ -106,18 +155,19 @@ pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// In the place of what is there, for which somebody has to say so.
-fn load_database(mut args: LoadArgs, json: bool) -> Result<(), Failure> {
-    if check_there(&args.dir).is_err() && args.node.listen.is_none() {
+/// In the place of what is there, for which somebody has to say so. It is in `stream`, or else in the file.
+fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Result<(), Failure> {
+    let is_new = check_there(&args.dir).is_err() && args.node.listen.is_none();
+    if is_new && stream.is_none() {
         // Where that fails the directory is as new as before.
         args.node.boot = Some(args.file.clone());
         let opened = async |node: &Node| Ok(node.status()?.applied_index);
         let index = with_node(&args.dir, &args.node, opened)?;
         let bytes = std::fs::metadata(&args.file).map_or(0, |file| file.len());
-        return tell(&args.file, BackupSummary { index, bytes }, json);
+        return tell(&args.file, BackupSummary { index, bytes }, json, io::stdout());
     }
     let LoadArgs { dir, file, replace, node } = &args;
-    if !replace {
+    if !replace && !is_new {
         let (file, dir) = (file.display(), dir.display());
         let message = format!(
             "{file} is a database: to load it removes all that is in {dir} now, and in its cluster. Say --replace if that \
@@ -125,24 +175,22 @@ fn load_database(mut args: LoadArgs, json: bool) -> Result<(), Failure> {
         );
         return Err(Failure::wrong(message));
     }
-    let options = LoadOptions { timeout: node.timeout, ..Default::default() };
-    let done = with_node(dir, node, async |node| Ok(node.load(file, options).await?))?;
-    tell(file, done, json)
+    let done = Reached::new(dir, node)?.once(async |node| match stream {
+        Some(stream) => Ok(node.load_from(stream).await?),
+        None => Ok(node.load(file).await?),
+    })?;
+    tell(file, done, json, io::stdout())
 }
 
-/// None where the file is a database.
-fn open_script(file: &Path) -> Result<Option<Box<dyn Read + Send>>, Failure> {
-    if file == Path::new("-") {
-        return Ok(Some(Box::new(io::stdin())));
-    }
+/// Whether the file is a database, and all that it has, decompressed.
+fn open_content(file: &Path) -> Result<(bool, Content), Failure> {
     let unreadable =
         |e: io::Error| Failure::wrong(format!("{} cannot be read: {e}", file.display()));
-    let script = File::open(file).map_err(unreadable)?;
-    let mut head = Vec::new();
-    let length = DATABASE.len() as u64;
-    (&script).take(length).read_to_end(&mut head).map_err(unreadable)?;
-    if head == DATABASE {
-        return Ok(None);
-    }
-    Ok(Some(Box::new(Cursor::new(head).chain(script))))
+    let opened: Content = match file == Path::new(STANDARD) {
+        true => Box::new(io::stdin()),
+        false => Box::new(File::open(file).map_err(unreadable)?),
+    };
+    let (mut content, mut head) = (Unpacked::new(opened), Vec::new());
+    (&mut content).take(DATABASE.len() as u64).read_to_end(&mut head).map_err(unreadable)?;
+    Ok((head == DATABASE, Box::new(Cursor::new(head).chain(content))))
 }

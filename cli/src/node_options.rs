@@ -59,6 +59,9 @@ pub struct NodeOptions {
     /// An SQLite file with whose content an empty directory begins.
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     pub boot: Option<PathBuf>,
+    /// Let no other command attach to this node.
+    #[arg(long, hide_short_help = true)]
+    no_socket: bool,
     /// How fresh reads are: `none`, `session`, `weak`, `linearizable` or `strong`.
     #[arg(long, value_name = "LEVEL", hide_short_help = true)]
     pub consistency: Option<Consistency>,
@@ -74,7 +77,7 @@ impl NodeOptions {
     /// `Config` for a file with a secret that cannot be read. The rest is checked when the node is opened.
     pub fn config(&self, dir: &Path) -> Result<Config> {
         let mut config = Config::new(dir).join(&self.join).peers(&self.peers);
-        config = config.insecure(self.insecure).announce(self.announce);
+        config = config.insecure(self.insecure).announce(self.announce).socket(!self.no_socket);
         if let Some(secret) = self.secret()? {
             config = config.secret(secret);
         }
@@ -112,6 +115,19 @@ impl NodeOptions {
         Ok(config)
     }
 
+    /// Whether any of them says how the node is to be, which one that runs is already.
+    pub fn are_for_opening(&self) -> bool {
+        let texts = [&self.listen, &self.advertise, &self.node_id, &self.failure_domain];
+        texts.iter().any(|text| text.is_some())
+            || [&self.secret_file, &self.ca, &self.boot].iter().any(|file| file.is_some())
+            || !(self.join.is_empty() && self.peers.is_empty())
+            || self.insecure
+            || self.announce
+            || self.no_socket
+            || self.role.is_some()
+            || self.voters.is_some()
+    }
+
     fn secret(&self) -> Result<Option<String>> {
         let Some(file) = &self.secret_file else {
             // It may stand in the environment of all commands, also of those that need none.
@@ -126,7 +142,8 @@ impl NodeOptions {
     }
 }
 
-fn seconds(text: &str) -> Result<Duration, String> {
+/// A time as it is written on the command line.
+pub fn seconds(text: &str) -> Result<Duration, String> {
     let seconds = text.parse().ok().and_then(|s| Duration::try_from_secs_f64(s).ok());
     seconds.ok_or_else(|| "a number of seconds is needed, such as 2.5".to_string())
 }

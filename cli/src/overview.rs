@@ -2,19 +2,21 @@
 
 use std::io::Write;
 
-use quorumlite::{Member, Node, SnapshotProgress, Status};
+use quorumlite::{Member, SnapshotProgress, Status};
 use serde_json::{Value, json};
 
 use crate::args::NodeArgs;
 use crate::check::refuse_damage;
 use crate::failure::Failure;
-use crate::run::{check_there, with_node};
+use crate::reach::Reached;
+use crate::run::check_there;
 use crate::shell::output::Output;
 
 /// Carries out `quorumlite status`.
 pub fn status(args: NodeArgs, json: bool) -> Result<(), Failure> {
     check_there(&args.dir)?;
-    let status = with_node(&args.dir, &args.node, async |node| Ok(node.status()?))?;
+    let status =
+        Reached::new(&args.dir, &args.node)?.once(async |node| Ok(node.status().await?))?;
     let mut out = Output::standard();
     write_status(&status, json, &mut out)?;
     Ok(out.flush()?)
@@ -23,12 +25,14 @@ pub fn status(args: NodeArgs, json: bool) -> Result<(), Failure> {
 /// Carries out `quorumlite members`.
 pub fn members(args: NodeArgs, json: bool) -> Result<(), Failure> {
     check_there(&args.dir)?;
-    let members = if args.node.listen.is_some() {
-        with_node(&args.dir, &args.node, async |node: &Node| Ok(node.members().await?))?
-    } else {
-        let report = quorumlite::check(&args.dir)?;
-        refuse_damage(&report, &[])?;
-        report.members
+    let ask = |reached: Reached| reached.once(async |node| Ok(node.members().await?));
+    let members = match args.node.listen.is_none().then(|| quorumlite::check(&args.dir)) {
+        None => ask(Reached::new(&args.dir, &args.node)?)?,
+        Some(Err(error)) => ask(Reached::instead(error.into(), &args.dir, &args.node)?)?,
+        Some(Ok(report)) => {
+            refuse_damage(&report, &[])?;
+            report.members
+        }
     };
     let mut out = Output::standard();
     write_members(&members, json, &mut out)?;

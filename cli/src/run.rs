@@ -1,6 +1,7 @@
 //! [`Opened`]: a node that was opened for one command.
 
 use std::path::Path;
+use std::sync::OnceLock;
 
 use quorumlite::host::{Runtime, runtime};
 use quorumlite::{Error, Node};
@@ -13,7 +14,12 @@ use crate::node_options::NodeOptions;
 /// # Errors
 /// `Unavailable` where the system gives none.
 pub fn threads() -> Result<&'static Runtime, Failure> {
-    Ok(Box::leak(Box::new(runtime()?)))
+    static THREADS: OnceLock<Runtime> = OnceLock::new();
+    if let Some(threads) = THREADS.get() {
+        return Ok(threads);
+    }
+    let threads = runtime()?;
+    Ok(THREADS.get_or_init(|| threads))
 }
 
 /// See the module's documentation.
@@ -74,7 +80,8 @@ pub fn check_there(dir: &Path) -> Result<(), Failure> {
     Err(Error::config("CONFIG_DIRECTORY", message).into())
 }
 
-async fn unless_interrupted<T>(
+/// Drops `work` at Ctrl-C.
+pub async fn unless_interrupted<T>(
     work: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
     tokio::select! {

@@ -142,6 +142,7 @@ pub struct Config {
     pub(crate) security: Security,
     pub(crate) insecure: bool,
     pub(crate) announce: bool,
+    pub(crate) socket: bool,
     pub(crate) role: Role,
     pub(crate) keeps_role: bool,
     pub(crate) failure_domain: String,
@@ -179,6 +180,7 @@ impl Config {
             security: Security::Plain,
             insecure: false,
             announce: false,
+            socket: true,
             role: Role::Voter,
             keeps_role: false,
             failure_domain: String::new(),
@@ -296,6 +298,13 @@ impl Config {
     /// or its certificates, without which this is refused. Needs cargo's feature `mdns`, on by default.
     pub fn announce(mut self, announce: bool) -> Self {
         self.announce = announce;
+        self
+    }
+
+    /// Whether the command line tool may attach to the running node, through a socket in its directory that only the user
+    /// of this process can use; on by default. Where a directory is opened twice, the first one decides.
+    pub fn socket(mut self, socket: bool) -> Self {
+        self.socket = socket;
         self
     }
 

@@ -53,6 +53,8 @@ compile_error!(
      indexes are written at other rows), so the replicas of a cluster would differ"
 );
 
+#[doc(hidden)]
+pub mod attach;
 mod backup;
 mod boxed;
 mod callbacks;
@@ -110,6 +112,7 @@ mod value;
 mod voter_policy;
 mod write_queue;
 
+pub use backup::{Backup, BackupProgress, BackupStep, Upload};
 pub use backup::{BackupFormat, BackupOptions, BackupSummary, LoadOptions};
 pub use callbacks::{Action, Aggregate, Authorization, Callbacks};
 pub use cancel::Cancel;

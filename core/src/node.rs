@@ -70,6 +70,8 @@ pub struct Node {
 struct Handle {
     core: Arc<ClusterCore>,
     slot: Slot,
+    /// It does not keep the node open: see [`crate::attach`].
+    is_guest: bool,
     /// Of a node in memory, until closing is asked for.
     memory: Mutex<Option<Arc<Claim>>>,
     /// The highest index that this handle has written or read.
@@ -157,16 +159,29 @@ impl Node {
             None => {
                 let core = ClusterCore::open(&config, deadline, abandoned).await?;
                 *place = Arc::downgrade(&core);
+                let guest = || Node::on(core.clone(), slot.clone(), None, &config, true);
+                crate::attach::open(&core, &config, guest);
                 core
             }
         };
         core.add_handle();
         drop(place);
+        Ok(Node::on(core, slot, memory, &config, false))
+    }
+
+    fn on(
+        core: Arc<ClusterCore>,
+        slot: Slot,
+        memory: Option<Arc<Claim>>,
+        config: &Config,
+        is_guest: bool,
+    ) -> Node {
         let session = core.opened_behind.load(Ordering::Acquire);
-        Ok(Node {
+        Node {
             handle: Arc::new(Handle {
                 core,
                 slot,
+                is_guest,
                 memory: Mutex::new(memory),
                 session: Arc::new(AtomicU64::new(session)),
                 queue: Arc::default(),
@@ -180,7 +195,7 @@ impl Node {
                 consistency: config.consistency,
                 runtime: tokio::runtime::Handle::current(),
             }),
-        })
+        }
     }
 
     pub(crate) fn core(&self) -> Result<&Arc<ClusterCore>> {
@@ -231,6 +246,11 @@ impl Node {
 
     pub(crate) fn timeout(&self, timeout: Option<Duration>) -> Duration {
         timeout.unwrap_or(self.handle.timeout).min(FOR_EVER)
+    }
+
+    /// The level of reads that name none.
+    pub(crate) fn consistency(&self) -> Consistency {
+        self.handle.consistency
     }
 
     /// The highest index that this handle has written or read.
@@ -629,7 +649,9 @@ impl Handle {
         let writes = async {
             let ended = tokio::time::timeout(WRITES_WAIT, self.writes.wait()).await;
             // Others need not wait for a read that does not end.
-            self.core.hand_over_if_last().await;
+            if !self.is_guest {
+                self.core.hand_over_if_last().await;
+            }
             ended
         };
         let writes = async {
@@ -639,7 +661,9 @@ impl Handle {
         if let (Err(_), _) | (_, Err(_)) = tokio::join!(reads, writes) {
             tracing::warn!("closing does not wait for calls any longer");
         }
-        close(&self.core, &self.slot).await;
+        if !self.is_guest {
+            close(&self.core, &self.slot).await;
+        }
     }
 }
 
@@ -673,7 +697,7 @@ async fn close(core: &ClusterCore, slot: &Slot) {
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        if !self.closed.swap(true, Ordering::AcqRel) {
+        if !self.closed.swap(true, Ordering::AcqRel) && !self.is_guest {
             self.closing.close();
             let (core, slot, queue) = (self.core.clone(), self.slot.clone(), self.queue.clone());
             self.runtime.spawn(async move {

@@ -71,6 +71,9 @@ export async function backup(
     const counted = await node.query("PRAGMA page_count", [null, []], local, undefined);
     progress(Number(connection.unwrap(counted).rows[0]?.[0]));
   }
-  const made = await node.backup(path, "sqlite", true, false, undefined);
-  return connection.unwrap(made).bytes / PAGE_BYTES;
+  const steps = connection.unwrap(node.backup(path, "sqlite", true, false, false, 0));
+  for (;;) {
+    const { done } = connection.unwrap(await steps.next(undefined));
+    if (done) return done.bytes / PAGE_BYTES;
+  }
 }

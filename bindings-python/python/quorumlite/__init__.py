@@ -50,6 +50,7 @@ from ._stream import RowStream
 from ._transaction import Transaction
 from ._types import (
     BackupFormat,
+    BackupProgress,
     BackupSummary,
     Consistency,
     ContentHash,
@@ -68,6 +69,7 @@ from ._types import (
 
 __all__ = [
     "BackupFormat",
+    "BackupProgress",
     "BackupSummary",
     "BusyError",
     "CheckReport",

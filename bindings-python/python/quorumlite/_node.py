@@ -8,13 +8,14 @@ from collections.abc import Callable, Iterable, Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, TypeVar, final
 
-from . import _exit, _quorumlite
+from . import _backup, _exit, _quorumlite
 from ._errors import ConflictError
 from ._fastapi import introduce_rows
 from ._session import ScriptSummary, Session
 from ._stream import RowStream
 from ._transaction import Transaction
 from ._types import (
+    BackupProgress,
     BackupSummary,
     ContentHash,
     Event,
@@ -25,6 +26,7 @@ from ._types import (
 )
 
 if TYPE_CHECKING:
+    from _typeshed import SupportsRead, SupportsWrite
     from typing_extensions import Self
 
     from ._quorumlite import (
@@ -61,6 +63,7 @@ def open(
     key: Path | None = None,
     insecure: bool = False,
     announce: bool = False,
+    socket: bool = True,
     role: Role = "voter",
     failure_domain: str | None = None,
     voters: int | None = None,
@@ -97,6 +100,8 @@ def open(
         announce: Say on the local network (multicast DNS) where this node is. Others find it there
             with ``"_quorumlite._tcp.local"`` in ``join``. Needs ``secret``, or ``ca``, ``cert`` and
             ``key``, which decide who belongs to the cluster.
+        socket: Let the command line tool attach to the running node, through a socket in its
+            directory that only this user can use.
         role: ``"voter"``, or ``"learner"`` for a copy that does not vote.
         failure_domain: A label for what fails together with this node: its machine, rack or zone.
             A cluster that keeps its voters by itself spreads them over the labels.
@@ -134,6 +139,7 @@ def open(
         key,
         insecure,
         announce,
+        socket,
         role,
         failure_domain,
         voters,
@@ -529,11 +535,14 @@ class Node:
 
     def backup(
         self,
-        path: Path,
+        path: Path | SupportsWrite[bytes],
         *,
         format: BackupFormat = "sqlite",
         overwrite: bool = False,
         vacuum: bool = False,
+        compress: bool = False,
+        after: int = 0,
+        progress: Callable[[BackupProgress], object] | None = None,
     ) -> BackupSummary:
         """Write the database of this node into a file, while everything goes on.
 
@@ -541,26 +550,43 @@ class Node:
         there complete and checked, or not at all.
 
         Args:
-            path: The file. Its directory must be there, and not be that of a node.
+            path: The file. Its directory must be there, and not be that of a node. Or a file
+                object in binary mode, which gets its first byte when all are checked, and is
+                neither flushed nor closed; the data directory needs room for the backup then.
             format: ``"sqlite"`` for a database file that everything opens that knows SQLite;
                 ``"sql"`` for a text of statements, for the ``sqlite3`` shell and for
                 ``execute_script_file``.
             overwrite: Whether a file that has the name already is replaced; otherwise it is an
                 error (``CONFIG_BACKUP_EXISTS``).
             vacuum: Whether free pages are left out, for which it is written once more.
+            compress: Whether it is compressed with gzip; ``load``, ``boot`` and
+                ``execute_script_file`` take it as it is.
+            after: It has at least all up to this log index, such as that of a write elsewhere.
+            progress: Is called on this thread, now and then. What it raises ends the backup.
         """
-        return BackupSummary(*self._native.backup(path, format, overwrite, vacuum).wait())
+        options = (format, overwrite, vacuum, compress, after)
+        return _backup.write_backup(self._native, path, options, progress)
 
-    def load(self, path: Path) -> BackupSummary:
+    def load(self, path: Path | SupportsRead[bytes]) -> BackupSummary:
         """Replace the whole content of the database, on all nodes, by that of an SQLite file.
 
         Everybody reads and writes the old content until then. What the file has that cannot be
         replicated is refused before anything changes.
 
         Args:
-            path: A backup, or a database that was never replicated. It is only read.
+            path: A backup, or a database that was never replicated, compressed with gzip or not. It
+                is only read. Or a file object in binary mode, which is read to its end first.
         """
-        return BackupSummary(*self._native.load(path).wait())
+        stream = _backup.stream_of(path, "read")
+        if stream is None:
+            return BackupSummary(*self._native.load(path).wait())
+        upload = self._native.upload()
+        try:
+            while piece := _backup.checked(stream.read(_backup.PIECE)):
+                upload.write(piece).wait()
+            return BackupSummary(*upload.finish().wait())
+        finally:
+            upload.close()
 
     def status(self) -> Status:
         """Tell what this node knows about itself and its cluster; never waits."""

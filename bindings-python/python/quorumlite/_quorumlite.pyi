@@ -8,12 +8,14 @@ _T = TypeVar("_T")
 
 __all__ = [
     "NativeAttempts",
+    "NativeBackup",
     "NativeEvents",
     "NativeNode",
     "NativeQueuedWrite",
     "NativeSession",
     "NativeStream",
     "NativeTransaction",
+    "NativeUpload",
     "Operation",
     "Relay",
     "Result",
@@ -31,6 +33,7 @@ __all__ = [
     "check",
     "open",
     "recover_lost_quorum",
+    "run_tool",
     "sqlite_version",
     "unraisable",
 ]
@@ -192,8 +195,15 @@ class NativeNode:
     def execute_script(self, script: object, timeout: object) -> Operation[_ScriptFields]: ...
     def execute_script_file(self, path: object, timeout: object) -> Operation[_ScriptFields]: ...
     def backup(
-        self, path: object, format: object, overwrite: object, vacuum: object
-    ) -> Operation[tuple[int, int]]: ...
+        self,
+        path: object,
+        format: object,
+        overwrite: object,
+        vacuum: object,
+        compress: object,
+        after: int,
+    ) -> NativeBackup: ...
+    def upload(self) -> NativeUpload: ...
     def serialize(self) -> Operation[bytes]: ...
     def load(self, path: object) -> Operation[tuple[int, int]]: ...
     def status(
@@ -296,6 +306,19 @@ class NativeTransaction:
     def rollback(self) -> Operation[None]: ...
 
 @final
+class NativeBackup:
+    def next(self) -> Operation[_BackupStep]: ...
+    def close(self) -> None: ...
+
+_BackupStep = bytes | tuple[str, int, int] | tuple[int, int]
+
+@final
+class NativeUpload:
+    def write(self, piece: bytes) -> Operation[None]: ...
+    def finish(self) -> Operation[tuple[int, int]]: ...
+    def close(self) -> None: ...
+
+@final
 class NativeAttempts:
     def begin(self) -> NativeTransaction: ...
     def again(self, ended: NativeTransaction) -> Operation[bool]: ...
@@ -313,6 +336,7 @@ def open(
     key: object,
     insecure: object,
     announce: object,
+    socket: object,
     role: object,
     failure_domain: object,
     voters: object,
@@ -324,6 +348,7 @@ def open(
 ) -> Operation[NativeNode]: ...
 def check(dir: object) -> tuple[_CheckFields, list[_MemberFields], list[_FindingFields]]: ...
 def recover_lost_quorum(dir: object) -> _RecoveryFields: ...
+def run_tool(arguments: list[str]) -> int: ...
 def _shutdown() -> None: ...
 def _start_logging(level: object, emit: object) -> None: ...
 

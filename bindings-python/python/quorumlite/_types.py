@@ -183,6 +183,17 @@ class ContentHash(Record):
     """The applied index that the hash belongs to."""
 
 
+class BackupProgress(Record):
+    """How far a backup is; given to ``progress`` of ``Node.backup``."""
+
+    stage: str
+    """``copy``, ``vacuum``, ``check``, ``dump`` or ``compress``, in this order."""
+    done: int
+    """Bytes of this stage that are done."""
+    total: int
+    """Bytes that this stage reads."""
+
+
 class BackupSummary(Record):
     """What a file has in it; given by ``Node.backup`` and ``Node.load``."""
 

@@ -25,7 +25,7 @@ from contextlib import asynccontextmanager, suppress
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar, final
 
-from . import _exit, _quorumlite
+from . import _backup, _exit, _quorumlite
 from ._async_session import AsyncSession
 from ._errors import ConflictError, Error
 from ._fastapi import introduce_rows
@@ -35,6 +35,7 @@ from ._session import ScriptSummary
 from ._stream import _BATCH
 from ._tasks import settle
 from ._types import (
+    BackupProgress,
     BackupSummary,
     ContentHash,
     Event,
@@ -45,6 +46,7 @@ from ._types import (
 )
 
 if TYPE_CHECKING:
+    from _typeshed import SupportsRead, SupportsWrite
     from typing_extensions import Self
 
     from ._async_connection import Connection as Connection
@@ -142,6 +144,7 @@ def open(
     key: Path | None = None,
     insecure: bool = False,
     announce: bool = False,
+    socket: bool = True,
     role: Role = "voter",
     failure_domain: str | None = None,
     voters: int | None = None,
@@ -168,6 +171,7 @@ def open(
         key,
         insecure,
         announce,
+        socket,
         role,
         failure_domain,
         voters,
@@ -183,6 +187,10 @@ def open(
         return AsyncNode._of(await settle(_quorumlite.open, *options), os.fspath(dir))
 
     return Request(opened())
+
+
+async def _given(result: object) -> object:
+    return await result if isinstance(result, Awaitable) else result
 
 
 @final
@@ -604,18 +612,50 @@ class AsyncNode:
 
     async def backup(
         self,
-        path: Path,
+        path: Path | SupportsWrite[bytes],
         *,
         format: BackupFormat = "sqlite",
         overwrite: bool = False,
         vacuum: bool = False,
+        compress: bool = False,
+        after: int = 0,
+        progress: Callable[[BackupProgress], object] | None = None,
     ) -> BackupSummary:
-        """Write the database of this node into a file; see ``quorumlite.Node.backup``."""
-        return BackupSummary(*await settle(self._native.backup, path, format, overwrite, vacuum))
+        """Write the database of this node into a file; see ``quorumlite.Node.backup``.
 
-    async def load(self, path: Path) -> BackupSummary:
-        """Replace the whole content by that of an SQLite file; see ``quorumlite.Node.load``."""
-        return BackupSummary(*await settle(self._native.load, path))
+        What ``write`` of a file object gives is awaited, if it can be; so is its ``drain()``, if it
+        has one. One that blocks holds up the loop meanwhile.
+        """
+        stream = _backup.stream_of(path, "write")
+        name = path if stream is None else None
+        backup = self._native.backup(name, format, overwrite, vacuum, compress, after)
+        try:
+            while isinstance(step := _backup.take(await settle(backup.next), progress), bytes):
+                while step:
+                    step = _backup.rest_of(step, await _given(stream.write(step)), stream)
+                if hasattr(stream, "drain"):
+                    await stream.drain()
+            return step
+        finally:
+            backup.close()
+
+    async def load(
+        self, path: Path | SupportsRead[bytes] | SupportsRead[Awaitable[bytes]]
+    ) -> BackupSummary:
+        """Replace the whole content by that of an SQLite file; see ``quorumlite.Node.load``.
+
+        What ``read`` of a file object gives is awaited, if it can be.
+        """
+        stream = _backup.stream_of(path, "read")
+        if stream is None:
+            return BackupSummary(*await settle(self._native.load, path))
+        upload = self._native.upload()
+        try:
+            while piece := _backup.checked(await _given(stream.read(_backup.PIECE))):
+                await settle(upload.write, piece)
+            return BackupSummary(*await settle(upload.finish))
+        finally:
+            upload.close()
 
     async def status(self) -> Status:
         """Tell what this node knows about itself and its cluster; never waits."""

@@ -24,7 +24,7 @@ const fn command(name: &'static str, arguments: &'static str, help: &'static str
 }
 
 /// In the order of the alphabet. Each may be cut short as long as it is clear which one is meant.
-pub const COMMANDS: [Command; 26] = [
+pub const COMMANDS: [Command; 27] = [
     command("backup", "[--overwrite] FILE", "Write the database into a plain SQLite file"),
     command("bail", "on|off", "Stop at the first error of what is not typed"),
     command("changes", "on|off", "Show how many rows statements have changed"),
@@ -33,6 +33,7 @@ pub const COMMANDS: [Command; 26] = [
     command("dump", "", "Show the database as SQL"),
     command("echo", "on|off", "Show each command before it runs"),
     command("exit", "[STATUS]", "End this shell"),
+    command("explain", "[on|off|auto]", "Show what EXPLAIN gives in a shape of its own"),
     command("headers", "on|off", "Show the names of columns"),
     command("help", "[COMMAND]", "Show this"),
     command(
@@ -83,8 +84,8 @@ impl Shell {
             ("consistency", [level]) => self.set_consistency(level)?,
             ("databases", []) => writeln!(self.output, "main: {} r/w", self.directory)?,
             ("dump", []) => {
-                let Shell { opened, interrupts, output, .. } = self;
-                opened.threads.block_on(interrupts.unless(write_dump(&opened.node, output)))?;
+                let Shell { node, interrupts, output, .. } = self;
+                node.threads.block_on(interrupts.unless(write_dump(&node.client, output)))?;
             }
             ("echo", [on]) => self.echo = switch(on)?,
             ("exit", [status]) => {
@@ -94,6 +95,8 @@ impl Shell {
             ("exit" | "quit", []) => {
                 return Err(Failure::Ended(i32::from(self.errors > 0)));
             }
+            ("explain", [] | ["auto"]) => self.style.explains = true,
+            ("explain", [on]) => self.style.explains = switch(on)?,
             ("headers", [on]) => self.style.headers = Some(switch(on)?),
             ("help", []) => COMMANDS.iter().try_for_each(|command| self.help(command))?,
             ("help", [name]) => self.help(find(name.trim_start_matches('.'))?)?,
@@ -101,8 +104,8 @@ impl Shell {
             ("indexes", []) => self.list(schema::INDEXES, "%")?,
             ("indexes", [table]) => self.list(schema::INDEXES, table)?,
             ("members", []) => {
-                let members = self.wait(self.opened.node.members())?;
-                write_members(&members, false, &mut self.output)?;
+                let members = self.wait(self.node.client.members())?;
+                write_members(&members, self.json, &mut self.output)?;
             }
             ("mode", []) => {
                 writeln!(self.output, "current output mode: {}", self.style.mode.as_str())?;
@@ -132,7 +135,7 @@ impl Shell {
             }
             ("show", []) => self.show()?,
             ("status", []) => {
-                write_status(&self.opened.node.status()?, false, &mut self.output)?;
+                write_status(&self.wait(self.node.client.status())?, self.json, &mut self.output)?;
             }
             ("tables", []) => self.list(schema::TABLES, "%")?,
             ("tables", [table]) => self.list(schema::TABLES, table)?,
@@ -155,19 +158,17 @@ impl Shell {
             _ => return Err(Failure::wrong("the database is called main")),
         };
         let options = BackupOptions { overwrite, ..BackupOptions::default() };
-        self.wait(self.opened.node.backup(file, options)).map(|_| ())
+        self.wait(self.node.client.backup(file.as_ref(), options, |_| {})).map(|_| ())
     }
 
     /// A session has one level for all its life: another one goes on after it.
     fn set_consistency(&mut self, level: &str) -> Result<(), Failure> {
         let level = level.parse()?;
-        if self.session.in_transaction() {
+        if self.wait(self.session.in_transaction())? {
             return Err(Failure::wrong("a transaction keeps its consistency: end it first"));
         }
         self.options.consistency = Some(level);
-        self.options.after = self.session.index();
-        self.session = self.opened.node.session(self.options.clone())?;
-        self.consistency = level;
+        self.consistency = self.wait(self.session.begin(&self.options))?;
         Ok(())
     }
 

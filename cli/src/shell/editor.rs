@@ -6,8 +6,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use nix::sys::termios::{FlushArg, tcflush};
+use quorumlite::attach::Client;
 use quorumlite::host::Runtime;
-use quorumlite::{Consistency, Node, ReadOptions};
+use quorumlite::{Consistency, SessionOptions};
 use rustyline::completion::{Completer, FilenameCompleter, Pair};
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
@@ -40,7 +41,7 @@ impl Editor {
     ///
     /// # Errors
     /// Where the terminal cannot be used.
-    pub fn new(node: Node, threads: &'static Runtime) -> Result<Editor, Failure> {
+    pub fn new(node: Client, threads: &'static Runtime) -> Result<Editor, Failure> {
         let config = Config::builder()
             .completion_type(CompletionType::List)
             .history_ignore_space(true)
@@ -101,7 +102,7 @@ fn unusable(error: ReadlineError) -> Failure {
 }
 
 struct Completion {
-    node: Node,
+    node: Client,
     threads: &'static Runtime,
     files: FilenameCompleter,
 }
@@ -148,13 +149,15 @@ impl Completion {
     fn names(&self) -> Vec<String> {
         const NAMES: &str = "SELECT name FROM sqlite_schema UNION SELECT c.name \
              FROM sqlite_schema AS s, pragma_table_info(s.name) AS c WHERE s.type IN ('table', 'view')";
-        let options = ReadOptions {
+        let options = SessionOptions {
             // As this node has them: nobody is to be waited for.
             consistency: Some(Consistency::None),
             timeout: Some(Duration::from_secs(10)),
-            ..ReadOptions::default()
+            ..SessionOptions::default()
         };
-        let rows = self.threads.block_on(self.node.query_with(NAMES.into(), options));
+        let rows = self
+            .threads
+            .block_on(async { self.node.session(&options).await?.execute(&NAMES.into()).await });
         let rows = rows.unwrap_or_default();
         let names = rows.iter().filter_map(|row| row[0].as_str().map(String::from));
         // The terminal would obey the others.

@@ -28,7 +28,9 @@ impl Interrupts {
         tokio::spawn(async move {
             while signals.recv().await.is_some() {
                 if heard.send_replace(Now::Interrupted) != Now::Running {
-                    std::process::exit(Failure::Interrupted.status());
+                    // SAFETY: it has no precondition. Not `exit`: in the process of Node.js or Python that would take
+                    // apart what their threads still use.
+                    unsafe { nix::libc::_exit(Failure::Interrupted.status()) };
                 }
             }
         });

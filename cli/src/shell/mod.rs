@@ -1,7 +1,8 @@
 //! `quorumlite shell`: what the `sqlite3` shell is for SQLite.
 //!
 //! [`Shell`] reads [`input`], tells statements from [`commands`], and shows rows as [`format`] has it. What SQL means is
-//! up to the library's session. The thread that reads and writes is the main one; it waits for the node's.
+//! up to the library's session, which is spoken to in the same way in this process and in another one. The thread
+//! that reads and writes is the main one; it waits for the node's.
 
 mod commands;
 mod editor;
@@ -17,7 +18,8 @@ mod separated;
 use std::io::{self, BufReader, Cursor, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
-use quorumlite::{Consistency, Error, ErrorKind, Session, SessionOptions, complete_statements};
+use quorumlite::attach::ClientSession;
+use quorumlite::{Consistency, Error, ErrorKind, SessionOptions, complete_statements};
 
 use self::editor::Editor;
 use self::format::{Mode, Printer, Style};
@@ -26,7 +28,7 @@ use self::interrupts::Interrupts;
 use self::output::Output;
 use crate::args::ShellArgs;
 use crate::failure::{DAMAGED, Failure, NOT_NOW};
-use crate::run::Opened;
+use crate::reach::Reached;
 
 /// Nobody else waits for a standalone node: its statements take as long as they take, and Ctrl-C ends them.
 const AS_LONG_AS_IT_TAKES: Duration = Duration::from_secs(24 * 60 * 60);
@@ -42,18 +44,21 @@ pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
     };
     let mut style = Style::new(args.mode.unwrap_or(default));
     style.headers = args.header.then_some(true);
-    let mut options = SessionOptions { timeout: args.node.timeout, ..SessionOptions::default() };
-    if args.node.listen.is_none() {
+    let (consistency, timeout) = (args.node.consistency, args.node.timeout);
+    let mut options = SessionOptions { consistency, timeout, ..SessionOptions::default() };
+    let node = Reached::new(&args.dir, &args.node)?;
+    if args.node.listen.is_none() && !node.is_attached() {
         options.timeout.get_or_insert(AS_LONG_AS_IT_TAKES);
         options.idle_timeout = AS_LONG_AS_IT_TAKES;
         options.total_timeout = AS_LONG_AS_IT_TAKES;
     }
-    let opened = Opened::new(&args.dir, &args.node)?;
+    let interrupts = node.threads.block_on(async { Interrupts::new() })?;
+    let session = node.threads.block_on(node.client.session(&options))?;
     let mut shell = Shell {
-        session: opened.node.session(options.clone())?,
+        consistency: node.threads.block_on(session.begin(&options))?,
+        session,
         options,
-        consistency: args.node.consistency.unwrap_or_default(),
-        interrupts: opened.threads.block_on(async { Interrupts::new() })?,
+        interrupts,
         directory: args.dir.display().to_string(),
         json,
         output: Output::standard(),
@@ -65,20 +70,21 @@ pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
         errors: 0,
         status: 0,
         depth: 0,
-        opened,
+        node,
     };
     let ended = if is_typed { shell.greet_and_run() } else { shell.run_all(args.commands) };
     let errors = shell.errors;
     let ended = ended.and(shell.output.settle().map_err(Failure::from));
-    let closed = shell.opened.close();
+    drop(shell.session);
+    let closed = shell.node.close();
     ended?;
     closed?;
     if errors > 0 { Err(Failure::Ended(1)) } else { Ok(()) }
 }
 
 struct Shell {
-    opened: Opened,
-    session: Session,
+    node: Reached,
+    session: ClientSession,
     options: SessionOptions,
     consistency: Consistency,
     interrupts: Interrupts,
@@ -107,8 +113,11 @@ impl Shell {
         if self.directory == ":memory:" {
             writeln!(self.output, "The database is in memory, and gone at the end.")?;
         }
+        if self.node.is_attached() {
+            writeln!(self.output, "Attached to the node that runs in {}.", self.directory)?;
+        }
         self.output.flush()?;
-        let editor = Editor::new(self.opened.node.clone(), self.opened.threads)?;
+        let editor = Editor::new(self.node.client.clone(), self.node.threads)?;
         self.run(Input::Terminal(Box::new(editor)))?;
         // What comes next is not to stand behind the prompt.
         Ok(writeln!(self.output)?)
@@ -213,6 +222,10 @@ impl Shell {
             self.interrupts.check().and_then(|()| command(self))
         };
         let Err(failure) = done else { return Ok(()) };
+        if matches!(failure, Failure::Interrupted | Failure::Output(_)) {
+            // Where the node has gone, the next statement says so.
+            _ = self.node.threads.block_on(self.session.forget());
+        }
         // In the order in which it happened.
         let settled = match failure {
             Failure::Output(_) => Ok(()),
@@ -236,6 +249,7 @@ impl Shell {
     /// What ends the shell.
     fn outlive(&mut self, failure: Failure, input: &mut Input) -> Result<Failure, Failure> {
         match failure {
+            Failure::Node(ref error) if error.code() == "ATTACH_FAILED" => Err(failure),
             Failure::Node(_) => Ok(failure),
             Failure::Interrupted if input.is_terminal() => {
                 input.forget();
@@ -255,7 +269,7 @@ impl Shell {
         &self,
         work: impl Future<Output = Result<T, E>>,
     ) -> Result<T, Failure> {
-        self.opened.threads.block_on(self.interrupts.unless(work))
+        self.node.threads.block_on(self.interrupts.unless(work))
     }
 
     /// Runs statements that came together, up to the first error.
@@ -272,7 +286,7 @@ impl Shell {
             return Ok(());
         }
         if self.changes {
-            let (changes, total) = (self.session.changes(), self.session.total_changes());
+            let (changes, total) = self.wait(self.session.changes())?;
             writeln!(self.output, "changes: {changes}   total_changes: {total}")?;
         }
         if self.timer {
@@ -283,16 +297,12 @@ impl Shell {
 
     /// Runs one statement, and shows its rows as they come.
     fn statement(&mut self, sql: &str) -> Result<(), Failure> {
-        let Some(stream) = self.wait(self.session.query_stream(&sql.into()))? else {
-            let result = self.wait(self.session.execute(sql, ()))?;
-            let rows = result.rows();
-            let mut printer = Printer::new(&self.style, sql, rows.columns());
-            printer.rows(rows.values(), &mut self.output)?;
-            return Ok(printer.end(&mut self.output)?);
-        };
-        let columns = stream.columns().clone();
-        let mut printer = Printer::new(&self.style, sql, &columns);
-        while let Some(rows) = self.wait(stream.next_batch())? {
+        let answer = self.wait(self.session.run(&sql.into()))?;
+        let mut printer = Printer::new(&self.style, sql, answer.rows.columns());
+        printer.rows(answer.rows.values(), &mut self.output)?;
+        while answer.goes_on
+            && let Some(rows) = self.wait(self.session.more_rows())?
+        {
             printer.rows(rows.values(), &mut self.output)?;
         }
         Ok(printer.end(&mut self.output)?)

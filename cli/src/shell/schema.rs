@@ -3,7 +3,7 @@
 
 use std::io::Write;
 
-use quorumlite::Value;
+use quorumlite::{Statement, Value};
 
 use super::Shell;
 use crate::failure::Failure;
@@ -43,7 +43,7 @@ impl Shell {
     }
 
     fn texts(&mut self, sql: &str, pattern: &str) -> Result<Vec<String>, Failure> {
-        let result = self.wait(self.session.execute(sql, [Value::from(pattern)]))?;
-        Ok(result.rows().iter().filter_map(|row| row[0].as_str().map(String::from)).collect())
+        let rows = self.wait(self.session.execute(&Statement::new(sql, [Value::from(pattern)])))?;
+        Ok(rows.iter().filter_map(|row| row[0].as_str().map(String::from)).collect())
     }
 }

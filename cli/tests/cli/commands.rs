@@ -10,13 +10,13 @@ use serde_json::Value;
 use super::{ask, end, quorumlite, run, told};
 
 /// A command on `dir`, with what follows it.
-fn on(command: &str, dir: &Path, rest: &str) -> Command {
+pub fn on(command: &str, dir: &Path, rest: &str) -> Command {
     let mut command = quorumlite(command);
     command.arg(dir).args(rest.split_whitespace());
     command
 }
 
-fn json(command: Command) -> Value {
+pub fn json(command: Command) -> Value {
     let (status, out, err) = told(&run(command, ""));
     assert_eq!((status, &*err), (Some(0), ""));
     serde_json::from_str(&out).expect("JSON")
@@ -118,9 +118,9 @@ fn a_directory_says_how_it_is() {
 }
 
 #[test]
-fn a_directory_that_is_in_use_is_left_alone() {
+fn a_directory_that_is_in_use_without_a_socket_is_left_alone() {
     let home = tempfile::tempdir().expect("a directory");
-    let mut holder = on("shell", home.path(), "");
+    let mut holder = on("shell --no-socket", home.path(), "");
     let mut holder =
         holder.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it starts");
     let mut input = holder.stdin.take().expect("a pipe");
@@ -156,7 +156,14 @@ fn every_command_explains_itself() {
         );
         count += 1;
     }
-    assert_eq!(count, 10);
+    assert_eq!(count, 14);
+    let pages = tempfile::tempdir().expect("a directory");
+    json(on("man --json", pages.path(), ""));
+    assert_eq!(std::fs::read_dir(pages.path()).expect("pages").count(), count + 1);
+    assert!(told(&run(quorumlite("man"), "")).1.contains("Exit status"));
+    let (status, _, err) = told(&run(quorumlite("status --json"), ""));
+    let error: Value = serde_json::from_str(&err).expect("JSON");
+    assert_eq!((status, &error["error"]["code"]), (Some(2), &"CONFIG_COMMAND".into()));
     for shell in ["bash", "zsh", "fish"] {
         assert!(told(&run(quorumlite(&format!("completions {shell}")), "")).1.contains("recover"));
     }

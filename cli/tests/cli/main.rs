@@ -1,5 +1,6 @@
 //! The tool as its users run it: the real program, with pipes, a terminal and signals.
 
+mod attached;
 mod commands;
 mod serve;
 mod shell;

@@ -14,7 +14,7 @@ use super::{Lines, PATIENCE, ask, end, quorumlite, run, told};
 
 /// An address on loopback that nobody listened at a moment ago, with a port that the system does not give to outgoing
 /// connections.
-fn free_address() -> String {
+pub fn free_address() -> String {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let first = std::process::id().wrapping_mul(61) as u16;
     loop {
@@ -34,13 +34,13 @@ fn member(command: &str, dir: &Path, options: &str) -> Command {
 }
 
 /// A node that runs, and what it tells.
-struct Served {
+pub struct Served {
     process: Child,
     lines: Lines,
 }
 
 impl Served {
-    fn start(dir: &Path, options: &str) -> Served {
+    pub fn start(dir: &Path, options: &str) -> Served {
         let mut command = member("serve --json", dir, options);
         let mut process = command.stdout(Stdio::piped()).spawn().expect("it starts");
         let lines = Lines::of(process.stdout.take().expect("a pipe"));
@@ -48,7 +48,7 @@ impl Served {
     }
 
     /// Reads on until it tells `kind`.
-    fn wait_for(&mut self, kind: &str) -> Value {
+    pub fn wait_for(&mut self, kind: &str) -> Value {
         loop {
             let event: Value = serde_json::from_str(&self.lines.next()).expect("JSON");
             if event["kind"] == kind {
@@ -58,7 +58,7 @@ impl Served {
     }
 
     /// Has it ended as supervisors do, and gives its exit status.
-    fn end(mut self, signal: Signal) -> Option<i32> {
+    pub fn end(mut self, signal: Signal) -> Option<i32> {
         end(&mut self.process, signal)
     }
 }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::make::BackupSummary;
+use super::packed::with_unpacked;
 use crate::boxed::{Boxed, boxed};
 use crate::cancel::Cancel;
 use crate::cluster::ClusterCore;
@@ -42,7 +43,7 @@ impl Node {
     /// that was never replicated. On any node; everybody reads and writes the old content up to one index of the log, and
     /// the new one from there on.
     ///
-    /// The file is only read. What it has that cannot be replicated is refused before anything changes. It goes through the
+    /// The file is only read, and may be compressed with gzip. What it has that cannot be replicated is refused before anything changes. It goes through the
     /// log, so each node needs room for it about four times meanwhile. At the end writes wait while every replica puts the new
     /// database in the place of the old one: about as long as copying it twice takes. What the cluster has beside the tables
     /// stays: members, settings, idempotency keys.
@@ -57,6 +58,11 @@ impl Node {
         options: LoadOptions,
     ) -> Result<BackupSummary> {
         self.load_file(path.into(), options).await
+    }
+
+    /// A new name for a [`Folder`] in the data directory. What a process leaves there goes when the node is opened.
+    pub(super) fn scratch(&self) -> Result<PathBuf> {
+        Ok(self.core()?.loading()?.join(format!("{:016x}", random_u64()?)))
     }
 
     fn load_file(&self, path: PathBuf, options: LoadOptions) -> Boxed<'_, Result<BackupSummary>> {
@@ -103,10 +109,9 @@ struct Prepared {
 
 impl Prepared {
     fn make(folder: PathBuf, from: &Path, cancel: &Cancel) -> Result<Prepared> {
-        files::create_dir_all(&folder).map_err(|e| backup_failed("create", &folder, e))?;
-        let folder = Folder(folder);
+        let folder = Folder::make(folder)?;
         let main = folder.0.join("content");
-        content(&folder.0, from, &main, cancel)?;
+        with_unpacked(from, &folder.0, cancel, |from| content(&folder.0, from, &main, cancel))?;
         let failed = |e| backup_failed("read", &main, e);
         let file = File::open(&main).map_err(failed)?;
         let bytes = file.len().map_err(failed)?;
@@ -114,7 +119,19 @@ impl Prepared {
     }
 }
 
-struct Folder(PathBuf);
+/// Goes with all that is in it.
+pub(super) struct Folder(PathBuf);
+
+impl Folder {
+    pub(super) fn make(path: PathBuf) -> Result<Folder> {
+        files::create_dir_all(&path).map_err(|e| backup_failed("create", &path, e))?;
+        Ok(Folder(path))
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.0
+    }
+}
 
 impl Drop for Folder {
     fn drop(&mut self) {

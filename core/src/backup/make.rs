@@ -4,7 +4,9 @@ use std::io::BufWriter;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use super::target::Target;
+use super::packed::pack;
+use super::steps::BackupProgress;
+use super::target::{SparingFile, Target};
 use crate::cancel::Cancel;
 use crate::disk::backup_failed;
 use crate::error::{Error, Result};
@@ -49,6 +51,11 @@ pub struct BackupOptions {
     /// Whether the database file is written once more without free pages (SQLite's `VACUUM`): smaller where much was
     /// deleted. It needs room for both.
     pub vacuum: bool,
+    /// Whether it is compressed, with gzip. [`Node::load`], [`Config::boot`](crate::Config::boot) and
+    /// [`Node::execute_script_file`] take it as it is.
+    pub compress: bool,
+    /// It has at least all up to this log index, such as that of a write on another node: this one waits for that.
+    pub after: u64,
     /// Ends it from outside. Dropping its future does so, too.
     pub cancel: Option<Cancel>,
 }
@@ -83,7 +90,10 @@ impl Node {
         options: BackupOptions,
     ) -> Result<BackupSummary> {
         let (path, cancel) = (path.into(), options.cancel.clone());
-        self.copy(cancel, move |database, cancel| make(database, &path, &options, cancel)).await
+        self.copy(cancel, options.after, move |database, cancel| {
+            make(database, &path, &options, cancel, &|_| {})
+        })
+        .await
     }
 
     /// The bytes of the file that [`Node::backup`] would write, without a disk: for a database that fits into memory
@@ -93,7 +103,7 @@ impl Node {
     /// `Busy` (`BUSY_IMAGE`) and `Corruption` as for [`Node::backup`]; `Unavailable` (`BACKUP_FAILED`) where the process
     /// gets no more memory.
     pub async fn serialize(&self) -> Result<Vec<u8>> {
-        self.copy(None, |database, cancel| {
+        self.copy(None, 0, |database, cancel| {
             let folder = MemoryFolder::new()?;
             let file = folder.path().join("copy");
             database.copy_to(&file, cancel)?;
@@ -103,16 +113,17 @@ impl Node {
         .await
     }
 
-    /// Calls `make`, which may block, once the database has all that this handle has seen.
-    async fn copy<T: Send + 'static>(
+    /// Calls `make`, which may block, once the database has all that this handle has seen, and all up to the index `after`.
+    pub(super) async fn copy<T: Send + 'static>(
         &self,
         cancel: Option<Cancel>,
+        after: u64,
         make: impl FnOnce(&Database, &Cancel) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let core = self.core()?;
         let cancel = Cancel::child(std::iter::once(self.closing()).chain(&cancel));
         let kept = self.reads().token();
-        cancel.unless(core.wait_applied(self.seen(), self.deadline(None))).await?;
+        cancel.unless(core.wait_applied(self.seen().max(after), self.deadline(None))).await?;
         let database = core.consensus.database().clone();
         let _on_drop = cancel.on_drop();
         // It looks by itself whether to go on, and has cleaned up when it ends.
@@ -125,26 +136,63 @@ impl Node {
     }
 }
 
-fn make(
+pub(super) fn make(
     database: &Database,
     path: &Path,
     options: &BackupOptions,
     cancel: &Cancel,
+    tell: &dyn Fn(BackupProgress),
 ) -> Result<BackupSummary> {
     let target = Target::prepare(path, options.overwrite)?;
-    let mut file = target.file("copy");
-    let index = database.copy_to(&file, cancel)?;
-    if options.vacuum && options.format == BackupFormat::Sqlite {
-        let compact = target.file("compact");
-        vacuum_copy(&file, &compact, cancel)?;
-        file = compact;
-    }
-    check_copy(&file, cancel)?;
-    if options.format == BackupFormat::Sql {
-        let text = target.file("text");
-        dump(&file, BufWriter::with_capacity(1 << 20, target.create(&text)?), path, cancel)?;
-        file = text;
-    }
+    let (file, index) = produce(database, target.folder(), path, options, cancel, tell)?;
     let bytes = target.publish(&file, cancel)?;
     Ok(BackupSummary { index, bytes })
+}
+
+/// Makes the backup in `folder`, and gives its path there and its index. Errors call it `name`.
+pub(super) fn produce(
+    database: &Database,
+    folder: &Path,
+    name: &Path,
+    options: &BackupOptions,
+    cancel: &Cancel,
+    tell: &dyn Fn(BackupProgress),
+) -> Result<(PathBuf, u64)> {
+    let telling = |stage| move |done, total| tell(BackupProgress { stage, done, total });
+    let at_once = |stage, file: &Path, work: &dyn Fn() -> Result<()>| {
+        let total = files::len(file).map_err(|e| backup_failed("read", file, e))?;
+        telling(stage)(0, total);
+        work().map(|()| telling(stage)(total, total))
+    };
+    // The one before is not needed any more, and its room may be.
+    let go_on_with = |file: &mut PathBuf, next| {
+        let before = std::mem::replace(file, next);
+        files::remove_file(&before).map_err(|e| backup_failed("remove", &before, e))
+    };
+    let mut file = folder.join("copy");
+    let index = database.copy_telling(&file, cancel, &telling("copy"))?;
+    if options.vacuum && options.format == BackupFormat::Sqlite {
+        let compact = folder.join("compact");
+        at_once("vacuum", &file, &|| vacuum_copy(&file, &compact, cancel))?;
+        go_on_with(&mut file, compact)?;
+    }
+    at_once("check", &file, &|| check_copy(&file, cancel))?;
+    if options.format == BackupFormat::Sql {
+        let text = folder.join("text");
+        at_once("dump", &file, &|| {
+            dump(
+                &file,
+                BufWriter::with_capacity(1 << 20, SparingFile::create(&text)?),
+                name,
+                cancel,
+            )
+        })?;
+        go_on_with(&mut file, text)?;
+    }
+    if options.compress {
+        let packed = folder.join("packed");
+        pack(&file, &packed, cancel, telling("compress"))?;
+        go_on_with(&mut file, packed)?;
+    }
+    Ok((file, index))
 }

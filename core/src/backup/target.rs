@@ -25,7 +25,7 @@ const PARTIAL: &str = ".quorumlite-partial";
 const LONGEST: usize = 512 - 32;
 
 /// See the module's documentation. The folder goes with it.
-pub(super) struct Target {
+pub(crate) struct Target {
     path: PathBuf,
     above: PathBuf,
     folder: PathBuf,
@@ -39,7 +39,7 @@ impl Target {
     ///
     /// # Errors
     /// `Config` (`CONFIG_BACKUP_PATH`, `CONFIG_BACKUP_EXISTS`) where it may not; `BACKUP_FAILED`.
-    pub(super) fn prepare(path: &Path, overwrite: bool) -> Result<Target> {
+    pub(crate) fn prepare(path: &Path, overwrite: bool) -> Result<Target> {
         let absolute = std::path::absolute(path).map_err(|e| wrong(path, e))?;
         let (Some(above), Some(name)) = (absolute.parent(), absolute.file_name()) else {
             return Err(wrong(path, "it is a directory: name a file in it"));
@@ -66,23 +66,20 @@ impl Target {
     }
 
     /// The path of a file in the folder.
-    pub(super) fn file(&self, name: &str) -> PathBuf {
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.folder.join(name)
     }
 
-    /// Makes a file in the folder.
-    ///
-    /// # Errors
-    /// `BACKUP_FAILED`.
-    pub(super) fn create(&self, file: &Path) -> Result<SparingFile> {
-        files::File::create(file).map(SparingFile).map_err(|e| backup_failed("create", file, e))
+    /// The folder.
+    pub(super) fn folder(&self) -> &Path {
+        &self.folder
     }
 
     /// Gives `file` the name that was asked for, once it is on disk, and says how many bytes it has.
     ///
     /// # Errors
     /// As [`Target::prepare`]; what `cancel` says, for the last time.
-    pub(super) fn publish(self, file: &Path, cancel: &Cancel) -> Result<u64> {
+    pub(crate) fn publish(self, file: &Path, cancel: &Cancel) -> Result<u64> {
         let failed = |e| backup_failed("write", &self.path, e);
         let opened = open_above(|| File::options().write(true).open(file)).map_err(failed)?;
         opened.sync_all().map_err(failed)?;
@@ -123,7 +120,15 @@ impl Target {
 }
 
 /// Is not written where that would fill the disk.
-pub(super) struct SparingFile(files::File);
+pub(crate) struct SparingFile(files::File);
+
+impl SparingFile {
+    /// # Errors
+    /// `BACKUP_FAILED`.
+    pub(crate) fn create(file: &Path) -> Result<SparingFile> {
+        files::File::create(file).map(SparingFile).map_err(|e| backup_failed("create", file, e))
+    }
+}
 
 impl Write for SparingFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {

@@ -6,6 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
 use super::directory::{DataDirectory, hex};
 use super::entry::boot::{LOADING, boot};
 use super::identity::{Identity, load_identity};
@@ -60,6 +63,9 @@ pub(crate) struct ClusterCore {
     pub(super) runtime: tokio::runtime::Handle,
     /// Whether is being looked what became of the leader.
     pub(super) looking: AtomicBool,
+    /// Tasks that use the node and do not keep it open. They end once they are `dismissed`, before anything else does.
+    pub(crate) guests: TaskTracker,
+    pub(crate) dismissed: CancellationToken,
     admitted: AtomicBool,
     closed: AtomicBool,
     /// Handles that were opened and not closed.
@@ -167,6 +173,8 @@ impl ClusterCore {
                 turns: Arc::default(),
                 runtime: tokio::runtime::Handle::current(),
                 looking: AtomicBool::new(false),
+                guests: TaskTracker::new(),
+                dismissed: CancellationToken::new(),
                 admitted,
                 closed: AtomicBool::new(false),
                 handles: AtomicUsize::new(0),
@@ -311,7 +319,9 @@ impl ClusterCore {
             return;
         }
         self.announcement.lock().take();
-        self.consensus.hand_over().await;
+        self.dismissed.cancel();
+        self.guests.close();
+        tokio::join!(self.consensus.hand_over(), self.guests.wait());
         self.record_end().await;
         self.peers_reads.close();
         if let Some(server) = &self.server {

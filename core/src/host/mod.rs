@@ -10,6 +10,7 @@ pub(crate) mod files;
 pub(crate) mod floats;
 pub(crate) mod folder;
 pub(crate) mod fork;
+pub(crate) mod local_socket;
 mod logging;
 pub(crate) mod memory_file;
 pub(crate) mod memory_folder;

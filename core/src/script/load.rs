@@ -9,6 +9,7 @@ use super::literals::parameterized;
 use super::statements::{Found, Statements, unreadable};
 use super::temporary::TemporaryTables;
 use super::virtual_tables::VirtualTables;
+use crate::backup::Unpacked;
 use crate::boxed::{Boxed, boxed};
 use crate::cluster::{MAX_COMMAND_BYTES, MAX_STATEMENTS};
 use crate::config::Consistency;
@@ -77,7 +78,7 @@ impl Node {
         self.execute_script_from(file, options).await
     }
 
-    /// As [`Node::execute_script`], with a text that is read piece by piece.
+    /// As [`Node::execute_script`], with a text that is read piece by piece, and may be compressed with gzip.
     ///
     /// # Errors
     /// As [`Node::execute_script`], and `Unavailable` (`SCRIPT_READ`) where it cannot be read.
@@ -86,7 +87,7 @@ impl Node {
         script: R,
         options: WriteOptions,
     ) -> Result<ScriptSummary> {
-        self.run_script(Box::new(script), options).await
+        self.run_script(Box::new(Unpacked::new(Box::new(script))), options).await
     }
 
     fn run_script(

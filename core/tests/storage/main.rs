@@ -2,6 +2,7 @@
 //! how it is copied, checked and restored.
 
 mod backup;
+mod backup_streams;
 mod boot;
 mod check_and_recover;
 mod crash_recovery;

@@ -73,7 +73,7 @@ def options_of(query: Mapping[str, str | Iterable[str]]) -> dict[str, Any]:
             options[name] = [address for text in values for address in text.split(",")]
         elif not isinstance(value, str):
             raise ConfigError(f"{name} stands in the URL more than once")
-        elif name == "insecure":
+        elif name in ("insecure", "socket"):
             options[name] = value.lower() in ("1", "true", "yes", "on")
         else:
             try:

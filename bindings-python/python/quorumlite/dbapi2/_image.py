@@ -13,6 +13,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
+from .._backup import write_backup
 from .._errors import DatabaseError, Error, OperationalError
 from . import _constants as codes
 from ._connection import Connection
@@ -35,7 +36,7 @@ def _copied(connection: Connection) -> Iterator[Path]:
             _write(connection, path)
         else:
             try:
-                connection._node._native.backup(path, "sqlite", False, False).wait()
+                write_backup(connection._node._native, path)
             except Error as error:
                 raise translated(error) from None
         yield path

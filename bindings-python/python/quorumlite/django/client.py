@@ -17,6 +17,6 @@ class DatabaseClient(BaseDatabaseClient):
     def settings_to_cmd_args_env(cls, settings_dict: Any, parameters: Any) -> NoReturn:
         """Say what to do instead."""
         raise CommandError(
-            "a node's directory is open in one process only, and there is no shell of its own: use "
-            "`manage.py shell`, with `from django.db import connection`"
+            "use `python -m quorumlite shell DIRECTORY`, which also attaches to a node that runs, "
+            "or `manage.py shell`, with `from django.db import connection`"
         )

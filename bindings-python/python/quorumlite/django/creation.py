@@ -17,7 +17,7 @@ from ..dbapi2._database import OPTIONS
 from . import _nodes
 
 # What would make a test's node a member of the cluster that the application belongs to.
-_OF_CLUSTERS = OPTIONS - {"check_interval", "consistency", "max_log_bytes"}
+_OF_CLUSTERS = OPTIONS - {"check_interval", "consistency", "max_log_bytes", "socket"}
 
 
 class DatabaseCreation(sqlite3.DatabaseCreation):

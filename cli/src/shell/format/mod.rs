@@ -78,6 +78,8 @@ pub struct Style {
     pub row_separator: String,
     /// Into which `insert` inserts.
     pub table: String,
+    /// Whether what EXPLAIN gives has a shape of its own, whatever the mode is.
+    pub explains: bool,
 }
 
 impl Style {
@@ -90,6 +92,7 @@ impl Style {
             column_separator: "|".to_string(),
             row_separator: "\n".to_string(),
             table: "table".to_string(),
+            explains: true,
         };
         style.change(mode);
         style
@@ -132,7 +135,8 @@ enum Shape {
 impl<'a> Printer<'a> {
     /// For the rows that `sql` gives.
     pub fn new(style: &'a Style, sql: &str, columns: &'a [String]) -> Printer<'a> {
-        let explains = sql.get(..7).is_some_and(|word| word.eq_ignore_ascii_case("EXPLAIN"));
+        let explains =
+            style.explains && sql.get(..7).is_some_and(|word| word.eq_ignore_ascii_case("EXPLAIN"));
         let shape = match style.mode {
             _ if explains && columns == PLAN => Shape::Plan(Plan::default()),
             _ if explains => Shape::Grid(Grid::new(&Style::new(Mode::Column), columns)),

@@ -5,6 +5,8 @@
 
 use std::path::Path;
 
+use crate::backup::with_unpacked;
+use crate::cancel::Cancel;
 use crate::cluster::directory::{DataDirectory, StoredIdentity, directory_error};
 use crate::cluster::identity::random_node_id;
 use crate::config::Config;
@@ -49,7 +51,9 @@ pub(in crate::cluster) fn boot(directory: &DataDirectory, config: &Config) -> Re
         );
         return Err(Error::config("CONFIG_BOOT", message));
     }
-    if let Err(e) = Database::adopt(&made, file) {
+    files::create_dir_all(&made).map_err(|e| directory_error(&made, e))?;
+    if let Err(e) = with_unpacked(file, &made, &Cancel::new(), |file| Database::adopt(&made, file))
+    {
         remove(&made)?;
         return Err(e);
     }

@@ -40,8 +40,18 @@ impl Database {
     /// # Errors
     /// `Busy` (`BUSY_IMAGE`) where too much was written meanwhile, several times; what `cancel` says; `BACKUP_FAILED`.
     pub(crate) fn copy_to(&self, copy: &Path, cancel: &Cancel) -> Result<u64> {
+        self.copy_telling(copy, cancel, &|_, _| {})
+    }
+
+    /// As [`Database::copy_to`]; `tell` hears how many bytes of how many are copied.
+    pub(crate) fn copy_telling(
+        &self,
+        copy: &Path,
+        cancel: &Cancel,
+        tell: &dyn Fn(u64, u64),
+    ) -> Result<u64> {
         for attempt in 1.. {
-            match self.copy_pages(copy, cancel) {
+            match self.copy_pages(copy, cancel, tell) {
                 Err(e) if e.code() == "BUSY_IMAGE" && attempt < ATTEMPTS => {}
                 result => {
                     result?;
@@ -52,7 +62,7 @@ impl Database {
         on_copy(copy, cancel, prepare_to_check, make_plain)
     }
 
-    fn copy_pages(&self, copy: &Path, cancel: &Cancel) -> Result<()> {
+    fn copy_pages(&self, copy: &Path, cancel: &Cancel, tell: &dyn Fn(u64, u64)) -> Result<()> {
         let wanted = self.applied_index();
         let image = self.image()?;
         // Of an attempt before: SQLite would put it over what is copied now.
@@ -68,6 +78,7 @@ impl Database {
                 .and_then(|()| file.write_all(&bytes))
                 .map_err(|e| backup_failed("write", copy, e))?;
             offset += bytes.len() as u64;
+            tell(offset, image.len());
         }
         if image.applied().index() < wanted {
             self.copy_log(&image, &beside(copy, "-wal"), cancel)?;

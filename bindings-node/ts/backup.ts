@@ -1,0 +1,113 @@
+/** Between the steps of a backup or a load, and the streams of the application. */
+
+import * as check from "./arguments.js";
+import { AbortError } from "./errors.js";
+import type { NativeNode } from "./native.js";
+import { call, onAbort, unwrap } from "./outcome.js";
+import type { BackupOptions, BackupSummary, BackupTarget } from "./types.js";
+
+const OPTIONS = [
+  "format",
+  "overwrite",
+  "vacuum",
+  "compress",
+  "after",
+  "progress",
+  "signal",
+] as const;
+
+/** Carries out `Node.backup`. */
+export async function backup(
+  node: NativeNode,
+  to: string | URL | BackupTarget,
+  options: BackupOptions | undefined,
+): Promise<BackupSummary> {
+  const isStream = typeof to === "object" && to !== null && ("write" in to || "getWriter" in to);
+  const path = isStream ? undefined : check.path(to, "path");
+  const o = check.options(options, "backup", OPTIONS);
+  const signal = check.signal(o.signal);
+  if (o.progress !== undefined && typeof o.progress !== "function") {
+    throw new TypeError(`progress must be a function, not ${check.describe(o.progress)}`);
+  }
+  const tell = options?.progress;
+  const steps = unwrap(
+    node.backup(
+      path,
+      check.optional(o.format, "format", check.text) ?? "sqlite",
+      check.optional(o.overwrite, "overwrite", check.boolean) ?? false,
+      check.optional(o.vacuum, "vacuum", check.boolean) ?? false,
+      check.optional(o.compress, "compress", check.boolean) ?? false,
+      check.optional(o.after, "after", check.logIndex) ?? 0,
+    ),
+  );
+  let sink: Sink | undefined;
+  try {
+    sink = isStream ? sinkOf(to) : undefined;
+    for (;;) {
+      const { piece, progress, done } = await call(signal, (cancel) => steps.next(cancel));
+      if (done) return done;
+      if (progress) tell?.(progress);
+      if (piece && sink) await unless(signal, sink.write(piece));
+    }
+  } finally {
+    steps.close();
+    sink?.release();
+  }
+}
+
+interface Sink {
+  write(piece: Uint8Array): Promise<void>;
+  release(): void;
+}
+
+function sinkOf(to: BackupTarget): Sink {
+  if ("getWriter" in to) {
+    const writer = to.getWriter();
+    return { write: (piece) => writer.write(piece), release: () => writer.releaseLock() };
+  }
+  // An error that nobody listens for would end the process. A stream that has failed may tell so later yet.
+  let failure: Error | undefined;
+  const failed = (error: Error) => (failure ??= error);
+  to.on("error", failed);
+  return {
+    write: (piece) =>
+      new Promise((resolve, reject) => {
+        to.write(piece, (error) => (error ? reject(failed(error)) : resolve()));
+      }),
+    release: () => failure ?? to.off("error", failed),
+  };
+}
+
+/** Carries out `Node.load` for what is no path. */
+export async function upload(
+  node: NativeNode,
+  from: AsyncIterable<Uint8Array>,
+  signal: AbortSignal | undefined,
+): Promise<BackupSummary> {
+  const received = node.upload();
+  const receive = async () => {
+    for await (const piece of from) {
+      if (!ArrayBuffer.isView(piece)) {
+        throw new TypeError(`the stream must give bytes, not ${check.describe(piece)}`);
+      }
+      const bytes = new Uint8Array(piece.buffer, piece.byteOffset, piece.byteLength);
+      if (bytes.length > 0) await call(signal, (cancel) => received.write(bytes, cancel));
+    }
+  };
+  try {
+    await unless(signal, receive());
+    return await call(signal, (cancel) => received.finish(cancel));
+  } finally {
+    received.close();
+  }
+}
+
+/** Waits for a stream, which may never answer, until `signal` is aborted. */
+function unless(signal: AbortSignal | undefined, work: Promise<void>): Promise<void> {
+  if (signal === undefined) return work;
+  return new Promise((resolve, reject) => {
+    const abort = () => reject(new AbortError(signal.reason));
+    void work.then(resolve, reject).finally(onAbort(signal, abort));
+    if (signal.aborted) abort();
+  });
+}

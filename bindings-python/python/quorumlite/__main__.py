@@ -1,0 +1,19 @@
+"""The command line tool: ``quorumlite --help``, or ``python -m quorumlite --help``."""
+
+import signal
+import sys
+
+from . import _quorumlite
+
+
+def main() -> int:
+    """Run the tool with the arguments of this process, and give its exit status."""
+    # As in a program of its own. Python's handler would only note Ctrl-C for later.
+    if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
+        signal.signal(signal.SIGINT, signal.SIG_DFL)
+    signal.signal(signal.SIGXFSZ, signal.SIG_DFL)
+    return _quorumlite.run_tool(sys.argv[1:])
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,127 @@
+//! `quorumlite bench`: how fast a node and its cluster answer, with statements that change nothing.
+//!
+//! A write is a SELECT that is sent as one: it goes to the leader, into the log of a majority and through every replica's
+//! writer as any other does. So there is no table to make, and none that a killed tool could leave behind.
+
+use std::io::{self, Write};
+use std::time::{Duration, Instant};
+
+use quorumlite::attach::Client;
+use quorumlite::{SessionOptions, Statement, Value};
+use serde_json::json;
+use tokio::task::JoinSet;
+
+use crate::args::BenchArgs;
+use crate::failure::Failure;
+use crate::reach::Reached;
+use crate::run::check_there;
+
+#[derive(Clone, Copy)]
+enum Work {
+    Write,
+    Read,
+}
+
+/// Carries it out.
+pub fn bench(args: BenchArgs, json: bool) -> Result<(), Failure> {
+    check_there(&args.dir)?;
+    let write = Statement::new("SELECT length(?)", [Value::Blob(noise(args.bytes as usize))]);
+    let read = Statement::from(args.query.as_str());
+    let (reads, writes) = Reached::new(&args.dir, &args.node)?.once(async |client| {
+        // First what may be refused.
+        let reads = measure(client, &args, Work::Read, &read).await?;
+        Ok((reads, measure(client, &args, Work::Write, &write).await?))
+    })?;
+    let mut out = io::stdout();
+    if json {
+        let all =
+            json!({ "clients": args.clients, "reads": reads.json(), "writes": writes.json() });
+        return Ok(writeln!(out, "{all}")?);
+    }
+    writeln!(
+        out,
+        "{:6} {:>10} {:>10} {:>9} {:>9} {:>9}",
+        "", "count", "a second", "p50 ms", "p99 ms", "max ms"
+    )?;
+    for (name, figures) in [("reads", reads), ("writes", writes)] {
+        let (count, rate) = (figures.times.len(), figures.rate());
+        let [p50, p99, max] = [50, 99, 100].map(|percent| figures.milliseconds(percent));
+        writeln!(out, "{name:6} {count:>10} {rate:>10.0} {p50:>9.3} {p99:>9.3} {max:>9.3}")?;
+    }
+    Ok(())
+}
+
+/// Has each client ask again as soon as it has its answer, and at least once.
+async fn measure(
+    client: &Client,
+    args: &BenchArgs,
+    work: Work,
+    statement: &Statement,
+) -> Result<Figures, Failure> {
+    let (consistency, timeout) = (args.node.consistency, args.node.timeout);
+    let options = SessionOptions { consistency, timeout, ..SessionOptions::default() };
+    let mut sessions = Vec::new();
+    for _ in 0..args.clients {
+        sessions.push(client.session(&options).await?);
+    }
+    let (begun, time, mut clients) = (Instant::now(), args.seconds, JoinSet::new());
+    for session in sessions {
+        let statement = statement.clone();
+        clients.spawn(async move {
+            let mut times = Vec::new();
+            while times.is_empty() || begun.elapsed() < time {
+                let asked = Instant::now();
+                match work {
+                    Work::Write => session.execute_batch(std::slice::from_ref(&statement)).await?,
+                    Work::Read => drop(session.read(&statement, timeout).await?),
+                }
+                times.push(asked.elapsed());
+            }
+            Ok::<_, Failure>(times)
+        });
+    }
+    let mut times = Vec::new();
+    while let Some(ended) = clients.join_next().await {
+        times.extend(ended.map_err(io::Error::other)??);
+    }
+    let took = begun.elapsed();
+    times.sort();
+    Ok(Figures { times, took })
+}
+
+/// Bytes that no compression on their way makes fewer (Marsaglia's xorshift).
+fn noise(bytes: usize) -> Vec<u8> {
+    let next = |x: &u32| {
+        let x = x ^ (x << 13);
+        let x = x ^ (x >> 17);
+        Some(x ^ (x << 5))
+    };
+    std::iter::successors(Some(1), next).map(|x| x.to_le_bytes()[1]).take(bytes).collect()
+}
+
+struct Figures {
+    /// Sorted, and one at least.
+    times: Vec<Duration>,
+    took: Duration,
+}
+
+impl Figures {
+    fn rate(&self) -> f64 {
+        self.times.len() as f64 / self.took.as_secs_f64()
+    }
+
+    /// What so many of a hundred took at most.
+    fn milliseconds(&self, percent: usize) -> f64 {
+        self.times[(self.times.len() * percent).div_ceil(100) - 1].as_secs_f64() * 1e3
+    }
+
+    fn json(&self) -> serde_json::Value {
+        json!({
+            "count": self.times.len(),
+            "per_second": self.rate(),
+            "p50_ms": self.milliseconds(50),
+            "p99_ms": self.milliseconds(99),
+            "max_ms": self.milliseconds(100),
+        })
+    }
+}

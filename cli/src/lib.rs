@@ -1,0 +1,75 @@
+//! The command line tool of Quorumlite. `quorumlite --help` says what it does, `docs/shell.md` tells more.
+//!
+//! `args` is what can be said, `reach` how a command comes to its node, `failure` how it ends. Each command
+//! has a file of its own; the shell has a folder.
+
+mod args;
+mod bench;
+mod check;
+mod data;
+mod failure;
+mod manual;
+mod membership;
+mod node_options;
+mod overview;
+mod reach;
+mod recover;
+mod run;
+mod serve;
+mod shell;
+
+use std::ffi::OsString;
+
+use clap::Parser;
+
+use args::{Cli, Command};
+use failure::Failure;
+
+/// Does what `arguments` say, which are those after the program's name, and gives the exit status.
+///
+/// It takes the process for its own: call it on the main thread, with SIGPIPE ignored and no handler for SIGINT or SIGTERM,
+/// and exit afterwards.
+pub fn main(arguments: impl IntoIterator<Item = OsString>) -> i32 {
+    let arguments: Vec<_> = std::iter::once("quorumlite".into()).chain(arguments).collect();
+    let json = arguments.iter().take_while(|a| *a != "--").any(|a| a == "--json");
+    let done = std::panic::catch_unwind(|| match Cli::try_parse_from(arguments) {
+        Ok(cli) => carry_out(cli),
+        Err(wrong) if json && wrong.use_stderr() => {
+            Err(Failure::wrong(wrong.to_string().trim_start_matches("error: ").trim_end()))
+        }
+        Err(said) => {
+            _ = said.print();
+            Err(Failure::Ended(said.exit_code()))
+        }
+    });
+    match done.unwrap_or(Err(Failure::Ended(PANIC))) {
+        Ok(()) => 0,
+        Err(failure) => {
+            failure.tell(json);
+            failure.status()
+        }
+    }
+}
+
+/// The exit status of a program in Rust that has panicked.
+const PANIC: i32 = 101;
+
+fn carry_out(cli: Cli) -> Result<(), Failure> {
+    let json = cli.json;
+    match cli.command {
+        Command::Shell(shell) => shell::start(shell, json),
+        Command::Serve(serve) => serve::serve(serve, json),
+        Command::Backup(backup) => data::backup(backup, json),
+        Command::Dump(dump) => data::dump(dump, json),
+        Command::Load(load) => data::load(load, json),
+        Command::Status(status) => overview::status(status, json),
+        Command::Members(members) => overview::members(members, json),
+        Command::Check { dir } => check::check(&dir, json),
+        Command::Recover { dir, yes } => recover::recover(&dir, yes, json),
+        Command::Remove { member, force } => membership::remove(member, force, json),
+        Command::Transfer(transfer) => membership::transfer(transfer, json),
+        Command::Bench(bench) => bench::bench(bench, json),
+        Command::Completions { shell } => manual::completions(shell, json),
+        Command::Man { dir } => manual::man(dir.as_deref(), json),
+    }
+}

@@ -1,0 +1,49 @@
+//! What the tool says about itself: manual pages, and scripts that complete its commands.
+
+use std::io::{self, Write};
+use std::path::Path;
+
+use clap::CommandFactory;
+use clap_complete::Shell;
+use clap_mangen::Man;
+use serde_json::json;
+
+use crate::args::Cli;
+use crate::failure::Failure;
+
+/// Carries out `quorumlite completions`.
+pub fn completions(shell: Shell, json: bool) -> Result<(), Failure> {
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Cli::command(), "quorumlite", &mut script);
+    print(&script, json)
+}
+
+/// Carries out `quorumlite man`: prints the first page, or writes all of them into `dir`.
+pub fn man(dir: Option<&Path>, json: bool) -> Result<(), Failure> {
+    let command = Cli::command().disable_help_subcommand(true);
+    let Some(dir) = dir else {
+        let mut page = Vec::new();
+        Man::new(command).render(&mut page)?;
+        return print(&page, json);
+    };
+    let written =
+        std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(command, dir));
+    let dir = dir.display().to_string();
+    written.map_err(|e| Failure::wrong(format!("{dir} cannot be written: {e}")))?;
+    let said = if json {
+        json!({ "directory": dir }).to_string()
+    } else {
+        format!("the pages are in {dir}")
+    };
+    Ok(writeln!(io::stdout(), "{said}")?)
+}
+
+fn print(text: &[u8], json: bool) -> Result<(), Failure> {
+    let mut out = io::stdout();
+    if json {
+        writeln!(out, "{}", json!({ "text": String::from_utf8_lossy(text) }))?;
+    } else {
+        out.write_all(text)?;
+    }
+    Ok(out.flush()?)
+}

@@ -1,0 +1,79 @@
+//! [`Reached`]: the node of a directory, whether it runs in another process or was opened for this command.
+
+use std::path::Path;
+
+use quorumlite::attach::Client;
+use quorumlite::host::Runtime;
+
+use crate::failure::Failure;
+use crate::node_options::NodeOptions;
+use crate::run::{Opened, threads, unless_interrupted};
+
+/// See the module's documentation.
+pub struct Reached {
+    pub client: Client,
+    pub threads: &'static Runtime,
+    /// None where it runs in another process.
+    opened: Option<Opened>,
+}
+
+impl Reached {
+    /// Opens the node in `dir`, or attaches to it where that is open already: its lock tells.
+    pub fn new(dir: &Path, options: &NodeOptions) -> Result<Reached, Failure> {
+        match Opened::new(dir, options) {
+            Ok(opened) => {
+                let client = Client::of(opened.node.clone(), options.timeout);
+                Ok(Reached { client, threads: opened.threads, opened: Some(opened) })
+            }
+            Err(failure) => Reached::instead(failure, dir, options),
+        }
+    }
+
+    /// Attaches, where `failure` says that `dir` is in use.
+    pub fn instead(
+        failure: Failure,
+        dir: &Path,
+        options: &NodeOptions,
+    ) -> Result<Reached, Failure> {
+        let in_use = match failure {
+            Failure::Node(error) if error.code() == "CONFIG_IN_USE" => error,
+            failure => return Err(failure),
+        };
+        if options.are_for_opening() {
+            let why = "to attach to the node that runs, give no option of the node but --timeout and --consistency";
+            return Err(in_use.context(why).into());
+        }
+        let threads = threads()?;
+        let attach = async { Ok(Client::attach(dir, options.timeout).await?) };
+        let Some(client) = threads.block_on(unless_interrupted(attach))? else {
+            let why = "nobody lets this tool in (the node is still starting, was opened without a socket, or runs in a \
+                       container with a network of its own: run the tool there)";
+            return Err(in_use.context(why).into());
+        };
+        Ok(Reached { client, threads, opened: None })
+    }
+
+    /// Whether the node is another process's.
+    pub fn is_attached(&self) -> bool {
+        self.opened.is_none()
+    }
+
+    /// Closes the node, where it was opened for this command.
+    pub fn close(self) -> Result<(), Failure> {
+        self.opened.map_or(Ok(()), Opened::close)
+    }
+
+    /// Has `work` done, and closes whatever comes.
+    ///
+    /// # Errors
+    /// Those of the work and of closing, and Ctrl-C at any time.
+    pub fn once<T>(
+        self,
+        work: impl AsyncFnOnce(&Client) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let done = self.threads.block_on(unless_interrupted(work(&self.client)));
+        let closed = self.close();
+        let done = done?;
+        closed.map(|()| done)
+    }
+}

@@ -1,0 +1,191 @@
+//! [`Backup`]: one that is being made, for who wants to know how far it is, or wants its bytes.
+
+use std::fmt;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use futures_util::stream::{self, BoxStream, StreamExt};
+use tokio::sync::{Mutex, watch};
+
+use super::load::Folder;
+use super::make::{BackupOptions, BackupSummary, make, produce};
+use super::packed::next_chunk;
+use crate::boxed::{Boxed, boxed};
+use crate::cancel::Cancel;
+use crate::disk::backup_failed;
+use crate::error::{Error, Result};
+use crate::host::blocking;
+use crate::host::files::File;
+use crate::node::Node;
+
+/// How far a backup is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct BackupProgress {
+    /// What is being done: `copy`, `vacuum`, `check`, `dump` and `compress`, in this order, as far as they are wanted.
+    pub stage: &'static str,
+    /// Bytes of this stage that are done. Only `copy` and `compress` know more than none and all.
+    pub done: u64,
+    /// Bytes that this stage reads.
+    pub total: u64,
+}
+
+/// What a [`Backup`] has to say.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BackupStep {
+    /// How far it is now. Who asks seldom misses some of these, but not the last one.
+    Progress(BackupProgress),
+    /// The next bytes, 1 MiB at most, of a backup without a path. The first come when all are checked.
+    Bytes(Vec<u8>),
+    /// It is complete.
+    Done(BackupSummary),
+}
+
+/// A backup under way, made by [`Node::begin_backup`]. Dropping it ends it, and leaves nothing behind.
+pub struct Backup {
+    steps: Mutex<BoxStream<'static, Result<BackupStep>>>,
+    cancel: Cancel,
+}
+
+/// With the file, where that has no name.
+type Made = (BackupSummary, Option<File>);
+
+enum State {
+    Making(Boxed<'static, Result<Made>>, watch::Receiver<BackupProgress>),
+    Giving(BackupSummary, Arc<File>),
+    Ended(Result<BackupSummary>),
+}
+
+impl Node {
+    /// As [`Node::backup`], step by step; it begins when the first one is asked for. Without a `path` the steps have its
+    /// bytes: until these are taken it lies in the data directory, which needs the room.
+    pub fn begin_backup(&self, path: Option<PathBuf>, options: BackupOptions) -> Backup {
+        let cancel = Cancel::child(std::iter::once(self.closing()).chain(&options.cancel));
+        let (teller, progress) = watch::channel(BackupProgress::default());
+        let (node, ends) = (self.clone(), cancel.clone());
+        let made = boxed(async move {
+            let folder = node.scratch()?;
+            node.copy(Some(ends), options.after, move |database, cancel| {
+                let tell = |now| _ = teller.send_replace(now);
+                if let Some(path) = path {
+                    return Ok((make(database, &path, &options, cancel, &tell)?, None));
+                }
+                let folder = Folder::make(folder)?;
+                let within = folder.path();
+                let (path, index) = produce(database, within, within, &options, cancel, &tell)?;
+                // Its name goes with the folder: nothing is left, however the process ends.
+                let failed = |e| backup_failed("read", &path, e);
+                let file = File::open(&path).map_err(failed)?;
+                Ok((BackupSummary { index, bytes: file.len().map_err(failed)? }, Some(file)))
+            })
+            .await
+        });
+        let steps = stream::unfold(State::Making(made, progress), |state| async move {
+            Some(state.advance().await)
+        });
+        Backup { steps: Mutex::new(steps.boxed()), cancel }
+    }
+
+    /// As [`Node::backup`], into `to`, which may block, and is flushed at the end. It gets its first byte when all are
+    /// checked. `overwrite` means nothing here.
+    ///
+    /// # Errors
+    /// As [`Node::backup`]; `Unavailable` (`BACKUP_FAILED`) where `to` fails.
+    pub async fn backup_to(
+        &self,
+        mut to: impl Write + Send + 'static,
+        options: BackupOptions,
+    ) -> Result<BackupSummary> {
+        let backup = self.begin_backup(None, options);
+        loop {
+            let (bytes, summary) = match backup.next().await? {
+                BackupStep::Progress(_) => continue,
+                BackupStep::Bytes(bytes) => (bytes, None),
+                BackupStep::Done(summary) => (Vec::new(), Some(summary)),
+            };
+            let written = blocking::run(move || {
+                to.write_all(&bytes)?;
+                if summary.is_some() {
+                    to.flush()?;
+                }
+                Ok(to)
+            });
+            let written = written.await.map_err(|e| Error::closed().with_source(e))?;
+            to = written.map_err(|e| backup_failed("write", Path::new("the stream"), e))?;
+            if let Some(summary) = summary {
+                return Ok(summary);
+            }
+        }
+    }
+}
+
+impl Backup {
+    /// Waits for the next step. After [`BackupStep::Done`] or an error it is always that. Whoever stops waiting loses
+    /// nothing.
+    ///
+    /// # Errors
+    /// As [`Node::backup`].
+    pub async fn next(&self) -> Result<BackupStep> {
+        let next = async { self.steps.lock().await.next().await };
+        self.cancel.unless(async { next.await.unwrap_or_else(|| Err(Error::closed())) }).await
+    }
+
+    /// Ends it, from any thread: [`Backup::next`] says `CANCELLED` from now on.
+    pub fn close(&self) {
+        self.cancel.cancel();
+        if let Ok(mut steps) = self.steps.try_lock() {
+            *steps = stream::empty().boxed();
+        }
+    }
+}
+
+impl State {
+    async fn advance(mut self) -> (Result<BackupStep>, State) {
+        loop {
+            self = match self {
+                State::Making(mut made, mut progress) => {
+                    let ended = tokio::select! {
+                        biased;
+                        Ok(()) = progress.changed() => None,
+                        ended = &mut made => Some(ended),
+                    };
+                    let last = {
+                        let now = progress.borrow_and_update();
+                        (ended.is_none() || now.has_changed()).then_some(*now)
+                    };
+                    let next = match ended {
+                        None => State::Making(made, progress),
+                        Some(Ok((summary, Some(file)))) => State::Giving(summary, Arc::new(file)),
+                        Some(ended) => State::Ended(ended.map(|(summary, _)| summary)),
+                    };
+                    match last {
+                        Some(now) => return (Ok(BackupStep::Progress(now)), next),
+                        None => next,
+                    }
+                }
+                State::Giving(summary, file) => {
+                    let from = file.clone();
+                    match blocking::run(move || next_chunk(&*from)).await {
+                        Ok(Ok(bytes)) if bytes.is_empty() => State::Ended(Ok(summary)),
+                        Ok(Ok(bytes)) => {
+                            return (Ok(BackupStep::Bytes(bytes)), State::Giving(summary, file));
+                        }
+                        Ok(Err(e)) => {
+                            State::Ended(Err(backup_failed("read", Path::new("the copy"), e)))
+                        }
+                        Err(e) => State::Ended(Err(Error::closed().with_source(e))),
+                    }
+                }
+                State::Ended(ended) => {
+                    return (ended.clone().map(BackupStep::Done), State::Ended(ended));
+                }
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Backup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Backup").finish_non_exhaustive()
+    }
+}

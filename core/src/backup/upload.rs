@@ -1,0 +1,157 @@
+//! [`Upload`]: a file that comes piece by piece, and is loaded once it is all there.
+
+use std::fmt;
+use std::io::{Read, Write};
+use std::path::PathBuf;
+
+use tokio::sync::Mutex;
+
+use super::load::{Folder, LoadOptions};
+use super::make::BackupSummary;
+use super::packed::{named, next_chunk};
+use super::target::SparingFile;
+use crate::disk::backup_failed;
+use crate::error::{Error, Result};
+use crate::host::blocking;
+use crate::host::files::File;
+use crate::node::{Node, WriteOptions};
+use crate::script::ScriptSummary;
+
+/// What is loaded from a stream, made by [`Node::begin_load`]. It lies in the data directory until it is loaded or
+/// dropped; the database is as it was until then.
+pub struct Upload {
+    node: Node,
+    state: Mutex<State>,
+}
+
+enum State {
+    New,
+    Open(Received),
+    /// Also while a piece is written: where that fails or is given up, the rest is of no use.
+    Over,
+}
+
+struct Received {
+    file: SparingFile,
+    path: PathBuf,
+    _folder: Folder,
+}
+
+impl Node {
+    /// As [`Node::load`], for a file that is handed over piece by piece.
+    pub fn begin_load(&self) -> Upload {
+        Upload { node: self.clone(), state: Mutex::new(State::New) }
+    }
+
+    /// As [`Node::load`], with all that `from` has, which may block. This node needs room for it once more.
+    ///
+    /// # Errors
+    /// As [`Node::load`].
+    pub async fn load_from(
+        &self,
+        from: impl Read + Send + 'static,
+        options: LoadOptions,
+    ) -> Result<BackupSummary> {
+        let (upload, mut from) = (self.begin_load(), Pieces(Some(Box::new(from))));
+        let cancel = options.cancel.clone().unwrap_or_default();
+        while let Some(piece) = cancel.unless(from.next()).await? {
+            upload.write(piece).await?;
+        }
+        upload.finish(options).await
+    }
+}
+
+impl Upload {
+    /// Adds `bytes` to what has come.
+    ///
+    /// # Errors
+    /// `Unavailable` (`BACKUP_FAILED`) where the disk is full or fails; `Closed`, also after any error.
+    pub async fn write(&self, bytes: Vec<u8>) -> Result<()> {
+        let mut state = self.state.lock().await;
+        let before = std::mem::replace(&mut *state, State::Over);
+        *state = State::Open(self.add(before, bytes).await?);
+        Ok(())
+    }
+
+    /// Loads what has come, as [`Node::load`] does.
+    ///
+    /// # Errors
+    /// As [`Node::load`].
+    pub async fn finish(&self, options: LoadOptions) -> Result<BackupSummary> {
+        let received = self.take().await?;
+        let file = File::open(&received.path).and_then(|file| file.len());
+        // SQLite would take it for a database without tables: it is what a pipe gives whose other end has failed.
+        if file.is_ok_and(|bytes| bytes == 0) {
+            return Err(Error::config("CONFIG_LOAD", "the stream cannot be loaded: it is empty"));
+        }
+        let loaded = self.node.load(&received.path, options).await;
+        loaded.map_err(|e| named(e, &received.path, "the stream"))
+    }
+
+    /// Runs what has come as a script.
+    pub(crate) async fn run(&self, options: WriteOptions) -> Result<ScriptSummary> {
+        let Received { path, _folder, .. } = self.take().await?;
+        let script = File::open(&path).map_err(|e| backup_failed("read", &path, e))?;
+        self.node.execute_script_from(script, options).await
+    }
+
+    /// Throws away what has come, unless a call is under way.
+    pub fn close(&self) {
+        if let Ok(mut state) = self.state.try_lock() {
+            *state = State::Over;
+        }
+    }
+
+    async fn take(&self) -> Result<Received> {
+        let before = std::mem::replace(&mut *self.state.lock().await, State::Over);
+        self.add(before, Vec::new()).await
+    }
+
+    async fn add(&self, before: State, bytes: Vec<u8>) -> Result<Received> {
+        let (folder, kept) = (self.node.scratch()?, self.node.reads().token());
+        let added = blocking::run(move || {
+            let _kept = kept;
+            let mut received = match before {
+                State::Open(received) => received,
+                State::New => {
+                    let folder = Folder::make(folder)?;
+                    let path = folder.path().join("received");
+                    Received { file: SparingFile::create(&path)?, path, _folder: folder }
+                }
+                State::Over => {
+                    return Err(Error::closed().with_message("this load has ended".to_string()));
+                }
+            };
+            let written = received.file.write_all(&bytes);
+            written.map_err(|e| backup_failed("write", &received.path, e))?;
+            Ok(received)
+        });
+        added.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))
+    }
+}
+
+impl fmt::Debug for Upload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Upload").finish_non_exhaustive()
+    }
+}
+
+/// A reader that may block, for tasks.
+pub(crate) struct Pieces(pub(crate) Option<Box<dyn Read + Send>>);
+
+impl Pieces {
+    /// None at the end.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_LOAD`) where it cannot be read.
+    pub(crate) async fn next(&mut self) -> Result<Option<Vec<u8>>> {
+        let mut from = self.0.take().ok_or_else(Error::closed)?;
+        let read = blocking::run(move || next_chunk(&mut from).map(|piece| (piece, from)));
+        let read = read.await.map_err(|e| Error::closed().with_source(e))?;
+        let (piece, from) = read.map_err(|e| {
+            Error::config("CONFIG_LOAD", format!("the stream cannot be read: {e}")).with_source(e)
+        })?;
+        self.0 = Some(from);
+        Ok(Some(piece).filter(|piece| !piece.is_empty()))
+    }
+}
