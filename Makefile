@@ -19,6 +19,7 @@
 # make bench              Quorumlite beside plain SQLite, hiqlite and rqlite, and the figures of
 #                         docs/performance.md (make bench-report); BENCH_FLAGS=--help for options
 # make bench-python       calls from Python beside sqlite3 and aiosqlite
+# make bench-backups      what a backup of 1 GB costs 64 writers, and its time; MEGABYTES=100 for less
 # make bench-node         calls from Node.js beside better-sqlite3
 # make bench-lint         the lints of benchmarks/, which needs hiqlite to be built
 #
@@ -279,6 +280,11 @@ bench: bench-build
 bench-python: $(STAMPS)/package
 	$(BIN)/python -m pip install --quiet aiosqlite
 	$(BIN)/python benchmarks/python_calls.py
+
+.PHONY: bench-backups
+MEGABYTES ?= 1024
+bench-backups: $(STAMPS)/package
+	$(BIN)/python benchmarks/backups.py --megabytes $(MEGABYTES) --dir $(BENCH_TARGET)
 
 .PHONY: bench-node
 bench-node: $(NODE_STAMPS)/package

@@ -1,8 +1,11 @@
 import assert from "node:assert/strict";
-import { readFileSync, statSync } from "node:fs";
+import { createReadStream, createWriteStream, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
+import { Readable, Writable } from "node:stream";
+import { finished } from "node:stream/promises";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
+import { gunzipSync } from "node:zlib";
 import { open } from "quorumlite";
 import { directory, standalone } from "./support.mjs";
 
@@ -40,4 +43,39 @@ test("a file replaces all that was there", async (t) => {
   assert.deepEqual(await node.query("SELECT a FROM t"), [{ a: "x" }]);
   await assert.rejects(node.load(`${path}.none`), { kind: "Config", code: "CONFIG_LOAD" });
   await assert.rejects(node.load(path, { signal: AbortSignal.abort() }), { name: "AbortError" });
+});
+
+test("streams take a backup and give it back", async (t) => {
+  const node = await standalone(t);
+  await node.execute("CREATE TABLE t AS SELECT zeroblob(1500000) AS a");
+  const path = join(directory(t), "copy.gz");
+  const [file, told] = [createWriteStream(path), []];
+  const made = await node.backup(file, { compress: true, progress: (now) => told.push(now) });
+  await finished(file.end());
+  assert.equal(made.bytes, statSync(path).size);
+  const { length } = gunzipSync(readFileSync(path));
+  assert.deepEqual(told.at(-1), { stage: "compress", done: length, total: length });
+  const pieces = [];
+  await node.backup(new WritableStream({ write: (piece) => void pieces.push(piece) }));
+  for (const from of [createReadStream(path), Readable.toWeb(Readable.from(pieces))]) {
+    await node.execute("DELETE FROM t");
+    await node.load(from);
+    assert.deepEqual(await node.query("SELECT length(a) AS n FROM t"), [{ n: 1500000 }]);
+  }
+});
+
+test("a stream that fails or stands still changes nothing", async (t) => {
+  const node = await standalone(t);
+  await node.execute("CREATE TABLE t(a)");
+  const broken = new Writable({ write: (_piece, _encoding, done) => done(new Error("full")) });
+  await assert.rejects(node.backup(broken), /full/);
+  const missing = join(directory(t), "none", "copy.db");
+  await assert.rejects(node.backup(createWriteStream(missing)), { code: "ENOENT" });
+  const abort = new AbortController();
+  const still = new Writable({ write: () => abort.abort() });
+  await assert.rejects(node.backup(still, { signal: abort.signal }), { name: "AbortError" });
+  await assert.rejects(node.load(createReadStream(missing)), { code: "ENOENT" });
+  await assert.rejects(node.load(Readable.from(["text"])), TypeError);
+  await assert.rejects(node.load(Readable.from([])), { code: "CONFIG_LOAD" });
+  assert.deepEqual(await node.query("SELECT a FROM t"), []);
 });

@@ -72,6 +72,7 @@ function sinkOf(to: BackupTarget): Sink {
   return {
     write: (piece) =>
       new Promise((resolve, reject) => {
+        if (failure) return reject(failure);
         to.write(piece, (error) => (error ? reject(failed(error)) : resolve()));
       }),
     release: () => failure ?? to.off("error", failed),

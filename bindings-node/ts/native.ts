@@ -153,7 +153,9 @@ export interface NativeSessionOptions {
 }
 
 export interface NativeBackup {
-  next(cancel: Cancel): Pending<{ piece?: Uint8Array; progress?: BackupProgress; done?: BackupSummary }>;
+  next(
+    cancel: Cancel,
+  ): Pending<{ piece?: Uint8Array; progress?: BackupProgress; done?: BackupSummary }>;
   close(): void;
 }
 

@@ -316,7 +316,10 @@ export class Node {
    * never replicated. Everybody reads and writes the old content until then; what the file has that cannot be replicated
    * is refused before anything changes. It may be compressed with gzip. A stream is read to its end first.
    */
-  async load(path: string | URL | AsyncIterable<Uint8Array>, options?: SignalOptions): Promise<BackupSummary> {
+  async load(
+    path: string | URL | AsyncIterable<Uint8Array>,
+    options?: SignalOptions,
+  ): Promise<BackupSummary> {
     const signal = signalOption(options, "load");
     if (typeof path === "object" && path !== null && Symbol.asyncIterator in path) {
       return upload(this.#native, path, signal);

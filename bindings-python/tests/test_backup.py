@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gzip
+import io
 import sqlite3
 from pathlib import Path
+from typing import Any
 
 import pytest
 import quorumlite
@@ -65,3 +68,57 @@ def test_a_file_replaces_all_that_was_there(node: quorumlite.Node, tmp_path: Pat
         node.load(tmp_path / "none.db")
     assert refused.value.code == "CONFIG_LOAD"
     assert len(node.query("SELECT a FROM other")) == 2
+
+
+def test_file_objects_take_a_backup_and_give_it_back(node: quorumlite.Node) -> None:
+    node.execute("INSERT INTO t(v) VALUES (zeroblob(1500000))")
+    out, told = io.BytesIO(), list[quorumlite.BackupProgress]()
+    made = node.backup(out, compress=True, progress=told.append)
+    assert made.bytes == out.tell() < 100_000
+    plain = gzip.decompress(out.getvalue())
+    assert told[-1] == quorumlite.BackupProgress("compress", len(plain), len(plain))
+
+    class Narrow(io.RawIOBase):
+        taken = b""
+
+        def write(self, piece: Any) -> int:
+            self.taken += piece[:300_000]
+            return min(len(piece), 300_000)
+
+    narrow = Narrow()
+    assert node.backup(narrow).bytes == len(narrow.taken)
+    node.execute("DELETE FROM t")
+    node.load(io.BytesIO(narrow.taken))
+    assert len(node.query("SELECT id FROM t")) == 1
+
+    async def run() -> None:
+        async with aio.open(":memory:") as other:
+            reader = asyncio.StreamReader()
+            reader.feed_data(out.getvalue())
+            reader.feed_eof()
+            await other.load(reader)
+            again = io.BytesIO()
+            await other.backup(again, format="sql")
+            assert b"INSERT INTO" in again.getvalue()
+
+    asyncio.run(run())
+
+
+def test_what_a_file_object_raises_changes_nothing(node: quorumlite.Node, tmp_path: Path) -> None:
+    class Broken:
+        pieces = iter([b"SQLite format 3\0"])
+
+        def read(self, _size: int = 0, /) -> bytes:
+            return next(self.pieces)
+
+        def write(self, _piece: bytes, /) -> None:
+            raise BrokenPipeError
+
+    with pytest.raises(BrokenPipeError):
+        node.backup(Broken())
+    with pytest.raises(StopIteration):
+        node.load(Broken())
+    with pytest.raises(TypeError, match="binary mode"):
+        node.backup(io.StringIO())  # type: ignore[arg-type]
+    assert len(node.query("SELECT * FROM t")) == 0
+    assert not list((tmp_path / "node" / "quorumlite.load").iterdir())

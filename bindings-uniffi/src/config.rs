@@ -96,6 +96,9 @@ pub struct Config {
     /// Say on the local network where this node is.
     #[uniffi(default = false)]
     pub announce: bool,
+    /// Let the command line tool attach to the running node.
+    #[uniffi(default = true)]
+    pub socket: bool,
     /// Whether the node votes; by default it does.
     #[uniffi(default = None)]
     pub role: Option<Role>,
@@ -157,6 +160,7 @@ impl TryFrom<Config> for quorumlite::Config {
             .join(c.join)
             .peers(c.peers)
             .insecure(c.insecure)
+            .socket(c.socket)
             .announce(c.announce);
         if let Some(id) = c.node_id {
             config = config.node_id(id);

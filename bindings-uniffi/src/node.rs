@@ -178,10 +178,11 @@ impl NativeNode {
         format: BackupFormat,
         overwrite: bool,
         vacuum: bool,
+        compress: bool,
         cancellation: Arc<Cancellation>,
     ) -> Result<Option<BackupSummary>> {
         let (node, path) = (self.node.clone(), absolute(path.into()));
-        let options = backup::options(format, overwrite, vacuum);
+        let options = backup::options(format, overwrite, vacuum, compress);
         let work = async move { node.backup(path, options).await };
         Ok(cancellation.unless(abandonable(work)).await?.map(Into::into))
     }

@@ -47,6 +47,7 @@ fn config(dir: &std::path::Path) -> Config {
         key: None,
         insecure: false,
         announce: false,
+        socket: true,
         role: None,
         failure_domain: None,
         voters: None,

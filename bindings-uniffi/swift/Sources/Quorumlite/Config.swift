@@ -73,6 +73,9 @@ public struct Config: Sendable, Hashable {
     /// `"_quorumlite._tcp.local"` in `join`. Needs `secret`, or `ca`, `cert` and `key`, which decide who
     /// belongs to the cluster.
     public var announce: Bool
+    /// Let the command line tool attach to the running node, through a socket in its directory that only
+    /// this user can use. There is none on iOS.
+    public var socket: Bool
     /// An SQLite file, such as a backup, with whose content an empty directory begins: a standalone
     /// database, or a new cluster, whose other members join this node. A directory that has a database
     /// already stays as it is.
@@ -98,6 +101,7 @@ public struct Config: Sendable, Hashable {
         failureDomain: String? = nil,
         voters: UInt32? = nil,
         announce: Bool = false,
+        socket: Bool = true,
         boot: String? = nil
     ) {
         self.directory = directory
@@ -119,6 +123,7 @@ public struct Config: Sendable, Hashable {
         self.failureDomain = failureDomain
         self.voters = voters
         self.announce = announce
+        self.socket = socket
         self.boot = boot
     }
 }
@@ -148,7 +153,8 @@ extension Config {
         .init(
             dir: directory, nodeId: nodeId, listen: listen, advertise: advertise, join: join,
             peers: peers, secret: secret, ca: ca, cert: cert, key: key, insecure: insecure,
-            announce: announce, role: role.native, failureDomain: failureDomain, voters: voters,
+            announce: announce, socket: socket, role: role.native,
+            failureDomain: failureDomain, voters: voters,
             timeout: timeout, consistency: consistency.native, maxLogBytes: maxLogBytes,
             checkInterval: checkInterval, boot: boot)
     }

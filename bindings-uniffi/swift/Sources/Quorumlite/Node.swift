@@ -350,18 +350,20 @@ public final class Node: Sendable {
     ///   - overwrite: Whether a file that has the name already is replaced; otherwise it is an error
     ///     (`CONFIG_BACKUP_EXISTS`).
     ///   - vacuum: Whether free pages are left out, for which it is written once more.
+    ///   - compress: Whether it is compressed with gzip; `load`, `boot` and `executeScriptFile` take it as it is.
     @discardableResult
     public func backup(
         _ path: String,
         format: BackupFormat = .sqlite,
         overwrite: Bool = false,
-        vacuum: Bool = false
+        vacuum: Bool = false,
+        compress: Bool = false
     ) async throws -> BackupSummary {
         BackupSummary(
             try await endable { [native] in
                 try await native.backup(
                     path: path, format: format.native, overwrite: overwrite, vacuum: vacuum,
-                    cancellation: $0)
+                    compress: compress, cancellation: $0)
             })
     }
 

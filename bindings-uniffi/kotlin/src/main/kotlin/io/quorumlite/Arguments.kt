@@ -126,6 +126,7 @@ internal fun config(c: Config): io.quorumlite.ffi.Config =
         key = c.key?.let { path(it, "key") },
         insecure = c.insecure,
         announce = c.announce,
+        socket = c.socket,
         role =
             when (c.role) {
                 Role.VOTER -> io.quorumlite.ffi.Role.VOTER

@@ -58,6 +58,8 @@ public enum class Consistency {
  * @property announce say on the local network (multicast DNS) where this node is. Others find it there with
  *   `"_quorumlite._tcp.local"` in [join]. Needs [secret], or [ca], [cert] and [key], which decide who belongs
  *   to the cluster.
+ * @property socket let the command line tool attach to the running node, through a socket in its directory that
+ *   only this user can use. There is none on Android.
  * @property timeout how long `open` waits until the node has joined and can serve, and the default
  *   deadline of every call; 10 seconds by default, a day at most.
  * @property consistency the level of reads that do not name one.
@@ -90,6 +92,7 @@ public data class Config(
     val voters: Int? = null,
     val announce: Boolean = false,
     val boot: String? = null,
+    val socket: Boolean = true,
 ) {
     /** A configuration for a [Path]; `copy` sets the other options. */
     public constructor(dir: Path) : this(dir.toString())
@@ -100,5 +103,5 @@ public data class Config(
             "peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, " +
             "role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, " +
             "checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, " +
-            "boot=$boot)"
+            "boot=$boot, socket=$socket)"
 }

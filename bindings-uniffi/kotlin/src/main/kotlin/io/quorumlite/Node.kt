@@ -346,12 +346,14 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      * @param overwrite whether a file that has the name already is replaced; otherwise it is an error
      *   (`CONFIG_BACKUP_EXISTS`).
      * @param vacuum whether free pages are left out, for which it is written once more.
+     * @param compress whether it is compressed with gzip; [load], [Config.boot] and [executeScriptFile] take it as it is.
      */
     public suspend fun backup(
         path: String,
         format: BackupFormat = BackupFormat.SQLITE,
         overwrite: Boolean = false,
         vacuum: Boolean = false,
+        compress: Boolean = false,
     ): BackupSummary {
         val checked = path(path, "path")
         val kind =
@@ -361,7 +363,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
             }
         val native = open()
         return endable {
-            native.backup(checked, kind, overwrite, vacuum, it)?.let { made ->
+            native.backup(checked, kind, overwrite, vacuum, compress, it)?.let { made ->
                 BackupSummary(made.index.toLong(), made.bytes.toLong())
             }
         }
