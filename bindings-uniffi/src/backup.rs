@@ -35,6 +35,11 @@ impl From<quorumlite::BackupSummary> for BackupSummary {
     }
 }
 
-pub(crate) fn options(format: BackupFormat, overwrite: bool, vacuum: bool, compress: bool) -> BackupOptions {
+pub(crate) fn options(
+    format: BackupFormat,
+    overwrite: bool,
+    vacuum: bool,
+    compress: bool,
+) -> BackupOptions {
     BackupOptions { format: format.into(), overwrite, vacuum, compress, ..BackupOptions::default() }
 }
