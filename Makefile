@@ -19,6 +19,7 @@
 # make bench              Quorumlite beside plain SQLite, hiqlite and rqlite, and the figures of
 #                         docs/performance.md (make bench-report); BENCH_FLAGS=--help for options
 # make bench-python       calls from Python beside sqlite3 and aiosqlite
+# make bench-backups      what a backup of 1 GB costs 64 writers, and its time; MEGABYTES=100 for less
 # make bench-node         calls from Node.js beside better-sqlite3
 # make bench-lint         the lints of benchmarks/, which needs hiqlite to be built
 #
@@ -46,14 +47,14 @@ PYTHON_FOLDERS := bindings-python examples/python examples/mixed conformance doc
 
 # What the installed Python package is built from.
 PACKAGE_SOURCES := Cargo.toml Cargo.lock $(wildcard .cargo/config.toml) \
-	$(shell find core bindings-python -type f \( -name '*.rs' -o -name '*.py' -o -name '*.pyi' \
+	$(shell find core cli bindings-python -type f \( -name '*.rs' -o -name '*.py' -o -name '*.pyi' \
 	-o -name '*.toml' -o -name '*.proto' -o -name 'py.typed' -o -name '*.md' \) \
 	-not -path '*/tests/*' -not -path '*/benches/*' -not -path '*/.*')
 
 NODE_STAMPS := bindings-node/node_modules/.stamps
 
 # What the Node.js package is built from.
-NODE_SOURCES := Cargo.toml Cargo.lock $(shell find core bindings-node -type f \( -name '*.rs' \
+NODE_SOURCES := Cargo.toml Cargo.lock $(shell find core cli bindings-node -type f \( -name '*.rs' \
 	-o -name '*.ts' -o -name '*.mts' -o -name 'Cargo.toml' -o -name 'tsconfig.json' \) \
 	-not -path '*/tests/*' -not -path '*/test/*' -not -path '*/benches/*' \
 	-not -path '*/node_modules/*' -not -path '*/dist/*' -not -path '*/rust/*')
@@ -279,6 +280,11 @@ bench: bench-build
 bench-python: $(STAMPS)/package
 	$(BIN)/python -m pip install --quiet aiosqlite
 	$(BIN)/python benchmarks/python_calls.py
+
+.PHONY: bench-backups
+MEGABYTES ?= 1024
+bench-backups: $(STAMPS)/package
+	$(BIN)/python benchmarks/backups.py --megabytes $(MEGABYTES) --dir $(BENCH_TARGET)
 
 .PHONY: bench-node
 bench-node: $(NODE_STAMPS)/package

@@ -3,6 +3,7 @@
 
 #![cfg_attr(test, allow(dead_code, reason = "napi exports nothing from a test build"))]
 
+mod backup;
 mod blocking;
 mod config;
 mod connection;
@@ -20,4 +21,5 @@ mod relay;
 mod runtime;
 mod session;
 mod stream;
+mod tool;
 mod transaction;

@@ -2,6 +2,7 @@
 //! private; the public package around it is written in Python (`python/quorumlite`).
 
 mod arrow;
+mod backup;
 mod bulk;
 mod calls;
 mod convert;
@@ -22,6 +23,7 @@ mod rows;
 mod session;
 mod signals;
 mod stream;
+mod tool;
 mod transaction;
 mod tuples;
 
@@ -30,6 +32,8 @@ use pyo3::prelude::*;
 /// The native part of `quorumlite`. Private: use the package.
 #[pymodule(gil_used = false)]
 mod _quorumlite {
+    #[pymodule_export]
+    use crate::backup::{NativeBackup, NativeUpload};
     #[pymodule_export]
     use crate::bulk::are_plain;
     #[pymodule_export]
@@ -58,6 +62,8 @@ mod _quorumlite {
     use crate::session::NativeSession;
     #[pymodule_export]
     use crate::stream::NativeStream;
+    #[pymodule_export]
+    use crate::tool::run_tool;
     #[pymodule_export]
     use crate::transaction::{NativeAttempts, NativeTransaction, TransactionResult};
     #[pymodule_export]

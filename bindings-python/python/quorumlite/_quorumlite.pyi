@@ -8,6 +8,7 @@ _T = TypeVar("_T")
 
 __all__ = [
     "NativeAttempts",
+    "NativeBackup",
     "NativeEvents",
     "NativeLock",
     "NativeMigrator",
@@ -16,6 +17,7 @@ __all__ = [
     "NativeSession",
     "NativeStream",
     "NativeTransaction",
+    "NativeUpload",
     "Operation",
     "Relay",
     "Result",
@@ -36,6 +38,7 @@ __all__ = [
     "next_lock_holder",
     "open",
     "recover_lost_quorum",
+    "run_tool",
     "sqlite_version",
     "take_lock",
     "unraisable",
@@ -198,8 +201,15 @@ class NativeNode:
     def execute_script(self, script: object, timeout: object) -> Operation[_ScriptFields]: ...
     def execute_script_file(self, path: object, timeout: object) -> Operation[_ScriptFields]: ...
     def backup(
-        self, path: object, format: object, overwrite: object, vacuum: object
-    ) -> Operation[tuple[int, int]]: ...
+        self,
+        path: object,
+        format: object,
+        overwrite: object,
+        vacuum: object,
+        compress: object,
+        after: int,
+    ) -> NativeBackup: ...
+    def upload(self) -> NativeUpload: ...
     def serialize(self) -> Operation[bytes]: ...
     def load(self, path: object) -> Operation[tuple[int, int]]: ...
     def status(
@@ -343,6 +353,19 @@ class NativeTransaction:
     def rollback(self) -> Operation[None]: ...
 
 @final
+class NativeBackup:
+    def next(self) -> Operation[_BackupStep]: ...
+    def close(self) -> None: ...
+
+_BackupStep = bytes | tuple[str, int, int] | tuple[int, int]
+
+@final
+class NativeUpload:
+    def write(self, piece: bytes) -> Operation[None]: ...
+    def finish(self) -> Operation[tuple[int, int]]: ...
+    def close(self) -> None: ...
+
+@final
 class NativeAttempts:
     def begin(self) -> NativeTransaction: ...
     def again(self, ended: NativeTransaction) -> Operation[bool]: ...
@@ -360,6 +383,7 @@ def open(
     key: object,
     insecure: object,
     announce: object,
+    socket: object,
     role: object,
     failure_domain: object,
     voters: object,
@@ -372,6 +396,7 @@ def open(
 def are_plain(rows: list[Any], types: tuple[type, ...], /) -> bool: ...
 def check(dir: object) -> tuple[_CheckFields, list[_MemberFields], list[_FindingFields]]: ...
 def recover_lost_quorum(dir: object) -> _RecoveryFields: ...
+def run_tool(arguments: list[str]) -> int: ...
 def _shutdown() -> None: ...
 def _start_logging(level: object, emit: object) -> None: ...
 
