@@ -2,6 +2,7 @@
 
 use std::net::TcpListener;
 use std::path::Path;
+use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::consensus::TURN;
@@ -14,9 +15,17 @@ use crate::{
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 pub(crate) const SECRET: &str = "a secret that only these tests share";
 
+/// An address on loopback that nobody listens at. Its port is none of those that the system gives away: the listener
+/// or the connection of another test might get that while it is free.
 pub(crate) fn free_address() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    listener.local_addr().expect("its address").to_string()
+    static NEXT: AtomicU16 = AtomicU16::new(0);
+    let first = std::process::id().wrapping_mul(61) as u16;
+    loop {
+        let port = 12_000 + first.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % 20_000;
+        if let Ok(listener) = TcpListener::bind(("127.0.0.1", port)) {
+            return listener.local_addr().expect("its address").to_string();
+        }
+    }
 }
 
 pub(crate) async fn member(dir: &Path, id: &str, listen: &str, join: &[&str]) -> Node {
@@ -123,7 +132,7 @@ async fn max_staleness_is_about_the_data_not_about_the_last_contact() {
     for held_up in [follower, leader] {
         let other = if std::ptr::eq(held_up, leader) { follower } else { leader };
         let held = held_up.core_of_test().consensus.database().hold_up_applying();
-        let session = at(Consistency::None, 100);
+        let session = at(Consistency::None, 30_000);
         let write = other.execute_with(
             Statement::from("INSERT INTO t VALUES (1)"),
             crate::WriteOptions {
@@ -190,15 +199,21 @@ async fn a_turn_begins_once_all_before_it_is_applied() {
     let node = Node::open(Config::new(dir.path()).timeout(PATIENCE)).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let core = node.core_of_test();
-    let held = core.consensus.database().hold_up_applying();
-    let release = async {
-        tokio::time::sleep(TURN * 2).await;
-        let released = Instant::now();
-        drop(held);
-        released
+    let began = Instant::now();
+    let (turn, released) = loop {
+        let held = core.consensus.database().hold_up_applying();
+        let release = async {
+            tokio::time::sleep(TURN * 2).await;
+            let released = Instant::now();
+            drop(held);
+            released
+        };
+        match tokio::join!(core.consensus.take_turn(7), release) {
+            (Ok((_, turn)), released) => break (turn, released),
+            // A busy machine has held it up for longer than a turn waits.
+            (Err(e), _) => assert!(e.code() == "TIMEOUT" && began.elapsed() < PATIENCE, "{e}"),
+        }
     };
-    let (turn, released) = tokio::join!(core.consensus.take_turn(7), release);
-    let (_, turn) = turn.unwrap();
     node.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
     assert!(released.elapsed() >= TURN, "the other write came in the middle of it");
     drop(turn);
@@ -241,7 +256,8 @@ fn copy(from: &Path, to: &Path) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_opens_though_a_write_of_before_takes_longer_than_its_timeout() {
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::open(Config::new(dir.path().join("killed"))).await.unwrap();
+    let node =
+        Node::open(Config::new(dir.path().join("killed")).timeout(PATIENCE * 2)).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let write = tokio::spawn({
         let node = node.clone();

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 
@@ -137,7 +138,12 @@ async fn a_write_whose_answer_is_lost_says_that_it_may_be_applied() {
     };
     // The first keeps the apply thread busy until the second one waits behind its end.
     let _first = write();
-    committed(before + 1).await;
+    // Raft says that it is committed before the apply thread has it.
+    let began = Instant::now();
+    while *consensus.handed_over().borrow() <= before {
+        assert!(began.elapsed() < PATIENCE, "it is not handed over");
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
     consensus.panic_applying().await;
     let second = write();
     committed(before + 2).await;
@@ -249,7 +255,7 @@ async fn the_log_of_a_node_that_has_failed_does_not_count_as_closed() {
 async fn who_does_not_wait_for_the_end_of_close_does_not_stop_it() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(Config::new(dir.path())).await.unwrap();
-    assert!(tokio::time::timeout(Duration::ZERO, node.close()).await.is_err(), "it takes a while");
+    assert!(node.close().now_or_never().is_none(), "it takes a while");
     node.close().await.unwrap();
     // That is refused as long as a node has the directory open.
     crate::check(dir.path()).unwrap();

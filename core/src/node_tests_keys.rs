@@ -1,6 +1,6 @@
 //! Idempotency keys as their users see them.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::node_tests::{PATIENCE, close, cluster};
 use crate::{Config, ErrorKind, Node, Statement, TransactionOptions, WriteOptions, params};
@@ -26,7 +26,14 @@ async fn after_a_timeout_the_key_tells_what_became_of_the_write() {
     node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, a)", ()).await.unwrap();
     let held = node.core_of_test().consensus.database().hold_up_applying();
     let hasty = WriteOptions { timeout: Some(Duration::from_millis(100)), ..with_key("k") };
-    let late = node.execute_with(insert(1), hasty).await.unwrap_err();
+    let began = Instant::now();
+    let late = loop {
+        let late = node.execute_with(insert(1), hasty.clone()).await.unwrap_err();
+        // On a busy machine its time may be over before it is proposed.
+        if late.code() != "TIMEOUT" || began.elapsed() > PATIENCE {
+            break late;
+        }
+    };
     assert_eq!((late.kind(), late.code()), (ErrorKind::Timeout, "TIMEOUT_MAYBE_APPLIED"));
     assert!(late.message().contains("same idempotency key"), "{late}");
     drop(held);

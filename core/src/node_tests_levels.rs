@@ -42,8 +42,16 @@ async fn nobody_comes_in_beside_a_raise_that_was_given_up() {
     let seen = consensus.current_membership().await.unwrap();
     let held = consensus.database().hold_up_applying();
     let short = Duration::from_millis(100);
-    let raise = tokio::time::timeout(short, consensus.raise_level(&seen, NEW));
-    assert!(raise.await.is_err(), "it is not applied yet");
+    let before = consensus.last_log_index().max(consensus.database().applied_index());
+    let mut raise = Box::pin(consensus.raise_level(&seen, NEW));
+    let began = std::time::Instant::now();
+    // It is given up once it is in the log.
+    while consensus.last_log_index() <= before {
+        assert!(began.elapsed() < PATIENCE, "it is not proposed");
+        let waited = tokio::time::timeout(short, raise.as_mut()).await;
+        assert!(waited.is_err(), "it is not applied yet");
+    }
+    drop(raise);
     let change = vec![MemberChange::Set("n3".to_owned(), MemberInfo::default())];
     let mut change = Box::pin(consensus.change_members(&seen, change));
     assert!(tokio::time::timeout(short, change.as_mut()).await.is_err(), "it waits");

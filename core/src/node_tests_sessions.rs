@@ -17,16 +17,16 @@ async fn alone(dir: &str) -> Node {
 async fn a_script_reads_without_the_log_where_it_has_written_nothing() {
     let node = alone(":memory:").await;
     let run = |script: &str| node.execute_script(script.to_string(), WriteOptions::default());
-    let last = || node.status().unwrap().last_log_index;
     run("CREATE TABLE t(a); INSERT INTO t VALUES (1);").await.unwrap();
-    let before = last();
+    // What Raft says of its log may lag behind an answer.
+    let before = node.status().unwrap().applied_index;
     // More than an answer may hold, and what only a query may ask.
     let many = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 70000) SELECT zeroblob(1000) FROM n";
     let script =
         format!("SELECT * FROM t; {many}; EXPLAIN SELECT * FROM t; SELECT sqlite_version();");
     let summary = run(&script).await.unwrap();
     assert_eq!((summary.statements, summary.commands, summary.index), (4, 0, 0));
-    assert_eq!(last(), before);
+    assert!(node.status().unwrap().last_log_index <= before);
 
     let summary = run("BEGIN; CREATE TABLE u(a); SELECT * FROM u; COMMIT; SELECT * FROM u;").await;
     let summary = summary.expect("it sees what it has made");

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crate::node_tests::{PATIENCE, close, cluster};
 use crate::{Config, EventKind, Node, Status};
 
-async fn eventually(what: &str, node: &Node, is: impl Fn(&Status) -> bool) -> Status {
+async fn eventually(what: &str, node: &Node, mut is: impl FnMut(&Status) -> bool) -> Status {
     let deadline = Instant::now() + PATIENCE;
     loop {
         let status = node.status().unwrap();
@@ -24,17 +24,14 @@ async fn status_does_not_wait_for_a_disk_and_says_what_does() {
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let readers = node.core_of_test().consensus.database().readers().clone();
     let held = node.core_of_test().consensus.database().hold_up_applying();
-    let writes: Vec<_> = (0..32)
-        .map(|i| {
-            let node = node.clone();
-            tokio::spawn(async move {
-                // One after the other, or all would be one entry.
-                tokio::time::sleep(Duration::from_millis(5 * i)).await;
-                node.execute("INSERT INTO t VALUES (1)", ()).await.map(drop)
-            })
-        })
-        .collect();
-    let behind = |s: &Status| s.waiting_entries > 0 && s.waiting_proposals > 0;
+    let mut writes = Vec::new();
+    // One more at each look: those that come together are one entry, and none of them has to wait.
+    let behind = |s: &Status| {
+        let node = node.clone();
+        let write = async move { node.execute("INSERT INTO t VALUES (1)", ()).await.map(drop) };
+        writes.push(tokio::spawn(write));
+        s.waiting_entries > 0 && s.waiting_proposals > 0
+    };
     eventually("writes that wait", &node, behind).await;
     let mut places: Vec<_> = std::iter::from_fn(|| readers.try_place()).collect();
     let reading = node.clone();

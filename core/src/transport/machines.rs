@@ -153,7 +153,7 @@ mod tests {
     async fn an_address_that_does_not_answer_keeps_nobody_waiting() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let good = listener.local_addr().unwrap();
-        let closed = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+        let closed = at(&crate::node_tests::free_address());
         let begun = Instant::now();
         // The first one is reserved for documentation (RFC 5737): nobody is there.
         let all = VecDeque::from([at("192.0.2.1:7001"), closed, good]);

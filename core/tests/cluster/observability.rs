@@ -238,7 +238,12 @@ async fn calls_are_counted_in_text_and_for_the_applications_recorder() {
         node.query("SELECT * FROM t", ()).await.unwrap();
     }
     node.query("SELECT * FROM missing", ()).await.unwrap_err();
-    let text = node.metrics_text().unwrap();
+    // Another task counts that.
+    let text = eventually("the election", || async {
+        let text = node.metrics_text().unwrap();
+        (figure(&text, "quorumlite_elections_total") > 0.0).then_some(text)
+    })
+    .await;
     for (name, value) in [
         ("quorumlite_writes_total", 2.0),
         ("quorumlite_write_errors_total", 1.0),
@@ -264,10 +269,11 @@ async fn calls_are_counted_in_text_and_for_the_applications_recorder() {
     node.execute("INSERT INTO t VALUES (2)", ()).await.unwrap();
     eventually("the next report, or the last", || async {
         tokio::time::sleep(Duration::from_millis(100)).await;
-        (recorded.get("quorumlite_writes_total", "counted") == Some(3.0)).then_some(())
+        // Its figures come one by one.
+        let told = ["quorumlite_writes_total", "quorumlite_serving"];
+        (told.map(|name| recorded.get(name, "counted")) == [Some(3.0), Some(1.0)]).then_some(())
     })
     .await;
-    assert_eq!(recorded.get("quorumlite_serving", "counted"), Some(1.0));
     // It stops, and nobody closes it.
     std::fs::remove_dir_all(dir.path()).unwrap();
     eventually("that it does not serve any more", || async {

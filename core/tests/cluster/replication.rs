@@ -26,9 +26,14 @@ async fn every_node_writes_and_reads_its_own_and_the_others_writes() {
         }
     }
     equal_content(&[a, b, c]).await;
-    let members = a.members().await.unwrap();
+    // A member has a second for its answer.
+    let members = eventually("answers of all members", || async {
+        let members = a.members().await.unwrap();
+        members.iter().all(|m| m.reachable == Some(true)).then_some(members)
+    })
+    .await;
     assert_eq!(members.len(), 3);
-    assert!(members.iter().all(|m| m.reachable == Some(true) && m.role == Role::Voter));
+    assert!(members.iter().all(|m| m.role == Role::Voter));
     cluster.close().await;
 }
 

@@ -8,7 +8,7 @@ use quorumlite::{
     WriteOptions,
 };
 
-use crate::support::{self, Cluster, equal_content, integer, query};
+use crate::support::{self, Cluster, equal_content, eventually, integer, query};
 
 /// Compares two long values that differ in their last byte, ten million times.
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 10000000) \
@@ -30,6 +30,12 @@ async fn hold_up_after(before: &str, node: &Node) -> Error {
 
 async fn hold_up(node: &Node) -> Error {
     hold_up_after("SELECT 1", node).await
+}
+
+/// Waits until a write is committed and not applied.
+async fn until_held_up(node: &Node) {
+    let waits = || async { (node.status().unwrap().waiting_entries > 0).then_some(()) };
+    eventually("a write that is being applied", waits).await;
 }
 
 async fn count(node: &Node) -> i64 {
@@ -113,7 +119,7 @@ async fn a_node_that_is_closed_in_the_middle_opens_again() {
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let busy = node.clone();
     let held_up = tokio::spawn(async move { hold_up(&busy).await });
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    until_held_up(&node).await;
     let begun = Instant::now();
     node.close().await.unwrap();
     assert!(begun.elapsed() < Duration::from_secs(20), "{:?}", begun.elapsed());
@@ -139,7 +145,7 @@ async fn what_nobody_waits_for_any_more_is_not_written() {
     };
     // Behind the one that does not end a few entries are on their way; the rest waits to be proposed.
     let later = async {
-        tokio::time::sleep(Duration::from_millis(200)).await;
+        until_held_up(&node).await;
         for _ in 0..10 {
             let given_up = insert(0.05).await.expect_err("it waits behind the other");
             assert_eq!(given_up.kind(), quorumlite::ErrorKind::Timeout, "{given_up}");

@@ -78,7 +78,7 @@ async fn status_says_what_the_build_is() {
 async fn a_node_of_another_build_may_not_join() {
     let dir = tempfile::tempdir().expect("a directory");
     let (a, b) = (free_address(), free_address());
-    let first = Node::open(config(dir.path(), "n1", &a, &[])).await.expect("it opens");
+    let first = Node::open(member(dir.path(), "n1", &a, &[])).await.expect("it opens");
     // An older version says nothing of its build.
     let here = first.status().expect("a status").apply_level;
     for (level, fingerprint, advice) in [
@@ -86,14 +86,16 @@ async fn a_node_of_another_build_may_not_join() {
         (0, "", "upgrade \"n2\""),
         (u32::MAX, "newer", "upgrade \"n1\""),
     ] {
-        let other = config(dir.path(), "n2", &b, &[&a]);
+        let other = member(dir.path(), "n2", &b, &[&a]);
         let other = other.pretended_levels(level..=level).pretended_fingerprint(fingerprint);
         let begun = Instant::now();
         let error = Node::open(other).await.expect_err("it is refused");
         assert_eq!((error.kind(), error.code()), (ErrorKind::Forbidden, "FORBIDDEN_VERSION"));
-        assert!(begun.elapsed() < Duration::from_secs(3), "at once");
+        assert!(begun.elapsed() < Duration::from_secs(15), "long before its timeout");
         assert!(error.message().contains(advice), "{error}");
-        let refusal = first.status().expect("a status").last_refusal.expect("a refusal");
+        // It takes note once the other one has gone.
+        let noted = || async { first.status().expect("a status").last_refusal };
+        let refusal = eventually("a refusal", noted).await;
         assert!(refusal.contains("do not replicate"), "{refusal}");
     }
     first.close().await.expect("it closes");

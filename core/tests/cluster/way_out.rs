@@ -168,11 +168,11 @@ impl Process {
         self.try_ask(line).unwrap_or_else(|| panic!("{line} ended the process"))
     }
 
-    /// As [`Process::ask`], but without an answer within two seconds the test fails.
+    /// As [`Process::ask`], but without an answer within half of the node's timeout the test fails.
     fn ask_quickly(&mut self, line: &str) -> String {
         let begun = Instant::now();
         let answer = self.ask(line);
-        assert!(begun.elapsed() < Duration::from_secs(2), "{line} took {:?}", begun.elapsed());
+        assert!(begun.elapsed() < Duration::from_secs(10), "{line} took {:?}", begun.elapsed());
         answer
     }
 

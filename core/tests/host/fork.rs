@@ -115,9 +115,12 @@ fn the_child_of_a_killed_process_does_not_keep_the_directory() {
         let parent = Child::run(|| {
             let runtime = quorumlite::host::runtime().expect("a runtime");
             let _node = runtime.block_on(Node::open(config.clone())).expect("a node");
-            let child = Child::run(sleep_for_ever);
-            fs::write(dir.path().join("new"), child.0.to_string()).expect("a note");
-            fs::rename(dir.path().join("new"), &note).expect("a note");
+            // It writes the note itself: its parent goes on before it has let go.
+            let _child = Child::run(|| {
+                fs::write(dir.path().join("new"), std::process::id().to_string()).expect("a note");
+                fs::rename(dir.path().join("new"), &note).expect("a note");
+                sleep_for_ever()
+            });
             sleep_for_ever()
         });
         let child = eventually_sync("a child", || fs::read_to_string(&note).ok());

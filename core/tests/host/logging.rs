@@ -1,7 +1,6 @@
 //! What the language bindings get of what is logged. A process has one subscriber, so this is one test.
 
 use std::sync::mpsc::channel;
-use std::time::Duration;
 
 use quorumlite::host::{LogRecord, start_logging};
 use quorumlite::{Config, Node};
@@ -23,8 +22,7 @@ async fn records_name_their_node_and_nobody_who_logs_waits() {
     let address = free_address();
     let one = Node::open(member(dir.path(), "one", &address, &[])).await.unwrap();
     let stranger = member(dir.path(), "two", &free_address(), &[&address]);
-    let stranger =
-        stranger.secret("not the secret of that cluster").timeout(Duration::from_secs(1));
+    let stranger = stranger.secret("not the secret of that cluster");
     Node::open(stranger).await.unwrap_err();
     let refused = std::iter::from_fn(|| taken.recv_timeout(PATIENCE).ok())
         .find(|r| r.message.starts_with("refused a peer (address="))

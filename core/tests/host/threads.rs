@@ -41,9 +41,12 @@ fn signals_for_the_application_never_reach_a_thread_of_ours() {
         let rows =
             "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT i FROM n";
         let _stream = runtime.block_on(node.query_stream(rows.into(), Default::default())).unwrap();
-        let ours = threads().into_iter().filter(|(name, _)| name.starts_with("quorumlite"));
-        let ours: Vec<_> = ours.collect();
-        assert_eq!(ours.len(), threads().len() - before, "all have a name: {:?}", threads());
+        // A thread takes its name when it first runs.
+        let ours = eventually_sync("all have a name", || {
+            let (ours, others): (Vec<_>, Vec<_>) =
+                threads().into_iter().partition(|(name, _)| name.starts_with("quorumlite"));
+            (others.len() == before).then_some(ours)
+        });
         assert!(ours.iter().any(|(name, _)| name == "quorumlite-stre"), "{ours:?}");
         for (name, blocked) in ours {
             let has = |signal: i32| blocked >> (signal - 1) & 1 == 1;

@@ -149,8 +149,11 @@ async fn the_log_is_purged_behind_a_durable_database() {
         (status.purged_index > 300).then_some(status)
     })
     .await;
-    // Small entries, so that at most one purge is outstanding.
-    assert!(status.log_bytes < 4 * 1024 * 1024, "{status:?}");
+    // The writes may have run ahead of the purges.
+    eventually("a short log", || async {
+        (node.status().unwrap().log_bytes < 4 * 1024 * 1024).then_some(())
+    })
+    .await;
     assert!(status.durable_index >= status.purged_index, "{status:?}");
     let hash = node.content_hash().await.unwrap().hash;
     node.close().await.unwrap();
@@ -193,7 +196,8 @@ async fn a_forbidden_statement_is_refused_before_it_is_proposed() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(standalone(&dir)).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    let before = node.status().unwrap().last_log_index;
+    // What Raft says of its log may lag behind an answer.
+    let before = node.status().unwrap().applied_index;
     for sql in [
         "BEGIN",
         "ATTACH 'x' AS x",
@@ -207,10 +211,10 @@ async fn a_forbidden_statement_is_refused_before_it_is_proposed() {
         assert_eq!(error.kind(), ErrorKind::Forbidden, "{sql}");
         assert!(error.message().starts_with("statement 2: "), "{error}");
     }
-    assert_eq!(node.status().unwrap().last_log_index, before);
+    assert!(node.status().unwrap().last_log_index <= before);
     // What only the schema can tell is proposed, and refused when it is applied.
     let error = node.execute("INSERT INTO t VALUES (sqlite_version())", ()).await.unwrap_err();
     assert_eq!(error.code(), "FORBIDDEN_FUNCTION");
-    assert!(node.status().unwrap().last_log_index > before);
+    assert!(node.status().unwrap().applied_index > before);
     node.close().await.unwrap();
 }

@@ -5,8 +5,10 @@ use std::time::Duration;
 use quorumlite::{ErrorKind, Node};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
+use super::PATIENCE;
+
 /// Hands leadership to the next node again and again for `total`, and returns how often the term
-/// rose meanwhile.
+/// rose meanwhile. Where a busy machine has hindered most of the moves, it goes on for longer.
 pub async fn move_leadership(nodes: &[Node], every: Duration, total: Duration) -> u64 {
     let term = || nodes.iter().map(|n| n.status().expect("a status").term).max().expect("a node");
     let before = term();
@@ -14,7 +16,8 @@ pub async fn move_leadership(nodes: &[Node], every: Duration, total: Duration) -
     let mut pace = interval(every);
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut turn = 0;
-    while Instant::now() < end {
+    let too_few = || u128::from(term() - before) <= total.as_millis() / every.as_millis() / 4;
+    while Instant::now() < end || too_few() && Instant::now() < end + PATIENCE {
         pace.tick().await;
         // Asked of every node in turn, the one that leads or not.
         let asked = &nodes[turn % nodes.len()];

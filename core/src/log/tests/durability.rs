@@ -144,6 +144,8 @@ fn a_log_that_is_written_over_takes_nothing_more() {
     let begun = Instant::now();
     let mut written_over = false;
     for index in 2.. {
+        // Looks come with appends, ten times a second, and one must have seen what is lost.
+        let is_seen = begun.elapsed() > Duration::from_millis(300);
         let (done, outcome) = outcome();
         match log.append(records(1, index..=index), done).and_then(|()| outcome.wait()) {
             Ok(()) => assert!(begun.elapsed() < Duration::from_secs(60), "nobody has noticed"),
@@ -152,8 +154,7 @@ fn a_log_that_is_written_over_takes_nothing_more() {
                 return;
             }
         }
-        // Looks come ten times a second, and one must have seen what is lost.
-        if begun.elapsed() > Duration::from_millis(300) && !written_over {
+        if is_seen && !written_over {
             std::fs::write(&path, &old).unwrap();
             written_over = true;
         }

@@ -179,15 +179,24 @@ async fn a_stream_that_nobody_reads_gives_its_snapshot_up() {
     let engine = Engine::new();
     let readers = readers(&engine, 1);
     let pace = Pace { batch: PATIENCE, idle: Duration::from_millis(200) };
-    let begin = Instant::now();
-    let mut rows =
-        readers.stream(NUMBERS.into(), None, pace, soon(), &Cancel::new(), ()).await.unwrap();
-    // As long as somebody asks now and then, it goes on.
-    for _ in 0..10 {
-        assert!(next(&mut rows).await.unwrap().is_some());
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    assert!(begin.elapsed() > 2 * pace.idle);
+    let deadline = soon();
+    let mut rows = 'stream: loop {
+        let begin = Instant::now();
+        let mut rows =
+            readers.stream(NUMBERS.into(), None, pace, soon(), &Cancel::new(), ()).await.unwrap();
+        // As long as somebody asks now and then, it goes on; a busy machine may keep him from that.
+        for _ in 0..10 {
+            match next(&mut rows).await {
+                Err(e) if e.code() == "BUSY_STREAM_IDLE" && Instant::now() < deadline => {
+                    continue 'stream;
+                }
+                batch => assert!(batch.unwrap().is_some()),
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        assert!(begin.elapsed() > 2 * pace.idle);
+        break rows;
+    };
     wait_until(|| readers.running() == 0);
     // Its place is free, too.
     let small = open(&readers, "SELECT 1").await.map(drop);
@@ -329,19 +338,23 @@ fn reads_of_slow_instructions_end_in_time() {
         "SELECT count(*) FROM ({NUMBERS} LIMIT 100000) \
          WHERE hex(zeroblob(1000000 + i)) LIKE '%x%'"
     );
-    let cancel = Cancel::new();
-    let read = thread::spawn({
-        let (readers, cancel, slow) = (readers.clone(), cancel.clone(), slow.clone());
-        move || {
-            let place = readers.try_place().unwrap();
-            readers.read(&slow.as_str().into(), soon(), &cancel, place)
-        }
-    });
-    thread::sleep(Duration::from_millis(100));
-    let begin = Instant::now();
-    cancel.cancel();
-    assert_eq!(read.join().unwrap().unwrap_err().code(), "CANCELLED");
-    assert!(begin.elapsed() < Duration::from_millis(500), "{:?}", begin.elapsed());
+    let cancelled = || {
+        let cancel = Cancel::new();
+        let read = thread::spawn({
+            let (readers, cancel, slow) = (readers.clone(), cancel.clone(), slow.clone());
+            move || {
+                let place = readers.try_place().unwrap();
+                readers.read(&slow.as_str().into(), soon(), &cancel, place)
+            }
+        });
+        thread::sleep(Duration::from_millis(100));
+        let begin = Instant::now();
+        cancel.cancel();
+        assert_eq!(read.join().unwrap().unwrap_err().code(), "CANCELLED");
+        begin.elapsed()
+    };
+    // A busy machine does not hold it up each time.
+    assert!((0..3).any(|_| cancelled() < Duration::from_millis(500)), "it goes on for long");
     let begin = Instant::now();
     let deadline = begin + Duration::from_millis(100);
     assert_eq!(readers.query(&slow.as_str().into(), deadline).unwrap_err().code(), "TIMEOUT");

@@ -69,11 +69,16 @@ async fn closed(tcp: &mut TcpStream) {
     soon("the server closes the connection", end).await;
 }
 
+/// For a server with an ordinary client, whose pings are too rare for a hasty one.
+fn hasty_but_for_silence() -> Limits {
+    Limits { silence: FAILED * 2, ..hasty() }
+}
+
 #[tokio::test]
 async fn garbage_changes_nothing() {
     for tls in [None, secret("s")] {
         let probe = probe();
-        let server = serve_with(tls.clone(), node("n1"), &probe, hasty()).await;
+        let server = serve_with(tls.clone(), node("n1"), &probe, hasty_but_for_silence()).await;
         let client = client(tls);
         let garbage: [&[u8]; 8] = [
             b"GET / HTTP/1.1\r\nHost: example\r\n\r\n",
@@ -316,7 +321,7 @@ async fn a_half_open_connection_is_noticed_by_the_client() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_never_reads_is_disconnected_and_blocks_nobody() {
     let probe = probe();
-    let server = serve_with(None, node("n1"), &probe, hasty()).await;
+    let server = serve_with(None, node("n1"), &probe, hasty_but_for_silence()).await;
     let client = client(None);
     let mut deaf = introduced(&server).await;
     // Far more than the sockets' buffers hold, so that responses must queue.

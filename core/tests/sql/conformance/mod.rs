@@ -2,7 +2,6 @@
 
 mod case_format;
 
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -11,6 +10,8 @@ use quorumlite::{
     Config, Consistency, Error, Node, ReadOptions, Rows, Session, SessionOptions, Statement,
     Transaction, Value, WriteOptions,
 };
+
+use crate::support::free_address;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -157,12 +158,7 @@ async fn clean_up(node: &Node, prefix: &str) -> Result<(), String> {
 }
 
 async fn open_cluster(directory: &Path) -> Vec<Node> {
-    // Bound all at once, so that the ports differ.
-    let reserved: Vec<_> =
-        (0..3).map(|_| TcpListener::bind("127.0.0.1:0").expect("a free port")).collect();
-    let addresses: Vec<_> =
-        reserved.iter().map(|l| l.local_addr().expect("bound").to_string()).collect();
-    drop(reserved);
+    let addresses: Vec<_> = (0..3).map(|_| free_address()).collect();
     let mut nodes = Vec::new();
     for (i, address) in addresses.iter().enumerate() {
         let id = format!("n{}", i + 1);

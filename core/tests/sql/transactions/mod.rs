@@ -11,7 +11,7 @@ use quorumlite::{
     Value, params,
 };
 
-use crate::support::{self, Cluster, equal_content, integer, query};
+use crate::support::{self, Cluster, equal_content, eventually, integer, query};
 
 async fn alone(schema: &[&str]) -> (tempfile::TempDir, Node) {
     let dir = tempfile::tempdir().unwrap();
@@ -65,7 +65,8 @@ async fn a_transaction_sees_its_own_writes_and_nobody_else_does_before_the_commi
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_that_is_rolled_back_or_dropped_leaves_nothing() {
     let (_dir, node) = alone(&["CREATE TABLE t(a)"]).await;
-    let before = node.status().unwrap().last_log_index;
+    // What Raft says of its log may lag behind an answer.
+    let before = node.status().unwrap().applied_index;
     for dropped in [false, true] {
         let transaction = begin(&node);
         write(&transaction, "INSERT INTO t VALUES (1)").await;
@@ -79,7 +80,7 @@ async fn a_transaction_that_is_rolled_back_or_dropped_leaves_nothing() {
     assert_eq!(read(&transaction, "SELECT count(*) FROM t").await, 0);
     assert_eq!(transaction.commit().await.unwrap(), before);
     assert_eq!(begin(&node).commit().await.unwrap(), 0);
-    assert_eq!(node.status().unwrap().last_log_index, before);
+    assert!(node.status().unwrap().last_log_index <= before);
     node.close().await.unwrap();
 }
 
@@ -132,8 +133,11 @@ async fn a_state_that_was_given_up_ends_the_statements_and_not_the_work() {
     // It waits for as long as it likes before its first statement.
     tokio::time::sleep(Duration::from_millis(200)).await;
     write(&transaction, "INSERT INTO t VALUES (1)").await;
-    tokio::time::sleep(Duration::from_millis(500)).await;
-    let error = transaction.query("SELECT * FROM t", ()).await.unwrap_err();
+    let error = eventually("its state is given up", || async {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        transaction.query("SELECT * FROM t", ()).await.err()
+    })
+    .await;
     assert_eq!((error.kind(), error.code()), (ErrorKind::Busy, "BUSY_TRANSACTION_TIME"));
     transaction.commit().await.unwrap();
     assert_eq!(integer(&node.query("SELECT a FROM t", ()).await.unwrap()), 1);
@@ -487,9 +491,14 @@ async fn a_callback_may_end_its_transaction_by_itself() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_statement_that_is_cancelled_before_it_runs_ends_its_transaction_too() {
     let (_dir, node) = alone(&["CREATE TABLE t(a)"]).await;
-    let transaction = begin(&node);
-    let insert = transaction.execute("INSERT INTO t VALUES (1)", ());
-    assert!(tokio::time::timeout(Duration::ZERO, insert).await.is_err());
+    // Another thread may have run it before this one looks again.
+    let transaction = eventually("a statement that is given up", || async {
+        let transaction = begin(&node);
+        let insert = transaction.execute("INSERT INTO t VALUES (1)", ());
+        let is_given_up = tokio::time::timeout(Duration::ZERO, insert).await.is_err();
+        is_given_up.then_some(transaction)
+    })
+    .await;
     assert_eq!(transaction.commit().await.unwrap_err().code(), "CANCELLED");
     node.close().await.unwrap();
 }
