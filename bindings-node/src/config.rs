@@ -5,6 +5,8 @@ use std::time::Duration;
 use napi_derive::napi;
 use quorumlite::{Config, Consistency, Error, Role, VoterPolicy};
 
+use crate::stores::{BackupsOptions, RestoreOptions};
+
 /// The options of `open`, described in `ts/types.ts`; `ts/arguments.ts` has checked their types.
 #[napi(object, object_to_js = false)]
 pub struct OpenOptions {
@@ -28,6 +30,8 @@ pub struct OpenOptions {
     pub max_log_bytes: Option<f64>,
     pub check_interval: Option<f64>,
     pub boot: Option<String>,
+    pub backups: Option<BackupsOptions>,
+    pub restore: Option<RestoreOptions>,
     pub bigint: Option<bool>,
 }
 
@@ -116,6 +120,12 @@ impl TryFrom<OpenOptions> for Config {
         }
         if let Some(file) = o.boot {
             config = config.boot(file);
+        }
+        if let Some(backups) = o.backups {
+            config = config.backups(backups.try_into()?);
+        }
+        if let Some(restore) = o.restore {
+            config = config.restore(restore.into());
         }
         config.validate()?;
         Ok(config)

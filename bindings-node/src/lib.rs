@@ -17,5 +17,6 @@ mod queue;
 mod relay;
 mod runtime;
 mod session;
+mod stores;
 mod stream;
 mod transaction;

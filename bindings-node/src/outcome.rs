@@ -218,6 +218,8 @@ pub(crate) fn status<'e>(env: &'e Env, s: &Status) -> Result<Object<'e>> {
     o.set("checkedIndex", s.checked_index as f64)?;
     set_or_null(&mut o, "divergence", s.divergence.as_deref())?;
     set_or_null(&mut o, "clockWarning", s.clock_warning.as_deref())?;
+    o.set("backupIndex", s.backup_index as f64)?;
+    set_or_null(&mut o, "backupError", s.backup_error.as_deref())?;
     o.set("version", s.version)?;
     o.set("sqliteVersion", s.sqlite_version)?;
     o.set("applyLevel", s.apply_level)?;

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { open } from "quorumlite";
 import { directory, standalone } from "./support.mjs";
@@ -40,4 +41,31 @@ test("a file replaces all that was there", async (t) => {
   assert.deepEqual(await node.query("SELECT a FROM t"), [{ a: "x" }]);
   await assert.rejects(node.load(`${path}.none`), { kind: "Config", code: "CONFIG_LOAD" });
   await assert.rejects(node.load(path, { signal: AbortSignal.abort() }), { name: "AbortError" });
+});
+
+test("automatic backups bring back a chosen moment", { timeout: 60_000 }, async (t) => {
+  const store = { url: pathToFileURL(directory(t)), key: "a key that nobody guesses" };
+  const node = await standalone(t, { backups: { ...store, continuousMs: 20, keep: 2 } });
+  const backedUp = async () => {
+    while (node.status().backupIndex < node.status().appliedIndex) await sleep(10, 0, { signal: t.signal });
+  };
+  await node.execute("CREATE TABLE t(a)");
+  await backedUp();
+  await node.execute("INSERT INTO t VALUES ('x')");
+  const [toIndex, toTime] = [node.status().appliedIndex, new Date()];
+  while (Date.now() <= toTime.getTime()) await sleep(1);
+  await node.execute("DELETE FROM t");
+  await backedUp();
+  assert.equal(node.status().backupError, null);
+  for (const [goal, rows] of [[{}, 0], [{ toIndex }, 1], [{ toTime }, 1]]) {
+    const again = await open(":memory:", { restore: { ...store, ...goal } });
+    assert.equal((await again.query("SELECT a FROM t")).length, rows);
+    await again.close();
+  }
+  await node.close();
+  const restore = (more) => open(":memory:", { restore: { url: store.url, ...more } });
+  await assert.rejects(restore({}), { kind: "Config", code: "CONFIG_BACKUP_KEY" });
+  await assert.rejects(restore({ options: { region: "x" } }), { code: "CONFIG_STORE" });
+  await assert.rejects(restore({ toTime: "yesterday" }), TypeError);
+  await assert.rejects(restore({ totime: new Date() }), TypeError);
 });

@@ -291,6 +291,59 @@ export function signal(v: unknown): AbortSignal | undefined {
   return s;
 }
 
+function withoutUndefined(o: object): object {
+  return Object.fromEntries(Object.entries(o).filter(([, option]) => option !== undefined));
+}
+
+function texts(v: unknown, name: string): object {
+  if (typeof v !== "object" || v === null || Symbol.iterator in v) {
+    throw new TypeError(`${name} must be an object of strings, not ${describe(v)}`);
+  }
+  return Object.fromEntries(Object.entries(v).map(([k, it]) => [k, text(it, `${name}.${k}`)]));
+}
+
+function date(v: unknown, name: string): number {
+  if (!types.isDate(v) || Number.isNaN(v.getTime())) {
+    throw new TypeError(`${name} must be a valid Date, not ${describe(v)}`);
+  }
+  return v.getTime();
+}
+
+const STORE = ["url", "options", "key"] as const;
+
+function store(o: Partial<Record<(typeof STORE)[number], unknown>>): object {
+  return {
+    url: o.url instanceof URL ? o.url.href : text(o.url, "url"),
+    options: optional(o.options, "options", texts),
+    key: optional(o.key, "key", text),
+  };
+}
+
+function backups(v: unknown, name: string): object {
+  const more = ["intervalMs", "continuousMs", "keep", "onlyIfChanged", "timestamped", "compress"] as const;
+  const o = options(v, name, [...STORE, ...more]);
+  return withoutUndefined({
+    ...store(o),
+    interval: duration(o.intervalMs, "intervalMs"),
+    continuous: duration(o.continuousMs, "continuousMs"),
+    keep: optional(o.keep, "keep", count),
+    onlyIfChanged: optional(o.onlyIfChanged, "onlyIfChanged", boolean),
+    timestamped: optional(o.timestamped, "timestamped", boolean),
+    compress: optional(o.compress, "compress", boolean),
+  });
+}
+
+function restore(v: unknown, name: string): object {
+  const o = options(v, name, [...STORE, "toIndex", "toTime", "cluster", "orEmpty"]);
+  return withoutUndefined({
+    ...store(o),
+    toIndex: optional(o.toIndex, "toIndex", logIndex),
+    toTime: optional(o.toTime, "toTime", date),
+    cluster: optional(o.cluster, "cluster", text),
+    orEmpty: optional(o.orEmpty, "orEmpty", boolean),
+  });
+}
+
 const OPEN_OPTIONS = [
   "nodeId",
   "listen",
@@ -311,6 +364,8 @@ const OPEN_OPTIONS = [
   "maxLogBytes",
   "checkIntervalMs",
   "boot",
+  "backups",
+  "restore",
   "bigint",
   "signal",
 ] as const;
@@ -347,6 +402,8 @@ export function openOptions(
     maxLogBytes: optional(o.maxLogBytes, "maxLogBytes", bytes),
     checkInterval: duration(o.checkIntervalMs, "checkIntervalMs"),
     boot: optional(o.boot, "boot", path),
+    backups: optional(o.backups, "backups", backups),
+    restore: optional(o.restore, "restore", restore),
     bigint: optional(o.bigint, "bigint", boolean),
   };
   const present = Object.entries(given).filter(([, option]) => option !== undefined);

@@ -11,4 +11,5 @@ export { RowStream } from "./stream.js";
 export { Transaction } from "./transaction.js";
 export { real } from "./arguments.js";
 export { AbortError, type ErrorKind, QuorumliteError } from "./errors.js";
+export type * from "./stores.js";
 export type * from "./types.js";

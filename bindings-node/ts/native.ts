@@ -67,6 +67,8 @@ export interface NativeOpenOptions {
   maxLogBytes?: number;
   checkInterval?: number;
   boot?: string;
+  backups?: object;
+  restore?: object;
   bigint?: boolean;
 }
 

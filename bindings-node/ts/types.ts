@@ -2,6 +2,8 @@
 
 /// <reference lib="esnext.disposable" preserve="true" />
 
+import type { Backups, Restore } from "./stores.js";
+
 /** How fresh the answer of a read must be. */
 export type Consistency = "none" | "session" | "weak" | "linearizable" | "strong";
 
@@ -214,6 +216,10 @@ export interface Status {
   divergence: string | null;
   /** That clocks of members, or the time of the last command and this clock, are far apart. */
   clockWarning: string | null;
+  /** The log index up to which automatic backups can be restored, as seen while this node led. */
+  backupIndex: number;
+  /** Why they fail, while this node leads and they do. */
+  backupError: string | null;
   /** The version of Quorumlite. */
   version: string;
   /** The version of SQLite in it. */
@@ -262,6 +268,8 @@ export type EventKind =
   | "diverged"
   | "snapshot_begun"
   | "snapshot_installed"
+  | "backup_made"
+  | "backup_failed"
   | "missed";
 
 /** Something that has happened on a node or in its cluster. */
@@ -429,6 +437,13 @@ export interface OpenOptions {
    * cluster, whose other members join this node. A directory that has a database already stays as it is.
    */
   boot?: string | URL | undefined;
+  /**
+   * Has the cluster backed up to an object store or a folder while this node leads: give it to every voter.
+   * `Status.backupError` and events say what fails.
+   */
+  backups?: Backups | undefined;
+  /** Backups with whose content an empty directory begins, as with `boot`. */
+  restore?: Restore | undefined;
   /** Give every INTEGER as a `bigint`, also one that a `number` could hold. */
   bigint?: boolean | undefined;
   /** Gives up opening; what was begun is closed again. */

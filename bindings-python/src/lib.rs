@@ -18,6 +18,7 @@ mod relay;
 mod rows;
 mod session;
 mod signals;
+mod stores;
 mod stream;
 mod transaction;
 mod tuples;

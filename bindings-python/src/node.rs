@@ -86,7 +86,8 @@ impl Drop for Handle {
 /// Starts to open a node.
 #[pyfunction]
 #[pyo3(signature = (dir, node_id, listen, advertise, join, peers, secret, ca, cert, key, insecure, announce,
-                    role, failure_domain, voters, timeout, consistency, max_log_bytes, check_interval, boot))]
+                    role, failure_domain, voters, timeout, consistency, max_log_bytes, check_interval, boot,
+                    backups, restore))]
 #[expect(clippy::too_many_arguments, reason = "one for each option, named by the Python front")]
 pub(crate) fn open(
     py: Python<'_>,
@@ -110,6 +111,8 @@ pub(crate) fn open(
     max_log_bytes: Any<'_, '_>,
     check_interval: Any<'_, '_>,
     boot: Any<'_, '_>,
+    backups: Any<'_, '_>,
+    restore: Any<'_, '_>,
 ) -> PyResult<Operation> {
     let process = Process::current();
     let _call = Call::begin(process).map_err(|f| f.into_py(py))?;
@@ -167,6 +170,12 @@ pub(crate) fn open(
     }
     if let Some(file) = convert::optional_path("boot", boot)? {
         config = config.boot(file);
+    }
+    if let Some(backups) = crate::stores::backups(backups)? {
+        config = config.backups(backups);
+    }
+    if let Some(restore) = crate::stores::restore(restore)? {
+        config = config.restore(restore);
     }
     config.validate().map_err(|e| to_py(py, e))?;
     // Given up, it lets go of directory and port.
@@ -585,6 +594,8 @@ impl NativeNode {
         d.set_item("divergence", s.divergence)?;
         d.set_item("last_refusal", s.last_refusal)?;
         d.set_item("clock_warning", s.clock_warning)?;
+        d.set_item("backup_index", s.backup_index)?;
+        d.set_item("backup_error", s.backup_error)?;
         d.set_item("version", s.version)?;
         d.set_item("sqlite_version", s.sqlite_version)?;
         d.set_item("apply_level", s.apply_level)?;

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use quorumlite::Error;
 
+use crate::stores::{Backups, Restore};
+
 /// What a node does in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, uniffi::Enum)]
 pub enum Role {
@@ -120,6 +122,12 @@ pub struct Config {
     /// An SQLite file with whose content an empty directory begins.
     #[uniffi(default = None)]
     pub boot: Option<String>,
+    /// Where and how the cluster is backed up while this node leads.
+    #[uniffi(default = None)]
+    pub backups: Option<Backups>,
+    /// Backups with whose content an empty directory begins.
+    #[uniffi(default = None)]
+    pub restore: Option<Restore>,
 }
 
 /// The options of `query` and `query_stream`. Durations are in seconds.
@@ -204,6 +212,12 @@ impl TryFrom<Config> for quorumlite::Config {
         }
         if let Some(file) = c.boot {
             config = config.boot(file);
+        }
+        if let Some(backups) = c.backups {
+            config = config.backups(backups.try_into()?);
+        }
+        if let Some(restore) = c.restore {
+            config = config.restore(restore.into());
         }
         config.validate()?;
         Ok(config)

@@ -14,6 +14,7 @@ mod queue;
 mod runtime;
 mod session;
 mod status;
+mod stores;
 mod stream;
 mod transaction;
 mod value;
@@ -33,6 +34,7 @@ pub use queue::NativeQueuedWrite;
 pub use runtime::{close_all, open_nodes};
 pub use session::{ColumnInfo, NativeSession, ScriptSummary, SessionOptions, StatementInfo};
 pub use status::{ContentHash, Halted, Member, SnapshotProgress, Status};
+pub use stores::{Backups, Restore};
 pub use stream::NativeStream;
 pub use transaction::{
     NativeAttempts, NativeTransaction, NativeTransactionResult, TransactionMode, TransactionOptions,

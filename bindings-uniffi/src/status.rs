@@ -91,6 +91,10 @@ pub struct Status {
     pub divergence: Option<String>,
     /// That clocks of members, or the time of the last command and this clock, are far apart.
     pub clock_warning: Option<String>,
+    /// The log index up to which automatic backups can be restored, as seen while this node led.
+    pub backup_index: u64,
+    /// Why they fail, while this node leads and they do.
+    pub backup_error: Option<String>,
     /// The version of Quorumlite.
     pub version: String,
     /// The version of SQLite in it.
@@ -137,6 +141,8 @@ impl From<quorumlite::Status> for Status {
             checked_index: s.checked_index,
             divergence: s.divergence,
             clock_warning: s.clock_warning,
+            backup_index: s.backup_index,
+            backup_error: s.backup_error,
             version: s.version.to_owned(),
             sqlite_version: s.sqlite_version.to_owned(),
             apply_level: s.apply_level,

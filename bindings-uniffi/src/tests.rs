@@ -55,6 +55,8 @@ fn config(dir: &std::path::Path) -> Config {
         max_log_bytes: None,
         check_interval: None,
         boot: None,
+        backups: None,
+        restore: None,
     }
 }
 

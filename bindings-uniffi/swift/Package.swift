@@ -16,12 +16,13 @@ let native: Target =
 
 let linking: [LinkerSetting] =
     hasFramework
-    ? []
+    ? [.linkedFramework("Security")]
     : [
         .unsafeFlags(["-L\(Context.packageDirectory)/Generated/lib"]),
         .linkedLibrary("quorumlite_uniffi"),
         .linkedLibrary("m", .when(platforms: [.linux])),
         .linkedLibrary("dl", .when(platforms: [.linux])),
+        .linkedFramework("Security", .when(platforms: [.macOS, .iOS])),
     ]
 
 let package = Package(

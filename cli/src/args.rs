@@ -53,6 +53,16 @@ Examples:
   quorumlite load --replace data/app old.db
   sqlite3 old.db .dump | quorumlite load data/app -")]
     Load(LoadArgs),
+    /// Make a data directory out of automatic backups, or list them.
+    ///
+    /// It is the first node of a new cluster, or a standalone database. Credentials are taken from the environment, as is
+    /// the key: QUORUMLITE_BACKUP_KEY. See docs/backups.md.
+    #[command(after_help = "\
+Examples:
+  quorumlite restore s3://bucket/app
+  quorumlite restore s3://bucket/app data/n1
+  quorumlite restore s3://bucket/app data/n1 --to-time 2027-03-01T12:00:00Z")]
+    Restore(crate::stores::RestoreArgs),
     /// Open the node, and say how it is.
     #[command(after_help = "Example:\n  quorumlite status --json data/app")]
     Status(NodeArgs),

@@ -13,6 +13,7 @@ mod recover;
 mod run;
 mod serve;
 mod shell;
+mod stores;
 
 use std::io::Write;
 
@@ -43,6 +44,7 @@ fn carry_out(cli: Cli) -> Result<(), Failure> {
         Command::Backup(backup) => data::backup(backup, json),
         Command::Dump(dump) => data::dump(dump),
         Command::Load(load) => data::load(load, json),
+        Command::Restore(restore) => stores::restore(restore, json),
         Command::Status(status) => overview::status(status, json),
         Command::Members(members) => overview::members(members, json),
         Command::Check { dir } => check::check(&dir, json),

@@ -65,6 +65,8 @@ pub struct NodeOptions {
     /// How long opening and each statement may take.
     #[arg(long, value_name = "SECONDS", value_parser = seconds, hide_short_help = true)]
     pub timeout: Option<Duration>,
+    #[command(flatten)]
+    pub stores: crate::stores::StoreOptions,
 }
 
 impl NodeOptions {
@@ -109,7 +111,7 @@ impl NodeOptions {
         if let Some(timeout) = self.timeout {
             config = config.timeout(timeout);
         }
-        Ok(config)
+        self.stores.add_to(config)
     }
 
     fn secret(&self) -> Result<Option<String>> {
@@ -126,7 +128,7 @@ impl NodeOptions {
     }
 }
 
-fn seconds(text: &str) -> Result<Duration, String> {
+pub fn seconds(text: &str) -> Result<Duration, String> {
     let seconds = text.parse().ok().and_then(|s| Duration::try_from_secs_f64(s).ok());
     seconds.ok_or_else(|| "a number of seconds is needed, such as 2.5".to_string())
 }

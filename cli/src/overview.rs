@@ -50,7 +50,8 @@ pub fn write_status(status: &Status, json: bool, out: &mut dyn Write) -> Result<
     line("applied", &format!("index {}", status.applied_index))?;
     line("version", &format!("{}, SQLite {}", status.version, status.sqlite_version))?;
     let halted = status.halted.as_ref().map(|halted| &halted.reason);
-    let warnings = [&status.not_serving, &status.divergence, &status.clock_warning];
+    let warnings =
+        [&status.not_serving, &status.divergence, &status.clock_warning, &status.backup_error];
     for warning in warnings.into_iter().flatten().chain(halted) {
         line("warning", warning)?;
     }
@@ -106,6 +107,8 @@ fn status_json(status: &Status) -> Value {
         "divergence": status.divergence,
         "last_refusal": status.last_refusal,
         "clock_warning": status.clock_warning,
+        "backup_index": status.backup_index,
+        "backup_error": status.backup_error,
         "version": status.version,
         "sqlite_version": status.sqlite_version,
         "apply_level": status.apply_level,

@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::archive::{Backups, Restore};
 use crate::error::{Error, Result};
 use crate::host;
 use crate::host::memory_folder::MemoryFolder;
@@ -134,6 +135,8 @@ impl std::fmt::Debug for Security {
 pub struct Config {
     pub(crate) dir: PathBuf,
     pub(crate) boot: Option<PathBuf>,
+    pub(crate) backups: Option<Backups>,
+    pub(crate) restore: Option<Restore>,
     pub(crate) node_id: Option<String>,
     pub(crate) listen: Option<String>,
     pub(crate) advertise: Option<String>,
@@ -171,6 +174,8 @@ impl Config {
         Config {
             dir: if MemoryFolder::is_named(&dir) { dir } else { host::absolute(dir) },
             boot: None,
+            backups: None,
+            restore: None,
             node_id: None,
             listen: None,
             advertise: None,
@@ -218,6 +223,23 @@ impl Config {
     /// nobody write to it meanwhile.
     pub fn boot(mut self, file: impl Into<PathBuf>) -> Self {
         self.boot = Some(host::absolute(file.into()));
+        self
+    }
+
+    /// Has the cluster backed up to an object store or a folder while this node leads: give it to every voter. The whole
+    /// database goes there from time to time, and the log after it all the time. Nothing waits for that; what fails is told
+    /// by [`Status::backup_error`](crate::Status::backup_error) and as an event, and is tried again. Needs cargo's feature
+    /// `object-store`, on by default.
+    pub fn backups(mut self, backups: Backups) -> Self {
+        self.backups = Some(backups.anchored());
+        self
+    }
+
+    /// Backups with whose content an empty directory begins: a standalone database, or a new cluster, whose other members
+    /// join this node. A directory that has a database already stays as it is, and the store is not asked; so the option
+    /// may be left in place. The time that it takes does not count for [`timeout`](Config::timeout).
+    pub fn restore(mut self, restore: Restore) -> Self {
+        self.restore = Some(restore.anchored());
         self
     }
 
@@ -452,6 +474,16 @@ impl Config {
                 "CONFIG_BOOT",
                 "boot is for the first node of a new cluster, alone: leave out join, peers and role, and let the \
                  others join it",
+            ));
+        }
+        self.backups.iter().try_for_each(Backups::validate)?;
+        self.restore.iter().try_for_each(Restore::validate)?;
+        let is_first = self.join.is_empty() && self.peers.is_empty() && self.role == Role::Voter;
+        if self.restore.is_some() && (self.boot.is_some() || !is_first) {
+            return Err(Error::config(
+                "CONFIG_RESTORE",
+                "restore is for the first node of a new cluster, alone: leave out boot, join, peers and role, and let \
+                 the others join it",
             ));
         }
         if let Some(count) = self.voters {

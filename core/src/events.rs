@@ -45,6 +45,10 @@ pub enum EventKind {
     SnapshotBegun,
     /// It has put the copy in the place of what it had.
     SnapshotInstalled,
+    /// This node has put a full backup into the store: see [`Config::backups`](crate::Config::backups).
+    BackupMade,
+    /// It could not, or could not send the log there. It tries again.
+    BackupFailed,
     /// This stream was not read for too long, and has lost its oldest events.
     Missed,
 }
@@ -66,6 +70,8 @@ impl EventKind {
             EventKind::Diverged => "diverged",
             EventKind::SnapshotBegun => "snapshot_begun",
             EventKind::SnapshotInstalled => "snapshot_installed",
+            EventKind::BackupMade => "backup_made",
+            EventKind::BackupFailed => "backup_failed",
             EventKind::Missed => "missed",
         }
     }
@@ -87,7 +93,7 @@ pub struct Event {
     pub node_id: Option<String>,
     /// The Raft term in which a node leads.
     pub term: Option<u64>,
-    /// The log index of the command that is halted or was taken back.
+    /// The log index of the command that is halted or was taken back, or of a backup.
     pub index: Option<u64>,
     /// How many events were lost, where the kind is [`EventKind::Missed`].
     pub missed: u64,

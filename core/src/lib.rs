@@ -53,6 +53,7 @@ compile_error!(
      indexes are written at other rows), so the replicas of a cluster would differ"
 );
 
+mod archive;
 mod backup;
 mod boxed;
 mod callbacks;
@@ -110,6 +111,7 @@ mod value;
 mod voter_policy;
 mod write_queue;
 
+pub use archive::{Backups, Restore, Restored, StoredBackup};
 pub use backup::{BackupFormat, BackupOptions, BackupSummary, LoadOptions};
 pub use callbacks::{Action, Aggregate, Authorization, Callbacks};
 pub use cancel::Cancel;

@@ -7,6 +7,15 @@ use crate::node::Node;
 use crate::status::{Member, Status};
 
 impl Node {
+    /// What [`Config::restore`](crate::Config::restore) has filled the directory with when this node was opened. None
+    /// where it had a database already, or began with an SQLite file or with nothing.
+    ///
+    /// # Errors
+    /// `Closed`.
+    pub fn restored(&self) -> Result<Option<crate::Restored>> {
+        Ok(self.core()?.restored.clone())
+    }
+
     /// What this node knows about itself and its cluster. Never waits: neither for another node nor for a disk.
     ///
     /// # Errors

@@ -58,6 +58,11 @@ pub struct Status {
     /// That this node's clock and those of the members, or the time of the last command, are more than
     /// ten minutes apart, where they are. See [`Node::reset_clock`](crate::Node::reset_clock).
     pub clock_warning: Option<String>,
+    /// The log index up to which the automatic backups can be restored, as this node saw last while it led; 0 where it
+    /// never did. See [`Config::backups`](crate::Config::backups).
+    pub backup_index: u64,
+    /// Why they fail, while this node leads and they do: the code of the error, and its message.
+    pub backup_error: Option<String>,
     /// The version of Quorumlite.
     pub version: &'static str,
     /// The version of SQLite in it.

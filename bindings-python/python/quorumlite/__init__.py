@@ -46,6 +46,7 @@ from ._logging import start_logging
 from ._node import EventStream, Node, QueuedWrite, open
 from ._quorumlite import Result, Row, Rows, TransactionResult, __version__
 from ._session import ColumnInfo, ScriptSummary, Session, StatementInfo
+from ._stores import Backups, Restore
 from ._stream import RowStream
 from ._transaction import Transaction
 from ._types import (
@@ -69,6 +70,7 @@ from ._types import (
 __all__ = [
     "BackupFormat",
     "BackupSummary",
+    "Backups",
     "BusyError",
     "CheckReport",
     "ClosedError",
@@ -98,6 +100,7 @@ __all__ = [
     "ProgrammingError",
     "QueuedWrite",
     "Recovery",
+    "Restore",
     "Result",
     "Role",
     "Row",

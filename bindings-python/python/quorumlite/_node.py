@@ -12,6 +12,7 @@ from . import _exit, _quorumlite
 from ._errors import ConflictError
 from ._fastapi import introduce_rows
 from ._session import ScriptSummary, Session
+from ._stores import Backups, Restore
 from ._stream import RowStream
 from ._transaction import Transaction
 from ._types import (
@@ -69,6 +70,8 @@ def open(
     max_log_bytes: int | None = None,
     check_interval: float | None = None,
     boot: Path | None = None,
+    backups: Backups | None = None,
+    restore: Restore | None = None,
 ) -> Node:
     """Open a node in the data directory ``dir``, which is created if it does not exist.
 
@@ -114,6 +117,9 @@ def open(
         boot: An SQLite file, such as a backup, with whose content an empty directory begins: a
             standalone database, or a new cluster, whose other members join this node. A directory
             that has a database already stays as it is.
+        backups: Has the cluster backed up to an object store or a folder while this node leads:
+            give it to every voter. ``Status.backup_error`` and events say what fails.
+        restore: Backups with whose content an empty directory begins, as with ``boot``.
 
     Raises:
         ConfigError: An option is wrong, or options contradict each other.
@@ -142,6 +148,8 @@ def open(
         max_log_bytes,
         check_interval,
         boot,
+        backups,
+        restore,
     )
     return Node._of(operation.wait(), os.fspath(dir))
 

@@ -79,6 +79,8 @@ class _StatusFields(TypedDict):
     divergence: str | None
     last_refusal: str | None
     clock_warning: str | None
+    backup_index: int
+    backup_error: str | None
     version: str
     sqlite_version: str
     apply_level: int
@@ -321,6 +323,8 @@ def open(
     max_log_bytes: object,
     check_interval: object,
     boot: object,
+    backups: object,
+    restore: object,
 ) -> Operation[NativeNode]: ...
 def check(dir: object) -> tuple[_CheckFields, list[_MemberFields], list[_FindingFields]]: ...
 def recover_lost_quorum(dir: object) -> _RecoveryFields: ...

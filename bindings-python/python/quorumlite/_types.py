@@ -112,6 +112,10 @@ class Status(Record):
     """Why the last peer that was turned away at this node's port was turned away."""
     clock_warning: str | None
     """That clocks of members, or the time of the last command and this clock, are far apart."""
+    backup_index: int
+    """The log index up to which automatic backups can be restored, as seen while this node led."""
+    backup_error: str | None
+    """Why they fail, while this node leads and they do."""
     version: str
     """The version of Quorumlite."""
     sqlite_version: str
@@ -161,7 +165,8 @@ class Event(Record):
     kind: str
     """``leader_changed``, ``member_joined``, ``member_removed``, ``member_changed``,
     ``peer_unreachable``, ``peer_reachable``, ``stopped``, ``halted``, ``resumed``,
-    ``command_voided``, ``diverged``, ``snapshot_begun``, ``snapshot_installed`` or ``missed``."""
+    ``command_voided``, ``diverged``, ``snapshot_begun``, ``snapshot_installed``, ``backup_made``,
+    ``backup_failed`` or ``missed``."""
     node_id: str | None
     """The node that it is about."""
     term: int | None

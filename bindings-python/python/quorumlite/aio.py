@@ -32,6 +32,7 @@ from ._fastapi import introduce_rows
 from ._node import _describe
 from ._request import Request
 from ._session import ScriptSummary
+from ._stores import Backups, Restore
 from ._stream import _BATCH
 from ._tasks import settle
 from ._types import (
@@ -150,6 +151,8 @@ def open(
     max_log_bytes: int | None = None,
     check_interval: float | None = None,
     boot: Path | None = None,
+    backups: Backups | None = None,
+    restore: Restore | None = None,
 ) -> Request[AsyncNode]:
     """Open a node; see ``quorumlite.open`` for the options and the warnings.
 
@@ -176,6 +179,8 @@ def open(
         max_log_bytes,
         check_interval,
         boot,
+        backups,
+        restore,
     )
 
     async def opened() -> AsyncNode:

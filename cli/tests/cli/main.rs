@@ -1,6 +1,7 @@
 //! The tool as its users run it: the real program, with pipes, a terminal and signals.
 
 mod commands;
+mod restore;
 mod serve;
 mod shell;
 mod terminal;

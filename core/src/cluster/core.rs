@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::directory::{DataDirectory, hex};
 use super::entry::boot::{LOADING, boot};
+use super::entry::restore::restore;
 use super::identity::{Identity, load_identity};
 use super::membership::removal::{self, Removal};
 use super::membership::{levels, voter_keeper};
@@ -15,10 +16,12 @@ use super::routing::peers_reads::PeersReads;
 use super::routing::router::Router;
 use super::routing::turns::Turns;
 use super::routing::write_identity::Identities;
+use super::upkeep::backups::{self, Backing};
 use super::upkeep::observer::{self, Observed};
 use super::upkeep::peers::{self, Peers};
 use super::upkeep::replica_check::{self, ReplicaCheck};
 use super::upkeep::{runaway, status};
+use crate::archive::Restored;
 use crate::config::{Config, split_address};
 use crate::consensus::{Consensus, ReadBarrier};
 use crate::error::{Error, Result};
@@ -45,6 +48,9 @@ pub(crate) struct ClusterCore {
     /// The addresses in `peers`.
     pub(super) founders: Vec<String>,
     pub(crate) replica_check: ReplicaCheck,
+    pub(super) backing: Backing,
+    /// What the directory was filled with when it was opened.
+    pub(crate) restored: Option<Restored>,
     pub(super) peers_reads: Arc<PeersReads>,
     pub(super) peers: Peers,
     pub(super) events: Events,
@@ -79,15 +85,19 @@ impl ClusterCore {
         abandoned: impl Future<Output = ()>,
     ) -> Result<Arc<ClusterCore>> {
         let begun = Instant::now();
+        let backups = backups::prepare(config.backups.as_ref()).await?;
         let given = config.clone();
         let directory = blocking::run(move || {
             let directory = DataDirectory::open(&given.dir)?;
             boot(&directory, &given).map(|()| directory)
         });
         let directory = directory.await.map_err(|e| Error::closed().with_source(e))??;
-        // A large file takes its time.
-        let deadline = if config.boot.is_some() { deadline + begun.elapsed() } else { deadline };
         let directory = Arc::new(directory);
+        let mut abandoned = std::pin::pin!(abandoned);
+        let restored = restore(&directory, config, abandoned.as_mut()).await?;
+        // A large file takes its time.
+        let is_filled = config.boot.is_some() || config.restore.is_some();
+        let deadline = if is_filled { deadline + begun.elapsed() } else { deadline };
         let identities = Identities::new()?;
         let identity = Arc::new(load_identity(config, &directory, identities.instance())?);
         let tls = Tls::from_config(&config.security)?;
@@ -156,6 +166,8 @@ impl ClusterCore {
                 address,
                 founders: config.peers.clone(),
                 replica_check: ReplicaCheck::default(),
+                backing: Backing::default(),
+                restored,
                 peers_reads: Arc::default(),
                 peers: Peers::default(),
                 events,
@@ -199,6 +211,7 @@ impl ClusterCore {
                     }
                     observer::start(&core);
                     status::start(&core);
+                    backups::start(&core, backups);
                 });
                 Ok(core)
             }
@@ -311,6 +324,7 @@ impl ClusterCore {
             return;
         }
         self.announcement.lock().take();
+        self.backing.stop().await;
         self.consensus.hand_over().await;
         self.record_end().await;
         self.peers_reads.close();

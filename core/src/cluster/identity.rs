@@ -287,7 +287,7 @@ pub(super) fn load_identity(
             return Err(Error::config(
                 "CONFIG_BOOT",
                 format!(
-                    "loading a file into {} was interrupted: open it with boot again, or remove it",
+                    "loading a file into {} was interrupted: open it with boot or restore again, or remove it",
                     directory.path().display()
                 ),
             ));

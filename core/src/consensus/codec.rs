@@ -266,7 +266,7 @@ pub(crate) fn load_step_to_proto(step: &LoadStep) -> proto::LoadEntry {
         LoadAct::Install { pieces } => Act::Install(proto::LoadEnd { pieces: *pieces }),
         LoadAct::Abandon => Act::Abandon(proto::LoadAbandoned {}),
     };
-    proto::LoadEntry { load: step.load, act: Some(act) }
+    proto::LoadEntry { load: step.load, act: Some(act), timestamp_us: 0 }
 }
 
 /// Checks also what a replica could not carry out: once it is in the log, every node has to.
@@ -296,6 +296,18 @@ pub(crate) fn installs(data: &EntryData) -> bool {
     let step = || decode::<proto::LoadEntry>(data.0.slice(1..), "a step of a load").ok()?.act;
     data.0.first() == Some(&ENTRY_LOAD)
         && matches!(step(), Some(proto::load_entry::Act::Install(_)))
+}
+
+/// When the entry with this body was proposed, if it is of a kind that says so.
+pub(super) fn time_of(body: &Bytes) -> Option<i64> {
+    match *body.first()? {
+        ENTRY_LOAD => Some(proto::LoadEntry::decode(body.slice(1..)).ok()?.timestamp_us),
+        // Both begin with the same field, and the commands are passed over.
+        kind if kind == ENTRY_CLOCK || COMMANDS.contains(&kind) => {
+            Some(proto::ClockEntry::decode(body.slice(1..)).ok()?.timestamp_us)
+        }
+        _ => None,
+    }
 }
 
 /// What an entry says that is nothing to Raft.

@@ -129,7 +129,9 @@ impl Consensus {
     /// # Errors
     /// What every replica answers: `Conflict` (`LOAD_SUPERSEDED`), `Config` (`CONFIG_LOAD`).
     pub(crate) async fn load(&self, step: &LoadStep) -> Result<u64> {
-        let entry = codec::load_to_entry(&codec::load_step_to_proto(step));
+        let mut entry = codec::load_step_to_proto(step);
+        entry.timestamp_us = self.clock.stamp_us(self.database.applied().timestamp_us);
+        let entry = codec::load_to_entry(&entry);
         let response = self.raft.client_write(entry).await.map_err(|e| self.write_error(e))?;
         match response.data.into_iter().next() {
             Some(result) => result.map(|_| response.log_id.index),

@@ -2,6 +2,8 @@
 //! behind a durable barrier, following the members' addresses, stopping Raft when storage failed.
 
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
@@ -21,10 +23,14 @@ use crate::transport::Client;
 /// A node at rest looks so often whether its files are still there.
 const REST: Duration = Duration::from_secs(5);
 
+/// For what is not backed up yet the log may grow to so many times its bound.
+const FOR_BACKUPS: u64 = 8;
+
 /// The background task of one node.
 pub(crate) struct Maintenance {
     stop: watch::Sender<bool>,
     task: Mutex<Option<JoinHandle<()>>>,
+    keep_from: Arc<AtomicU64>,
 }
 
 /// What the task works with.
@@ -43,8 +49,14 @@ pub(super) struct MaintenanceTask {
 impl Maintenance {
     pub(super) fn start(task: MaintenanceTask) -> Maintenance {
         let (stop, stopped) = watch::channel(false);
-        let running = tokio::spawn(task.run(stopped).in_current_span());
-        Maintenance { stop, task: Mutex::new(Some(running)) }
+        let keep_from = Arc::new(AtomicU64::new(u64::MAX));
+        let running = tokio::spawn(task.run(stopped, keep_from.clone()).in_current_span());
+        Maintenance { stop, task: Mutex::new(Some(running)), keep_from }
+    }
+
+    /// Backups still need the log from this index on.
+    pub(super) fn keep_from(&self, index: u64) {
+        self.keep_from.store(index, Ordering::Relaxed);
     }
 
     /// Stops the task and waits for it.
@@ -60,7 +72,7 @@ impl Maintenance {
 }
 
 impl MaintenanceTask {
-    async fn run(mut self, mut stop: watch::Receiver<bool>) {
+    async fn run(mut self, mut stop: watch::Receiver<bool>, keep_from: Arc<AtomicU64>) {
         // Not all metrics: those change several times with every write.
         let mut metrics = self.raft.server_metrics();
         let mut checkpoints = CheckpointPolicy::default();
@@ -96,7 +108,7 @@ impl MaintenanceTask {
                     }
                     self.applied.mark_unchanged();
                     let due = checkpoints.checkpoint(&self.database).await;
-                    self.purge().await;
+                    self.purge(keep_from.load(Ordering::Relaxed)).await;
                     at_rest = checkpoints.nothing_left;
                     let due = if at_rest { REST } else { due };
                     look = tokio::time::Instant::now() + due;
@@ -117,11 +129,13 @@ impl MaintenanceTask {
 
     /// Purges the log once it is too large, or lacks a file: first the state machine makes what it has applied
     /// durable, then everything before that may go, except for what lagging followers may need.
-    async fn purge(&self) {
+    async fn purge(&self, for_backups: u64) {
         // A later build may not know any more what entries of an earlier level mean.
         let mut upto = self.database.last_of_other_levels();
         if self.log.size_bytes() > self.max_log_bytes {
             let keep_from = self.log.index_to_keep(self.max_log_bytes / 2);
+            let has_room = self.log.size_bytes() / FOR_BACKUPS <= self.max_log_bytes;
+            let keep_from = if has_room { keep_from.min(Some(for_backups)) } else { keep_from };
             upto = upto.max(keep_from.map_or(0, |index| index.saturating_sub(1)));
         }
         // Who tidies up old files called *.log takes nothing away that the database does not hold.

@@ -591,7 +591,7 @@ fn commands(batch: codec::Batch) -> EntryKind {
 }
 
 /// As [`ApplyLoop::decode`], from the bytes of the entry.
-fn decode(entry: types::Entry) -> Result<(sqlite::Entry, bool)> {
+pub(super) fn decode(entry: types::Entry) -> Result<(sqlite::Entry, bool)> {
     let position = position(&entry);
     let mut check = false;
     let kind = match entry.payload {

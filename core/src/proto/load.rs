@@ -10,6 +10,9 @@ pub(crate) struct LoadEntry {
     pub load: u64,
     #[prost(oneof = "load_entry::Act", tags = "2, 3, 4")]
     pub act: Option<load_entry::Act>,
+    /// The leader's clock, microseconds since 1970. Only a restore to a time looks at it.
+    #[prost(sint64, tag = "5")]
+    pub timestamp_us: i64,
 }
 
 pub(crate) mod load_entry {

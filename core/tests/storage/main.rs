@@ -14,5 +14,7 @@ mod refused_starts;
 mod restored;
 mod snapshots;
 mod standalone;
+mod stores;
+mod stores_failing;
 #[path = "../support/mod.rs"]
 mod support;

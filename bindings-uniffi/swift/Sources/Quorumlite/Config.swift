@@ -77,6 +77,11 @@ public struct Config: Sendable, Hashable {
     /// database, or a new cluster, whose other members join this node. A directory that has a database
     /// already stays as it is.
     public var boot: String?
+    /// Has the cluster backed up to an object store or a folder while this node leads: give it to every
+    /// voter. `Status.backupError` and events say what fails.
+    public var backups: Backups?
+    /// Backups with whose content an empty directory begins, as with `boot`.
+    public var restore: Restore?
 
     public init(
         directory: String,
@@ -98,7 +103,9 @@ public struct Config: Sendable, Hashable {
         failureDomain: String? = nil,
         voters: UInt32? = nil,
         announce: Bool = false,
-        boot: String? = nil
+        boot: String? = nil,
+        backups: Backups? = nil,
+        restore: Restore? = nil
     ) {
         self.directory = directory
         self.nodeId = nodeId
@@ -120,6 +127,8 @@ public struct Config: Sendable, Hashable {
         self.voters = voters
         self.announce = announce
         self.boot = boot
+        self.backups = backups
+        self.restore = restore
     }
 }
 
@@ -150,7 +159,8 @@ extension Config {
             peers: peers, secret: secret, ca: ca, cert: cert, key: key, insecure: insecure,
             announce: announce, role: role.native, failureDomain: failureDomain, voters: voters,
             timeout: timeout, consistency: consistency.native, maxLogBytes: maxLogBytes,
-            checkInterval: checkInterval, boot: boot)
+            checkInterval: checkInterval, boot: boot, backups: backups?.native,
+            restore: restore?.native)
     }
 }
 

@@ -4,7 +4,7 @@ internal import QuorumliteFFI
 public struct Event: Sendable, Hashable {
     /// `leader_changed`, `member_joined`, `member_removed`, `member_changed`, `peer_unreachable`,
     /// `peer_reachable`, `stopped`, `halted`, `resumed`, `command_voided`, `diverged`,
-    /// `snapshot_begun`, `snapshot_installed` or `missed`.
+    /// `snapshot_begun`, `snapshot_installed`, `backup_made`, `backup_failed` or `missed`.
     public let kind: String
     /// The node that it is about.
     public let nodeId: String?

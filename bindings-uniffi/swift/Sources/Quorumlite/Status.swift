@@ -66,6 +66,10 @@ public struct Status: Sendable, Hashable {
     public let divergence: String?
     /// That clocks of members, or the time of the last command and this clock, are far apart.
     public let clockWarning: String?
+    /// The log index up to which automatic backups can be restored, as seen while this node led.
+    public let backupIndex: UInt64
+    /// Why they fail, while this node leads and they do.
+    public let backupError: String?
     /// The version of Quorumlite.
     public let version: String
     /// The version of SQLite in it.
@@ -136,6 +140,7 @@ extension Status {
             runningReads: s.runningReads, waitingReads: s.waitingReads,
             address: s.address, lastRefusal: s.lastRefusal, checkedIndex: s.checkedIndex,
             divergence: s.divergence, clockWarning: s.clockWarning,
+            backupIndex: s.backupIndex, backupError: s.backupError,
             version: s.version, sqliteVersion: s.sqliteVersion,
             applyLevel: s.applyLevel, clusterLevel: s.clusterLevel, fingerprint: s.fingerprint,
             voters: s.voters,

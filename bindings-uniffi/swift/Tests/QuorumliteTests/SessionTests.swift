@@ -88,6 +88,34 @@ final class SessionTests: NodeTestCase {
         }
     }
 
+    func testAutomaticBackupsBringBackAChosenMoment() async throws {
+        let (url, key) = (try directory() + "/store", "a key that nobody guesses")
+        let backups = Backups(url: url, key: key, continuous: 0.02)
+        XCTAssertFalse("\(backups) \(String(reflecting: backups))".contains(key))
+        let node = try await open(Config(directory: ":memory:", backups: backups))
+        func backedUp() async throws {
+            let index = try node.status().appliedIndex
+            try await eventually("a backup") { try node.status().backupIndex >= index }
+        }
+        try await node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v)")
+        try await backedUp()
+        try await node.execute("INSERT INTO t(v) VALUES ('a')")
+        let (index, time) = (try node.status().appliedIndex, Date())
+        try await node.execute("DELETE FROM t")
+        try await backedUp()
+        try await node.shutdown()
+        for (restore, rows) in [
+            (Restore(url: url, key: key), 0),
+            (Restore(url: url, key: key, toIndex: index), 1),
+            (Restore(url: url, key: key, toTime: time), 1),
+        ] {
+            let again = try await open(Config(directory: ":memory:", restore: restore))
+            let kept = try await values(again)
+            XCTAssertEqual(kept.count, rows)
+            try await again.shutdown()
+        }
+    }
+
     func testABackupIsAFileOfItsOwnAndADumpIsAScript() async throws {
         let node = try await withTable()
         try await node.execute("INSERT INTO t(v) VALUES ('a')")

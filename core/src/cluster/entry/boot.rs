@@ -14,10 +14,11 @@ use crate::error::{Error, Result};
 use crate::host::files;
 use crate::log::{Log, LogOptions};
 use crate::sqlite::Database;
+use crate::transport::ClusterId;
 use crate::voter_policy::VoterPolicy;
 
 /// Where the database is made, within the directory.
-const FOLDER: &str = "quorumlite.boot";
+pub(super) const FOLDER: &str = "quorumlite.boot";
 /// Where files are made ready that take the place of the content of the cluster, within the directory.
 pub(in crate::cluster) const LOADING: &str = "quorumlite.load";
 
@@ -32,11 +33,23 @@ pub(in crate::cluster) fn boot(directory: &DataDirectory, config: &Config) -> Re
     remove(&made)?;
     remove(&path.join(LOADING))?;
     let Some(file) = &config.boot else { return Ok(()) };
-    let (state, log) = (path.join("state"), path.join("log"));
-    let stored = directory.identity()?.unwrap_or_default();
-    if !stored.booting && stored.cluster_id.is_some() {
+    let Some(stored) = vacant(directory)? else {
         tracing::info!(file = %file.display(), "there is a database already: nothing is loaded");
         return Ok(());
+    };
+    if let Err(e) = Database::adopt(&made, file) {
+        remove(&made)?;
+        return Err(e);
+    }
+    begin(directory, config, stored, None)
+}
+
+/// What `directory` says of itself, unless it has a database.
+pub(super) fn vacant(directory: &DataDirectory) -> Result<Option<StoredIdentity>> {
+    let (state, log) = (directory.path().join("state"), directory.path().join("log"));
+    let stored = directory.identity()?.unwrap_or_default();
+    if !stored.booting && stored.cluster_id.is_some() {
+        return Ok(None);
     }
     // They may be an application's own, and would go; or those of a node that has never come to belong to a cluster, which
     // would begin an empty one.
@@ -44,15 +57,23 @@ pub(in crate::cluster) fn boot(directory: &DataDirectory, config: &Config) -> Re
         [&state, &log].into_iter().find(|folder| !stored.booting && files::exists(folder))
     {
         let message = format!(
-            "{} is there already: boot needs an empty directory, so remove what is in it",
+            "{} is there already: boot and restore need an empty directory, so remove what is in it",
             other.display()
         );
         return Err(Error::config("CONFIG_BOOT", message));
     }
-    if let Err(e) = Database::adopt(&made, file) {
-        remove(&made)?;
-        return Err(e);
-    }
+    Ok(Some(stored))
+}
+
+/// Makes the database in [`FOLDER`] that of a new cluster, whose id is `cluster` or a random one.
+pub(super) fn begin(
+    directory: &DataDirectory,
+    config: &Config,
+    stored: StoredIdentity,
+    cluster: Option<ClusterId>,
+) -> Result<()> {
+    let path = directory.path();
+    let (made, state, log) = (path.join(FOLDER), path.join("state"), path.join("log"));
     let node_id = match (&config.node_id, stored.node_id) {
         (Some(id), _) => id.clone(),
         (None, id) if id.is_empty() => random_node_id()?,
@@ -61,7 +82,7 @@ pub(in crate::cluster) fn boot(directory: &DataDirectory, config: &Config) -> Re
     let directory_id = random_id()?;
     let identity = StoredIdentity {
         node_id,
-        cluster_id: Some(random_id()?),
+        cluster_id: Some(cluster.map_or_else(random_id, Ok)?),
         founder: true,
         directory_id: Some(directory_id),
         recovering: false,
@@ -93,6 +114,6 @@ pub(in crate::cluster) fn boot(directory: &DataDirectory, config: &Config) -> Re
     directory.save_identity(&StoredIdentity { booting: false, ..identity })
 }
 
-fn remove(path: &Path) -> Result<()> {
+pub(super) fn remove(path: &Path) -> Result<()> {
     files::remove_dir_all(path).map_err(|e| directory_error(path, e))
 }

@@ -4,3 +4,4 @@ pub(super) mod boot;
 mod entering;
 mod founding;
 pub(super) mod join;
+pub(super) mod restore;

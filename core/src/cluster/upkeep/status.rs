@@ -30,6 +30,7 @@ impl ClusterCore {
         let build = self.build();
         let found = self.replica_check.found();
         let (running_reads, waiting_reads) = database.readers().load();
+        let (backup_index, backup_error) = self.backing.status();
         Status {
             node_id: self.node_id().to_owned(),
             cluster_id: self.cluster_id(),
@@ -53,6 +54,8 @@ impl ClusterCore {
             divergence: found.divergence,
             last_refusal: self.last_refusal(),
             clock_warning: self.consensus.clock_warning(),
+            backup_index,
+            backup_error,
             version: VERSION,
             sqlite_version: sqlite::version(),
             apply_level: build.newest_level,

@@ -18,7 +18,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::host::files::{self, File};
 use crate::sqlite::apply::meta::Applied;
 use crate::sqlite::connection::vfs_of;
-use crate::sqlite::database::Database;
+use crate::sqlite::database::{Database, Files};
 use crate::sqlite::determinism::authorizer::INTERNAL_PREFIX;
 use crate::sqlite::error;
 use crate::sqlite::internal::{self, node_error};
@@ -40,6 +40,22 @@ impl Database {
     /// # Errors
     /// `Busy` (`BUSY_IMAGE`) where too much was written meanwhile, several times; what `cancel` says; `BACKUP_FAILED`.
     pub(crate) fn copy_to(&self, copy: &Path, cancel: &Cancel) -> Result<u64> {
+        self.copy_patiently(copy, cancel)?;
+        on_copy(copy, cancel, prepare_to_check, make_plain)
+    }
+
+    /// As [`Database::copy_to`], but it stays the database of a replica, on which the log can go on.
+    pub(crate) fn copy_replica_to(&self, copy: &Path, cancel: &Cancel) -> Result<u64> {
+        self.copy_patiently(copy, cancel)?;
+        on_copy(copy, cancel, prepare_to_check, |conn| Ok(Applied::load(conn)?.index()))
+    }
+
+    /// Makes ready where such a copy has to lie to be the database in `dir`.
+    pub(crate) fn place_in(dir: &Path) -> Result<PathBuf> {
+        Files::prepare(dir).map(|files| files.main)
+    }
+
+    fn copy_patiently(&self, copy: &Path, cancel: &Cancel) -> Result<()> {
         for attempt in 1.. {
             match self.copy_pages(copy, cancel) {
                 Err(e) if e.code() == "BUSY_IMAGE" && attempt < ATTEMPTS => {}
@@ -49,7 +65,7 @@ impl Database {
                 }
             }
         }
-        on_copy(copy, cancel, prepare_to_check, make_plain)
+        Ok(())
     }
 
     fn copy_pages(&self, copy: &Path, cancel: &Cancel) -> Result<()> {

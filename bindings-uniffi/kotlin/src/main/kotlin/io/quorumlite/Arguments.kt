@@ -142,6 +142,8 @@ internal fun config(c: Config): io.quorumlite.ffi.Config =
         failureDomain = c.failureDomain?.let { text(it, "failureDomain") },
         voters = count(c.voters, "voters"),
         boot = c.boot?.let { path(it, "boot") },
+        backups = c.backups?.let(::backups),
+        restore = c.restore?.let(::restore),
     )
 
 internal fun readOptions(

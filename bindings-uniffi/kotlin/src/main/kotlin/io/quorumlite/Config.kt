@@ -68,6 +68,9 @@ public enum class Consistency {
  * @property boot an SQLite file, such as a backup, with whose content an empty directory begins: a standalone
  *   database, or a new cluster, whose other members join this node. A directory that has a database already
  *   stays as it is.
+ * @property backups has the cluster backed up to an object store or a folder while this node leads: give it to
+ *   every voter. [Status.backupError] and events say what fails.
+ * @property restore backups with whose content an empty directory begins, as with [boot].
  */
 public data class Config(
     val dir: String,
@@ -90,6 +93,8 @@ public data class Config(
     val voters: Int? = null,
     val announce: Boolean = false,
     val boot: String? = null,
+    val backups: Backups? = null,
+    val restore: Restore? = null,
 ) {
     /** A configuration for a [Path]; `copy` sets the other options. */
     public constructor(dir: Path) : this(dir.toString())
@@ -100,5 +105,5 @@ public data class Config(
             "peers=$peers, secret=${secret?.let { "..." }}, ca=$ca, cert=$cert, key=$key, insecure=$insecure, " +
             "role=$role, timeout=$timeout, consistency=$consistency, maxLogBytes=$maxLogBytes, " +
             "checkInterval=$checkInterval, failureDomain=$failureDomain, voters=$voters, announce=$announce, " +
-            "boot=$boot)"
+            "boot=$boot, backups=$backups, restore=$restore)"
 }

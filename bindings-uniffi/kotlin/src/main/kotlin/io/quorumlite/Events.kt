@@ -9,7 +9,7 @@ import kotlinx.coroutines.flow.flow
  *
  * @property kind `leader_changed`, `member_joined`, `member_removed`, `member_changed`, `peer_unreachable`,
  *   `peer_reachable`, `stopped`, `halted`, `resumed`, `command_voided`, `diverged`, `snapshot_begun`,
- *   `snapshot_installed` or `missed`.
+ *   `snapshot_installed`, `backup_made`, `backup_failed` or `missed`.
  * @property nodeId the node that it is about.
  * @property term the Raft term in which a node leads.
  * @property index the log index of the command that is halted or was taken back.

@@ -51,6 +51,8 @@ public data class Member(
  *   [Config.checkInterval].
  * @property clockWarning that clocks of members, or the time of the last command and this clock, are far
  *   apart.
+ * @property backupIndex the log index up to which automatic backups can be restored, as seen while this node led.
+ * @property backupError why they fail, while this node leads and they do.
  * @property version the version of Quorumlite.
  * @property sqliteVersion the version of SQLite in it.
  * @property applyLevel the newest apply level that this version knows: what log entries can mean to it.
@@ -87,6 +89,8 @@ public data class Status(
     val checkedIndex: Long,
     val divergence: String?,
     val clockWarning: String?,
+    val backupIndex: Long,
+    val backupError: String?,
     val version: String,
     val sqliteVersion: String,
     val applyLevel: Int,

@@ -96,6 +96,33 @@ internal class SessionTest {
     }
 
     @Test
+    fun `automatic backups bring back a chosen moment`() = test {
+        val (url, key) = dir.resolve("store").toString() to "a key that nobody guesses"
+        val config = Config(":memory:", backups = Backups(url, key = key, continuous = 0.02.seconds))
+        assertFalse(key in "$config")
+        val node = Quorumlite.open(config)
+        suspend fun backedUp() {
+            while (node.status().let { it.backupIndex < it.appliedIndex }) kotlinx.coroutines.delay(10)
+        }
+        node.execute("CREATE TABLE t(v)")
+        backedUp()
+        node.execute("INSERT INTO t(v) VALUES ('a')")
+        val (index, time) = node.status().appliedIndex to java.time.Instant.now()
+        node.execute("DELETE FROM t")
+        backedUp()
+        node.shutdown()
+        val latest = Restore(url, key = key)
+        val goals = listOf(latest to 0L, latest.copy(toIndex = index) to 1L, latest.copy(toTime = time) to 1L)
+        for ((restore, rows) in goals) {
+            val again = Quorumlite.open(Config(":memory:", restore = restore))
+            assertEquals(rows, count(again))
+            again.shutdown()
+        }
+        val keyless = Config(":memory:", restore = Restore(url))
+        assertEquals("CONFIG_BACKUP_KEY", thrown<QuorumliteException.Config> { Quorumlite.open(keyless) }.code)
+    }
+
+    @Test
     fun `a backup is a file of its own, and a dump is a script`() = withTable { node ->
         node.execute("INSERT INTO t(v) VALUES ('a')")
         val path = dir.resolve("copy.db").toString()

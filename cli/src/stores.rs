@@ -1,0 +1,202 @@
+//! Backups in a store: the options with which a node makes them, and `quorumlite restore`.
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+
+use clap::Args;
+use jiff::Timestamp;
+use quorumlite::{Backups, Config, Error, Node, Restore, Result, StoredBackup};
+use serde_json::json;
+
+use crate::failure::Failure;
+use crate::node_options::{NodeOptions, seconds};
+use crate::run::{threads, with_node};
+
+/// Has the key where no option names a file.
+const KEY: &str = "QUORUMLITE_BACKUP_KEY";
+
+/// The options of [`Backups`] and [`Restore`] that every node may have.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Automatic backups")]
+pub struct StoreOptions {
+    /// Back up to `s3://bucket/prefix`, `gs://…`, `az://…` or a folder, while this node leads.
+    #[arg(long, value_name = "URL", hide_short_help = true)]
+    backups: Option<String>,
+    /// From one full backup to the next [default: 3600].
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, requires = "backups", hide_short_help = true)]
+    backup_interval: Option<Duration>,
+    /// How often the log is sent after it; 0 for never [default: 1].
+    #[arg(long, value_name = "SECONDS", value_parser = seconds, requires = "backups", hide_short_help = true)]
+    backup_continuous: Option<Duration>,
+    /// How many full backups stay [default: 24].
+    #[arg(long, value_name = "COUNT", requires = "backups", hide_short_help = true)]
+    backup_keep: Option<u32>,
+    /// Make a full backup also where nothing was written.
+    #[arg(long, requires = "backups", hide_short_help = true)]
+    backup_always: bool,
+    /// Let each full backup take the place of the one before, and send no log.
+    #[arg(long, requires = "backups", hide_short_help = true)]
+    backup_one_name: bool,
+    /// Do not compress.
+    #[arg(long, requires = "backups", hide_short_help = true)]
+    backup_uncompressed: bool,
+    /// A file with the key that backups are encrypted with. Otherwise it is taken from the environment:
+    /// QUORUMLITE_BACKUP_KEY.
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
+    backup_key_file: Option<PathBuf>,
+    /// An option of the store, such as `endpoint=http://127.0.0.1:9000`. Credentials belong into the environment: others
+    /// can see a command line.
+    #[arg(long, value_name = "NAME=VALUE", value_parser = pair, hide_short_help = true)]
+    store_option: Vec<(String, String)>,
+    /// Let an empty directory begin with the latest of the backups there.
+    #[arg(long, value_name = "URL", hide_short_help = true)]
+    restore: Option<String>,
+    /// Begin an empty database where there is no backup at all.
+    #[arg(long, requires = "restore", hide_short_help = true)]
+    or_empty: bool,
+    /// What `quorumlite restore` has asked for.
+    #[arg(skip)]
+    asked: Option<Restore>,
+}
+
+#[derive(Debug, Args)]
+pub struct RestoreArgs {
+    /// Where the backups are; or one file of them, or an SQLite file.
+    url: String,
+    /// The data directory to make. Without it, what is there is listed.
+    dir: Option<PathBuf>,
+    /// The content at this time, such as 2027-03-01T12:00:00Z or '2027-03-01 13:00+01:00'.
+    #[arg(long, value_name = "TIME", requires = "dir", conflicts_with = "to_index")]
+    to_time: Option<Timestamp>,
+    /// The content at this index of the log.
+    #[arg(long, value_name = "INDEX", requires = "dir")]
+    to_index: Option<u64>,
+    /// The id of the cluster, where several have written there.
+    #[arg(long, value_name = "ID")]
+    cluster: Option<String>,
+    #[command(flatten)]
+    node: NodeOptions,
+}
+
+impl StoreOptions {
+    /// `config` with these.
+    ///
+    /// # Errors
+    /// `Config` for a file with a key that cannot be read.
+    pub fn add_to(&self, mut config: Config) -> Result<Config> {
+        if let Some(url) = &self.backups {
+            let usual = Backups::new(url);
+            config = config.backups(Backups {
+                options: self.store_option.iter().cloned().collect(),
+                key: self.key()?,
+                interval: self.backup_interval.unwrap_or(usual.interval),
+                continuous: self.backup_continuous.unwrap_or(usual.continuous),
+                keep: self.backup_keep.unwrap_or(usual.keep),
+                only_if_changed: !self.backup_always,
+                timestamped: !self.backup_one_name,
+                compress: !self.backup_uncompressed,
+                url: usual.url,
+            });
+        }
+        let latest = self.restore.as_deref().map(|url| self.latest(url)).transpose()?;
+        Ok(self.asked.clone().or(latest).into_iter().fold(config, Config::restore))
+    }
+
+    fn latest(&self, url: &str) -> Result<Restore> {
+        let options = self.store_option.iter().cloned().collect();
+        Ok(Restore { options, key: self.key()?, or_empty: self.or_empty, ..Restore::new(url) })
+    }
+
+    fn key(&self) -> Result<Option<String>> {
+        let Some(file) = &self.backup_key_file else {
+            // One that is no text must not be taken for none.
+            return match std::env::var_os(KEY).map(|key| key.into_string()).transpose() {
+                Ok(key) => Ok(key),
+                Err(_) => Err(Error::config("CONFIG_STORE", format!("{KEY} is not UTF-8"))),
+            };
+        };
+        let key = std::fs::read_to_string(file).map_err(|e| {
+            let message = format!("--backup-key-file {} cannot be read: {e}", file.display());
+            Error::config("CONFIG_STORE", message)
+        })?;
+        Ok(Some(key.trim_end_matches(['\r', '\n']).to_string()))
+    }
+}
+
+fn pair(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').ok_or("NAME=VALUE is needed")?;
+    Ok((name.to_string(), value.to_string()))
+}
+
+/// Makes the directory, or lists what it could be made of.
+pub fn restore(args: RestoreArgs, json: bool) -> Result<(), Failure> {
+    let RestoreArgs { url, dir, to_time, to_index, cluster, mut node } = args;
+    let to_time = to_time.map(SystemTime::from);
+    let restore = Restore { to_index, to_time, cluster, ..node.stores.latest(&url)? };
+    let Some(dir) = dir else {
+        let mut all = threads()?.block_on(restore.list())?;
+        all.retain(|backup| restore.cluster.as_ref().is_none_or(|id| *id == backup.cluster_id));
+        return list(&all, json);
+    };
+    // The option of the library would leave it as it is, and say nothing.
+    let is_interrupted =
+        |identity: String| identity.lines().any(|line| line.starts_with("booting"));
+    if std::fs::read_to_string(dir.join("node")).is_ok_and(|identity| !is_interrupted(identity)) {
+        let dir = dir.display();
+        return Err(Failure::wrong(format!("{dir} has a database already: name a new directory")));
+    }
+    node.stores.asked = Some(restore);
+    let opened = async |node: &Node| Ok((node.restored()?, node.status()?.cluster_id));
+    let (restored, cluster_id) = with_node(&dir, &node, opened)?;
+    let (mut out, dir) = (io::stdout(), dir.display());
+    match restored {
+        _ if json => {
+            let from = restored.map(
+                |r| json!({ "cluster_id": r.cluster_id, "index": r.index, "time": shown(r.time) }),
+            );
+            writeln!(out, "{}", json!({ "cluster_id": cluster_id, "restored": from }))?;
+        }
+        Some(r) => {
+            let (index, time) = (r.index, shown(r.time));
+            writeln!(out, "{dir} has the content at index {index}; its last write is of {time}")?;
+        }
+        None => writeln!(out, "{dir} has the content of {url}")?,
+    }
+    Ok(())
+}
+
+fn list(all: &[StoredBackup], json: bool) -> Result<(), Failure> {
+    let mut out = io::stdout().lock();
+    if json {
+        let all = all.iter().map(|b| {
+            json!({
+                "cluster_id": b.cluster_id,
+                "name": b.name,
+                "bytes": b.bytes,
+                "index": b.index,
+                "time": shown(b.time),
+                "last_index": b.last_index,
+                "last_time": shown(b.last_time),
+            })
+        });
+        return Ok(writeln!(out, "{}", serde_json::Value::from_iter(all))?);
+    }
+    if all.is_empty() {
+        writeln!(out, "There is no backup.")?;
+    }
+    for of_one in all.chunk_by(|a, b| a.cluster_id == b.cluster_id) {
+        writeln!(out, "cluster {}", of_one[0].cluster_id)?;
+        for b in of_one {
+            let (time, last) = (shown(b.time), shown(b.last_time));
+            let (index, bytes, end) = (b.index, b.bytes, b.last_index);
+            writeln!(out, "  {time}  index {index}, {bytes} bytes; leads to {last}, index {end}")?;
+        }
+    }
+    Ok(())
+}
+
+/// As `--to-time` takes it.
+fn shown(time: SystemTime) -> String {
+    format!("{:.6}", Timestamp::try_from(time).unwrap_or(Timestamp::MAX))
+}

@@ -1,0 +1,63 @@
+//! [`Connector`]: the HTTP client of the stores.
+//!
+//! That of `object_store` wants a provider of cryptography to be installed for the whole process, which is not ours.
+
+use std::sync::Arc;
+
+use object_store::client::{HttpClient, HttpConnector};
+use object_store::{ClientConfigKey, ClientOptions};
+use rustls::{ClientConfig, RootCertStore};
+use rustls_platform_verifier::BuilderVerifierExt;
+
+/// The options of a client that have an effect here.
+pub(super) const KNOWN: [ClientConfigKey; 4] = [
+    ClientConfigKey::AllowHttp,
+    ClientConfigKey::ConnectTimeout,
+    ClientConfigKey::ProxyUrl,
+    ClientConfigKey::Timeout,
+];
+
+type Failure = Box<dyn std::error::Error + Send + Sync>;
+
+/// See the module's documentation.
+#[derive(Debug)]
+pub(super) struct Connector;
+
+impl HttpConnector for Connector {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let failed = |source| object_store::Error::Generic { store: "HTTP", source };
+        client(options).map(HttpClient::new).map_err(failed)
+    }
+}
+
+fn client(options: &ClientOptions) -> Result<reqwest::Client, Failure> {
+    let value = |key| options.get_config_value(&key);
+    let is_yes = |text: String| ["1", "true", "on", "yes", "y"].contains(&&*text.to_lowercase());
+    let mut client = reqwest::Client::builder()
+        .user_agent(concat!("quorumlite/", env!("CARGO_PKG_VERSION")))
+        .https_only(!value(ClientConfigKey::AllowHttp).is_some_and(is_yes))
+        .tls_backend_preconfigured(tls()?)
+        .http1_only();
+    if let Some(time) = value(ClientConfigKey::Timeout) {
+        client = client.timeout(humantime::parse_duration(&time)?);
+    }
+    if let Some(time) = value(ClientConfigKey::ConnectTimeout) {
+        client = client.connect_timeout(humantime::parse_duration(&time)?);
+    }
+    if let Some(proxy) = value(ClientConfigKey::ProxyUrl) {
+        client = client.proxy(reqwest::Proxy::all(proxy)?);
+    }
+    Ok(client.build()?)
+}
+
+fn tls() -> Result<ClientConfig, Failure> {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let builder =
+        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+    // A system without certificates trusts nobody, and may still have a store that needs none.
+    let trusting = builder.clone().with_platform_verifier().unwrap_or_else(|error| {
+        tracing::debug!(%error, "the certificates of the system cannot be used");
+        builder.with_root_certificates(RootCertStore::empty())
+    });
+    Ok(trusting.with_no_client_auth())
+}

@@ -1,0 +1,59 @@
+//! [`Secrets`]: what must not be repeated of the words of a store, which may quote the request that it has refused.
+
+use std::collections::BTreeMap;
+
+/// Options and variables have one of these in their names where their values are secret.
+const SECRET: [&str; 7] = ["key", "secret", "token", "sas", "password", "proxy", "bearer"];
+const ENVIRONMENT: [&str; 3] = ["AWS_", "AZURE_", "GOOGLE_"];
+/// What is shorter keeps nobody out, and would be found in every text.
+const SHORTEST: usize = 6;
+const LONGEST_TEXT: usize = 600;
+
+/// See the module's documentation.
+pub(super) struct Secrets(Vec<String>);
+
+impl Secrets {
+    /// Those in `options` and in the environment.
+    pub(super) fn of(options: &BTreeMap<String, String>) -> Secrets {
+        let environment = std::env::vars_os()
+            .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+            .filter(|(name, _)| ENVIRONMENT.iter().any(|prefix| name.starts_with(prefix)));
+        let is_secret = |name: &str| SECRET.iter().any(|word| name.to_lowercase().contains(word));
+        let all = options.clone().into_iter().chain(environment);
+        let secret = all.filter(|(name, value)| is_secret(name) && value.len() >= SHORTEST);
+        Secrets(secret.map(|(_, value)| value).collect())
+    }
+
+    /// `text` in one line, without them, without what URLs have beside the place, and with no more of an answer in XML
+    /// than its code: credentials that were fetched are not known here.
+    pub(super) fn hide(&self, text: &str) -> String {
+        let mut text =
+            self.0.iter().fold(text.to_owned(), |text, secret| text.replace(secret, ".."));
+        if let Some((before, xml)) = text.split_once('<') {
+            let code = xml.split_once("<Code>").and_then(|(_, rest)| rest.split_once('<'));
+            text = format!("{before}{}", code.map_or("", |(code, _)| code));
+        }
+        let words = text.split_whitespace().map(|word| match word.split_once("://") {
+            Some((scheme, rest)) => {
+                let place = rest.split('?').next().unwrap_or_default();
+                format!("{scheme}://{}", place.rsplit('@').next().unwrap_or_default())
+            }
+            None => word.to_owned(),
+        });
+        words.collect::<Vec<_>>().join(" ").chars().take(LONGEST_TEXT).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nothing_secret_is_repeated() {
+        let options = [("secret_access_key", "hush-hush"), ("region", "eu-west-1")];
+        let secrets = Secrets::of(&options.map(|(k, v)| (k.to_owned(), v.to_owned())).into());
+        let said = "PUT https://me:word@host/a?sig=signed in eu-west-1\nwith hush-hush: \
+                    <Error><Code>ExpiredToken</Code><Token>fetched</Token></Error>";
+        assert_eq!(secrets.hide(said), "PUT https://host/a in eu-west-1 with ..: ExpiredToken");
+    }
+}

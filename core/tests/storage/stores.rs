@@ -1,0 +1,317 @@
+//! Automatic backups into a folder, and what is restored from them.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use quorumlite::{
+    BackupOptions, Backups, Config, ContentHash, Error, EventKind, LoadOptions, Node, Restore,
+    Statement, StoredBackup, WriteOptions, params,
+};
+
+use crate::support::{
+    PATIENCE, copy_directory, equal_content, eventually, free_address, integer, member,
+};
+
+const KEY: &str = "a key that nobody guesses";
+
+pub fn url(dir: &Path) -> String {
+    dir.join("store").to_str().expect("a text").to_owned()
+}
+
+pub fn quick(dir: &Path) -> Backups {
+    Backups { continuous: Duration::from_millis(10), ..Backups::new(url(dir)) }
+}
+
+pub fn patient(dir: impl Into<PathBuf>) -> Config {
+    Config::new(dir).timeout(PATIENCE)
+}
+
+pub async fn open(dir: &Path, backups: Backups) -> Node {
+    Node::open(patient(dir.join("node")).backups(backups)).await.expect("it opens")
+}
+
+pub async fn run(node: &Node, sql: &str) {
+    node.execute(sql, ()).await.unwrap_or_else(|e| panic!("{sql}: {e}"));
+}
+
+/// What `node` has, once the store has it too.
+pub async fn backed_up(node: &Node) -> ContentHash {
+    let content = node.content_hash().await.expect("a hash");
+    let has = || async { (node.status().ok()?.backup_index >= content.index).then_some(()) };
+    eventually("a backup of all", has).await;
+    content
+}
+
+/// The hash of what is restored, and its index in the log that it comes from.
+pub async fn restored(restore: Restore) -> Result<ContentHash, Error> {
+    let node = Node::open(patient(":memory:").restore(restore)).await?;
+    let index = node.restored()?.map_or(0, |restored| restored.index);
+    let content = ContentHash { index, ..node.content_hash().await? };
+    node.close().await.map(|()| content)
+}
+
+pub async fn listed(dir: &Path) -> Vec<StoredBackup> {
+    Restore::new(url(dir)).list().await.expect("a list")
+}
+
+/// The objects whose names begin with `kind`, in order.
+pub fn objects(dir: &Path, kind: &str) -> Vec<PathBuf> {
+    let entries = |dir: PathBuf| std::fs::read_dir(dir).into_iter().flatten().flatten();
+    let all = entries(dir.join("store")).flat_map(|cluster| entries(cluster.path()));
+    let of_kind = all.filter(|object| object.file_name().to_string_lossy().starts_with(kind));
+    let mut paths: Vec<_> = of_kind.map(|object| object.path()).collect();
+    paths.sort();
+    paths
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_index_and_time_is_restored_as_it_was() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    // All of it in one segment, when the node closes: a restore has to stop within that.
+    let backups = Backups { key: Some(KEY.into()), continuous: PATIENCE, ..quick(dir) };
+    let config = patient(dir.join("node")).runaway_after(Duration::from_millis(300));
+    let node = Node::open(config.clone()).await.unwrap();
+    let keyed = |key: &str| WriteOptions { key: Some(key.into()), ..Default::default() };
+    let insert =
+        || Statement::from("INSERT INTO t(a) VALUES (random() || datetime('now', 'subsec'))");
+    run(&node, "CREATE TABLE t(id INTEGER PRIMARY KEY, a, up REFERENCES t)").await;
+    run(&node, "PRAGMA quorumlite_foreign_keys = OFF").await;
+    node.execute_with(insert(), keyed("before the base")).await.unwrap();
+    let file = dir.join("early.db");
+    node.backup(&file, BackupOptions::default()).await.unwrap();
+    node.close().await.unwrap();
+
+    let node = Node::open(config.backups(backups)).await.unwrap();
+    backed_up(&node).await;
+    let mut states = Vec::new();
+    let mut note = async || states.push((node.content_hash().await.unwrap(), SystemTime::now()));
+    note().await;
+    // What these do depends on what the base has beside the tables.
+    node.execute_with(insert(), keyed("before the base")).await.unwrap();
+    run(&node, "INSERT INTO t(a, up) VALUES ('an orphan', 99)").await;
+    note().await;
+    node.execute("INSERT INTO t(id) VALUES (1)", ()).await.unwrap_err();
+    node.execute_with(insert(), keyed("after it")).await.unwrap();
+    note().await;
+    node.load(&file, LoadOptions::default()).await.unwrap();
+    note().await;
+    let endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 10000000) \
+                   INSERT INTO t(a) SELECT count(*) FROM n WHERE iif(i % 2, ?1, ?2) < ?2";
+    let long = vec![7u8; 3 << 20];
+    let voided = node.execute(endless, params![[&long[..], &[1]].concat(), long]).await;
+    assert_eq!(voided.unwrap_err().code(), "COMMAND_VOIDED");
+    node.execute_with(insert(), WriteOptions::default()).await.unwrap();
+    note().await;
+    node.close().await.unwrap();
+    assert_eq!(listed(dir).await.len(), 1);
+
+    let latest = Restore { key: Some(KEY.into()), ..Restore::new(url(dir)) };
+    for (state, time) in &states {
+        let to_index = Restore { to_index: Some(state.index), ..latest.clone() };
+        assert_eq!(restored(to_index).await.unwrap(), *state);
+        let to_time = Restore { to_time: Some(*time), ..latest.clone() };
+        assert_eq!(restored(to_time).await.unwrap().hash, state.hash, "{}", state.index);
+    }
+    let last = &states[states.len() - 1].0;
+    let beyond = Restore { to_index: Some(last.index + 1), ..latest.clone() };
+    assert_eq!(restored(beyond).await.unwrap_err().code(), "CONFIG_RESTORE");
+    for key in [None, Some("another key, as long as that".to_owned())] {
+        let refused = restored(Restore { key, ..latest.clone() }).await.unwrap_err();
+        assert_eq!(refused.code(), "CONFIG_BACKUP_KEY");
+    }
+    for object in objects(dir, "") {
+        assert!(!String::from_utf8_lossy(&std::fs::read(object).unwrap()).contains("orphan"));
+    }
+
+    let again = Node::open(patient(dir.join("again")).restore(latest)).await.unwrap();
+    again.execute_with(insert(), keyed("after it")).await.unwrap();
+    assert_eq!(again.content_hash().await.unwrap().hash, last.hash, "the key is still known");
+    again.close().await.unwrap();
+    assert_eq!(quorumlite::check(dir.join("again")).unwrap().findings, []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_goes_on_through_leaders_and_comes_back_as_another() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let addresses = [free_address(), free_address(), free_address()];
+    let config = |i: usize| {
+        let first = Restore { or_empty: true, ..Restore::new(url(dir)) };
+        let config = member(&dir.join("nodes"), &format!("n{i}"), &addresses[i], &[]);
+        let config = if i == 0 { config.restore(first) } else { config.join([&addresses[0]]) };
+        config.backups(quick(dir))
+    };
+    let start = async || {
+        let mut nodes = Vec::new();
+        for i in 0..3 {
+            nodes.push(Node::open(config(i)).await.unwrap());
+        }
+        nodes
+    };
+    let all_backed_up = async |nodes: &[Node]| {
+        let content = equal_content(&nodes.iter().collect::<Vec<_>>()).await;
+        let has = |node: &Node| node.status().unwrap().backup_index >= content.index;
+        eventually("a backup of all", || async { nodes.iter().any(has).then_some(()) }).await;
+        content
+    };
+    let nodes = start().await;
+    run(&nodes[0], "CREATE TABLE t(a)").await;
+    let mut content = all_backed_up(&nodes).await;
+    let bases = listed(dir).await.len();
+    for leader in ["n1", "n2"] {
+        run(&nodes[0], "INSERT INTO t VALUES (random())").await;
+        nodes[0].transfer_leadership(Some(leader)).await.unwrap();
+        run(&nodes[1], "INSERT INTO t VALUES (random())").await;
+        content = all_backed_up(&nodes).await;
+    }
+    assert_eq!(listed(dir).await.len(), bases, "a new leader needs no new base");
+    let old = nodes[0].status().unwrap().cluster_id;
+    for node in nodes {
+        node.close().await.unwrap();
+    }
+
+    std::fs::remove_dir_all(dir.join("nodes")).unwrap();
+    let nodes = start().await;
+    assert_eq!(all_backed_up(&nodes).await.hash, content.hash);
+    assert_eq!(nodes[0].restored().unwrap().unwrap().cluster_id, old);
+    assert_ne!(nodes[0].status().unwrap().cluster_id, old);
+    run(&nodes[2], "INSERT INTO t VALUES ('in the second life')").await;
+    let second = all_backed_up(&nodes).await;
+    for node in nodes {
+        node.close().await.unwrap();
+    }
+    assert_eq!(restored(Restore::new(url(dir))).await.unwrap().hash, second.hash);
+    let named = Restore { cluster: Some(old), ..Restore::new(url(dir)) };
+    assert_eq!(restored(named.clone()).await.unwrap().hash, content.hash);
+
+    // One that has nothing to do with them is not taken for the latest.
+    let stranger = open(dir, quick(dir)).await;
+    backed_up(&stranger).await;
+    stranger.close().await.unwrap();
+    assert_eq!(restored(Restore::new(url(dir))).await.unwrap_err().code(), "CONFIG_RESTORE");
+    assert_eq!(restored(named).await.unwrap().hash, content.hash);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copied_directory_does_not_go_on_with_the_log_of_its_twin() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let node = open(dir, quick(dir)).await;
+    run(&node, "CREATE TABLE t(a)").await;
+    node.close().await.unwrap();
+    copy_directory(&dir.join("node"), &dir.join("twin"));
+    // Both write the same index in the same term.
+    let mut indexes = Vec::new();
+    for config in [patient(dir.join("node")).backups(quick(dir)), patient(dir.join("twin"))] {
+        let node = Node::open(config).await.unwrap();
+        run(&node, "INSERT INTO t VALUES (random())").await;
+        indexes.push(node.status().unwrap().applied_index);
+        node.close().await.unwrap();
+    }
+    assert_eq!(indexes[0], indexes[1]);
+    let twin = Node::open(patient(dir.join("twin")).backups(quick(dir))).await.unwrap();
+    run(&twin, "INSERT INTO t VALUES (2)").await;
+    let content = backed_up(&twin).await;
+    twin.close().await.unwrap();
+    assert_eq!(restored(Restore::new(url(dir))).await.unwrap(), content);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_that_is_gone_or_another_key_leads_to_a_new_base() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let node = open(dir, quick(dir)).await;
+    run(&node, "CREATE TABLE t(a)").await;
+    let before = backed_up(&node).await;
+    node.close().await.unwrap();
+
+    let node = Node::open(patient(dir.join("node")).max_log_bytes(1 << 20)).await.unwrap();
+    eventually("a log that is purged", || async {
+        node.execute("INSERT INTO t VALUES (length(?))", params![vec![0u8; 200_000]])
+            .await
+            .unwrap();
+        (node.status().unwrap().purged_index > before.index + 1).then_some(())
+    })
+    .await;
+    node.close().await.unwrap();
+    for (bases, key) in [(2, None), (3, Some(KEY.to_owned()))] {
+        let node = open(dir, Backups { key: key.clone(), ..quick(dir) }).await;
+        run(&node, "INSERT INTO t VALUES (random())").await;
+        let content = backed_up(&node).await;
+        node.close().await.unwrap();
+        assert_eq!(listed(dir).await.len(), bases);
+        assert_eq!(restored(Restore { key, ..Restore::new(url(dir)) }).await.unwrap(), content);
+    }
+    let to = |index| restored(Restore { to_index: Some(index), ..Restore::new(url(dir)) });
+    assert_eq!(to(before.index).await.unwrap(), before);
+    assert_eq!(to(before.index + 2).await.unwrap_err().code(), "CONFIG_RESTORE");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bases_are_made_under_load_and_old_ones_go() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let node =
+        open(dir, Backups { interval: Duration::from_millis(50), keep: 2, ..quick(dir) }).await;
+    run(&node, "CREATE TABLE t(a)").await;
+    let events = node.events().unwrap();
+    let writes = async {
+        loop {
+            run(&node, "INSERT INTO t VALUES (random())").await;
+        }
+    };
+    let four_bases = async {
+        for _ in 0..4 {
+            while events.next().await.unwrap().kind != EventKind::BackupMade {}
+        }
+    };
+    tokio::select! {
+        () = writes => {}
+        made = tokio::time::timeout(PATIENCE, four_bases) => made.unwrap(),
+    }
+    run(&node, "INSERT INTO t VALUES ('last')").await;
+    let content = backed_up(&node).await;
+    node.close().await.unwrap();
+    let kept = listed(dir).await;
+    assert_eq!(kept.iter().map(|b| b.last_index).collect::<Vec<_>>(), [content.index; 2]);
+    assert_eq!(restored(Restore::new(url(dir))).await.unwrap(), content);
+    // The log from the older one leads to the same.
+    std::fs::remove_file(dir.join("store").join(&kept[1].name)).unwrap();
+    assert_eq!(restored(Restore::new(url(dir))).await.unwrap(), content);
+    let first = objects(dir, "log-")[0].file_name().unwrap().to_string_lossy().into_owned();
+    assert!(first.starts_with(&format!("log-{:012}-", kept[0].index)), "{first}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_name_is_written_again_only_where_something_has_changed() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let node = Node::open(patient(dir.join("node"))).await.unwrap();
+    run(&node, "CREATE TABLE t(a)").await;
+    node.close().await.unwrap();
+    let one = Backups { timestamped: false, interval: Duration::from_millis(10), ..quick(dir) };
+    let mut made = Vec::new();
+    for (only_if_changed, writes) in [(true, false), (true, false), (false, false), (true, true)] {
+        let node = open(dir, Backups { only_if_changed, ..one.clone() }).await;
+        if writes {
+            run(&node, "INSERT INTO t VALUES (7)").await;
+        }
+        if made.len() != 1 {
+            backed_up(&node).await;
+        }
+        // It looks once more whether one is due.
+        node.close().await.unwrap();
+        made.push(listed(dir).await[0].time);
+    }
+    assert!(made[0] == made[1] && made[1] < made[2] && made[2] < made[3], "{made:?}");
+    let [object] = &objects(dir, "")[..] else { panic!("there is more than one") };
+    let plain = dir.join("plain.db");
+    for from in [dir.join("store"), object.clone(), plain.clone()] {
+        let restore = Restore::new(from.to_str().unwrap());
+        let node = Node::open(patient(":memory:").restore(restore)).await.unwrap();
+        assert_eq!(integer(&node.query("SELECT a FROM t", ()).await.unwrap()), 7);
+        node.backup(&plain, BackupOptions { overwrite: true, ..Default::default() }).await.unwrap();
+        node.close().await.unwrap();
+    }
+}

@@ -1,0 +1,247 @@
+//! Automatic backups and restores where stores, disks and processes fail.
+
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use quorumlite::{Backups, Config, EventKind, Node, Restore};
+
+use crate::stores::{backed_up, listed, objects, open, patient, quick, restored, run, url};
+use crate::support::{PATIENCE, eventually};
+
+/// More than two parts of an upload.
+const LARGE: &str = "CREATE TABLE big AS WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 11) \
+                     SELECT zeroblob(1000000) FROM n";
+
+async fn failure(node: &Node) -> String {
+    eventually("a failure", || async { node.status().unwrap().backup_error }).await
+}
+
+async fn mended(node: &Node) {
+    let is_well = || async { node.status().unwrap().backup_error.is_none().then_some(()) };
+    eventually("no failure any more", is_well).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_that_is_gone_is_told_and_filled_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let node = open(dir, quick(dir)).await;
+    run(&node, "CREATE TABLE t(a)").await;
+    backed_up(&node).await;
+    let events = node.events().unwrap();
+    std::fs::remove_dir_all(dir.join("store")).unwrap();
+    std::fs::write(dir.join("store"), "no folder").unwrap();
+    run(&node, "INSERT INTO t VALUES (1)").await;
+    assert!(failure(&node).await.starts_with("STORE_FAILED: "));
+    for pause in ["in 1 s", "in 2 s"] {
+        let event = loop {
+            let event = tokio::time::timeout(PATIENCE, events.next()).await.unwrap().unwrap();
+            if event.kind == EventKind::BackupFailed {
+                break event;
+            }
+        };
+        assert!(event.message.contains(pause), "{event}");
+        run(&node, "INSERT INTO t VALUES (2)").await;
+    }
+    std::fs::remove_file(dir.join("store")).unwrap();
+    let content = backed_up(&node).await;
+    mended(&node).await;
+    node.close().await.unwrap();
+    assert_eq!(restored(Restore::new(url(dir))).await.unwrap(), content);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_that_never_answers_holds_nobody_up() {
+    let dir = tempfile::tempdir().unwrap();
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let options = [
+        ("endpoint", &*format!("http://{}", silent.local_addr().unwrap())),
+        ("access_key_id", "the id of the key"),
+        ("secret_access_key", "nobody may see this"),
+        ("timeout", "50ms"),
+    ]
+    .map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let key = Some("nobody may see this either".to_owned());
+    let backups = Backups { options: options.into(), key, ..Backups::new("s3://bucket/app") };
+    let config = patient(dir.path()).backups(backups);
+    assert!(!format!("{config:?}").contains("nobody may"));
+    let node = Node::open(config).await.unwrap();
+    run(&node, "CREATE TABLE t(a)").await;
+    let error = failure(&node).await;
+    assert!(
+        error.starts_with("STORE_FAILED: s3://bucket/app") && error.contains("timed out"),
+        "{error}"
+    );
+    run(&node, "INSERT INTO t VALUES (1)").await;
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wrong_options_are_refused_at_once() {
+    let with = |name: &str, value: &str| Backups {
+        options: [(name.to_owned(), value.to_owned())].into(),
+        ..Backups::new("s3://bucket")
+    };
+    for backups in [
+        Backups::new(""),
+        Backups::new("ftp://host/folder"),
+        Backups::new("s3://me:hush-hush@bucket"),
+        Backups::new("az://container?sig=hush-hush"),
+        Backups { key: Some("hush-hush".into()), ..Backups::new("folder") },
+        Backups { keep: 0, ..Backups::new("folder") },
+        Backups { interval: Duration::ZERO, ..Backups::new("folder") },
+        with("secret_acces_key", "hush-hush"),
+        with("secret_access_key", "hush-hush"),
+        with("token", "hush-hush\n"),
+        with("endpoint", "no url"),
+    ] {
+        let config = Config::new(":memory:").backups(backups);
+        let error = Node::open(config.clone()).await.unwrap_err();
+        assert_eq!(error.code(), "CONFIG_STORE", "{config:?}");
+        assert!(!format!("{error:?} {config:?}").contains("hush"), "{error}");
+    }
+    let dir = tempfile::tempdir().unwrap();
+    assert_eq!(restored(Restore::new(url(dir.path()))).await.unwrap_err().code(), "CONFIG_RESTORE");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damage_is_seen_and_leaves_the_directory_empty() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let node = open(dir, quick(dir)).await;
+    backed_up(&node).await;
+    run(&node, "CREATE TABLE t(a)").await;
+    let content = backed_up(&node).await;
+    node.close().await.unwrap();
+    let config = patient(dir.join("again")).restore(Restore::new(url(dir)));
+    for object in objects(dir, "") {
+        let whole = std::fs::read(&object).unwrap();
+        let mut changed = whole.clone();
+        changed[whole.len() - 20] ^= 1;
+        for damaged in [&changed[..], &whole[..whole.len() - 1], &[]] {
+            std::fs::write(&object, damaged).unwrap();
+            assert_eq!(Node::open(config.clone()).await.unwrap_err().code(), "CORRUPTION_BACKUP");
+            assert_eq!(std::fs::read_dir(dir.join("again")).unwrap().count(), 1, "only the lock");
+        }
+        std::fs::write(&object, whole).unwrap();
+    }
+    for is_first in [true, false] {
+        let node = Node::open(config.clone()).await.unwrap();
+        assert_eq!(node.restored().unwrap().is_some(), is_first);
+        assert_eq!(node.content_hash().await.unwrap().hash, content.hash);
+        node.close().await.unwrap();
+        // A directory that has a database does not ask for it.
+        _ = std::fs::remove_dir_all(dir.join("store"));
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_disk_is_told_and_got_over() {
+    use crate::support::small_disk::Small;
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let (Some(store), Some(_small)) =
+        (Small::mount(dir.join("store"), 8), Small::mount(dir.join("small"), 8))
+    else {
+        return;
+    };
+    let node = Node::open(patient(dir.join("node"))).await.unwrap();
+    run(&node, LARGE).await;
+    node.close().await.unwrap();
+    let node = open(dir, Backups { compress: false, ..quick(dir) }).await;
+    assert!(failure(&node).await.contains("No space left"));
+    assert_eq!(listed(dir).await, []);
+    run(&node, "CREATE TABLE t(a)").await;
+    store.set("size=32m", 0).unwrap();
+    backed_up(&node).await;
+    mended(&node).await;
+    node.close().await.unwrap();
+    let config = patient(dir.join("small")).restore(Restore::new(url(dir)));
+    assert_eq!(Node::open(config).await.unwrap_err().code(), "BACKUP_FAILED");
+    assert_eq!(std::fs::read_dir(dir.join("small")).unwrap().count(), 1, "only the lock");
+}
+
+const VICTIM: &str = "QUORUMLITE_TEST_STORES";
+const KILLED: &str = "stores_failing::a_process_that_is_killed_leaves_the_old_state_or_the_new";
+
+/// A process that opens a directory below `dir`.
+struct Victim(Child);
+
+impl Victim {
+    fn start(dir: &Path, name: &str) -> Victim {
+        let mut command = Command::new(std::env::current_exe().unwrap());
+        command.args([KILLED, "--exact"]).env(VICTIM, dir.join(name));
+        Victim(command.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap())
+    }
+
+    /// Kills it as soon as `has_come`.
+    fn kill_when(self, has_come: impl Fn() -> bool) {
+        let begun = Instant::now();
+        while !has_come() {
+            assert!(begun.elapsed() < PATIENCE, "it does not come that far");
+            std::thread::sleep(Duration::from_micros(200));
+        }
+    }
+}
+
+impl Drop for Victim {
+    fn drop(&mut self) {
+        _ = self.0.kill();
+        _ = self.0.wait();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_process_that_is_killed_leaves_the_old_state_or_the_new() {
+    let often = |dir: &Path| {
+        let interval = Duration::from_millis(10);
+        Backups { interval, only_if_changed: false, keep: 1, compress: false, ..quick(dir) }
+    };
+    if let Some(path) = std::env::var_os(VICTIM) {
+        let (path, dir) = (Path::new(&path), Path::new(&path).parent().unwrap());
+        let config = match path.ends_with("node") {
+            true => patient(path).backups(often(dir)),
+            false => patient(path).restore(Restore::new(url(dir))),
+        };
+        let _node = Node::open(config).await.unwrap();
+        _ = std::io::stdin().read_line(&mut String::new());
+        return;
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let node = open(dir, Backups { compress: false, ..quick(dir) }).await;
+    backed_up(&node).await;
+    run(&node, LARGE).await;
+    let content = backed_up(&node).await;
+    node.close().await.unwrap();
+
+    // While the database is copied, with the first part of it in the store, and when it has got its name.
+    for moment in 0..3 {
+        let before = objects(dir, "base-");
+        let is_new = |part: bool| {
+            let is = |path: &Path| path.extension().is_some_and(|e| e != "qlb") == part;
+            let is_filled = |path: &Path| path.metadata().is_ok_and(|found| found.len() > 0);
+            objects(dir, "base-").iter().any(|p| !before.contains(p) && is(p) && is_filled(p))
+        };
+        _ = std::fs::remove_dir_all(dir.join("node/quorumlite.load"));
+        Victim::start(dir, "node").kill_when(|| match moment {
+            0 => dir.join("node/quorumlite.load").exists(),
+            _ => is_new(moment == 1),
+        });
+        assert_eq!(restored(Restore::new(url(dir))).await.unwrap().hash, content.hash, "{moment}");
+    }
+    // While it is fetched, while the log is applied, and while the directory takes it.
+    for (i, sign) in
+        ["quorumlite.boot/state", "quorumlite.boot/applying", "node", "log"].iter().enumerate()
+    {
+        let name = format!("again{i}");
+        let path = dir.join(&name);
+        Victim::start(dir, &name)
+            .kill_when(|| path.join(sign).exists() || path.join("log").exists());
+        let node = Node::open(patient(&path).restore(Restore::new(url(dir)))).await.unwrap();
+        assert_eq!(node.content_hash().await.unwrap().hash, content.hash, "{sign}");
+        node.close().await.unwrap();
+    }
+}
