@@ -47,7 +47,8 @@ test("automatic backups bring back a chosen moment", { timeout: 60_000 }, async 
   const store = { url: pathToFileURL(directory(t)), key: "a key that nobody guesses" };
   const node = await standalone(t, { backups: { ...store, continuousMs: 20, keep: 2 } });
   const backedUp = async () => {
-    while (node.status().backupIndex < node.status().appliedIndex) await sleep(10, 0, { signal: t.signal });
+    while (node.status().backupIndex < node.status().appliedIndex)
+      await sleep(10, 0, { signal: t.signal });
   };
   await node.execute("CREATE TABLE t(a)");
   await backedUp();
@@ -57,7 +58,11 @@ test("automatic backups bring back a chosen moment", { timeout: 60_000 }, async 
   await node.execute("DELETE FROM t");
   await backedUp();
   assert.equal(node.status().backupError, null);
-  for (const [goal, rows] of [[{}, 0], [{ toIndex }, 1], [{ toTime }, 1]]) {
+  for (const [goal, rows] of [
+    [{}, 0],
+    [{ toIndex }, 1],
+    [{ toTime }, 1],
+  ]) {
     const again = await open(":memory:", { restore: { ...store, ...goal } });
     assert.equal((await again.query("SELECT a FROM t")).length, rows);
     await again.close();

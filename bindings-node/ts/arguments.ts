@@ -320,7 +320,14 @@ function store(o: Partial<Record<(typeof STORE)[number], unknown>>): object {
 }
 
 function backups(v: unknown, name: string): object {
-  const more = ["intervalMs", "continuousMs", "keep", "onlyIfChanged", "timestamped", "compress"] as const;
+  const more = [
+    "intervalMs",
+    "continuousMs",
+    "keep",
+    "onlyIfChanged",
+    "timestamped",
+    "compress",
+  ] as const;
   const o = options(v, name, [...STORE, ...more]);
   return withoutUndefined({
     ...store(o),

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import json
 import os
 import shutil
 import subprocess
 import sys
 import time
-import urllib.request
 from collections.abc import Callable, Iterator
 from datetime import datetime, timezone
 from pathlib import Path
@@ -17,37 +18,174 @@ from typing import Any
 import pytest
 import quorumlite
 from conftest import HANG, find_free_port
-from quorumlite import Backups, Restore
+from quorumlite import Backups, Restore, aio
 
 KEY = "a key that nobody guesses"
 
-# It checks signatures once it has made a user, whose credentials it prints.
+# After the three requests that make a user it checks signatures. It evaluates what it is told.
 SERVER = """
-import json, logging, sys
+import json, logging, os, sys
+os.environ["INITIAL_NO_AUTH_ACTION_COUNT"] = "3"
 import boto3
-from moto import settings
+from moto.s3.models import s3_backends
 from moto.server import ThreadedMotoServer
 
 logging.disable(logging.CRITICAL)
 ThreadedMotoServer("127.0.0.1", int(sys.argv[1]), verbose=False).start()
 endpoint = f"http://127.0.0.1:{sys.argv[1]}"
-iam = boto3.client("iam", "us-east-1", endpoint_url=endpoint, aws_access_key_id="a", aws_secret_access_key="b")
+iam = boto3.Session("a", "b", region_name="us-east-1").client("iam", endpoint_url=endpoint)
 iam.create_user(UserName="me")
-policy = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "*", "Resource": "*"}]}
-iam.put_user_policy(UserName="me", PolicyName="all", PolicyDocument=json.dumps(policy))
+everything = {"Effect": "Allow", "Action": "*", "Resource": "*"}
+policy = json.dumps({"Version": "2012-10-17", "Statement": [everything]})
+iam.put_user_policy(UserName="me", PolicyName="all", PolicyDocument=policy)
 key = iam.create_access_key(UserName="me")["AccessKey"]
-print(json.dumps({"endpoint": endpoint, "access_key_id": key["AccessKeyId"], "secret_access_key": key["SecretAccessKey"]}), flush=True)
-sys.stdin.read()
+options = {"access_key_id": key["AccessKeyId"], "secret_access_key": key["SecretAccessKey"]}
+s3 = s3_backends["123456789012"]["aws"]
+print(json.dumps(options | {"endpoint": endpoint}), flush=True)
+for line in sys.stdin:
+    print(json.dumps(eval(line), default=str), flush=True)
 """
 
 MEMBER = """
 import json, sys, quorumlite
-options = json.loads(sys.argv[1])
-node = quorumlite.open(**options | {"backups": quorumlite.Backups(**options["backups"])})
-print("open", flush=True)
+from quorumlite import Backups
+node = eval(sys.argv[1])
+print("null", flush=True)
 for line in sys.stdin:
-    if line.strip():
-        node.execute(line)
-    status = node.status()
-    print(status.applied_index, status.backup_index, flush=True)
+    print(json.dumps(eval(line), default=str), flush=True)
 """
+
+
+class Child:
+    """A process that answers each line with one of JSON."""
+
+    def __init__(self, stack: contextlib.ExitStack, script: str, argument: object) -> None:
+        command = [sys.executable, "-c", script, str(argument)]
+        pipe = subprocess.PIPE
+        self.process = stack.enter_context(
+            subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True)
+        )
+        stack.callback(self.process.kill)
+        self.first = self.answer()
+
+    def answer(self) -> Any:
+        assert self.process.stdout
+        return json.loads(self.process.stdout.readline())
+
+    def ask(self, line: str) -> Any:
+        print(line, file=self.process.stdin, flush=True)
+        return self.answer()
+
+
+@pytest.fixture(scope="module")
+def s3() -> Iterator[Child]:
+    with contextlib.ExitStack() as stack:
+        yield Child(stack, SERVER, find_free_port())
+
+
+def wait_for(condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + HANG
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.01)
+
+
+def test_a_lost_cluster_is_brought_back_to_a_chosen_second(s3: Child, tmp_path: Path) -> None:
+    s3.ask("s3.create_bucket('lost', 'us-east-1')")
+    store: dict[str, Any] = {"url": "s3://lost/app", "options": s3.first, "key": KEY}
+    addresses = [f"127.0.0.1:{find_free_port()}" for _ in range(3)]
+    places: list[dict[str, Any]] = [
+        {"dir": str(tmp_path / f"n{i}"), "listen": address, "join": addresses[: min(i, 1)]}
+        | {"timeout": HANG}
+        for i, address in enumerate(addresses)
+    ]
+    # So large that the first full backup goes in parts.
+    with quorumlite.open(places[0]["dir"], timeout=HANG) as node:
+        node.execute("CREATE TABLE large AS SELECT ? AS bytes", [os.urandom(6 << 20)])
+        node.execute("CREATE TABLE orders(id INTEGER PRIMARY KEY, token DEFAULT (random()))")
+
+    with contextlib.ExitStack() as stack:
+        backups = f"Backups(**{store}, continuous=0.05)"
+        members = [
+            Child(stack, MEMBER, f"quorumlite.open(**{place}, backups={backups})")
+            for place in places
+        ]
+
+        def backed_up() -> None:
+            index = members[1].ask("node.status().applied_index")
+            wait_for(lambda: any(m.ask("node.status().backup_index") >= index for m in members))
+
+        backed_up()
+        for _ in range(5):
+            members[1].ask("node.execute('INSERT INTO orders DEFAULT VALUES')")
+        members[1].ask("node.query('SELECT 1')")
+        before = members[1].ask("node.content_hash().hash")
+        second = datetime.fromtimestamp(int(time.time()) + 1, timezone.utc)
+        wait_for(lambda: datetime.now(timezone.utc) > second)
+        members[1].ask("node.execute('DELETE FROM orders')")
+        members[1].ask("node.query('SELECT 1')")
+        backed_up()
+    # All were killed, and now their disks are gone.
+    for place in places:
+        shutil.rmtree(place["dir"])
+
+    with quorumlite.open(":memory:", restore=Restore(**store), timeout=HANG) as latest:
+        assert latest.query("SELECT count(*) FROM orders")[0][0] == 0
+    with contextlib.ExitStack() as stack:
+        first = quorumlite.open(**places[0], restore=Restore(**store, to_time=second))
+        nodes = [stack.enter_context(first)]
+        nodes += [stack.enter_context(quorumlite.open(**place)) for place in places[1:]]
+        for node in nodes:
+            assert node.query("SELECT count(*) FROM orders", consistency="linearizable")[0][0] == 5
+            assert node.content_hash().hash == before
+        nodes[2].execute("INSERT INTO orders DEFAULT VALUES")
+
+
+def test_wrong_credentials_are_told_and_not_repeated(s3: Child) -> None:
+    s3.ask("s3.create_bucket('guarded', 'us-east-1')")
+    options = s3.first | {"secret_access_key": "not the right one"}
+    backups = Backups("s3://guarded", options=options)
+    with quorumlite.open(":memory:", backups=backups) as node:
+        wait_for(lambda: node.status().backup_error)
+        error = str(node.status().backup_error)
+        node.execute("CREATE TABLE t(a)")
+    assert error.startswith("FORBIDDEN_STORE: s3://guarded")
+    assert "SignatureDoesNotMatch" in error
+    assert "the right one" not in error + repr(backups)
+    with pytest.raises(quorumlite.ForbiddenError, match="check the credentials"):
+        quorumlite.open(":memory:", restore=Restore("s3://guarded", options=options, or_empty=True))
+
+
+def test_a_bucket_that_is_not_there_is_waited_for(s3: Child) -> None:
+    backups = Backups("s3://late", options=s3.first, interval=0.01, keep=1)
+    with quorumlite.open(":memory:", backups=backups) as node:
+        wait_for(lambda: node.status().backup_error)
+        assert "NoSuchBucket" in str(node.status().backup_error)
+        s3.ask("s3.create_bucket('late', 'us-east-1')")
+        wait_for(lambda: node.status().backup_index)
+        (first,) = s3.ask("list(s3.get_bucket('late').keys)")
+        node.execute("CREATE TABLE t(a)")
+        wait_for(lambda: first not in s3.ask("list(s3.get_bucket('late').keys)"))
+        wait_for(lambda: node.status().backup_error is None)
+
+
+def test_options_are_checked(tmp_path: Path) -> None:
+    wrong: list[dict[str, Any]] = [
+        {"backups": "s3://bucket"},
+        {"restore": Backups(tmp_path)},
+        {"backups": Backups(tmp_path, options={"timeout": 5})},  # type: ignore[dict-item]
+        {"restore": Restore(tmp_path, to_index=-1)},
+    ]
+    for options in wrong:
+        with pytest.raises(TypeError):
+            quorumlite.open(":memory:", **options)
+    with pytest.raises(ValueError, match="time zone"):
+        quorumlite.open(":memory:", restore=Restore(tmp_path, to_time=datetime.now()))
+
+    async def both() -> None:
+        restore = Restore(tmp_path, or_empty=True)
+        async with aio.open(":memory:", backups=Backups(tmp_path), restore=restore) as node:
+            while not (await node.status()).backup_index:
+                await asyncio.sleep(0.01)
+
+    asyncio.run(asyncio.wait_for(both(), HANG))

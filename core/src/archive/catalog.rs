@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::SystemTime;
 
-use super::name::{Name, Point, system_time, timestamp};
+use super::name::{Kind, Name, Point, system_time, timestamp};
 use super::options::not_restored;
 use crate::error::{Error, Result};
 
@@ -105,12 +105,22 @@ impl Catalog {
         way(last.and_then(|last| reached.get(&last.name.to).copied()), &reached)
     }
 
+    /// Whether something more recent could be restored once: somebody has taken an object away.
+    fn lacks_a_part(&self) -> bool {
+        let reached = most_recent(self.follow(self.bases()).0.into_iter()).map(|o| o.name.rank());
+        self.objects.iter().any(|object| {
+            matches!(object.name.kind, Kind::Segment { is_early: false, .. })
+                && Some(object.name.rank()) > reached
+        })
+    }
+
     /// As [`Catalog::latest`]; the last segment may lead beyond `goal`.
     ///
     /// # Errors
     /// `CONFIG_RESTORE` where it is not known what the content was then.
     pub(super) fn plan(&self, goal: Goal) -> Result<Vec<&Object>> {
         let way = match goal {
+            Goal::Latest if self.lacks_a_part() => Vec::new(),
             Goal::Latest => self.latest(),
             Goal::Index(index) => {
                 let (usable, reached) = self.follow(self.bases());
@@ -130,7 +140,7 @@ impl Catalog {
                     let same =
                         |b: &Object| b.name.made() >= Some(time) && b.name.to.time == to.time;
                     (last.name.start().is_some() && to.time > time)
-                        || end == Some(to)
+                        || (end == Some(to) && !self.lacks_a_part())
                         || self.bases().any(same)
                 };
                 way(last.filter(is_sure), &reached)
@@ -141,7 +151,9 @@ impl Catalog {
 
     fn out_of_reach(&self, goal: Goal) -> Error {
         let wanted = match goal {
-            Goal::Latest => "any state".to_owned(),
+            Goal::Latest => {
+                "the end of their log, of which a part was taken away: say to_index".to_owned()
+            }
             Goal::Index(index) => format!("index {index}"),
             Goal::Time(time) => timestamp(time).to_string(),
         };

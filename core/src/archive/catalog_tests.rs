@@ -24,7 +24,7 @@ fn base(epoch: u64, index: u64) -> Object {
 }
 
 fn log(epoch: u64, from: u64, to: u64) -> Object {
-    object(ONE, epoch, Kind::Segment { from: at(from) }, at(to))
+    object(ONE, epoch, Kind::Segment { from: at(from), is_early: false }, at(to))
 }
 
 /// Where each object of the plan ends.
@@ -53,6 +53,17 @@ fn nothing_is_restored_across_a_gap_or_within_it() {
     {
         assert_eq!(plan(&catalog, goal), None, "{goal:?}");
     }
+}
+
+#[test]
+fn what_was_taken_away_is_missed_and_what_never_arrived_is_not() {
+    let lost = Catalog::new(vec![base(1, 5), log(1, 5, 10), log(1, 12, 14)]);
+    assert_eq!(plan(&lost, Goal::Latest), None);
+    assert_eq!(plan(&lost, Goal::Time(130)), None);
+    assert_eq!(plan(&lost, Goal::Index(10)), Some(vec![5, 10]));
+    let early = object(ONE, 2, Kind::Segment { from: at(12), is_early: true }, at(14));
+    let killed = Catalog::new(vec![base(1, 5), log(1, 5, 10), early]);
+    assert_eq!(plan(&killed, Goal::Latest), Some(vec![5, 10]));
 }
 
 #[test]

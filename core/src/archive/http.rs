@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use object_store::client::{HttpClient, HttpConnector};
 use object_store::{ClientConfigKey, ClientOptions};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_platform_verifier::BuilderVerifierExt;
 
@@ -54,6 +56,16 @@ fn tls() -> Result<ClientConfig, Failure> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+    // Its own verifier would have to be introduced to the Java machine.
+    if cfg!(target_os = "android") {
+        let files =
+            std::fs::read_dir("/system/etc/security/cacerts").into_iter().flatten().flatten();
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(
+            files.filter_map(|file| CertificateDer::from_pem_file(file.path()).ok()),
+        );
+        return Ok(builder.with_root_certificates(roots).with_no_client_auth());
+    }
     // A system without certificates trusts nobody, and may still have a store that needs none.
     let trusting = builder.clone().with_platform_verifier().unwrap_or_else(|error| {
         tracing::debug!(%error, "the certificates of the system cannot be used");

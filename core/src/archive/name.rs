@@ -59,8 +59,9 @@ impl fmt::Display for Point {
 pub(crate) enum Kind {
     /// The database, as it was at this time, in microseconds since 1970.
     Base { made: u64 },
-    /// The entries after this point.
-    Segment { from: Point },
+    /// The entries after this point. An early one was written while the first base before it was on its way, which may
+    /// never have arrived.
+    Segment { from: Point, is_early: bool },
 }
 
 /// All that has to be known of an object to plan a restore.
@@ -85,9 +86,10 @@ impl Name {
                 let made = made.parse::<Timestamp>().ok()?.as_microsecond().try_into().ok()?;
                 (Kind::Base { made }, epoch, Point::parse(index, mark, time)?)
             }
-            ["log", a, b, c, index, mark, time, epoch] => {
+            ["log", a, b, c, index, mark, time, epoch, ref more @ ..] => {
                 let (from, to) = (Point::parse(a, b, c)?, Point::parse(index, mark, time)?);
-                (Kind::Segment { from }, epoch, Some(to).filter(|to| from.index < to.index)?)
+                let kind = Kind::Segment { from, is_early: !more.is_empty() };
+                (kind, epoch, Some(to).filter(|to| from.index < to.index)?)
             }
             _ => return None,
         };
@@ -107,7 +109,7 @@ impl Name {
     pub(super) fn start(&self) -> Option<Point> {
         match self.kind {
             Kind::Base { .. } => None,
-            Kind::Segment { from } => Some(from),
+            Kind::Segment { from, .. } => Some(from),
         }
     }
 
@@ -125,7 +127,10 @@ impl fmt::Display for Name {
                 let made = timestamp(*made).strftime("%Y%m%dT%H%M%S%.6fZ");
                 write!(f, "{cluster}/base-{made}-{to}-{epoch}{ENDING}")
             }
-            Kind::Segment { from } => write!(f, "{cluster}/log-{from}-{to}-{epoch}{ENDING}"),
+            Kind::Segment { from, is_early } => {
+                let early = if *is_early { "-early" } else { "" };
+                write!(f, "{cluster}/log-{from}-{to}-{epoch}{early}{ENDING}")
+            }
         }
     }
 }

@@ -236,7 +236,7 @@ pub(super) fn damaged(key: &str, why: &str) -> Error {
         ErrorKind::Corruption,
         "CORRUPTION_BACKUP",
         format!(
-            "{key} is damaged: {why}. Restore to an index before it, or take it out of the store"
+            "{key} is damaged: {why}. Restore to an index before it; or, if it is a full backup, take it out of the store"
         ),
     )
 }

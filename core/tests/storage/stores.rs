@@ -82,7 +82,8 @@ async fn every_index_and_time_is_restored_as_it_was() {
     node.backup(&file, BackupOptions::default()).await.unwrap();
     node.close().await.unwrap();
 
-    let node = Node::open(config.backups(backups)).await.unwrap();
+    let config = config.backups(backups);
+    let node = Node::open(config.clone()).await.unwrap();
     backed_up(&node).await;
     let mut states = Vec::new();
     let mut note = async || states.push((node.content_hash().await.unwrap(), SystemTime::now()));
@@ -104,7 +105,11 @@ async fn every_index_and_time_is_restored_as_it_was() {
     node.execute_with(insert(), WriteOptions::default()).await.unwrap();
     note().await;
     node.close().await.unwrap();
-    assert_eq!(listed(dir).await.len(), 1);
+    // Closing does not wait for ever.
+    let node = Node::open(config).await.unwrap();
+    let end = backed_up(&node).await.index;
+    node.close().await.unwrap();
+    objects(dir, "base-")[1..].iter().for_each(|later| std::fs::remove_file(later).unwrap());
 
     let latest = Restore { key: Some(KEY.into()), ..Restore::new(url(dir)) };
     for (state, time) in &states {
@@ -114,7 +119,7 @@ async fn every_index_and_time_is_restored_as_it_was() {
         assert_eq!(restored(to_time).await.unwrap().hash, state.hash, "{}", state.index);
     }
     let last = &states[states.len() - 1].0;
-    let beyond = Restore { to_index: Some(last.index + 1), ..latest.clone() };
+    let beyond = Restore { to_index: Some(end + 1), ..latest.clone() };
     assert_eq!(restored(beyond).await.unwrap_err().code(), "CONFIG_RESTORE");
     for key in [None, Some("another key, as long as that".to_owned())] {
         let refused = restored(Restore { key, ..latest.clone() }).await.unwrap_err();
@@ -161,7 +166,7 @@ async fn a_cluster_goes_on_through_leaders_and_comes_back_as_another() {
     let bases = listed(dir).await.len();
     for leader in ["n1", "n2"] {
         run(&nodes[0], "INSERT INTO t VALUES (random())").await;
-        nodes[0].transfer_leadership(Some(leader)).await.unwrap();
+        nodes[0].transfer_leadership(leader, None).await.unwrap();
         run(&nodes[1], "INSERT INTO t VALUES (random())").await;
         content = all_backed_up(&nodes).await;
     }
@@ -272,15 +277,19 @@ async fn bases_are_made_under_load_and_old_ones_go() {
     }
     run(&node, "INSERT INTO t VALUES ('last')").await;
     let content = backed_up(&node).await;
+    let kept = eventually("two bases, and no log before them", || async {
+        let kept = listed(dir).await;
+        let first = objects(dir, "log-").first()?.file_name()?.to_string_lossy().into_owned();
+        let is_tidy = kept.len() == 2 && first.starts_with(&format!("log-{:012}-", kept[0].index));
+        (is_tidy && kept[1].index == content.index).then_some(kept)
+    });
+    let kept = kept.await;
     node.close().await.unwrap();
-    let kept = listed(dir).await;
     assert_eq!(kept.iter().map(|b| b.last_index).collect::<Vec<_>>(), [content.index; 2]);
     assert_eq!(restored(Restore::new(url(dir))).await.unwrap(), content);
     // The log from the older one leads to the same.
     std::fs::remove_file(dir.join("store").join(&kept[1].name)).unwrap();
     assert_eq!(restored(Restore::new(url(dir))).await.unwrap(), content);
-    let first = objects(dir, "log-")[0].file_name().unwrap().to_string_lossy().into_owned();
-    assert!(first.starts_with(&format!("log-{:012}-", kept[0].index)), "{first}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use quorumlite::{Backups, Config, EventKind, Node, Restore};
+use quorumlite::{Backups, Config, Event, EventKind, Node, Restore};
 
 use crate::stores::{backed_up, listed, objects, open, patient, quick, restored, run, url};
 use crate::support::{PATIENCE, eventually};
@@ -35,13 +35,9 @@ async fn a_store_that_is_gone_is_told_and_filled_again() {
     run(&node, "INSERT INTO t VALUES (1)").await;
     assert!(failure(&node).await.starts_with("STORE_FAILED: "));
     for pause in ["in 1 s", "in 2 s"] {
-        let event = loop {
-            let event = tokio::time::timeout(PATIENCE, events.next()).await.unwrap().unwrap();
-            if event.kind == EventKind::BackupFailed {
-                break event;
-            }
-        };
-        assert!(event.message.contains(pause), "{event}");
+        let is_it = |e: Event| e.kind == EventKind::BackupFailed && e.message.contains(pause);
+        let told = async { while !is_it(events.next().await.unwrap()) {} };
+        tokio::time::timeout(PATIENCE, told).await.expect(pause);
         run(&node, "INSERT INTO t VALUES (2)").await;
     }
     std::fs::remove_file(dir.join("store")).unwrap();

@@ -220,7 +220,7 @@ impl Shipper {
             // With force an entry can be taken back that an earlier leader has applied, and sent as such.
             let voids = entries.iter().any(|entry| entry.voids());
             let Turn { core, archive, options, .. } = &self.turn;
-            let name = self.turn.name(Kind::Segment { from }, to);
+            let name = self.turn.name(Kind::Segment { from, is_early: !self.is_rooted }, to);
             archive.write_segment(&name, entries, options).await?;
             self.tip = Some(to);
             self.base.take_if(|_| voids);
