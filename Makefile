@@ -20,6 +20,7 @@
 #                         docs/performance.md (make bench-report); BENCH_FLAGS=--help for options
 # make bench-python       calls from Python beside sqlite3 and aiosqlite
 # make bench-backups      what a backup of 1 GB costs 64 writers, and its time; MEGABYTES=100 for less
+# make bench-restore      how much a restore lacks of what a killed node had acknowledged
 # make bench-node         calls from Node.js beside better-sqlite3
 # make bench-lint         the lints of benchmarks/, which needs hiqlite to be built
 #
@@ -285,6 +286,10 @@ bench-python: $(STAMPS)/package
 MEGABYTES ?= 1024
 bench-backups: $(STAMPS)/package
 	$(BIN)/python benchmarks/backups.py --megabytes $(MEGABYTES) --dir $(BENCH_TARGET)
+
+.PHONY: bench-restore
+bench-restore: $(STAMPS)/package
+	$(BIN)/python benchmarks/backups_lost.py
 
 .PHONY: bench-node
 bench-node: $(NODE_STAMPS)/package

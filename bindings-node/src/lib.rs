@@ -20,6 +20,7 @@ mod queue;
 mod relay;
 mod runtime;
 mod session;
+mod stores;
 mod stream;
 mod tool;
 mod transaction;

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { Readable, Writable } from "node:stream";
 import { finished } from "node:stream/promises";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { gunzipSync } from "node:zlib";
 import { open } from "quorumlite";
@@ -78,4 +79,36 @@ test("a stream that fails or stands still changes nothing", async (t) => {
   await assert.rejects(node.load(Readable.from(["text"])), TypeError);
   await assert.rejects(node.load(Readable.from([])), { code: "CONFIG_LOAD" });
   assert.deepEqual(await node.query("SELECT a FROM t"), []);
+});
+
+test("automatic backups bring back a chosen moment", { timeout: 60_000 }, async (t) => {
+  const store = { url: pathToFileURL(directory(t)), key: "a key that nobody guesses" };
+  const node = await standalone(t, { backups: { ...store, continuousMs: 20, keep: 2 } });
+  const backedUp = async () => {
+    while (node.status().backupIndex < node.status().appliedIndex)
+      await sleep(10, 0, { signal: t.signal });
+  };
+  await node.execute("CREATE TABLE t(a)");
+  await backedUp();
+  await node.execute("INSERT INTO t VALUES ('x')");
+  const [toIndex, toTime] = [node.status().appliedIndex, new Date()];
+  while (Date.now() <= toTime.getTime()) await sleep(1);
+  await node.execute("DELETE FROM t");
+  await backedUp();
+  assert.equal(node.status().backupError, null);
+  for (const [goal, rows] of [
+    [{}, 0],
+    [{ toIndex }, 1],
+    [{ toTime }, 1],
+  ]) {
+    const again = await open(":memory:", { restore: { ...store, ...goal } });
+    assert.equal((await again.query("SELECT a FROM t")).length, rows);
+    await again.close();
+  }
+  await node.close();
+  const restore = (more) => open(":memory:", { restore: { url: store.url, ...more } });
+  await assert.rejects(restore({}), { kind: "Config", code: "CONFIG_BACKUP_KEY" });
+  await assert.rejects(restore({ options: { region: "x" } }), { code: "CONFIG_STORE" });
+  await assert.rejects(restore({ toTime: "yesterday" }), TypeError);
+  await assert.rejects(restore({ totime: new Date() }), TypeError);
 });

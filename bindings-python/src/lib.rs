@@ -22,6 +22,7 @@ mod relay;
 mod rows;
 mod session;
 mod signals;
+mod stores;
 mod stream;
 mod tool;
 mod transaction;

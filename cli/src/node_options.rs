@@ -68,6 +68,8 @@ pub struct NodeOptions {
     /// How long opening and each statement may take.
     #[arg(long, value_name = "SECONDS", value_parser = seconds, hide_short_help = true)]
     pub timeout: Option<Duration>,
+    #[command(flatten)]
+    pub stores: crate::stores::StoreOptions,
 }
 
 impl NodeOptions {
@@ -112,7 +114,7 @@ impl NodeOptions {
         if let Some(timeout) = self.timeout {
             config = config.timeout(timeout);
         }
-        Ok(config)
+        self.stores.add_to(config)
     }
 
     /// Whether any of them says how the node is to be, which one that runs is already.

@@ -53,6 +53,7 @@ compile_error!(
      indexes are written at other rows), so the replicas of a cluster would differ"
 );
 
+mod archive;
 #[doc(hidden)]
 pub mod attach;
 mod backup;
@@ -114,6 +115,7 @@ mod value;
 mod voter_policy;
 mod write_queue;
 
+pub use archive::{Backups, Restore, Restored, StoredBackup};
 pub use backup::{Backup, BackupProgress, BackupStep, Upload};
 pub use backup::{BackupFormat, BackupOptions, BackupSummary, LoadOptions};
 pub use callbacks::{Action, Aggregate, Authorization, Callbacks};

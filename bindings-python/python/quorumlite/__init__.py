@@ -48,6 +48,7 @@ from ._migrations import Migration, MigrationReport
 from ._node import EventStream, Node, QueuedWrite, open
 from ._quorumlite import Result, Row, Rows, TransactionResult, __version__
 from ._session import ColumnInfo, ScriptSummary, Session, StatementInfo
+from ._stores import Backups, Restore
 from ._stream import RowStream
 from ._transaction import Transaction
 from ._types import (
@@ -73,6 +74,7 @@ __all__ = [
     "BackupFormat",
     "BackupProgress",
     "BackupSummary",
+    "Backups",
     "BusyError",
     "CheckReport",
     "ClosedError",
@@ -106,6 +108,7 @@ __all__ = [
     "ProgrammingError",
     "QueuedWrite",
     "Recovery",
+    "Restore",
     "Result",
     "Role",
     "Row",

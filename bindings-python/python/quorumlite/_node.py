@@ -14,6 +14,7 @@ from ._fastapi import introduce_rows
 from ._lock import Lock, LockHolder, holder_of, watch
 from ._migrations import MigrationReport, migrate
 from ._session import ScriptSummary, Session
+from ._stores import Backups, Restore
 from ._stream import RowStream
 from ._transaction import Transaction
 from ._types import (
@@ -75,6 +76,8 @@ def open(
     max_log_bytes: int | None = None,
     check_interval: float | None = None,
     boot: Path | None = None,
+    backups: Backups | None = None,
+    restore: Restore | None = None,
 ) -> Node:
     """Open a node in the data directory ``dir``, which is created if it does not exist.
 
@@ -122,6 +125,9 @@ def open(
         boot: An SQLite file, such as a backup, with whose content an empty directory begins: a
             standalone database, or a new cluster, whose other members join this node. A directory
             that has a database already stays as it is.
+        backups: Has the cluster backed up to an object store or a folder while this node leads:
+            give it to every voter. ``Status.backup_error`` and events say what fails.
+        restore: Backups with whose content an empty directory begins, as with ``boot``.
 
     Raises:
         ConfigError: An option is wrong, or options contradict each other.
@@ -151,6 +157,8 @@ def open(
         max_log_bytes,
         check_interval,
         boot,
+        backups,
+        restore,
     )
     return Node._of(operation.wait(), os.fspath(dir))
 

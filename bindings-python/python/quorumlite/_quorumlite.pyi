@@ -88,6 +88,8 @@ class _StatusFields(TypedDict):
     divergence: str | None
     last_refusal: str | None
     clock_warning: str | None
+    backup_index: int
+    backup_error: str | None
     version: str
     sqlite_version: str
     apply_level: int
@@ -392,6 +394,8 @@ def open(
     max_log_bytes: object,
     check_interval: object,
     boot: object,
+    backups: object,
+    restore: object,
 ) -> Operation[NativeNode]: ...
 def are_plain(rows: list[Any], types: tuple[type, ...], /) -> bool: ...
 def check(dir: object) -> tuple[_CheckFields, list[_MemberFields], list[_FindingFields]]: ...

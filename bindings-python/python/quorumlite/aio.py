@@ -35,6 +35,7 @@ from ._migrations import MigrationReport, migrate_async
 from ._node import _describe
 from ._request import Request
 from ._session import ScriptSummary
+from ._stores import Backups, Restore
 from ._stream import _BATCH
 from ._tasks import settle
 from ._types import (
@@ -158,6 +159,8 @@ def open(
     max_log_bytes: int | None = None,
     check_interval: float | None = None,
     boot: Path | None = None,
+    backups: Backups | None = None,
+    restore: Restore | None = None,
 ) -> Request[AsyncNode]:
     """Open a node; see ``quorumlite.open`` for the options and the warnings.
 
@@ -185,6 +188,8 @@ def open(
         max_log_bytes,
         check_interval,
         boot,
+        backups,
+        restore,
     )
 
     async def opened() -> AsyncNode:

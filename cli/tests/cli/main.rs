@@ -2,6 +2,7 @@
 
 mod attached;
 mod commands;
+mod restore;
 mod serve;
 mod shell;
 mod terminal;

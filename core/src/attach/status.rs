@@ -87,6 +87,10 @@ pub(super) struct WireStatus {
     voters: Option<u32>,
     #[prost(message, repeated, tag = "31")]
     members: Vec<WireMember>,
+    #[prost(uint64, tag = "32")]
+    backup_index: u64,
+    #[prost(string, optional, tag = "33")]
+    backup_error: Option<String>,
 }
 
 impl From<Status> for WireStatus {
@@ -114,6 +118,8 @@ impl From<Status> for WireStatus {
             divergence: from.divergence,
             last_refusal: from.last_refusal,
             clock_warning: from.clock_warning,
+            backup_index: from.backup_index,
+            backup_error: from.backup_error,
             version: from.version.to_owned(),
             sqlite_version: from.sqlite_version.to_owned(),
             apply_level: from.apply_level,
@@ -152,6 +158,8 @@ impl From<WireStatus> for Status {
             divergence: from.divergence,
             last_refusal: from.last_refusal,
             clock_warning: from.clock_warning,
+            backup_index: from.backup_index,
+            backup_error: from.backup_error,
             version: for_ever(from.version),
             sqlite_version: for_ever(from.sqlite_version),
             apply_level: from.apply_level,

@@ -15,5 +15,7 @@ mod refused_starts;
 mod restored;
 mod snapshots;
 mod standalone;
+mod stores;
+mod stores_failing;
 #[path = "../support/mod.rs"]
 mod support;

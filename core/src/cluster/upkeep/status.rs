@@ -30,6 +30,7 @@ impl ClusterCore {
         let build = self.build();
         let found = self.replica_check.found();
         let (running_reads, waiting_reads) = database.readers().load();
+        let (backup_index, backup_error) = self.backing.status();
         Status {
             node_id: self.node_id().to_owned(),
             cluster_id: self.cluster_id(),
@@ -53,6 +54,8 @@ impl ClusterCore {
             divergence: found.divergence,
             last_refusal: self.last_refusal(),
             clock_warning: self.consensus.clock_warning(),
+            backup_index,
+            backup_error,
             version: VERSION,
             sqlite_version: sqlite::version(),
             apply_level: build.newest_level,
@@ -158,10 +161,17 @@ impl ClusterCore {
     /// Tells the recorder that the node is gone. It is the application's code: whatever it does, closing goes on.
     pub(in crate::cluster) async fn record_end(&self) {
         // Where the lock is taken it is being told, and may never come back.
-        let Some(mut recorded) = self.recorded.try_lock().map(|mut r| std::mem::take(&mut *r))
-        else {
-            return;
+        let free = async {
+            loop {
+                if let Some(recorded) =
+                    self.recorded.try_lock().map(|mut r| std::mem::take(&mut *r))
+                {
+                    break recorded;
+                }
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
         };
+        let Ok(mut recorded) = tokio::time::timeout(END, free).await else { return };
         if !recorded.is_heard() {
             return;
         }
