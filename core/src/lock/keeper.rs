@@ -100,8 +100,7 @@ impl Keeper {
     async fn renew(&self, tenure: &Tenure, taken: Moment) {
         let every = self.ttl / 4;
         let mut pause = every.saturating_sub(taken.elapsed());
-        loop {
-            let Some(left) = tenure.left() else { break };
+        while let Some(left) = tenure.left() {
             tokio::time::sleep(pause.min(left)).await;
             let Some(left) = tenure.left() else { break };
             let asked = Moment::now();

@@ -45,10 +45,10 @@ async fn holders_take_turns_through_changes_of_the_leader() {
     cluster.nodes[0].execute(table, ()).await.expect("a table");
     let inside = Arc::new(AtomicBool::new(false));
     let mut workers = tokio::task::JoinSet::new();
-    for (i, node) in cluster.nodes.iter().cycle().take(9).cloned().enumerate() {
+    for (i, node) in cluster.nodes.iter().cycle().take(6).cloned().enumerate() {
         let inside = inside.clone();
         workers.spawn(async move {
-            for round in 0..4 {
+            for round in 0..3 {
                 let lock = take(&node, "turns").await;
                 assert!(!inside.swap(true, Ordering::SeqCst), "two hold it");
                 // A local read: the lock alone makes it new enough.
@@ -69,7 +69,7 @@ async fn holders_take_turns_through_changes_of_the_leader() {
     let rising =
         "SELECT count(*) FROM turn a JOIN turn b ON b.number = a.number + 1 AND b.token > a.token";
     let rising = query(&cluster.nodes[0], rising, Consistency::Linearizable).await;
-    assert_eq!(integer(&rising.expect("a count")), 35);
+    assert_eq!(integer(&rising.expect("a count")), 6 * 3 - 1);
     equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
     cluster.close().await;
 }

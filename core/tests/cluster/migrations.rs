@@ -43,7 +43,8 @@ fn double(version: u64) -> Migration {
 async fn many_who_start_together_apply_each_once() {
     let cluster = Cluster::start().await;
     let mut starts = tokio::task::JoinSet::new();
-    for node in cluster.nodes.iter().cycle().take(9).cloned() {
+    for i in 0..9 {
+        let node = cluster.nodes[i % 3].clone();
         starts.spawn(async move {
             let all = [add(20), counter(), add(2), double(3), double(21)];
             let report = migrate(&node, &all).await.expect("it migrates");
