@@ -23,7 +23,7 @@ impl NativeBackup {
     pub fn next<'e>(&self, env: &'e Env, cancel: Cancel<'_>) -> Result<Object<'e>> {
         let backup = self.backup.clone();
         start(env, false, cancel, OnCancel::Abandon, async move {
-            backup.next().await.map(Success::Step)
+            backup.next().await.map(Success::BackupStep)
         })
     }
 

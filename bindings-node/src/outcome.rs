@@ -38,7 +38,7 @@ pub(crate) enum Success {
     Described(StatementInfo),
     Script(ScriptSummary),
     Backup(BackupSummary),
-    Step(quorumlite::BackupStep),
+    BackupStep(quorumlite::BackupStep),
     Next(Option<Rows>),
     Members(Vec<Member>),
     Text(String),
@@ -366,7 +366,7 @@ fn success<'e>(env: &'e Env, s: Success, bigint: bool) -> Result<Object<'e>> {
             s.set("bytes", summary.bytes as f64)?;
             o.set(value, s)?
         }
-        Success::Step(step) => o.set(value, crate::backup::step(env, step)?)?,
+        Success::BackupStep(step) => o.set(value, crate::backup::step(env, step)?)?,
         Success::Script(summary) => {
             let mut s = Object::new(env)?;
             s.set("statements", summary.statements as f64)?;

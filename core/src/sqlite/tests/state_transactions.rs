@@ -581,6 +581,7 @@ fn replicas_plan_alike_after_a_change_of_the_schema() {
     ];
     let unseen = Step {
         holds_after: None,
+        answers: None,
         act: Act::Run,
         timestamp_us: AT.0,
         seed: AT.1,
