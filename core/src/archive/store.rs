@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::error::Error as _;
 use std::ops::Range;
+use std::panic::AssertUnwindSafe;
 use std::str::FromStr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
@@ -83,6 +84,7 @@ impl Store {
                 Box::new(builder.with_http_connector(Connector).build().map_err(|e| unusable(&e))?)
             }};
         }
+        let is_of_host = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
         // The library panics where these do not fit into a header or a URL.
         for (name, value) in options {
             let is_json = name.to_ascii_lowercase().contains("service_account");
@@ -93,7 +95,10 @@ impl Store {
             }
             let is_url =
                 || Url::parse(value).is_ok_and(|url| url.has_host()) && !value.contains(' ');
-            if name.to_ascii_lowercase().contains("endpoint") && !is_url() {
+            if name.contains("region") && !value.chars().all(is_of_host) {
+                return Err(unusable(&format_args!("its option {name} is such as eu-west-1")));
+            }
+            if name.contains("endpoint") && !name.contains("use_") && !is_url() {
                 return Err(unusable(&format_args!(
                     "its option {name} is such as https://host:9000"
                 )));
@@ -124,7 +129,12 @@ impl Store {
             let key = object.location.prefix_match(&self.prefix).map(Path::from_iter);
             (key.unwrap_or_default().to_string(), object.size)
         });
-        found.try_collect().await.map_err(|e| self.failed("listed", &e))
+        // It is the first request of all, and the environment may have what the library panics at.
+        let found = AssertUnwindSafe(found.try_collect()).catch_unwind().await.map_err(|_| {
+            let why = "look for blanks and line breaks in its credentials, region and endpoint";
+            wrong_store(format!("no request can be made to {}: {why}", self.url))
+        })?;
+        found.map_err(|e| self.failed("listed", &e))
     }
 
     pub(super) async fn read(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
