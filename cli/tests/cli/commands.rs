@@ -156,7 +156,7 @@ fn every_command_explains_itself() {
         );
         count += 1;
     }
-    assert_eq!(count, 10);
+    assert_eq!(count, 11);
     for shell in ["bash", "zsh", "fish"] {
         assert!(told(&run(quorumlite(&format!("completions {shell}")), "")).1.contains("recover"));
     }
