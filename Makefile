@@ -19,7 +19,7 @@
 # make bench              Quorumlite beside plain SQLite, hiqlite and rqlite, and the figures of
 #                         docs/performance.md (make bench-report); BENCH_FLAGS=--help for options
 # make bench-python       calls from Python beside sqlite3 and aiosqlite
-# make bench-backups      how much a restore lacks of what a killed node had acknowledged
+# make bench-backup-loss  how much a restore lacks of what a killed node had acknowledged
 # make bench-node         calls from Node.js beside better-sqlite3
 # make bench-lint         the lints of benchmarks/, which needs hiqlite to be built
 #
@@ -282,9 +282,9 @@ bench-python: $(STAMPS)/package
 	$(BIN)/python benchmarks/python_calls.py
 
 .PHONY: bench-node
-.PHONY: bench-backups
-bench-backups: $(STAMPS)/package
-	$(BIN)/python benchmarks/backups.py
+.PHONY: bench-backup-loss
+bench-backup-loss: $(STAMPS)/package
+	$(BIN)/python benchmarks/backup_loss.py
 
 bench-node: $(NODE_STAMPS)/package
 	cd benchmarks/node && npm install --silent --no-package-lock --ignore-scripts && npm rebuild --silent better-sqlite3
