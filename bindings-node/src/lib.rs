@@ -3,13 +3,16 @@
 
 #![cfg_attr(test, allow(dead_code, reason = "napi exports nothing from a test build"))]
 
+mod backup;
 mod blocking;
 mod config;
 mod connection;
 mod convert;
 mod directory;
 mod events;
+mod lock;
 mod logging;
+mod migration;
 mod node;
 mod operation;
 mod outcome;
@@ -19,4 +22,5 @@ mod runtime;
 mod session;
 mod stores;
 mod stream;
+mod tool;
 mod transaction;

@@ -4,8 +4,11 @@ import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import type { Failure } from "./errors.js";
+import type { LockHolder } from "./lock.js";
+import type { MigrationReport } from "./migration.js";
 import type {
   CheckReport,
+  BackupProgress,
   BackupSummary,
   ContentHash,
   Event,
@@ -59,6 +62,7 @@ export interface NativeOpenOptions {
   key?: string;
   insecure?: boolean;
   announce?: boolean;
+  socket?: boolean;
   role?: string;
   failureDomain?: string;
   voters?: number;
@@ -128,6 +132,29 @@ export interface NativeAttempts {
   again(last: NativeTransaction, cancel: Cancel): Pending<boolean>;
 }
 
+export interface NativeLock {
+  readonly token: number;
+  readonly guard: string;
+  readonly held: boolean;
+  whenLost(callback: () => void): void;
+  release(): Pending<null>;
+}
+
+export interface NativeMigration {
+  version: number;
+  name: string;
+  sql: string | undefined;
+  foreignKeysOff: boolean;
+}
+
+export interface NativeMigrator {
+  next(
+    cancel: Cancel,
+  ): Pending<{ version: number; transaction: NativeTransaction } | MigrationReport>;
+  again(): Pending<boolean>;
+  close(): Pending<null>;
+}
+
 export interface NativeSession {
   execute(sql: string, params: NativeParams, cancel: Cancel): Pending<NativeTransactionResult>;
   executeBatch(
@@ -150,6 +177,19 @@ export interface NativeSessionOptions {
   idleTimeout: Seconds;
   totalTimeout: Seconds;
   after: number | undefined;
+}
+
+export interface NativeBackup {
+  next(
+    cancel: Cancel,
+  ): Pending<{ piece?: Uint8Array; progress?: BackupProgress; done?: BackupSummary }>;
+  close(): void;
+}
+
+export interface NativeUpload {
+  write(piece: Uint8Array, cancel: Cancel): Pending<null>;
+  finish(cancel: Cancel): Pending<BackupSummary>;
+  close(): void;
 }
 
 export interface NativeEvents {
@@ -205,12 +245,14 @@ export interface NativeNode {
   executeScript(script: string, timeout: Seconds, cancel: Cancel): Pending<ScriptSummary>;
   executeScriptFile(path: string, timeout: Seconds, cancel: Cancel): Pending<ScriptSummary>;
   backup(
-    path: string,
+    path: string | undefined,
     format: string,
     overwrite: boolean,
     vacuum: boolean,
-    cancel: Cancel,
-  ): Pending<BackupSummary>;
+    compress: boolean,
+    after: number,
+  ): Outcome<NativeBackup>;
+  upload(): NativeUpload;
   load(path: string, cancel: Cancel): Pending<BackupSummary>;
   status(): Outcome<Status>;
   events(): Outcome<NativeEvents>;
@@ -293,9 +335,32 @@ interface Native {
   connect(node: NativeNode, options: Partial<NativeSessionOptions>): Outcome<NativeConnection>;
   splitScript(script: string): string[];
   open(options: NativeOpenOptions, cancel: Cancel): Pending<NativeNode>;
+  takeLock(
+    node: NativeNode,
+    name: string,
+    ttl: Seconds,
+    timeout: Seconds,
+    wait: boolean,
+    cancel: Cancel,
+  ): Pending<NativeLock | null>;
+  lockHolder(node: NativeNode, name: string, cancel: Cancel): Pending<LockHolder | null>;
+  nextLockHolder(
+    node: NativeNode,
+    name: string,
+    known: number | undefined,
+    cancel: Cancel,
+  ): Pending<LockHolder | null>;
+  migrator(
+    node: NativeNode,
+    folder: string | undefined,
+    list: NativeMigration[],
+    dryRun: boolean,
+    timeout: Seconds,
+  ): Outcome<NativeMigrator>;
   check(dir: string): Pending<CheckReport>;
   recoverLostQuorum(dir: string): Pending<Recovery>;
   startLogging(level: string, callback: (records: Partial<LogRecord>[]) => void): Outcome<null>;
+  runTool(args: string[]): number;
   shutdown(): void;
   Cancellation: new () => Cancellation;
 }

@@ -2,6 +2,8 @@
 //! private; the public package around it is written in Python (`python/quorumlite`).
 
 mod arrow;
+mod backup;
+mod bulk;
 mod calls;
 mod convert;
 mod delivery;
@@ -9,7 +11,9 @@ mod directory;
 mod errors;
 mod events;
 mod lock;
+mod locks;
 mod logging;
+mod migrations;
 mod node;
 mod operation;
 mod process;
@@ -20,6 +24,7 @@ mod session;
 mod signals;
 mod stores;
 mod stream;
+mod tool;
 mod transaction;
 mod tuples;
 
@@ -29,11 +34,19 @@ use pyo3::prelude::*;
 #[pymodule(gil_used = false)]
 mod _quorumlite {
     #[pymodule_export]
+    use crate::backup::{NativeBackup, NativeUpload};
+    #[pymodule_export]
+    use crate::bulk::are_plain;
+    #[pymodule_export]
     use crate::directory::{check, recover_lost_quorum};
     #[pymodule_export]
     use crate::events::NativeEvents;
     #[pymodule_export]
+    use crate::locks::{NativeLock, lock_holder, next_lock_holder, take_lock};
+    #[pymodule_export]
     use crate::logging::start_logging;
+    #[pymodule_export]
+    use crate::migrations::{NativeMigrator, migrator};
     #[pymodule_export]
     use crate::node::{NativeNode, open};
     #[pymodule_export]
@@ -50,6 +63,8 @@ mod _quorumlite {
     use crate::session::NativeSession;
     #[pymodule_export]
     use crate::stream::NativeStream;
+    #[pymodule_export]
+    use crate::tool::run_tool;
     #[pymodule_export]
     use crate::transaction::{NativeAttempts, NativeTransaction, TransactionResult};
     #[pymodule_export]

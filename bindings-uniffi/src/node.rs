@@ -23,7 +23,7 @@ use crate::value::{ExecuteResult, Rows, Statement};
 /// The native half of a node. Where it goes without `shutdown`, it closes in the background.
 #[derive(uniffi::Object)]
 pub struct NativeNode {
-    node: Node,
+    pub(crate) node: Node,
     key: u64,
     /// Made by the first `shutdown`; its sender goes when the node is closed.
     ending: OnceLock<watch::Receiver<()>>,
@@ -178,10 +178,11 @@ impl NativeNode {
         format: BackupFormat,
         overwrite: bool,
         vacuum: bool,
+        compress: bool,
         cancellation: Arc<Cancellation>,
     ) -> Result<Option<BackupSummary>> {
         let (node, path) = (self.node.clone(), absolute(path.into()));
-        let options = backup::options(format, overwrite, vacuum);
+        let options = backup::options(format, overwrite, vacuum, compress);
         let work = async move { node.backup(path, options).await };
         Ok(cancellation.unless(abandonable(work)).await?.map(Into::into))
     }

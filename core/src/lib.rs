@@ -54,6 +54,8 @@ compile_error!(
 );
 
 mod archive;
+#[doc(hidden)]
+pub mod attach;
 mod backup;
 mod boxed;
 mod callbacks;
@@ -68,8 +70,10 @@ mod events;
 #[cfg(test)]
 mod fuzz;
 pub mod host;
+mod lock;
 mod log;
 mod metrics;
+mod migration;
 mod node;
 mod node_members;
 mod node_status;
@@ -112,6 +116,7 @@ mod voter_policy;
 mod write_queue;
 
 pub use archive::{Backups, Restore, Restored, StoredBackup};
+pub use backup::{Backup, BackupProgress, BackupStep, Upload};
 pub use backup::{BackupFormat, BackupOptions, BackupSummary, LoadOptions};
 pub use callbacks::{Action, Aggregate, Authorization, Callbacks};
 pub use cancel::Cancel;
@@ -119,6 +124,10 @@ pub use check::{CheckReport, Finding, Severity, check};
 pub use config::{Config, Consistency, Role, Security};
 pub use error::{Error, ErrorKind, Result};
 pub use events::{Event, EventKind, EventStream};
+pub use lock::{Lock, LockHolder, LockOptions};
+pub use migration::{
+    MigrateOptions, Migration, MigrationReport, MigrationStep, Migrations, Migrator,
+};
 pub use node::{Node, ReadOptions, WriteOptions};
 pub use recover::{Recovery, recover_lost_quorum};
 pub use row_stream::RowStream;

@@ -4,18 +4,21 @@ from __future__ import annotations
 
 import os
 import warnings
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from types import TracebackType
 from typing import TYPE_CHECKING, TypeVar, final
 
-from . import _exit, _quorumlite
+from . import _backup, _exit, _quorumlite
 from ._errors import ConflictError
 from ._fastapi import introduce_rows
+from ._lock import Lock, LockHolder, holder_of, watch
+from ._migrations import MigrationReport, migrate
 from ._session import ScriptSummary, Session
 from ._stores import Backups, Restore
 from ._stream import RowStream
 from ._transaction import Transaction
 from ._types import (
+    BackupProgress,
     BackupSummary,
     ContentHash,
     Event,
@@ -26,8 +29,10 @@ from ._types import (
 )
 
 if TYPE_CHECKING:
+    from _typeshed import SupportsRead, SupportsWrite
     from typing_extensions import Self
 
+    from ._migrations import Migrations
     from ._quorumlite import (
         NativeEvents,
         NativeNode,
@@ -62,6 +67,7 @@ def open(
     key: Path | None = None,
     insecure: bool = False,
     announce: bool = False,
+    socket: bool = True,
     role: Role = "voter",
     failure_domain: str | None = None,
     voters: int | None = None,
@@ -100,6 +106,8 @@ def open(
         announce: Say on the local network (multicast DNS) where this node is. Others find it there
             with ``"_quorumlite._tcp.local"`` in ``join``. Needs ``secret``, or ``ca``, ``cert`` and
             ``key``, which decide who belongs to the cluster.
+        socket: Let the command line tool attach to the running node, through a socket in its
+            directory that only this user can use.
         role: ``"voter"``, or ``"learner"`` for a copy that does not vote.
         failure_domain: A label for what fails together with this node: its machine, rack or zone.
             A cluster that keeps its voters by itself spreads them over the labels.
@@ -140,6 +148,7 @@ def open(
         key,
         insecure,
         announce,
+        socket,
         role,
         failure_domain,
         voters,
@@ -537,11 +546,14 @@ class Node:
 
     def backup(
         self,
-        path: Path,
+        path: Path | SupportsWrite[bytes],
         *,
         format: BackupFormat = "sqlite",
         overwrite: bool = False,
         vacuum: bool = False,
+        compress: bool = False,
+        after: int = 0,
+        progress: Callable[[BackupProgress], object] | None = None,
     ) -> BackupSummary:
         """Write the database of this node into a file, while everything goes on.
 
@@ -549,26 +561,43 @@ class Node:
         there complete and checked, or not at all.
 
         Args:
-            path: The file. Its directory must be there, and not be that of a node.
+            path: The file. Its directory must be there, and not be that of a node. Or a file
+                object in binary mode, which gets its first byte when all are checked, and is
+                neither flushed nor closed; the data directory needs room for the backup then.
             format: ``"sqlite"`` for a database file that everything opens that knows SQLite;
                 ``"sql"`` for a text of statements, for the ``sqlite3`` shell and for
                 ``execute_script_file``.
             overwrite: Whether a file that has the name already is replaced; otherwise it is an
                 error (``CONFIG_BACKUP_EXISTS``).
             vacuum: Whether free pages are left out, for which it is written once more.
+            compress: Whether it is compressed with gzip; ``load``, ``boot`` and
+                ``execute_script_file`` take it as it is.
+            after: It has at least all up to this log index, such as that of a write elsewhere.
+            progress: Is called on this thread, now and then. What it raises ends the backup.
         """
-        return BackupSummary(*self._native.backup(path, format, overwrite, vacuum).wait())
+        options = (format, overwrite, vacuum, compress, after)
+        return _backup.write_backup(self._native, path, options, progress)
 
-    def load(self, path: Path) -> BackupSummary:
+    def load(self, path: Path | SupportsRead[bytes]) -> BackupSummary:
         """Replace the whole content of the database, on all nodes, by that of an SQLite file.
 
         Everybody reads and writes the old content until then. What the file has that cannot be
         replicated is refused before anything changes.
 
         Args:
-            path: A backup, or a database that was never replicated. It is only read.
+            path: A backup, or a database that was never replicated, compressed with gzip or not. It
+                is only read. Or a file object in binary mode, which is read to its end first.
         """
-        return BackupSummary(*self._native.load(path).wait())
+        stream = _backup.stream_of(path, "read")
+        if stream is None:
+            return BackupSummary(*self._native.load(path).wait())
+        upload = self._native.upload()
+        try:
+            while piece := _backup.checked(stream.read(_backup.PIECE)):
+                upload.write(piece).wait()
+            return BackupSummary(*upload.finish().wait())
+        finally:
+            upload.close()
 
     def status(self) -> Status:
         """Tell what this node knows about itself and its cluster; never waits."""
@@ -581,6 +610,60 @@ class Node:
         the next event, until the node is closed: in a thread of its own.
         """
         return EventStream._of(self._native.events())
+
+    def lock(self, name: str, ttl: float | None = None, *, timeout: float | None = None) -> Lock:
+        """Take a lock of the whole cluster: ``with node.lock("report") as lock:``.
+
+        It waits while somebody else has it, and is not reentrant. See docs/locks.md.
+
+        Args:
+            name: 1 to 255 bytes.
+            ttl: For how many seconds it stays taken after its holder was last heard of; 15 by
+                default.
+            timeout: Seconds to wait for it; by default the node's.
+
+        Raises:
+            TimeoutError: ``TIMEOUT_LOCK``: it was not to be had in time.
+        """
+        native = _quorumlite.take_lock(self._native, name, ttl, timeout, True).wait()
+        return Lock._of(self, native)
+
+    def try_lock(
+        self, name: str, ttl: float | None = None, *, timeout: float | None = None
+    ) -> Lock | None:
+        """Take a lock as ``lock`` does, but return None where somebody else has it."""
+        native = _quorumlite.take_lock(self._native, name, ttl, timeout, False).wait()
+        return None if native is None else Lock._of(self, native)
+
+    def lock_holder(self, name: str) -> LockHolder | None:
+        """Tell who holds a lock, as fresh as a read; None where nobody does."""
+        return holder_of(_quorumlite.lock_holder(self._native, name).wait())
+
+    def watch_lock(self, name: str) -> Iterator[LockHolder | None]:
+        """Give who holds a lock, and then wait for each change, until the node is closed.
+
+        One who comes and goes quickly may be left out.
+        """
+        return watch(self, name)
+
+    def migrate(
+        self, migrations: Migrations, *, dry_run: bool = False, timeout: float | None = None
+    ) -> MigrationReport:
+        """Apply the migrations that the database has not been through. See docs/migrations.md.
+
+        Each is applied all or nothing, and once in the whole cluster, however many call this at the
+        same time. When it returns, this node reads the new schema.
+
+        Args:
+            migrations: A folder with files like ``0001_people.sql``; or a list, each a
+                ``Migration`` or ``(version, name, SQL or function)``.
+            dry_run: Run all that are pending in one transaction on this node, and roll it back.
+            timeout: Seconds to wait for others who migrate, and for each migration; 600 by default.
+
+        Raises:
+            ConfigError: One that was applied is changed or missing, or a new one comes before it.
+        """
+        return migrate(self._native, migrations, dry_run, timeout)
 
     def metrics_text(self) -> str:
         """Give the figures of this node in Prometheus's text format; never waits."""

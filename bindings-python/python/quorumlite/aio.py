@@ -25,10 +25,13 @@ from contextlib import asynccontextmanager, suppress
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, TypeVar, final
 
-from . import _exit, _quorumlite
+from . import _backup, _exit, _quorumlite
+from ._async_lock import AsyncLock, watch
 from ._async_session import AsyncSession
 from ._errors import ConflictError, Error
 from ._fastapi import introduce_rows
+from ._lock import LockHolder, holder_of
+from ._migrations import MigrationReport, migrate_async
 from ._node import _describe
 from ._request import Request
 from ._session import ScriptSummary
@@ -36,6 +39,7 @@ from ._stores import Backups, Restore
 from ._stream import _BATCH
 from ._tasks import settle
 from ._types import (
+    BackupProgress,
     BackupSummary,
     ContentHash,
     Event,
@@ -46,11 +50,13 @@ from ._types import (
 )
 
 if TYPE_CHECKING:
+    from _typeshed import SupportsRead, SupportsWrite
     from typing_extensions import Self
 
     from ._async_connection import Connection as Connection
     from ._async_connection import Cursor as Cursor
     from ._async_connection import connect as connect
+    from ._migrations import Migrations
     from ._quorumlite import (
         NativeEvents,
         NativeNode,
@@ -100,6 +106,7 @@ _T = TypeVar("_T")
 
 __all__ = [
     "AsyncEventStream",
+    "AsyncLock",
     "AsyncNode",
     "AsyncQueuedWrite",
     "AsyncRowStream",
@@ -143,6 +150,7 @@ def open(
     key: Path | None = None,
     insecure: bool = False,
     announce: bool = False,
+    socket: bool = True,
     role: Role = "voter",
     failure_domain: str | None = None,
     voters: int | None = None,
@@ -171,6 +179,7 @@ def open(
         key,
         insecure,
         announce,
+        socket,
         role,
         failure_domain,
         voters,
@@ -188,6 +197,10 @@ def open(
         return AsyncNode._of(await settle(_quorumlite.open, *options), os.fspath(dir))
 
     return Request(opened())
+
+
+async def _given(result: object) -> object:
+    return await result if isinstance(result, Awaitable) else result
 
 
 @final
@@ -609,18 +622,50 @@ class AsyncNode:
 
     async def backup(
         self,
-        path: Path,
+        path: Path | SupportsWrite[bytes],
         *,
         format: BackupFormat = "sqlite",
         overwrite: bool = False,
         vacuum: bool = False,
+        compress: bool = False,
+        after: int = 0,
+        progress: Callable[[BackupProgress], object] | None = None,
     ) -> BackupSummary:
-        """Write the database of this node into a file; see ``quorumlite.Node.backup``."""
-        return BackupSummary(*await settle(self._native.backup, path, format, overwrite, vacuum))
+        """Write the database of this node into a file; see ``quorumlite.Node.backup``.
 
-    async def load(self, path: Path) -> BackupSummary:
-        """Replace the whole content by that of an SQLite file; see ``quorumlite.Node.load``."""
-        return BackupSummary(*await settle(self._native.load, path))
+        What ``write`` of a file object gives is awaited, if it can be; so is its ``drain()``, if it
+        has one. One that blocks holds up the loop meanwhile.
+        """
+        stream = _backup.stream_of(path, "write")
+        name = path if stream is None else None
+        backup = self._native.backup(name, format, overwrite, vacuum, compress, after)
+        try:
+            while isinstance(step := _backup.take(await settle(backup.next), progress), bytes):
+                while step:
+                    step = _backup.rest_of(step, await _given(stream.write(step)), stream)
+                if hasattr(stream, "drain"):
+                    await stream.drain()
+            return step
+        finally:
+            backup.close()
+
+    async def load(
+        self, path: Path | SupportsRead[bytes] | SupportsRead[Awaitable[bytes]]
+    ) -> BackupSummary:
+        """Replace the whole content by that of an SQLite file; see ``quorumlite.Node.load``.
+
+        What ``read`` of a file object gives is awaited, if it can be.
+        """
+        stream = _backup.stream_of(path, "read")
+        if stream is None:
+            return BackupSummary(*await settle(self._native.load, path))
+        upload = self._native.upload()
+        try:
+            while piece := _backup.checked(await _given(stream.read(_backup.PIECE))):
+                await settle(upload.write, piece)
+            return BackupSummary(*await settle(upload.finish))
+        finally:
+            upload.close()
 
     async def status(self) -> Status:
         """Tell what this node knows about itself and its cluster; never waits."""
@@ -629,6 +674,42 @@ class AsyncNode:
     def events(self) -> AsyncEventStream:
         """Follow what happens on the node and in its cluster; see ``quorumlite.Node.events``."""
         return AsyncEventStream._of(self._native.events())
+
+    def lock(
+        self, name: str, ttl: float | None = None, *, timeout: float | None = None
+    ) -> Request[AsyncLock]:
+        """Take a lock of the whole cluster; see ``quorumlite.Node.lock``.
+
+        ``async with node.lock(name) as lock``, or ``lock = await node.lock(name)``. A task that is
+        cancelled while it waits holds nothing.
+        """
+
+        async def taken() -> AsyncLock:
+            native = await settle(_quorumlite.take_lock, self._native, name, ttl, timeout, True)
+            return AsyncLock._of(self, native)
+
+        return Request(taken())
+
+    async def try_lock(
+        self, name: str, ttl: float | None = None, *, timeout: float | None = None
+    ) -> AsyncLock | None:
+        """Take a lock as ``lock`` does, but return None where somebody else has it."""
+        native = await settle(_quorumlite.take_lock, self._native, name, ttl, timeout, False)
+        return None if native is None else AsyncLock._of(self, native)
+
+    async def lock_holder(self, name: str) -> LockHolder | None:
+        """Tell who holds a lock, as fresh as a read; None where nobody does."""
+        return holder_of(await settle(_quorumlite.lock_holder, self._native, name))
+
+    def watch_lock(self, name: str) -> AsyncIterator[LockHolder | None]:
+        """Give who holds a lock, and then each change; see ``quorumlite.Node.watch_lock``."""
+        return watch(self, name)
+
+    async def migrate(
+        self, migrations: Migrations, *, dry_run: bool = False, timeout: float | None = None
+    ) -> MigrationReport:
+        """Apply migrations, whose functions are ``async``; see ``quorumlite.Node.migrate``."""
+        return await migrate_async(self._native, migrations, dry_run, timeout, AsyncTransaction._of)
 
     async def metrics_text(self) -> str:
         """Give the figures of this node in Prometheus's text format; never waits."""

@@ -5,6 +5,8 @@
 
 use std::path::Path;
 
+use crate::backup::with_unpacked;
+use crate::cancel::Cancel;
 use crate::cluster::directory::{DataDirectory, StoredIdentity, directory_error};
 use crate::cluster::identity::random_node_id;
 use crate::config::Config;
@@ -37,11 +39,17 @@ pub(in crate::cluster) fn boot(directory: &DataDirectory, config: &Config) -> Re
         tracing::info!(file = %file.display(), "there is a database already: nothing is loaded");
         return Ok(());
     };
-    if let Err(e) = Database::adopt(&made, file) {
+    if let Err(e) = adopt(&made, file) {
         remove(&made)?;
         return Err(e);
     }
     begin(directory, config, stored, None)
+}
+
+/// Makes a database in `folder` of a file of SQLite's, which may be compressed. Blocks.
+pub(super) fn adopt(folder: &Path, file: &Path) -> Result<()> {
+    files::create_dir_all(folder).map_err(|e| directory_error(folder, e))?;
+    with_unpacked(file, folder, &Cancel::new(), |file| Database::adopt(folder, file))
 }
 
 /// What `directory` says of itself, unless it has a database.

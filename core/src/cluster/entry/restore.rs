@@ -13,13 +13,12 @@ use crate::cluster::directory::DataDirectory;
 use crate::config::Config;
 use crate::error::{Error, Result};
 use crate::host::blocking;
-use crate::sqlite::Database;
 
 /// Fills `directory` with what is to be restored, if anything is, unless it has a database. Nothing is at work in it any
 /// more when this returns.
 ///
 /// # Errors
-/// Those of [`fetch`] and of [`Database::adopt`], and `Closed` where `abandoned` comes first: then the directory is as
+/// Those of [`fetch`] and of [`boot::adopt`], and `Closed` where `abandoned` comes first: then the directory is as
 /// empty as before. The disk failed.
 pub(in crate::cluster) async fn restore(
     directory: &Arc<DataDirectory>,
@@ -57,7 +56,7 @@ async fn fill(
     };
     let (directory, config) = (directory.clone(), config.clone());
     let begun = blocking::run(move || {
-        let fetched = file.map_or(Ok(()), |file| Database::adopt(&made, &file)).and(fetched);
+        let fetched = file.map_or(Ok(()), |file| boot::adopt(&made, &file)).and(fetched);
         let restored = match fetched {
             Ok(restored) => restored,
             Err(e) => return boot::remove(&made).and(Err(e)),

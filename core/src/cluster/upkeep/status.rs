@@ -39,7 +39,7 @@ impl ClusterCore {
             leader_id: raft.leader,
             term: raft.term,
             not_serving: self.not_serving(),
-            last_log_index: raft.last_log_index,
+            last_log_index: raft.last_log_index.max(commit_index),
             commit_index,
             applied_index,
             durable_index: database.durable().map_or(0, |p| p.index),
@@ -161,10 +161,17 @@ impl ClusterCore {
     /// Tells the recorder that the node is gone. It is the application's code: whatever it does, closing goes on.
     pub(in crate::cluster) async fn record_end(&self) {
         // Where the lock is taken it is being told, and may never come back.
-        let Some(mut recorded) = self.recorded.try_lock().map(|mut r| std::mem::take(&mut *r))
-        else {
-            return;
+        let free = async {
+            loop {
+                if let Some(recorded) =
+                    self.recorded.try_lock().map(|mut r| std::mem::take(&mut *r))
+                {
+                    break recorded;
+                }
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
         };
+        let Ok(mut recorded) = tokio::time::timeout(END, free).await else { return };
         if !recorded.is_heard() {
             return;
         }

@@ -3,6 +3,7 @@
 
 mod alter;
 mod alter_cost;
+pub(super) mod answers;
 mod bind;
 pub(super) mod brake;
 pub(super) mod budget;
@@ -17,6 +18,7 @@ pub(super) mod fault;
 pub(super) mod foreign_keys;
 pub(super) mod halt;
 pub(super) mod keys;
+pub(crate) mod leases;
 pub(super) mod meta;
 mod ordinary;
 pub(super) mod recent;

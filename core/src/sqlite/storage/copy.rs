@@ -24,6 +24,7 @@ use crate::sqlite::error;
 use crate::sqlite::internal::{self, node_error};
 use crate::sqlite::storage::image::{Image, prepare_to_check};
 use crate::sqlite::storage::soundness;
+use crate::sqlite::storage::stand_ins::with_stand_ins;
 #[cfg(unix)]
 use crate::sqlite::storage::temporary::TemporaryFiles;
 
@@ -40,13 +41,23 @@ impl Database {
     /// # Errors
     /// `Busy` (`BUSY_IMAGE`) where too much was written meanwhile, several times; what `cancel` says; `BACKUP_FAILED`.
     pub(crate) fn copy_to(&self, copy: &Path, cancel: &Cancel) -> Result<u64> {
-        self.copy_patiently(copy, cancel)?;
+        self.copy_telling(copy, cancel, &|_, _| {})
+    }
+
+    /// As [`Database::copy_to`]; `tell` hears how many bytes of how many are copied.
+    pub(crate) fn copy_telling(
+        &self,
+        copy: &Path,
+        cancel: &Cancel,
+        tell: &dyn Fn(u64, u64),
+    ) -> Result<u64> {
+        self.copy_patiently(copy, cancel, tell)?;
         on_copy(copy, cancel, prepare_to_check, make_plain)
     }
 
     /// As [`Database::copy_to`], but it stays the database of a replica, on which the log can go on.
     pub(crate) fn copy_replica_to(&self, copy: &Path, cancel: &Cancel) -> Result<u64> {
-        self.copy_patiently(copy, cancel)?;
+        self.copy_patiently(copy, cancel, &|_, _| {})?;
         on_copy(copy, cancel, prepare_to_check, |conn| Ok(Applied::load(conn)?.index()))
     }
 
@@ -55,9 +66,9 @@ impl Database {
         Files::prepare(dir).map(|files| files.main)
     }
 
-    fn copy_patiently(&self, copy: &Path, cancel: &Cancel) -> Result<()> {
+    fn copy_patiently(&self, copy: &Path, cancel: &Cancel, tell: &dyn Fn(u64, u64)) -> Result<()> {
         for attempt in 1.. {
-            match self.copy_pages(copy, cancel) {
+            match self.copy_pages(copy, cancel, tell) {
                 Err(e) if e.code() == "BUSY_IMAGE" && attempt < ATTEMPTS => {}
                 result => {
                     result?;
@@ -68,7 +79,7 @@ impl Database {
         Ok(())
     }
 
-    fn copy_pages(&self, copy: &Path, cancel: &Cancel) -> Result<()> {
+    fn copy_pages(&self, copy: &Path, cancel: &Cancel, tell: &dyn Fn(u64, u64)) -> Result<()> {
         let wanted = self.applied_index();
         let image = self.image()?;
         // Of an attempt before: SQLite would put it over what is copied now.
@@ -84,6 +95,7 @@ impl Database {
                 .and_then(|()| file.write_all(&bytes))
                 .map_err(|e| backup_failed("write", copy, e))?;
             offset += bytes.len() as u64;
+            tell(offset, image.len());
         }
         if image.applied().index() < wanted {
             self.copy_log(&image, &beside(copy, "-wal"), cancel)?;
@@ -133,11 +145,16 @@ pub(crate) fn vacuum_copy(copy: &Path, to: &Path, cancel: &Cancel) -> Result<()>
     files::len(copy)
         .and_then(|bytes| leave_room(&file, bytes))
         .map_err(|e| backup_failed("write", to, e))?;
-    on_copy(copy, cancel, prepare_to_check, |conn| {
-        // Not always UTF-8.
-        let name = ToSqlOutput::Borrowed(ValueRef::Text(to.as_os_str().as_encoded_bytes()));
-        internal::with(conn, "VACUUM INTO ?1", |s| s.execute([name])).map(|_| ())
-    })
+    on_copy(copy, cancel, prepare_to_check, |conn| vacuum_into(conn, to))
+}
+
+/// Writes the database of `conn` anew into `to`, which is empty.
+pub(super) fn vacuum_into(conn: &Connection, to: &Path) -> Result<()> {
+    // Not always UTF-8.
+    let name = ToSqlOutput::Borrowed(ValueRef::Text(to.as_os_str().as_encoded_bytes()));
+    // What fails is rolled back, which leaves the file empty.
+    with_stand_ins(conn, || internal::with(conn, "VACUUM INTO ?1", |s| s.execute([&name])))
+        .map(drop)
 }
 
 /// Takes away what makes the database a replica; returns the index that was applied.
