@@ -7,6 +7,10 @@ import { open } from "quorumlite";
 import { PACKAGE, directory, run } from "./support.mjs";
 
 const TOOL = join(PACKAGE, "dist", "cli.js");
+// One command, which overflows the buffer of its output: Ctrl-C at its end would be lost.
+const READY_AND_BUSY =
+  "SELECT 'ready' || hex(zeroblob(10000)); " +
+  "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT max(x) FROM c;\n";
 const tool = (...args) => run(process.execPath, [TOOL, ...args]);
 
 test("the tool attaches to the node of an application", async (t) => {
@@ -30,7 +34,7 @@ for (const [command, signal, status] of [
   test(`${signal} ends ${command} as it ends the program`, async (t) => {
     const child = spawn(process.execPath, [TOOL, command, directory(t)], { timeout: 60_000 });
     const ended = once(child, "exit");
-    child.stdin.write("SELECT 'ready';\n");
+    child.stdin.write(READY_AND_BUSY);
     assert.match(String(await Promise.race([once(child.stdout, "data"), ended])), /ready/);
     child.kill(signal);
     assert.deepEqual(await ended, [status, null]);

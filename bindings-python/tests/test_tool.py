@@ -16,6 +16,11 @@ import quorumlite
 from conftest import HANG, RunPython, check
 
 TOOL = [sys.executable, "-m", "quorumlite"]
+# One command, which overflows the buffer of its output: Ctrl-C at its end would be lost.
+READY_AND_BUSY = (
+    b"SELECT 'ready' || hex(zeroblob(10000)); "
+    b"WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT max(x) FROM c;\n"
+)
 
 
 def tool(*arguments: object) -> subprocess.CompletedProcess[str]:
@@ -50,8 +55,8 @@ def test_signals_are_the_tools(tmp_path: Path, command: str, sent: int, status: 
         assert run.stdin
         assert run.stdout
         assert run.stderr
-        os.write(run.stdin.fileno(), b"SELECT 'ready';\n")
-        assert b"ready" in run.stdout.readline()
+        os.write(run.stdin.fileno(), READY_AND_BUSY)
+        assert b"ready" in os.read(run.stdout.fileno(), 100)
         run.send_signal(sent)
         assert run.wait(HANG) == status
         assert b"Traceback" not in run.stderr.read()
