@@ -128,6 +128,7 @@ impl NodeOptions {
             || self.no_socket
             || self.role.is_some()
             || self.voters.is_some()
+            || self.stores.are_given()
     }
 
     fn secret(&self) -> Result<Option<String>> {

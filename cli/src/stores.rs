@@ -80,6 +80,11 @@ pub struct RestoreArgs {
 }
 
 impl StoreOptions {
+    /// Whether they ask for anything.
+    pub fn are_given(&self) -> bool {
+        self.backups.is_some() || self.restore.is_some() || self.asked.is_some()
+    }
+
     /// `config` with these.
     ///
     /// # Errors

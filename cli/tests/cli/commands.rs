@@ -156,7 +156,7 @@ fn every_command_explains_itself() {
         );
         count += 1;
     }
-    assert_eq!(count, 14);
+    assert_eq!(count, 15);
     let pages = tempfile::tempdir().expect("a directory");
     json(on("man --json", pages.path(), ""));
     assert_eq!(std::fs::read_dir(pages.path()).expect("pages").count(), count + 1);
