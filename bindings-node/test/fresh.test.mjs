@@ -61,8 +61,9 @@ function project(t) {
     join(dir, "b.cjs"),
     `const { QuorumliteError, open } = require("quorumlite"); (async () => {${PROGRAM}})();`,
   );
-  // What cargo builds anew for it, since its sources are elsewhere, need not be fast.
-  const slow = ["openraft", "quorumlite", "quorumlite-cli", "quorumlite-node"];
+  // What cargo builds anew for it, since its sources are elsewhere, need not be fast. With settings
+  // of its own it lies beside what the workspace has built, which would be built once more otherwise.
+  const slow = ["base2histogram", "openraft", "quorumlite", "quorumlite-cli", "quorumlite-node"];
   const settings = slow.map((name) => `[profile.release.package.${name}]\nopt-level = 0\n`);
   mkdirSync(join(dir, ".cargo"));
   writeFileSync(join(dir, ".cargo", "config.toml"), settings.join(""));

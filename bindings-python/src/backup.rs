@@ -56,7 +56,7 @@ impl NativeBackup {
 impl NativeBackup {
     /// The next step: bytes, the fields of a progress, or those of the summary.
     fn next(&self, py: Python<'_>) -> PyResult<Operation> {
-        self.0.start(py, |backup| async move { backup.next().await.map(Success::Step) })
+        self.0.start(py, |backup| async move { backup.next().await.map(Success::BackupStep) })
     }
 
     /// Ends it, unless it has ended.

@@ -54,7 +54,7 @@ pub(crate) enum Success {
     Described(quorumlite::StatementInfo),
     Script(quorumlite::ScriptSummary),
     Backup(quorumlite::BackupSummary),
-    Step(quorumlite::BackupStep),
+    BackupStep(quorumlite::BackupStep),
 }
 
 /// How an operation ended.
@@ -94,7 +94,7 @@ impl Success {
                 fields.into_pyobject(py)?.into_any().unbind()
             }
             Success::Backup(b) => (b.index, b.bytes).into_pyobject(py)?.into_any().unbind(),
-            Success::Step(step) => crate::backup::step_to_py(py, step)?,
+            Success::BackupStep(step) => crate::backup::step_to_py(py, step)?,
             Success::Rows(rows) => Py::new(py, PyRows::new(rows))?.into_any(),
             Success::Members(members) => crate::node::members_to_py(py, &members)?,
             Success::Text(text) => text.into_pyobject(py)?.into_any().unbind(),

@@ -15,7 +15,7 @@ use std::sync::{LazyLock, Mutex, MutexGuard};
 
 use libc::{mode_t, off64_t, size_t, ssize_t};
 
-use crate::model::{Disk, FileId, Mark, Op, is_ignored};
+use crate::model::{Disk, FileId, Mark, Op, is_ignored, move_below};
 
 /// Descriptors below this can be watched; a test process has fewer.
 const DESCRIPTORS: usize = 1 << 16;
@@ -502,6 +502,7 @@ pub unsafe extern "C" fn renameat(
             if let Some(id) = state.ids.remove(&source) {
                 state.ids.insert(target.clone(), id);
             }
+            move_below(&mut state.ids, &source, &target);
             state.ops.push(Op::Rename(source, target));
         },
     )

@@ -182,11 +182,12 @@ impl Disk {
                     if change.concerns(dir) {
                         change.apply(&mut self.names);
                         // What became of the old name is settled with the new one.
-                        if let NameChange::Rename(from, ..) = &change {
+                        if let NameChange::Rename(from, to, _) = &change {
                             later.retain(|earlier| {
                                 !matches!(earlier,
                                 NameChange::Add(path, _) | NameChange::Remove(path) if path == from)
                             });
+                            later.iter_mut().for_each(|earlier| earlier.follow(from, to));
                         }
                     } else {
                         later.push(change);
@@ -335,7 +336,29 @@ fn of_an_earlier_boot(mark: &mut [u8]) {
     }
 }
 
+/// What is in a folder goes with it.
+pub fn move_below<T>(names: &mut BTreeMap<PathBuf, T>, from: &Path, to: &Path) {
+    let all = std::mem::take(names).into_iter();
+    names.extend(all.map(|(path, entry)| (moved(&path, from, to), entry)));
+}
+
+fn moved(path: &Path, from: &Path, to: &Path) -> PathBuf {
+    match path.strip_prefix(from) {
+        Ok(below) if path != from => to.join(below),
+        _ => path.to_owned(),
+    }
+}
+
 impl NameChange {
+    /// The folder in which it was made has another name now.
+    fn follow(&mut self, from: &Path, to: &Path) {
+        let paths = match self {
+            NameChange::Add(path, _) | NameChange::Remove(path) => vec![path],
+            NameChange::Rename(old, new, _) => vec![old, new],
+        };
+        paths.into_iter().for_each(|path| *path = moved(path, from, to));
+    }
+
     /// Whether a sync of `dir` makes it durable. A rename is one step, in both directories.
     fn concerns(&self, dir: &Path) -> bool {
         match self {
@@ -354,6 +377,7 @@ impl NameChange {
             NameChange::Rename(from, to, entry) => {
                 names.remove(from);
                 names.insert(to.clone(), *entry);
+                move_below(names, from, to);
             }
             NameChange::Remove(path) => {
                 names.remove(path);

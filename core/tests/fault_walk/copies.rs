@@ -1,0 +1,179 @@
+//! A process that is killed, or whose power fails, while a backup is made, sent, loaded or restored: what is left is the
+//! old state or the new one, and no name that counts has half a file.
+
+use std::path::Path;
+use std::time::Duration;
+
+use quorumlite::{BackupOptions, Backups, Config, Consistency, Node, Restore, Value};
+
+use crate::calls::Watch;
+use crate::ledger::{self, Ledger, Reached};
+use crate::model::{Disk, Loss, Mark, Op, Random};
+use crate::power_cut::after;
+use crate::support::eventually;
+use crate::{seed, temporary};
+
+/// What an accident has left.
+struct Left {
+    dir: tempfile::TempDir,
+    reached: Reached,
+    /// For messages.
+    state: String,
+}
+
+/// What accidents leave of what `watch` has recorded in `dir`: before each change of a name and each sync, and at the end.
+fn accidents(watch: Watch, dir: &Path) -> impl Iterator<Item = Left> + use<> {
+    let (begin, ops) = watch.recorded();
+    drop(watch);
+    assert_eq!(after(&begin, &ops).difference(dir), None, "something was not recorded");
+    let matters = |op: &Op| op.is_sync_point() || matches!(op, Op::Rename(..) | Op::Remove(_));
+    let points: Vec<_> = (0..=ops.len()).filter(|at| ops.get(*at).is_none_or(matters)).collect();
+    assert!(points.len() > 3, "{ops:?}");
+    let mut random = Random(seed());
+    let all =
+        points.into_iter().flat_map(|at| [Loss::None, Loss::All, Loss::Random].map(|l| (at, l)));
+    all.map(move |(at, loss)| {
+        let (dir, disk): (_, Disk) = (temporary(), after(&begin, &ops[..at]));
+        disk.after_power_cut(loss, &mut random, dir.path());
+        let state = format!("{loss:?} at operation {at} of {}", ops.len());
+        Left { dir, reached: Reached::of(&ops[..at]), state }
+    })
+}
+
+/// A node in memory with so many rows.
+async fn filled(rows: i64, config: impl FnOnce(Config) -> Config) -> Node {
+    let unwatched = temporary();
+    let watch = Watch::new(unwatched.path());
+    let node = Node::open(config(in_memory())).await.expect("it opens");
+    let mut ledger = Ledger::after(&watch, 0);
+    ledger.create(&node).await.expect("written");
+    ledger.with_payload(&node, rows - 1, 3000).await.expect("written");
+    node
+}
+
+fn in_memory() -> Config {
+    Config::new(":memory:").timeout(Duration::from_secs(60))
+}
+
+async fn rows(node: &Node) -> Vec<Vec<Value>> {
+    ledger::rows(node, Consistency::Session).await.expect("read")
+}
+
+fn sending_to(store: &Path) -> Backups {
+    Backups {
+        continuous: Duration::from_millis(5),
+        ..Backups::new(store.to_str().expect("a text"))
+    }
+}
+
+async fn sent(node: &Node) {
+    let status = || node.status().expect("a status");
+    let applied = status().applied_index;
+    eventually("a backup of all", || async { (status().backup_index >= applied).then_some(()) })
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_name_of_a_backup_has_the_one_before_or_the_new_one() {
+    let (dir, node) = (temporary(), filled(5, |config| config).await);
+    let file = dir.path().join("copy.db");
+    let options = BackupOptions { overwrite: true, vacuum: true, ..BackupOptions::default() };
+    node.backup(&file, options.clone()).await.expect("a backup");
+    let old = std::fs::read(&file).expect("a file");
+    node.execute("DELETE FROM ledger WHERE seq > 2", ()).await.expect("written");
+    let watch = Watch::new(dir.path());
+    node.backup(&file, options.clone()).await.expect("a backup");
+    watch.mark(Mark::Acknowledged(1));
+    let new = std::fs::read(&file).expect("a file");
+    assert_ne!(old, new);
+    for Left { dir, reached, state } in accidents(watch, dir.path()) {
+        let file = dir.path().join("copy.db");
+        let found = std::fs::read(&file).unwrap_or_else(|e| panic!("{state}: {e}"));
+        assert!(found == new || (found == old && reached.acknowledged == 0), "{state}");
+        // What lies around does not keep the next one from being made, and goes with it.
+        node.backup(&file, options.clone()).await.unwrap_or_else(|e| panic!("{state}: {e}"));
+        assert_eq!(std::fs::read_dir(dir.path()).expect("a folder").count(), 1, "{state}");
+    }
+    node.close().await.expect("closed");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_load_is_there_whole_or_not_at_all() {
+    let (dir, beside) = (temporary(), temporary());
+    let (file, other) = (beside.path().join("other.db"), filled(7, |config| config).await);
+    other.backup(&file, BackupOptions::default()).await.expect("a backup");
+    let new = rows(&other).await;
+    other.close().await.expect("closed");
+
+    let watch = Watch::new(dir.path());
+    let node = Node::open(ledger::config(dir.path())).await.expect("it opens");
+    Ledger::after(&watch, 0).create(&node).await.expect("written");
+    let old = rows(&node).await;
+    node.close().await.expect("closed");
+    drop(watch);
+    let watch = Watch::new(dir.path());
+    let node = Node::open(ledger::config(dir.path())).await.expect("it opens");
+    node.load(&file, Default::default()).await.expect("loaded");
+    watch.mark(Mark::Acknowledged(1));
+    node.close().await.expect("closed");
+    for Left { dir, reached, state } in accidents(watch, dir.path()) {
+        let opened = Node::open(ledger::config(dir.path())).await;
+        let node = opened.unwrap_or_else(|e| panic!("{state}: {e}"));
+        let found = rows(&node).await;
+        assert!(found == new || (found == old && reached.acknowledged == 0), "{state}: {found:?}");
+        node.close().await.expect("closed");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_restores_all_that_it_was_said_to_have() {
+    let store = temporary();
+    let watch = Watch::new(store.path());
+    let node = filled(3, |config| config.backups(sending_to(store.path()))).await;
+    for seq in 4..=6 {
+        watch.mark(Mark::Submitted(seq));
+        node.execute("INSERT INTO ledger(seq) VALUES (NULL)", ()).await.expect("written");
+        sent(&node).await;
+        watch.mark(Mark::Acknowledged(seq));
+    }
+    let story = rows(&node).await;
+    node.close().await.expect("closed");
+    for Left { dir, reached, state } in accidents(watch, store.path()) {
+        let restore =
+            Restore { or_empty: true, ..Restore::new(dir.path().to_str().expect("a text")) };
+        let opened = Node::open(in_memory().restore(restore)).await;
+        let node = opened.unwrap_or_else(|e| panic!("{state}: {e}"));
+        let reached = Reached { submitted: reached.submitted.max(3), ..reached };
+        let verified = ledger::verify(&node, Consistency::Session, reached, Some(&story)).await;
+        verified.unwrap_or_else(|what| panic!("{state}: {what}"));
+        node.close().await.expect("closed");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_that_was_cut_off_is_never_taken_for_a_whole_one() {
+    let (store, dir) = (temporary(), temporary());
+    let node = filled(5, |config| config.backups(sending_to(store.path()))).await;
+    sent(&node).await;
+    node.execute("INSERT INTO ledger(seq) VALUES (NULL)", ()).await.expect("written");
+    sent(&node).await;
+    let story = rows(&node).await;
+    node.close().await.expect("closed");
+
+    let restoring = |dir: &Path| {
+        ledger::config(dir).restore(Restore::new(store.path().to_str().expect("a text")))
+    };
+    let watch = Watch::new(dir.path());
+    let node = Node::open(restoring(dir.path())).await.expect("restored");
+    watch.mark(Mark::Acknowledged(1));
+    node.close().await.expect("closed");
+    for Left { dir, reached, state } in accidents(watch, dir.path()) {
+        let config = match reached.acknowledged {
+            0 => restoring(dir.path()),
+            _ => ledger::config(dir.path()),
+        };
+        let node = Node::open(config).await.unwrap_or_else(|e| panic!("{state}: {e}"));
+        assert_eq!(rows(&node).await, story, "{state}");
+        node.close().await.expect("closed");
+    }
+}
