@@ -122,3 +122,15 @@ def test_numbers_of_numpy_are_numbers(connection: dbapi2.Connection) -> None:
     connection.execute("INSERT INTO t VALUES (?, ?, ?)", [numpy.int64(7), numpy.bool_(True), at])
     found = connection.execute("SELECT * FROM t").fetchall()
     assert found == [(0, 1, 2), (3, 4, 5), (7, 1, "2020-01-02 03:04:05")]
+
+
+def test_a_generator_may_fill_one_buffer_again(connection: dbapi2.Connection) -> None:
+    def rows() -> Iterator[Any]:
+        buffer = bytearray(1)
+        for i in range(3):
+            buffer[0] = i
+            yield buffer, memoryview(buffer)
+
+    connection.executemany("INSERT INTO t(b, c) VALUES (?, ?)", rows())
+    found = connection.execute("SELECT b, c FROM t").fetchall()
+    assert found == [(bytes([i]),) * 2 for i in range(3)]

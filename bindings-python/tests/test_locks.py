@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 import quorumlite
 from conftest import HANG
-from quorumlite import LockHolder, Migration, MigrationReport, Node, Transaction, aio
+from quorumlite import LockHolder, Migration, MigrationReport, Node, Transaction, aio, dbapi2
 
 LONG = 3600
 
@@ -82,3 +83,29 @@ def test_both_are_awaited(tmp_path: Path) -> None:
             assert (await node.lock("job")).token > lock.token
 
     asyncio.run(main())
+
+
+def test_a_guard_begins_the_transaction_of_a_connection() -> None:
+    with quorumlite.open(":memory:") as node, closing(dbapi2.connect(node)) as connection:
+        node.execute("CREATE TABLE t(a)")
+        with node.lock("x", ttl=600) as lock:
+            connection.execute(lock.guard)
+        with pytest.raises(quorumlite.ConflictError), connection:
+            connection.execute("INSERT INTO t VALUES (1)")
+        assert not node.query("SELECT * FROM t")
+
+
+def test_the_way_back_of_other_tools_is_not_run(tmp_path: Path) -> None:
+    marks = ("-- +goose Down", "-- migrate:down transaction:false", "--+migrate Down")
+    for i, mark in enumerate(marks, 1):
+        text = f"CREATE TABLE t{i}(a DEFAULT '\n{mark}');\n{mark}\nDROP TABLE t{i};"
+        (tmp_path / f"{i}_t.sql").write_text(text)
+    (tmp_path / "3_t.DOWN.sql").write_text("DROP TABLE t3")
+    with quorumlite.open(":memory:") as node:
+        node.migrate(tmp_path)
+        assert not node.query("SELECT * FROM t1, t2, t3")
+        reset = "INSERT INTO t1 VALUES (1); DELETE FROM quorumlite_migrations WHERE version = 4"
+        (tmp_path / "4_reset.sql").write_text(reset)
+        with pytest.raises(quorumlite.ConfigError, match="leave that table alone"):
+            node.migrate(tmp_path)
+        assert node.query("SELECT * FROM t1") == [(1,)]

@@ -11,6 +11,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor, wait
 from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any
@@ -189,3 +190,38 @@ def test_options_are_checked(tmp_path: Path) -> None:
                 await asyncio.sleep(0.01)
 
     asyncio.run(asyncio.wait_for(both(), HANG))
+
+
+def test_a_restored_cluster_has_no_locks(tmp_path: Path) -> None:
+    url = str(tmp_path / "store")
+    backups = quorumlite.Backups(url, continuous=0.01)
+    with quorumlite.open(":memory:", backups=backups) as node, node.lock("x", ttl=600) as lock:
+        deadline = time.monotonic() + 60
+        while node.status().backup_index < lock.token:
+            assert time.monotonic() < deadline
+            time.sleep(0.01)
+        with quorumlite.open(":memory:", restore=quorumlite.Restore(url)) as restored:
+            assert restored.lock_holder("x") is None
+            with pytest.raises(quorumlite.ConflictError):
+                restored.execute(lock.guard)
+
+
+@pytest.mark.parametrize("url", ["s3:/bucket/app", "gs:bucket", "~/backups"])
+def test_a_mistyped_store_is_no_folder(url: str) -> None:
+    with pytest.raises(quorumlite.ConfigError, match="s3://bucket/prefix"):
+        quorumlite.open(":memory:", backups=quorumlite.Backups(url))
+
+
+def test_a_backup_waits_for_a_transaction(tmp_path: Path) -> None:
+    with quorumlite.open(":memory:") as node, ThreadPoolExecutor(1) as pool:
+        node.execute("CREATE TABLE t(a)")
+        with node.transaction() as transaction:
+            transaction.execute("INSERT INTO t VALUES (1)")
+            backup = pool.submit(node.backup, tmp_path / "copy.db")
+            assert wait([backup], timeout=1.5).not_done
+            transaction.execute("INSERT INTO t VALUES (2)")
+        assert backup.result().bytes > 0
+        link = tmp_path / "out"
+        link.symlink_to("/dev/null")
+        with pytest.raises(quorumlite.ConfigError, match="no file"):
+            node.backup(link, overwrite=True)

@@ -138,6 +138,13 @@ pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
         let is_file = args.file != Path::new(STANDARD) && args.file.is_file();
         return load_database(args, (!is_file).then_some(content), json);
     }
+    if args.replace {
+        let file = args.file.display();
+        let message = format!(
+            "{file} is no SQLite file, which --replace is for: a script adds to what is there"
+        );
+        return Err(Failure::wrong(message));
+    }
     let reached = Reached::new(&args.dir, &args.node)?;
     let done = reached.once(async |node| Ok(node.execute_script(content).await?))?;
     let mut out = io::stdout();

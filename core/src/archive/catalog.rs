@@ -64,8 +64,12 @@ impl Catalog {
         Catalog { objects }
     }
 
+    /// Whether nothing was ever backed up: a log that has lost its base shows that something was.
     pub(super) fn is_empty(&self) -> bool {
-        self.bases().next().is_none()
+        let is_early = |object: &Object| {
+            matches!(object.name.kind, super::Kind::Segment { is_early: true, .. })
+        };
+        self.objects.iter().all(is_early)
     }
 
     /// The oldest first.
@@ -230,6 +234,9 @@ impl Catalog {
             let [(one, (_, last)), (next, (first, _))] = pair else { return false };
             one[..2 * FAMILY] == next[..2 * FAMILY] && last < first
         });
+        if turns.is_empty() {
+            return Err(not_restored("the store has a log, but no full backup at which it begins"));
+        }
         let chosen = match (named, goal) {
             (Some(named), _) => turns.iter().find(|(id, _)| *id == named),
             (None, _) if turns.len() == 1 => turns.first(),

@@ -131,10 +131,18 @@ pub(super) fn is_path(url: &str) -> bool {
 
 /// A relative path is meant in the working directory of this moment.
 fn anchored(url: String) -> String {
-    match is_path(&url) {
+    match is_path(&url) && !is_mistyped(&url) {
         true => host::absolute((&url).into()).into_os_string().into_string().unwrap_or(url),
         false => url,
     }
+}
+
+/// Whether it would be a folder of this machine that is called like a store, or `~`.
+fn is_mistyped(url: &str) -> bool {
+    let is_scheme = |(before, _): (&str, _)| {
+        before.len() > 1 && before.bytes().all(|b| b.is_ascii_alphanumeric())
+    };
+    is_path(url) && (url.starts_with('~') || url.split_once(':').is_some_and(is_scheme))
 }
 
 /// Whether there is a place in it at which people put passwords and signatures.
@@ -144,9 +152,9 @@ fn may_have_secret(url: &str) -> bool {
 }
 
 fn check_place(url: &str, key: Option<&str>) -> Result<()> {
-    if url.is_empty() || may_have_secret(url) {
+    if url.is_empty() || may_have_secret(url) || is_mistyped(url) {
         return Err(wrong_store(
-            "the url of backups is such as \"s3://bucket/prefix\", or the path of a folder; credentials belong into \
+            "the url of backups is such as \"s3://bucket/prefix\", or the path of a folder, without ~; credentials belong into \
              options, or into the environment",
         ));
     }

@@ -90,6 +90,11 @@ impl Archive {
         }))
     }
 
+    /// Whether an object can be read under its own name.
+    pub(crate) async fn has(&self, name: &Name) -> bool {
+        self.store.read(&name.to_string(), 0..1).await.is_ok()
+    }
+
     pub(crate) async fn write_segment(
         &self,
         name: &Name,

@@ -205,13 +205,19 @@ fn check(path: &Path, overwrite: bool) -> Result<()> {
     let Ok(found) = fs::symlink_metadata(path) else { return Ok(()) };
     if path.is_dir() {
         Err(wrong(path, "it is a directory: name a file in it"))
-    } else if !found.is_file() && !found.is_symlink() {
+    } else if !found.is_file() && !is_link_to_file(path) {
         Err(wrong(path, "it is no file"))
     } else if !overwrite {
         Err(exists(path))
     } else {
         Ok(())
     }
+}
+
+/// Not to a pipe or a device, as `/dev/stdout` is, whatever stands behind that now. One that leads nowhere may be replaced.
+fn is_link_to_file(path: &Path) -> bool {
+    let is_plain = |to: PathBuf| !to.starts_with("/proc") && !to.starts_with("/dev/fd");
+    fs::read_link(path).is_ok_and(is_plain) && fs::metadata(path).ok().is_none_or(|to| to.is_file())
 }
 
 fn exists(path: &Path) -> Error {

@@ -653,7 +653,7 @@ mod tests {
     #[test]
     fn an_entry_of_an_unknown_kind_says_that_the_node_must_be_upgraded() {
         let unknown =
-            payload_from_bytes(Bytes::from_static(&[ENTRY_KNOWN_READS + 1, 8, 1])).unwrap_err();
+            payload_from_bytes(Bytes::from_static(&[ENTRY_ANSWERS + 1, 8, 1])).unwrap_err();
         assert_eq!((unknown.kind(), unknown.code()), (ErrorKind::Config, "FORMAT_TOO_NEW"));
         assert!(unknown.message().contains("Upgrade this node"), "{unknown}");
         let empty = payload_from_bytes(Bytes::new()).unwrap_err();

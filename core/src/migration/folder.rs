@@ -31,8 +31,8 @@ pub(super) fn read(folder: &Path) -> Result<Vec<Migration>> {
 /// The name of a file without its endings, if it is that of a migration.
 fn stem(file: &str) -> Option<&str> {
     let (stem, ending) = file.rsplit_once('.')?;
-    let counts =
-        ending.eq_ignore_ascii_case("sql") && !file.starts_with('.') && !stem.ends_with(".down");
+    let goes_back = stem.to_ascii_lowercase().ends_with(".down");
+    let counts = ending.eq_ignore_ascii_case("sql") && !file.starts_with('.') && !goes_back;
     counts.then(|| stem.strip_suffix(".up").unwrap_or(stem))
 }
 

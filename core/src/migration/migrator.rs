@@ -208,6 +208,10 @@ impl Run {
                 }
                 return Ok(MigrationStep::Done(report));
             };
+            if self.done.contains(&migration.version) {
+                let why = "it was applied, and is gone from quorumlite_migrations: leave that table alone";
+                return Err(wrong(why).context(migration.title()));
+            }
             let is_trying = self.transaction.is_some();
             let Some(lock) = self.lock.as_ref().filter(|lock| lock.is_held() || is_trying) else {
                 self.take_lock().await?;

@@ -43,6 +43,9 @@ impl Statements {
         let mut settings = Settings::new(false);
         loop {
             let next = after_blanks(rest);
+            if rest[..rest.len() - next.len()].lines().any(begins_way_back) {
+                return Ok(statements);
+            }
             if next.is_empty() {
                 return Ok(statements);
             }
@@ -90,6 +93,12 @@ impl Statements {
             self.all.push((switch.into(), Origin::Switch));
         }
     }
+}
+
+/// Whether it is the comment after which goose, sql-migrate and dbmate have what undoes a migration.
+fn begins_way_back(line: &str) -> bool {
+    let line: String = line.split_whitespace().collect::<String>().to_ascii_lowercase();
+    ["--+goosedown", "--+migratedown", "--migrate:down"].iter().any(|mark| line.starts_with(mark))
 }
 
 impl Origin {

@@ -61,7 +61,7 @@ async fn rows(node: &Node) -> Vec<Vec<Value>> {
 
 fn sending_to(store: &Path) -> Backups {
     Backups {
-        continuous: Duration::from_millis(5),
+        continuous: Duration::from_millis(10),
         ..Backups::new(store.to_str().expect("a text"))
     }
 }
@@ -168,6 +168,10 @@ async fn a_restore_that_was_cut_off_is_never_taken_for_a_whole_one() {
     watch.mark(Mark::Acknowledged(1));
     node.close().await.expect("closed");
     for Left { dir, reached, state } in accidents(watch, dir.path()) {
+        if dir.path().join("quorumlite.boot").exists() {
+            let refused = Node::open(ledger::config(dir.path())).await.expect_err(&state);
+            assert_eq!(refused.code(), "CONFIG_BOOT", "{state}: {refused}");
+        }
         let config = match reached.acknowledged {
             0 => restoring(dir.path()),
             _ => ledger::config(dir.path()),

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator
-from functools import lru_cache
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
@@ -31,6 +30,7 @@ _BATCH = 4096
 def batches(items: Iterable[Any], bound: Callable[[Any], Any]) -> Iterator[list[Any]]:
     """Give what is bound for the items. Those before an error come first, as in SQLite."""
     plain, left = plain_types(), iter(items)
+    fixed = plain - {bytearray}
     while True:
         batch: list[Any] = []
         some: Iterable[Any] = islice(left, _BATCH)
@@ -41,8 +41,8 @@ def batches(items: Iterable[Any], bound: Callable[[Any], Any]) -> Iterator[list[
                 batch, some = some, ()
         try:
             for item in some:
-                is_plain = type(item) in (tuple, list) and plain.issuperset(map(type, item))
-                batch.append(tuple(item) if is_plain else bound(item))
+                is_fixed = type(item) in (tuple, list) and fixed.issuperset(map(type, item))
+                batch.append(tuple(item) if is_fixed else _as_of_now(bound(item)))
         except Exception:
             if batch:
                 yield batch
@@ -52,7 +52,14 @@ def batches(items: Iterable[Any], bound: Callable[[Any], Any]) -> Iterator[list[
         yield batch
 
 
-@lru_cache(maxsize=64)
+def _as_of_now(values: Any) -> Any:
+    """Copy the buffers among them, which a generator may fill again."""
+    for place in values.keys() if type(values) is dict else range(len(values)):
+        if isinstance(values[place], (bytearray, memoryview)):
+            values[place] = bytes(values[place])
+    return values
+
+
 def _parameters(sql: str) -> tuple[str, tuple[str, ...]]:
     """Take it apart into what stands before its row, and the parameters; none if it is another."""
     match = _ONE_ROW.fullmatch(sql)

@@ -313,7 +313,7 @@ class Connection:
         if self._autocommit is False:
             # An error has ended the last one.
             self._control("BEGIN")
-        elif self._isolation_level is not None and statement.changes_rows:
+        elif self._isolation_level is not None and statement.begins:
             self._control(f"BEGIN {self._isolation_level}")
 
     def _begin_alone(self) -> None:

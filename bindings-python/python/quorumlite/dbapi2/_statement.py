@@ -73,8 +73,13 @@ class Statement:
 
     @property
     def changes_rows(self) -> bool:
-        """Whether it begins a transaction by itself, and has a ``rowcount``."""
+        """Whether it has a ``rowcount``."""
         return self.keyword in _CHANGES
+
+    @property
+    def begins(self) -> bool:
+        """Whether a transaction begins before it: the guard of a lock is of no use outside one."""
+        return self.changes_rows or self.sql.startswith("PRAGMA quorumlite_lock_held")
 
     def only_reads(self, describe: Describe) -> bool:
         """Whether ``executemany`` refuses it."""

@@ -32,6 +32,14 @@ pub(in crate::cluster) fn boot(directory: &DataDirectory, config: &Config) -> Re
     let path = directory.path();
     // Also what a process has left there that was killed.
     let made = path.join(FOLDER);
+    let goes_on = config.boot.is_some() || config.restore.is_some();
+    if !goes_on && files::exists(&made) && directory.identity()?.is_none() {
+        let message = format!(
+            "filling {} was interrupted: open it with boot or restore again, or remove it",
+            path.display()
+        );
+        return Err(Error::config("CONFIG_BOOT", message));
+    }
     remove(&made)?;
     remove(&path.join(LOADING))?;
     let Some(file) = &config.boot else { return Ok(()) };
@@ -105,6 +113,7 @@ pub(super) fn begin(
 
     let (database, mut writer) = Database::open(path)?;
     writer.set_owner(directory_id)?;
+    writer.forget_locks()?;
     let applied = writer.applied();
     drop(writer);
     database.barrier()?;

@@ -17,6 +17,8 @@ use crate::sync::Mutex;
 
 /// How long closing waits for what is not in the store yet.
 const LAST_WORDS: Duration = Duration::from_secs(5);
+/// How long where the store has failed the last time.
+const LAST_TRY: Duration = Duration::from_secs(1);
 /// The first pause after a failure.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 
@@ -101,7 +103,8 @@ impl Backing {
         self.closing.close();
         self.tasks.close();
         let is_failing = self.told.lock().errors[Work::Log as usize].is_some();
-        if !is_failing && tokio::time::timeout(LAST_WORDS, self.tasks.wait()).await.is_err() {
+        let patience = if is_failing { LAST_TRY } else { LAST_WORDS };
+        if tokio::time::timeout(patience, self.tasks.wait()).await.is_err() {
             tracing::warn!("the node closes before its backup is complete");
         }
         self.cancel.close();

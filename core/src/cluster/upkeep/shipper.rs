@@ -28,6 +28,8 @@ const SEGMENT: usize = 4 << 20;
 const LOOK: Duration = Duration::from_millis(250);
 /// Surveys without a reason are no closer than this. They notice what somebody has taken out of the store.
 const SURVEYS: Duration = Duration::from_secs(60);
+/// How long a base waits for a moment without open transactions, which it would end; the log goes on meanwhile.
+const SPARED: Duration = Duration::from_secs(60);
 /// How long it may take to make sure that this node leads.
 const CONFIRM: Duration = Duration::from_secs(30);
 
@@ -89,7 +91,7 @@ impl Shipper {
                 core.consensus.keep_log_from(None);
                 self.logs.succeeded(&core);
                 self.bases.succeeded(&core);
-            } else if Instant::now() >= self.logs.until {
+            } else if is_last || Instant::now() >= self.logs.until {
                 let led = core.backing.cancel.unless(self.lead()).await;
                 if let Some(upload) = self.upload.take() {
                     upload.cancel.close();
@@ -112,12 +114,17 @@ impl Shipper {
         let (core, options) = (self.turn.core.clone(), self.turn.options.clone());
         self.survey().await?;
         let (surveyed, mut shipped) = (Instant::now(), None::<Instant>);
+        let (mut looked, mut due) = (surveyed, None::<Instant>);
         let pause = if options.is_continuous() { options.continuous } else { LOOK };
         let pause = pause.min(options.interval).min(LOOK);
         while self.turn.lasts() {
             let is_last = core.backing.closing.ended();
             if self.upload.is_none() && Instant::now() >= self.bases.until && self.is_due().await? {
-                self.begin_base().await?;
+                let is_late = due.get_or_insert_with(Instant::now).elapsed() >= SPARED;
+                if is_last || is_late || !core.consensus.database().readers().is_held() {
+                    due = None;
+                    self.begin_base().await?;
+                }
             }
             let is_time = shipped.is_none_or(|at| at.elapsed() >= options.continuous);
             if is_last || (is_time && Instant::now() >= self.logs.until) {
@@ -139,6 +146,15 @@ impl Shipper {
             }
             if self.upload.is_none() && surveyed.elapsed() >= options.interval.max(SURVEYS) {
                 break;
+            }
+            // Without its base the log restores nothing.
+            if let Some(base) = self.base.as_ref().filter(|_| self.upload.is_none())
+                && looked.elapsed() >= SURVEYS
+            {
+                looked = Instant::now();
+                if !self.turn.archive.has(base).await {
+                    break;
+                }
             }
         }
         Ok(false)

@@ -9,10 +9,14 @@
 
 use rusqlite::Connection;
 
+use crate::callbacks::missed_function;
 use crate::error::{Error, ErrorKind, Result};
 use crate::sqlite::apply::alter_cost::Cost;
 use crate::sqlite::apply::budget;
+use crate::sqlite::apply::compile::compile;
 use crate::sqlite::determinism::authorizer;
+use crate::sqlite::determinism::authorizer::{Role, UserStatement};
+use crate::sqlite::determinism::content_hash::quote;
 use crate::sqlite::error::{Failure, is_of_statement};
 use crate::sqlite::internal;
 use crate::sqlite::text::{identifier, tokens};
@@ -56,6 +60,27 @@ pub(super) fn check_text(sql: &str) -> Result<()> {
         }
         _ => Ok(()),
     }
+}
+
+/// Refuses a column that `sql` has just added and that no node could work out: SQLite does not look at its functions.
+///
+/// # Errors
+/// That of a query for it.
+pub(super) fn check_added(
+    conn: &Connection,
+    sql: &str,
+    user: &UserStatement,
+) -> Result<(), Failure> {
+    let Some(Alter { table, change: Change::Added { column, .. } }) = Alter::of(sql) else {
+        return Ok(());
+    };
+    let query = format!("SELECT {} FROM {}", quote(&column), quote(&table));
+    match compile(conn, &query, Role::Writer, user) {
+        Ok(compiled) => compiled.discard(),
+        Err(Failure::Statement(error)) if missed_function(&error).is_none() => {}
+        Err(failure) => return Err(failure),
+    }
+    Ok(())
 }
 
 /// Refuses a new name for a full-text index that could not be used by it, and one of which SQLite would leave a part behind

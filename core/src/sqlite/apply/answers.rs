@@ -21,6 +21,7 @@ use crate::sqlite::apply::replay::run_whole;
 use crate::sqlite::apply::step::{BLOB, INTEGER, NULL, REAL, TEXT, half, update};
 use crate::sqlite::determinism::analyze;
 use crate::sqlite::error::{self, Failure};
+use crate::sqlite::limits::MOST_ARGUMENTS;
 use crate::sqlite::read::calling::to_sql;
 use crate::sqlite::{internal, memory};
 use crate::statement::Statement;
@@ -67,12 +68,7 @@ impl Answers {
             at.map(|at| answers.given[at].1.clone())
                 .map_err(|_| failed(ffi::SQLITE_ERROR, NOT_ASKED))
         };
-        Functions { names: &self.names, arities: &[-1] }.run(
-            conn,
-            statement,
-            virtual_tables,
-            answer,
-        )
+        Functions(&self.names).run(conn, statement, virtual_tables, answer)
     }
 
     /// Whether a statement has failed because it had no answer.
@@ -82,12 +78,7 @@ impl Answers {
 }
 
 /// Functions that a connection is to have for one write.
-pub(in crate::sqlite) struct Functions<'a> {
-    pub names: &'a [String],
-    /// Together they must cover any number of arguments: SQLite takes a schema for damaged that calls a function which it
-    /// knows with another number.
-    pub arities: &'a [i32],
-}
+pub(in crate::sqlite) struct Functions<'a>(pub &'a [String]);
 
 impl Functions<'_> {
     /// Runs `statement` as [`run_whole`] does, while `answer` says what the functions give. Where it fails it has no effect.
@@ -106,12 +97,15 @@ impl Functions<'_> {
         // What SQLite makes of an index depends on the functions that it knows when it reads the schema.
         compile::reload_schema(conn).map_err(Failure::Node)?;
         let mut names = Vec::new();
-        for name in self.names {
+        for name in self.0 {
             if is_free(conn, name).map_err(Failure::Node)? {
                 names.push(name);
             }
         }
-        let each = || names.iter().flat_map(|name| self.arities.iter().map(move |n| (*name, *n)));
+        // With any number of arguments, since SQLite takes a schema for damaged that calls a function which it knows with
+        // another one. Each by itself: one that was removed leaves an empty place, which SQLite would find first.
+        let arities = || (0..=MOST_ARGUMENTS).map(i32::from);
+        let each = || names.iter().flat_map(|name| arities().map(move |n| (*name, n)));
         conn.flush_prepared_statement_cache();
         let outcome = each()
             .try_for_each(|(name, arity)| define(conn, name, arity, answer.clone()))

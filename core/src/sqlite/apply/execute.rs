@@ -388,6 +388,9 @@ fn step_each(
         if let Some(error) = refusal {
             return Err(Failure::Statement(error));
         }
+        if keyword.eq_ignore_ascii_case("ALTER") {
+            alter::check_added(conn, sql, &user)?;
+        }
         if defines {
             external_content::check(conn)?;
         }

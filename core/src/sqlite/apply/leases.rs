@@ -148,6 +148,11 @@ fn key(name: &str) -> String {
     format!("lock:{name}")
 }
 
+/// Frees all of them.
+pub(super) fn forget_all(conn: &Connection) -> Result<()> {
+    internal::run(conn, "DELETE FROM _quorumlite_meta WHERE key >= 'lock:' AND key < 'lock;'")
+}
+
 /// The statement that fails unless the lock `name` still has this token.
 pub(crate) fn guard(name: &str, token: u64) -> String {
     format!("{GUARD}'{token} {}'", name.replace('\'', "''"))

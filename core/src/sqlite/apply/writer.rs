@@ -172,6 +172,12 @@ impl Writer {
         Ok(())
     }
 
+    /// Frees the locks that another cluster has left in the database, before a new one begins with it.
+    pub(crate) fn forget_locks(&mut self) -> Result<()> {
+        let _write = self.shared.write_lock.lock();
+        super::leases::forget_all(connection(&self.conn)?)
+    }
+
     /// Applies `entries`, which follow what was applied in rising order, and answers one list of
     /// results per entry (empty for an entry without commands). Usually one transaction.
     ///

@@ -14,7 +14,6 @@ use crate::sqlite::apply::compile;
 use crate::sqlite::apply::execute::StatementOutcome;
 use crate::sqlite::apply::replay::run_whole;
 use crate::sqlite::error::Failure;
-use crate::sqlite::limits::MOST_ARGUMENTS;
 use crate::sqlite::read::calling::Calling;
 use crate::sqlite::text::{identifier, tokens, verb};
 use crate::statement::Statement;
@@ -54,17 +53,10 @@ pub(super) fn run(
         }
         compile::roll_back_to(conn, undo).map_err(Failure::Node)?;
         names.push(name);
-        // Each number by itself: a read may have left empty places, which SQLite would find first.
-        let arities: Vec<i32> = (0..=MOST_ARGUMENTS.into()).collect();
         let kept = kept.clone();
         let answer =
             move |name: &str, question, context: &Context<'_>| ask(&kept, name, question, context);
-        outcome = Functions { names: &names, arities: &arities }.run(
-            conn,
-            statement,
-            virtual_tables,
-            answer,
-        );
+        outcome = Functions(&names).run(conn, statement, virtual_tables, answer);
     }
     if !names.is_empty() {
         let given = std::mem::take(&mut kept.lock().given).into_iter().collect();

@@ -28,8 +28,7 @@ impl Readers {
     pub(crate) fn gate_within(&self, wait: Duration, interrupt: bool) -> Option<ReaderGate> {
         let mut pool = self.0.pool.lock();
         let now = Instant::now();
-        let is_long = |held: &Registered| held.short_until.is_none_or(|until| until < now);
-        if !interrupt && pool.streams.iter().any(is_long) {
+        if !interrupt && pool.streams.iter().any(|held| is_long(held, now)) {
             // A stream ends when its consumer likes: nobody need wait to see that it does not.
             return None;
         }
@@ -55,6 +54,12 @@ impl Readers {
         drained.then_some(gate)
     }
 
+    /// Whether a transaction or a stream is open that a gate would have to end.
+    pub(crate) fn is_held(&self) -> bool {
+        let now = Instant::now();
+        self.0.pool.lock().streams.iter().any(|held| is_long(held, now))
+    }
+
     /// Closes the connections that nobody uses: all of them, under a gate. To be called before the
     /// file is replaced.
     pub(crate) fn close_idle(&self) {
@@ -78,6 +83,10 @@ impl Readers {
             tracing::warn!(reads = pool.running, "closing does not wait for reads any longer");
         }
     }
+}
+
+fn is_long(held: &Registered, now: Instant) -> bool {
+    held.short_until.is_none_or(|until| until < now)
 }
 
 /// While it lives no read runs; see [`Readers::gate`].

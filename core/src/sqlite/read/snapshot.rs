@@ -556,6 +556,6 @@ fn given_way() -> Error {
         ErrorKind::Conflict,
         "CONFLICT_SNAPSHOT_GONE",
         "the transaction took so long that the state that it read was given up: SQLite's write-ahead log grew too large \
-         meanwhile, or others waited for its place. Run it again, and keep it short",
+         meanwhile, a backup or another node needed a copy, or others waited for its place. Run it again, and keep it short",
     )
 }

@@ -81,7 +81,7 @@ impl Database {
 
     fn copy_pages(&self, copy: &Path, cancel: &Cancel, tell: &dyn Fn(u64, u64)) -> Result<()> {
         let wanted = self.applied_index();
-        let image = self.image()?;
+        let image = self.image_sparing(cancel)?;
         // Of an attempt before: SQLite would put it over what is copied now.
         remove(&beside(copy, "-wal"))?;
         let mut file = create(copy)?;

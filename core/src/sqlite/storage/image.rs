@@ -8,11 +8,12 @@ use std::path::{Path, PathBuf};
 use std::ptr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags, ffi};
 
+use crate::cancel::Cancel;
 use crate::error::{Error, ErrorKind, Result};
 use crate::host::files::{self, File};
 use crate::host::memory_folder::MemoryFolder;
@@ -31,6 +32,8 @@ use crate::sync::Mutex;
 const PATIENCE: Duration = Duration::from_millis(100);
 /// How often it tries; from the middle on it interrupts reads.
 const ATTEMPTS: u32 = 20;
+/// How long a backup waits for transactions and streams before it ends them.
+const SPARED: Duration = Duration::from_secs(5);
 
 /// How far SQLite's write-ahead log may grow while an image is read, in bytes, where the image is not
 /// longer than that itself. What has come over is not lost: the next image is compared with it.
@@ -69,25 +72,9 @@ impl Database {
 
     /// As [`Database::image`], with another limit to how much the image may hold up.
     pub(in crate::sqlite) fn image_holding_up(&self, bytes: u64) -> Result<Image> {
-        let shared = &self.shared;
-        shared.check()?;
-        let mut checkpointer = shared.checkpointer.lock();
-        checkpointer.check_open()?;
-        if let Some(image) = checkpointer.image.upgrade() {
-            return Ok(Image(image));
-        }
         for attempt in 0..ATTEMPTS {
-            let interrupt = attempt >= ATTEMPTS / 2;
-            let image =
-                checkpointer.emptied(shared, Mode::Truncate, PATIENCE, interrupt, || {
-                    let image = ImageFile::open(&shared.files, self.applied(), bytes)?;
-                    shared.names.check().map_err(|e| shared.fail(e))?;
-                    Ok(image)
-                })?;
-            if let Some(image) = image {
-                let image = Arc::new(image);
-                checkpointer.image = Arc::downgrade(&image);
-                return Ok(Image(image));
+            if let Some(image) = self.try_image(bytes, attempt >= ATTEMPTS / 2)? {
+                return Ok(image);
             }
         }
         Err(Error::new(
@@ -95,6 +82,43 @@ impl Database {
             "BUSY_IMAGE",
             "reads and writes left no moment for a checkpoint: try again",
         ))
+    }
+
+    /// As [`Database::image`], but open transactions and streams get a while to end by themselves.
+    ///
+    /// # Errors
+    /// Also what `cancel` says.
+    pub(in crate::sqlite) fn image_sparing(&self, cancel: &Cancel) -> Result<Image> {
+        let until = Instant::now() + SPARED;
+        for _ in 0..ATTEMPTS / 2 {
+            while self.readers().is_held() && Instant::now() < until {
+                cancel.why().map_or(Ok(()), Err)?;
+                std::thread::sleep(PATIENCE / 10);
+            }
+            if let Some(image) = self.try_image(HELD_UP, false)? {
+                return Ok(image);
+            }
+        }
+        self.image()
+    }
+
+    fn try_image(&self, bytes: u64, interrupt: bool) -> Result<Option<Image>> {
+        let shared = &self.shared;
+        shared.check()?;
+        let mut checkpointer = shared.checkpointer.lock();
+        checkpointer.check_open()?;
+        if let Some(image) = checkpointer.image.upgrade() {
+            return Ok(Some(Image(image)));
+        }
+        let image = checkpointer.emptied(shared, Mode::Truncate, PATIENCE, interrupt, || {
+            let image = ImageFile::open(&shared.files, self.applied(), bytes)?;
+            shared.names.check().map_err(|e| shared.fail(e))?;
+            Ok(Arc::new(image))
+        })?;
+        if let Some(image) = &image {
+            checkpointer.image = Arc::downgrade(image);
+        }
+        Ok(image.map(Image))
     }
 }
 

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use rusqlite::Connection;
 
 use crate::error::{ErrorKind, Result};
+use crate::sqlite::storage::stand_ins::with_stand_ins;
 use crate::sqlite::{connection, internal};
 
 /// The problems of the database; none where its pages are sound.
@@ -17,12 +18,15 @@ use crate::sqlite::{connection, internal};
 /// The file cannot be read.
 pub(in crate::sqlite) fn problems(conn: &Connection) -> Result<Vec<String>> {
     let mut problems = Vec::new();
-    let checked = internal::with(conn, "PRAGMA quick_check", |statement| {
-        let mut rows = statement.query([])?;
-        while let Some(row) = rows.next()? {
-            problems.push(row.get(0)?);
-        }
-        Ok(())
+    // It would not begin where a column calls a function that is not there.
+    let checked = with_stand_ins(conn, || {
+        internal::with(conn, "PRAGMA quick_check", |statement| {
+            let mut rows = statement.query([])?;
+            while let Some(row) = rows.next()? {
+                problems.push(row.get(0)?);
+            }
+            Ok(())
+        })
     });
     match checked {
         Err(e) if !matches!(e.kind(), ErrorKind::Sql | ErrorKind::Constraint) => return Err(e),

@@ -124,6 +124,8 @@ async fn what_fails_has_no_effect_and_virtual_tables_let_the_functions_go() {
         ("INSERT INTO t VALUES (twice(4)), (impure(5))", "FORBIDDEN_CALLBACK"),
         ("CREATE TABLE u(a CHECK (twice(a) > 0))", "FORBIDDEN_CALLBACK"),
         ("CREATE TABLE u(a, b AS (\"twice\" (a)))", "FORBIDDEN_CALLBACK"),
+        ("ALTER TABLE t ADD COLUMN b AS (twice(a))", "FORBIDDEN_CALLBACK"),
+        ("ALTER TABLE t ADD COLUMN b AS (nobodys(a))", "SQLITE_ERROR"),
         ("ALTER TABLE t ADD COLUMN b CHECK (twice(a))", "FORBIDDEN_CALLBACK"),
     ] {
         assert_eq!(session.execute(sql, ()).await.unwrap_err().code(), code, "{sql}");
