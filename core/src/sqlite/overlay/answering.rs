@@ -48,7 +48,7 @@ pub(super) fn run(
         && is_free(conn, &name).map_err(Failure::Node)?
     {
         if puts_into_table(&statement.sql, &name) {
-            outcome = Err(Failure::Statement(not_in_tables(&name)));
+            Calling::refuse(not_in_tables(&name));
             break;
         }
         compile::roll_back_to(conn, undo).map_err(Failure::Node)?;

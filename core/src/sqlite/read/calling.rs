@@ -201,6 +201,13 @@ impl Calling {
         })
     }
 
+    /// Lets the statement fail with `error`, for a reason that only this node has.
+    pub(in crate::sqlite) fn refuse(error: Error) {
+        if let Some(calling) = Calling::current() {
+            calling.fail(error);
+        }
+    }
+
     fn fail(&self, error: Error) {
         self.stopped.set(true);
         self.failure.borrow_mut().get_or_insert(error);
