@@ -32,6 +32,7 @@ __all__ = [
     "_rows",
     "_shutdown",
     "_start_logging",
+    "are_plain",
     "check",
     "lock_holder",
     "migrator",
