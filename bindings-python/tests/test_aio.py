@@ -41,7 +41,10 @@ def test_the_same_verbs(tmp_path: Path) -> None:
                     "SELECT * FROM t WHERE id = :id", {"id": 2}, consistency=level, timeout=5
                 )
                 assert rows[0]["name"] == "bob"
-            status = await node.status()
+            status = node.status()
+            assert (await node.status()).node_id == status.node_id
+            assert "quorumlite_term" in node.metrics_text()
+            assert "quorumlite_term" in await node.metrics_text()
             assert status.leader_id == await node.wait_for_leader(timeout=5)
             assert [m.node_id for m in await node.members()] == [status.node_id]
             assert len((await node.content_hash()).hash) == 64

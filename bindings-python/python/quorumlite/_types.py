@@ -6,6 +6,7 @@ import os
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
+from ._ready import Ready
 from ._record import Record
 
 Value: TypeAlias = int | float | str | bytes | bytearray | memoryview | None
@@ -65,7 +66,7 @@ class Member(Record):
     """The copy of the database that this node sends it; none where it sends none."""
 
 
-class Status(Record):
+class Status(Record, Ready):
     """What a node knows about itself and its cluster."""
 
     node_id: str

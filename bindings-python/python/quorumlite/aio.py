@@ -33,6 +33,7 @@ from ._fastapi import introduce_rows
 from ._lock import LockHolder, holder_of
 from ._migrations import MigrationReport, migrate_async
 from ._node import _describe
+from ._ready import Text
 from ._request import Request
 from ._session import ScriptSummary
 from ._stores import Backups, Restore
@@ -667,8 +668,8 @@ class AsyncNode:
         finally:
             upload.close()
 
-    async def status(self) -> Status:
-        """Tell what this node knows about itself and its cluster; never waits."""
+    def status(self) -> Status:
+        """Tell what this node knows about itself and its cluster; no need to await it."""
         return make_status(*self._native.status())
 
     def events(self) -> AsyncEventStream:
@@ -711,9 +712,9 @@ class AsyncNode:
         """Apply migrations, whose functions are ``async``; see ``quorumlite.Node.migrate``."""
         return await migrate_async(self._native, migrations, dry_run, timeout, AsyncTransaction._of)
 
-    async def metrics_text(self) -> str:
-        """Give the figures of this node in Prometheus's text format; never waits."""
-        return self._native.metrics_text()
+    def metrics_text(self) -> Text:
+        """Give the figures of this node in Prometheus's text format; no need to await it."""
+        return Text(self._native.metrics_text())
 
     async def members(self) -> list[Member]:
         """List the members of the cluster, each asked whether it answers."""
