@@ -10,7 +10,7 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
 from datetime import datetime, timezone
 from pathlib import Path
@@ -18,7 +18,7 @@ from typing import Any
 
 import pytest
 import quorumlite
-from conftest import HANG, find_free_port
+from conftest import HANG, find_free_port, until
 from quorumlite import Backups, Restore, aio
 
 KEY = "a key that nobody guesses"
@@ -84,13 +84,6 @@ def s3() -> Iterator[Child]:
         yield Child(stack, SERVER, find_free_port())
 
 
-def wait_for(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + HANG
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
-
-
 def test_a_lost_cluster_is_brought_back_to_a_chosen_second(s3: Child, tmp_path: Path) -> None:
     s3.ask("s3.create_bucket('lost', 'us-east-1')")
     store: dict[str, Any] = {"url": "s3://lost/app", "options": s3.first, "key": KEY}
@@ -114,7 +107,7 @@ def test_a_lost_cluster_is_brought_back_to_a_chosen_second(s3: Child, tmp_path: 
 
         def backed_up() -> None:
             index = members[1].ask("node.status().applied_index")
-            wait_for(lambda: any(m.ask("node.status().backup_index") >= index for m in members))
+            until(lambda: any(m.ask("node.status().backup_index") >= index for m in members))
 
         backed_up()
         for _ in range(5):
@@ -122,7 +115,7 @@ def test_a_lost_cluster_is_brought_back_to_a_chosen_second(s3: Child, tmp_path: 
         members[1].ask("node.query('SELECT 1')")
         before = members[1].ask("node.content_hash().hash")
         second = datetime.fromtimestamp(int(time.time()) + 1, timezone.utc)
-        wait_for(lambda: datetime.now(timezone.utc) > second)
+        until(lambda: datetime.now(timezone.utc) > second)
         members[1].ask("node.execute('DELETE FROM orders')")
         members[1].ask("node.query('SELECT 1')")
         backed_up()
@@ -147,7 +140,7 @@ def test_wrong_credentials_are_told_and_not_repeated(s3: Child) -> None:
     options = s3.first | {"secret_access_key": "not the right one"}
     backups = Backups("s3://guarded", options=options)
     with quorumlite.open(":memory:", backups=backups) as node:
-        wait_for(lambda: node.status().backup_error)
+        until(lambda: node.status().backup_error)
         error = str(node.status().backup_error)
         node.execute("CREATE TABLE t(a)")
     assert error.startswith("FORBIDDEN_STORE: s3://guarded")
@@ -160,14 +153,14 @@ def test_wrong_credentials_are_told_and_not_repeated(s3: Child) -> None:
 def test_a_bucket_that_is_not_there_is_waited_for(s3: Child) -> None:
     backups = Backups("s3://late", options=s3.first, interval=0.01, keep=1)
     with quorumlite.open(":memory:", backups=backups) as node:
-        wait_for(lambda: node.status().backup_error)
+        until(lambda: node.status().backup_error)
         assert "NoSuchBucket" in str(node.status().backup_error)
         s3.ask("s3.create_bucket('late', 'us-east-1')")
-        wait_for(lambda: node.status().backup_index)
+        until(lambda: node.status().backup_index)
         (first,) = s3.ask("list(s3.get_bucket('late').keys)")
         node.execute("CREATE TABLE t(a)")
-        wait_for(lambda: first not in s3.ask("list(s3.get_bucket('late').keys)"))
-        wait_for(lambda: node.status().backup_error is None)
+        until(lambda: first not in s3.ask("list(s3.get_bucket('late').keys)"))
+        until(lambda: node.status().backup_error is None)
 
 
 def test_options_are_checked(tmp_path: Path) -> None:
@@ -196,10 +189,7 @@ def test_a_restored_cluster_has_no_locks(tmp_path: Path) -> None:
     url = str(tmp_path / "store")
     backups = quorumlite.Backups(url, continuous=0.01)
     with quorumlite.open(":memory:", backups=backups) as node, node.lock("x", ttl=600) as lock:
-        deadline = time.monotonic() + 60
-        while node.status().backup_index < lock.token:
-            assert time.monotonic() < deadline
-            time.sleep(0.01)
+        until(lambda: node.status().backup_index >= lock.token)
         with quorumlite.open(":memory:", restore=quorumlite.Restore(url)) as restored:
             assert restored.lock_holder("x") is None
             with pytest.raises(quorumlite.ConflictError):

@@ -1,5 +1,6 @@
 //! Backups in a store: the options with which a node makes them, and `quorumlite restore`.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
@@ -47,8 +48,8 @@ pub struct StoreOptions {
     backup_key_file: Option<PathBuf>,
     /// An option of the store, such as `endpoint=http://127.0.0.1:9000`. Credentials belong into the environment: others
     /// can see a command line.
-    #[arg(long, value_name = "NAME=VALUE", value_parser = pair, hide_short_help = true)]
-    store_option: Vec<(String, String)>,
+    #[arg(long, value_name = "NAME=VALUE", hide_short_help = true)]
+    store_option: Vec<String>,
     /// Let an empty directory begin with the latest of the backups there.
     #[arg(long, value_name = "URL", hide_short_help = true)]
     restore: Option<String>,
@@ -93,7 +94,7 @@ impl StoreOptions {
         if let Some(url) = &self.backups {
             let usual = Backups::new(url);
             config = config.backups(Backups {
-                options: self.store_option.iter().cloned().collect(),
+                options: self.options()?,
                 key: self.key()?,
                 interval: self.backup_interval.unwrap_or(usual.interval),
                 continuous: self.backup_continuous.unwrap_or(usual.continuous),
@@ -109,8 +110,15 @@ impl StoreOptions {
     }
 
     fn latest(&self, url: &str) -> Result<Restore> {
-        let options = self.store_option.iter().cloned().collect();
+        let options = self.options()?;
         Ok(Restore { options, key: self.key()?, or_empty: self.or_empty, ..Restore::new(url) })
+    }
+
+    /// Not left to clap, whose errors repeat the argument: it may be a secret.
+    fn options(&self) -> Result<BTreeMap<String, String>> {
+        let wrong = || Error::config("CONFIG_STORE", "each --store-option is NAME=VALUE");
+        let pairs = self.store_option.iter().map(|text| text.split_once('=').ok_or_else(wrong));
+        pairs.map(|pair| pair.map(|(name, value)| (name.to_owned(), value.to_owned()))).collect()
     }
 
     fn key(&self) -> Result<Option<String>> {
@@ -127,11 +135,6 @@ impl StoreOptions {
         })?;
         Ok(Some(key.trim_end_matches(['\r', '\n']).to_string()))
     }
-}
-
-fn pair(text: &str) -> Result<(String, String), &'static str> {
-    let (name, value) = text.split_once('=').ok_or("NAME=VALUE is needed")?;
-    Ok((name.to_string(), value.to_string()))
 }
 
 /// Makes the directory, or lists what it could be made of.

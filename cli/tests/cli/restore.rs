@@ -56,4 +56,6 @@ fn what_a_node_has_backed_up_is_listed_and_restored() {
         let (status, _, err) = say(refused, "");
         assert!(status == Some(2) && err.contains(why), "{refused}: {err}");
     }
+    let (status, _, err) = say("restore store --store-option secret_access_key:hunter2", "");
+    assert!(status == Some(2) && err.contains("NAME=VALUE") && !err.contains("hunter2"), "{err}");
 }

@@ -11,7 +11,7 @@ use crate::cancel::Cancel;
 use crate::disk::backup_failed;
 use crate::error::{Error, Result};
 use crate::host::memory_folder::MemoryFolder;
-use crate::host::{blocking, files, threads};
+use crate::host::{blocking, files};
 use crate::node::Node;
 use crate::sqlite::{Database, check_copy, dump, vacuum_copy};
 
@@ -144,19 +144,17 @@ pub(super) fn make(
     tell: &dyn Fn(BackupProgress),
 ) -> Result<BackupSummary> {
     let target = Target::prepare(path, options.overwrite)?;
-    let (file, index) = produce(database, target.folder(), path, options, true, cancel, tell)?;
+    let (file, index) = produce(database, target.folder(), path, options, cancel, tell)?;
     let bytes = target.publish(&file, cancel)?;
     Ok(BackupSummary { index, bytes })
 }
 
-/// Makes the backup in `folder`, and gives its path there and its index. Errors call it `name`. `stays`: it is going to be
-/// synced.
+/// Makes the backup in `folder`, and gives its path there and its index. Errors call it `name`.
 pub(super) fn produce(
     database: &Database,
     folder: &Path,
     name: &Path,
     options: &BackupOptions,
-    stays: bool,
     cancel: &Cancel,
     tell: &dyn Fn(BackupProgress),
 ) -> Result<(PathBuf, u64)> {
@@ -178,17 +176,7 @@ pub(super) fn produce(
         at_once("vacuum", &file, &|| vacuum_copy(&file, &compact, cancel))?;
         go_on_with(&mut file, compact)?;
     }
-    // The disk writes it while it is checked; without a thread for that, afterwards.
-    let (is_last, written) =
-        (options.format == BackupFormat::Sqlite && !options.compress, file.clone());
-    let writing = (stays && is_last)
-        .then(|| threads::spawn("quorumlite-backup", move || files::sync(&written)));
-    let checked = at_once("check", &file, &|| check_copy(&file, cancel));
-    // A sync that has failed may succeed the second time, with nothing written.
-    if let Some(Ok(Ok(Err(e)))) = writing.map(|thread| thread.map(|thread| thread.join())) {
-        return Err(backup_failed("write", name, e));
-    }
-    checked?;
+    at_once("check", &file, &|| check_copy(&file, cancel))?;
     if options.format == BackupFormat::Sql {
         let text = folder.join("text");
         at_once("dump", &file, &|| {

@@ -72,8 +72,7 @@ impl Node {
                 }
                 let folder = Folder::make(folder)?;
                 let within = folder.path();
-                let (path, index) =
-                    produce(database, within, within, &options, false, cancel, &tell)?;
+                let (path, index) = produce(database, within, within, &options, cancel, &tell)?;
                 // Its name goes with the folder: nothing is left, however the process ends.
                 let failed = |e| backup_failed("read", &path, e);
                 let file = File::open(&path).map_err(failed)?;
