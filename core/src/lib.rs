@@ -45,7 +45,7 @@
 //! A write that is cancelled (its future dropped) is not undone: it may still be applied. A read ends, here
 //! or on the node that carries it out; see also [`Cancel`].
 
-#![cfg_attr(not(test), warn(clippy::disallowed_methods))]
+#![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]
 
 #[cfg(not(target_pointer_width = "64"))]
 compile_error!(
@@ -65,6 +65,7 @@ mod cluster;
 mod config;
 mod consensus;
 mod disk;
+mod env;
 mod error;
 mod events;
 #[cfg(test)]
@@ -122,6 +123,9 @@ pub use callbacks::{Action, Aggregate, Authorization, Callbacks};
 pub use cancel::Cancel;
 pub use check::{CheckReport, Finding, Severity, check};
 pub use config::{Config, Consistency, Role, Security};
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub use env::simulation;
 pub use error::{Error, ErrorKind, Result};
 pub use events::{Event, EventKind, EventStream};
 pub use lock::{Lock, LockHolder, LockOptions};

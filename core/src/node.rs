@@ -12,10 +12,11 @@ use crate::boxed::boxed;
 use crate::cancel::Cancel;
 use crate::cluster::{ClusterCore, Registry, Slot, canonical};
 use crate::config::{Config, Consistency};
+use crate::env::{self, Mistake, blocking};
 use crate::error::{Error, ErrorKind, Result};
+use crate::host::descriptors;
 use crate::host::floats::StandardFloats;
 use crate::host::memory_folder::{Claim, MemoryFolder};
-use crate::host::{blocking, descriptors};
 use crate::lock::Queues;
 use crate::row_stream::RowStream;
 use crate::sqlite::{Key, Pace};
@@ -91,7 +92,7 @@ struct Handle {
     writes: TaskTracker,
     timeout: Duration,
     consistency: Consistency,
-    runtime: tokio::runtime::Handle,
+    runtime: env::Spawner,
 }
 
 impl std::fmt::Debug for Node {
@@ -116,7 +117,7 @@ impl Node {
             // A task of its own: a half-opened directory must be closed again even where the caller
             // does not wait any longer.
             let (_waiting, waits) = tokio::sync::oneshot::channel::<()>();
-            let opening = tokio::spawn(Node::open_unless(config, async move {
+            let opening = env::spawn(Node::open_unless(config, async move {
                 let _ = waits.await;
             }));
             opening.await.unwrap_or_else(|e| {
@@ -147,8 +148,8 @@ impl Node {
             }
         };
         let slot = Registry::slot(config.dir().to_owned());
-        let deadline = Instant::now() + config.timeout;
-        let Ok(mut place) = tokio::time::timeout_at(deadline.into(), slot.lock()).await else {
+        let deadline = env::now() + config.timeout;
+        let Ok(mut place) = env::timeout_at(deadline, slot.lock()).await else {
             return Err(still_opening(config.dir()));
         };
         let in_use = |core: &Arc<ClusterCore>| core.handles() > 0 && core.is_in_place();
@@ -196,7 +197,7 @@ impl Node {
                 writes: TaskTracker::new(),
                 timeout: config.timeout,
                 consistency: config.consistency,
-                runtime: tokio::runtime::Handle::current(),
+                runtime: env::Spawner::current(),
             }),
         }
     }
@@ -237,7 +238,7 @@ impl Node {
     }
 
     /// What the node was opened on.
-    pub(crate) fn runtime(&self) -> &tokio::runtime::Handle {
+    pub(crate) fn runtime(&self) -> &env::Spawner {
         &self.handle.runtime
     }
 
@@ -248,7 +249,7 @@ impl Node {
     }
 
     pub(crate) fn deadline(&self, timeout: Option<Duration>) -> Instant {
-        Instant::now() + self.timeout(timeout)
+        env::now() + self.timeout(timeout)
     }
 
     pub(crate) fn timeout(&self, timeout: Option<Duration>) -> Duration {
@@ -412,7 +413,7 @@ impl Node {
         BegunRead {
             consistency: options.consistency.unwrap_or(self.handle.consistency),
             timeout,
-            deadline: Instant::now() + timeout,
+            deadline: env::now() + timeout,
             cancel: Cancel::child(parents),
         }
     }
@@ -474,12 +475,14 @@ impl Node {
         }
         match consistency {
             Consistency::None => true,
-            Consistency::Session => applied() >= self.handle.session.load(Ordering::Acquire),
+            Consistency::Session => applied() >= self.seen() || Mistake::ForgetSession.is_made(),
             Consistency::Weak => {
                 core.consensus.leads_a_majority()
                     && applied() >= core.opened_behind.load(Ordering::Acquire)
             }
-            Consistency::Linearizable => core.consensus.is_whole_cluster(),
+            Consistency::Linearizable => {
+                core.consensus.is_whole_cluster() || Mistake::ReadWithoutBarrier.is_made()
+            }
             Consistency::Strong => false,
         }
     }
@@ -652,9 +655,9 @@ impl Handle {
         self.closing.close();
         self.reads.close();
         self.writes.close();
-        let reads = tokio::time::timeout(CLOSE_WAIT, self.reads.wait());
+        let reads = env::timeout(CLOSE_WAIT, self.reads.wait());
         let writes = async {
-            let ended = tokio::time::timeout(WRITES_WAIT, self.writes.wait()).await;
+            let ended = env::timeout(WRITES_WAIT, self.writes.wait()).await;
             // Others need not wait for a read that does not end.
             if !self.is_guest {
                 self.core.hand_over_if_last().await;

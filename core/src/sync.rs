@@ -9,6 +9,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{self, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
 
+use crate::env;
+
 /// How often somebody looks who waits for a lock with a bound...
 const LOOK_AGAIN: Duration = Duration::from_micros(20);
 /// ...and how long others let such a one go first.
@@ -29,7 +31,7 @@ impl<T> Mutex<T> {
 
     pub(crate) fn lock(&self) -> MutexGuard<'_, T> {
         if self.bounded.load(Ordering::Relaxed) > 0 {
-            std::thread::sleep(GIVE_WAY);
+            env::block_for(GIVE_WAY);
         }
         self.guard(self.inner.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -47,12 +49,12 @@ impl<T> Mutex<T> {
         if let Some(guard) = self.try_lock() {
             return Some(guard);
         }
-        let deadline = Instant::now() + bound;
+        let deadline = env::now() + bound;
         self.bounded.fetch_add(1, Ordering::Relaxed);
         let guard = loop {
-            std::thread::sleep(LOOK_AGAIN);
+            env::block_for(LOOK_AGAIN);
             let guard = self.try_lock();
-            if guard.is_some() || Instant::now() >= deadline {
+            if guard.is_some() || env::now() >= deadline {
                 break guard;
             }
         };
@@ -140,7 +142,7 @@ impl Condvar {
 
     /// True where `deadline` has passed.
     pub(crate) fn wait_until<T>(&self, guard: &mut MutexGuard<'_, T>, deadline: Instant) -> bool {
-        let left = deadline.saturating_duration_since(Instant::now());
+        let left = deadline.saturating_duration_since(env::now());
         let inner = guard.inner.take().expect(HELD);
         self.waiting.fetch_add(1, Ordering::Relaxed);
         let waited = self.inner.wait_timeout(inner, left).unwrap_or_else(PoisonError::into_inner);
@@ -166,7 +168,7 @@ impl Condvar {
         mut condition: impl FnMut(&mut T) -> bool,
         bound: Duration,
     ) -> bool {
-        let Some(deadline) = Instant::now().checked_add(bound) else {
+        let Some(deadline) = env::now().checked_add(bound) else {
             self.wait_while(guard, condition);
             return false;
         };

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{oneshot, watch};
@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::cluster::{ClusterCore, GroupedWrite};
 use crate::consensus::{MAX_BYTES, MAX_COMMANDS, stopped_maybe_applied};
+use crate::env;
 use crate::error::{Error, ErrorKind, Result};
 use crate::node::{FOR_EVER, Node, WriteOptions};
 use crate::sqlite::{CommandResult, Key};
@@ -143,7 +144,7 @@ impl Node {
                 Ok(()) => Some(true),
                 Err(TryRecvError::Closed) => Some(false),
                 Err(TryRecvError::Empty) => {
-                    let entered = tokio::time::timeout_at(deadline.into(), entered).await;
+                    let entered = env::timeout_at(deadline, entered).await;
                     entered.ok().map(|told| told.is_ok())
                 }
             };
@@ -195,7 +196,7 @@ impl Node {
         let number = queue.state.lock().next_number;
         let mut settled = queue.settled.subscribe();
         let all = settled.wait_for(|settled| *settled >= number);
-        match tokio::time::timeout_at(self.deadline(timeout).into(), all).await {
+        match env::timeout_at(self.deadline(timeout).into(), all).await {
             Ok(_) => Ok(()),
             Err(_) => Err(Error::new(
                 ErrorKind::Timeout,
@@ -300,7 +301,7 @@ impl WriteQueue {
                 group.into_iter().map(|waiting| (waiting.write, waiting.outcome)).unzip();
             let results = tokio::select! {
                 biased;
-                results = core.execute_group(&writes, Instant::now() + FOR_EVER) => results,
+                results = core.execute_group(&writes, env::now() + FOR_EVER) => results,
                 () = self.given_up.cancelled() => {
                     vec![Err(stopped_maybe_applied(&Error::closed())); writes.len()]
                 }
@@ -337,7 +338,7 @@ impl WriteQueue {
         };
         let mut settled = self.settled.subscribe();
         let all = settled.wait_for(|settled| *settled >= upto);
-        if tokio::time::timeout(CLOSE_WAIT, all).await.is_ok() {
+        if env::timeout(CLOSE_WAIT, all).await.is_ok() {
             return;
         }
         let mut state = self.state.lock();

@@ -19,9 +19,9 @@ use crate::cancel::Cancel;
 use crate::consensus::TRANSACTION_ENTRIES;
 use crate::consensus::agreement::random_id;
 use crate::disk::backup_failed;
+use crate::env::threads;
 use crate::error::{Error, ErrorKind, Result};
 use crate::host::files::File;
-use crate::host::threads;
 use crate::sqlite::{DEEP_STACK, Database, Writer, leave_room, verify_image};
 
 /// Requests that are on their way at once, each for a part at most.

@@ -15,8 +15,8 @@ use super::store::Store;
 use crate::cancel::Cancel;
 use crate::consensus::Shipped;
 use crate::disk::backup_failed;
+use crate::env::{self, blocking};
 use crate::error::{Error, ErrorKind, Result};
-use crate::host::blocking;
 use crate::host::files::File;
 
 /// The smallest part that S3 takes. All but the last are of one size, as some stores demand.
@@ -144,9 +144,7 @@ impl Archive {
             parts.complete().await
         });
         let written = written.await;
-        if written.is_err()
-            && !matches!(tokio::time::timeout(ABORT, parts.abort()).await, Ok(Ok(())))
-        {
+        if written.is_err() && !matches!(env::timeout(ABORT, parts.abort()).await, Ok(Ok(()))) {
             tracing::warn!(key, "parts of a backup may be left in the store");
         }
         written

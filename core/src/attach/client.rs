@@ -9,7 +9,6 @@ use std::time::Duration;
 use futures_util::{SinkExt, StreamExt};
 use prost::Message;
 use tokio::io::AsyncWriteExt;
-use tokio::time::{Instant, sleep, timeout_at};
 
 use super::session::ClientSession;
 use super::status::for_ever;
@@ -25,9 +24,10 @@ use crate::backup::{
 use crate::cancel::Cancel;
 use crate::consensus::codec::{encode, malformed};
 use crate::disk::backup_failed;
+use crate::env::local_socket::{self, Bell};
+use crate::env::{self, blocking};
 use crate::error::{Error, ErrorKind, Result};
-use crate::host::local_socket::{self, Bell};
-use crate::host::{absolute, blocking};
+use crate::host::absolute;
 use crate::node::{FOR_EVER, Node, WriteOptions};
 use crate::script::ScriptSummary;
 use crate::session::SessionOptions;
@@ -75,7 +75,7 @@ impl Client {
             Place::Directory(dir) => Line::to(dir, self.timeout).await?.ok_or_else(gone),
             Place::Here(node) => {
                 let (node, (near, mut far)) = (node.clone(), tokio::io::duplex(PIPE));
-                tokio::spawn(async move { guest::serve(node, &mut far).await });
+                env::spawn(async move { guest::serve(node, &mut far).await });
                 Line::over(Box::new(near)).await?.ok_or_else(gone)
             }
         }
@@ -237,7 +237,7 @@ pub(super) struct Line {
 impl Line {
     /// None where nobody is there.
     async fn to(dir: &Path, timeout: Option<Duration>) -> Result<Option<Line>> {
-        let deadline = Instant::now() + timeout.unwrap_or(PATIENCE).min(FOR_EVER);
+        let deadline = env::now() + timeout.unwrap_or(PATIENCE).min(FOR_EVER);
         let attempts = async {
             loop {
                 let has_bell = Bell::ring(dir);
@@ -259,10 +259,10 @@ impl Line {
                     }
                     Err(_) => {}
                 }
-                sleep(LOOK_AGAIN).await;
+                env::sleep(LOOK_AGAIN).await;
             }
         };
-        timeout_at(deadline, attempts).await.unwrap_or_else(|_| {
+        env::timeout_at(deadline, attempts).await.unwrap_or_else(|_| {
             Err(failed(format!(
                 "the node in {} lets nobody in: its process is suspended or out of descriptors, or no socket can be made \
                  in that directory, as its log says then",

@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use tokio::net::UnixStream;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{SOCKET, guest};
 use crate::cluster::ClusterCore;
 use crate::config::Config;
+use crate::env;
+use crate::env::local_socket::{Bell, Listener, remove_stale};
 use crate::error::{Error, ErrorKind};
 use crate::host::fork::Own;
-use crate::host::local_socket::{Bell, Listener, remove_stale};
 use crate::host::memory_folder::MemoryFolder;
 use crate::node::Node;
 
@@ -53,7 +53,7 @@ pub(crate) fn open(core: &ClusterCore, config: &Config, guest: impl FnOnce() -> 
     if bell.as_ref().is_err_and(|e| e.kind() != io::ErrorKind::AddrInUse) {
         door.listen();
     }
-    core.guests.spawn(async move {
+    env::spawn_tracked(&core.guests, async move {
         dismissed.run_until_cancelled(door.keep(bell)).await;
         door.listener = None;
         door.guests.shutdown().await;
@@ -73,7 +73,7 @@ impl Door {
     async fn keep(&mut self, mut bell: io::Result<Bell>) {
         for _ in 0..ATTEMPTS {
             if bell.as_ref().is_err_and(|e| e.kind() == io::ErrorKind::AddrInUse) {
-                sleep(PAUSE).await;
+                env::sleep(PAUSE).await;
                 bell = Bell::of(&self.dir);
             }
         }
@@ -81,7 +81,7 @@ impl Door {
         if bell.is_none() {
             self.listen();
         }
-        let (mut until, mut has_tried) = (Instant::now(), false);
+        let (mut until, mut has_tried) = (env::now(), false);
         loop {
             tokio::select! {
                 Some(rung) = async { Some(bell.as_ref()?.rung().await) } => {
@@ -89,19 +89,19 @@ impl Door {
                         bell = None;
                     }
                     if self.listener.is_some() || !has_tried {
-                        until = Instant::now() + LINGER;
+                        until = env::now() + LINGER;
                     }
                     // Once in a while where it fails, and not for each ring.
                     if !std::mem::replace(&mut has_tried, true) {
                         self.listen();
                     }
-                    sleep(DEAF).await;
+                    env::sleep(DEAF).await;
                 }
                 Some(come) = async { Some(self.listener.as_ref()?.accept().await) } => match come {
                     Ok(stream) => self.admit(stream),
-                    Err(_) => sleep(PAUSE).await,
+                    Err(_) => env::sleep(PAUSE).await,
                 },
-                () = sleep_until(until), if has_tried && bell.is_some() => {
+                () = env::sleep_until(until), if has_tried && bell.is_some() => {
                     (self.listener, has_tried) = (None, false);
                 }
                 Some(_) = self.guests.join_next() => {}
@@ -138,6 +138,6 @@ impl Door {
             return guest::refuse(&stream, &Error::new(ErrorKind::Busy, "BUSY_ATTACHED", message));
         }
         let node = self.node.clone();
-        self.guests.spawn(async move { guest::serve(node, &mut *stream).await });
+        env::spawn_in(&mut self.guests, async move { guest::serve(node, &mut *stream).await });
     }
 }

@@ -21,6 +21,7 @@ use crate::backup::{Backup, BackupOptions, BackupStep, BackupSummary, LoadOption
 use crate::boxed::{Boxed, boxed};
 use crate::config::Consistency;
 use crate::consensus::codec::{encode, rows_to_proto, statement_from_proto};
+use crate::env;
 use crate::error::{Error, Result};
 use crate::node::{Node, ReadOptions, WriteOptions};
 use crate::row_stream::RowStream;
@@ -48,7 +49,7 @@ const NO_SIGNAL: i32 = 0;
 pub(super) fn serve<'a>(node: Node, io: &'a mut dyn Io) -> Boxed<'a, ()> {
     boxed(async move {
         let mut hello = [0; HELLO.len()];
-        let heard = tokio::time::timeout(SILENCE, io.read_exact(&mut hello)).await;
+        let heard = env::timeout(SILENCE, io.read_exact(&mut hello)).await;
         let name = ..HELLO.len() - 1;
         if !matches!(heard, Ok(Ok(_))) || hello[name] != HELLO[name] {
             return;

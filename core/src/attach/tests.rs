@@ -11,7 +11,7 @@ use tokio::net::UnixStream;
 use super::door::GUESTS;
 use super::wire::{HELLO, LONGEST_REQUEST};
 use super::{Client, ClientSession, SOCKET};
-use crate::host::local_socket::{self, Bell};
+use crate::env::local_socket::{self, Bell};
 use crate::{Config, Node, SessionOptions, Statement, Value};
 
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -14,8 +14,8 @@ use crate::cancel::Cancel;
 use crate::cluster::ClusterCore;
 use crate::consensus::agreement::random_u64;
 use crate::disk::backup_failed;
+use crate::env::{self, blocking};
 use crate::error::{Error, Result};
-use crate::host::blocking;
 use crate::host::files::{self, File};
 use crate::node::Node;
 use crate::sqlite::{LOAD_PIECE, LoadAct, LoadStep, content};
@@ -89,7 +89,7 @@ impl Node {
             // Not by closing: it may be in the log.
             let _under_way = self.writes().token();
             let time = Duration::from_secs(60 + prepared.bytes / SLOWEST_DISK);
-            let deadline = self.deadline(options.timeout).max(Instant::now() + time);
+            let deadline = self.deadline(options.timeout).max(env::now() + time);
             let index = load.step(end, deadline).await?;
             // Otherwise it is taken back, which does nothing to one that has come to its end.
             load.ends = true;
@@ -144,7 +144,7 @@ impl Drop for Folder {
 /// A load of which pieces are in the log. They are taken back when it goes, unless it `ends` as it should.
 struct Load {
     core: Arc<ClusterCore>,
-    runtime: tokio::runtime::Handle,
+    runtime: env::Spawner,
     name: u64,
     ends: bool,
 }
@@ -202,7 +202,7 @@ impl Drop for Load {
         let (core, load) = (self.core.clone(), self.name);
         self.runtime.spawn(async move {
             let abandoned = LoadStep { load, act: LoadAct::Abandon };
-            if let Err(e) = core.load_on_leader(&abandoned, Instant::now() + ABANDON).await {
+            if let Err(e) = core.load_on_leader(&abandoned, env::now() + ABANDON).await {
                 tracing::warn!(error = %e, "what was sent of a file stays until the next one is loaded");
             }
         });

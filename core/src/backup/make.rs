@@ -9,9 +9,10 @@ use super::steps::BackupProgress;
 use super::target::{SparingFile, Target};
 use crate::cancel::Cancel;
 use crate::disk::backup_failed;
+use crate::env::blocking;
 use crate::error::{Error, Result};
+use crate::host::files;
 use crate::host::memory_folder::MemoryFolder;
-use crate::host::{blocking, files};
 use crate::node::Node;
 use crate::sqlite::{Database, check_copy, dump, vacuum_copy};
 

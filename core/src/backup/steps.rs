@@ -14,8 +14,8 @@ use super::packed::next_chunk;
 use crate::boxed::{Boxed, boxed};
 use crate::cancel::Cancel;
 use crate::disk::backup_failed;
+use crate::env::blocking;
 use crate::error::{Error, Result};
-use crate::host::blocking;
 use crate::host::files::File;
 use crate::node::Node;
 

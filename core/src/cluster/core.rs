@@ -27,9 +27,9 @@ use super::upkeep::{runaway, status};
 use crate::archive::Restored;
 use crate::config::{Config, split_address};
 use crate::consensus::{Consensus, ReadBarrier};
+use crate::env::{self, blocking};
 use crate::error::{Error, Result};
 use crate::events::Events;
-use crate::host::blocking;
 use crate::metrics::{Counters, Recorded};
 use crate::sync::Mutex;
 use crate::transport::local_network::{Announcement, announce};
@@ -66,7 +66,7 @@ pub(crate) struct ClusterCore {
     pub(crate) opened_behind: AtomicU64,
     pub(super) turns: Arc<Turns>,
     /// What the node was opened on.
-    pub(super) runtime: tokio::runtime::Handle,
+    pub(super) runtime: env::Spawner,
     /// Whether is being looked what became of the leader.
     pub(super) looking: AtomicBool,
     /// Tasks that use the node and do not keep it open. They end once they are `dismissed`, before anything else does.
@@ -90,7 +90,7 @@ impl ClusterCore {
         deadline: Instant,
         abandoned: impl Future<Output = ()>,
     ) -> Result<Arc<ClusterCore>> {
-        let begun = Instant::now();
+        let begun = env::now();
         let backups = backups::prepare(config.backups.as_ref()).await?;
         let given = config.clone();
         let directory = blocking::run(move || {
@@ -103,7 +103,7 @@ impl ClusterCore {
         let restored = restore(&directory, config, abandoned.as_mut()).await?;
         // A large file takes its time.
         let is_filled = config.boot.is_some() || config.restore.is_some();
-        let deadline = if is_filled { deadline + begun.elapsed() } else { deadline };
+        let deadline = if is_filled { deadline + env::since(begun) } else { deadline };
         let identities = Identities::new()?;
         let identity = Arc::new(load_identity(config, &directory, identities.instance())?);
         let tls = Tls::from_config(&config.security)?;
@@ -158,7 +158,7 @@ impl ClusterCore {
                 let core = weak.upgrade();
                 Box::pin(async move {
                     let core = core.ok_or_else(Error::closed)?;
-                    core.read_index(Instant::now() + BARRIER_ROUND).await
+                    core.read_index(env::now() + BARRIER_ROUND).await
                 })
             });
             ClusterCore {
@@ -183,7 +183,7 @@ impl ClusterCore {
                 removal: Removal::default(),
                 opened_behind: AtomicU64::new(0),
                 turns: Arc::default(),
-                runtime: tokio::runtime::Handle::current(),
+                runtime: env::Spawner::current(),
                 looking: AtomicBool::new(false),
                 guests: TaskTracker::new(),
                 dismissed: CancellationToken::new(),

@@ -8,6 +8,7 @@ use super::directory::{DataDirectory, StoredIdentity, hex};
 use crate::config::Config;
 use crate::consensus::agreement::random_id;
 use crate::consensus::{Addresses, DirectoryId};
+use crate::env;
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::Log;
 use crate::sqlite::{Database, Levels, fingerprint};
@@ -159,7 +160,7 @@ impl Identity {
 
 fn standing(refusal: &RwLock<Option<(Error, Instant)>>) -> Option<Error> {
     let refusal = refusal.read();
-    refusal.as_ref().filter(|(_, at)| at.elapsed() < REFUSAL_STANDS).map(|(e, _)| e.clone())
+    refusal.as_ref().filter(|(_, at)| env::since(*at) < REFUSAL_STANDS).map(|(e, _)| e.clone())
 }
 
 fn missed_by(me: &str, peer: &Peer, theirs: &ClusterId) -> Error {
@@ -251,7 +252,7 @@ impl Local for Identity {
     }
 
     fn other_build(&self, refusal: &Error) {
-        *self.other_build.write() = Some((refusal.clone(), Instant::now()));
+        *self.other_build.write() = Some((refusal.clone(), env::now()));
     }
 
     fn admit(&self, peer: &Peer) -> Result<()> {
@@ -261,7 +262,7 @@ impl Local for Identity {
                 let is_expected = peer.expects.as_ref() == Some(&stored.node_id);
                 if stored.founder && is_expected {
                     let missed = missed_by(&stored.node_id, peer, &theirs);
-                    *self.missed.write() = Some((missed, Instant::now()));
+                    *self.missed.write() = Some((missed, env::now()));
                 }
                 match &peer.expects {
                     Some(expected) if stored.founder || !is_expected => Err(not_that_one(expected)),
@@ -333,7 +334,7 @@ pub(super) fn load_identity(
 }
 
 pub(super) fn random_node_id() -> Result<String> {
-    let n = getrandom::u32().map_err(|e| {
+    let n = env::random::u32().map_err(|e| {
         Error::new(
             ErrorKind::Unavailable,
             "NO_RANDOMNESS",

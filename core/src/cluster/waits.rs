@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::ClusterCore;
+use crate::env;
 use crate::error::{Error, ErrorKind, Result};
 
 /// How often is looked whether a leader was heard.
@@ -23,7 +24,7 @@ impl ClusterCore {
             if let Some(leader) = self.consensus.leader() {
                 return Ok(leader);
             }
-            let now = Instant::now();
+            let now = env::now();
             if now >= deadline {
                 return Err(self.no_leader());
             }
@@ -102,8 +103,7 @@ impl ClusterCore {
 
     async fn reach_index(&self, index: u64, deadline: Instant) -> Result<()> {
         let mut applied = self.consensus.applied();
-        let at = tokio::time::Instant::from_std(deadline);
-        match tokio::time::timeout_at(at, applied.wait_for(|i| *i >= index)).await {
+        match env::timeout_at(deadline, applied.wait_for(|i| *i >= index)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(self.stopped().unwrap_or_else(Error::closed)),
             Err(_) => Err(self.stopped().or_else(|| self.removed()).unwrap_or_else(|| {

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::types::{NodeId, SharedInfo};
+use crate::env::Mistake;
 use crate::sync::RwLock;
 
 /// The latest known address of every member.
@@ -38,7 +39,7 @@ impl Addresses {
     pub(crate) fn hear(&self, node_id: &str, address: &str) {
         let id = NodeId::from(node_id);
         let news = |known: &Known| known.heard.as_deref().unwrap_or(&known.listed) != address;
-        if self.0.read().get(&id).is_none_or(news) {
+        if self.0.read().get(&id).is_none_or(news) && !Mistake::IgnoreNewAddress.is_made() {
             tracing::info!(node_id, address, "a member has moved");
             self.0.write().entry(id).or_default().heard = Some(address.to_owned());
         }

@@ -7,6 +7,7 @@ use std::io;
 use std::sync::mpsc;
 
 use crate::disk::{self, Cause};
+use crate::env;
 use crate::error::{Error, ErrorKind, Result};
 use crate::log::{Done, Log, LogPosition};
 use crate::sqlite::{Applied, Database, Writer};
@@ -50,10 +51,10 @@ pub(super) fn establish(
 
 /// A random name for what is soon forgotten.
 pub(crate) fn random_u64() -> Result<u64> {
-    getrandom::u64().map_err(no_randomness)
+    env::random::u64().map_err(no_randomness)
 }
 
-fn no_randomness(e: getrandom::Error) -> Error {
+fn no_randomness(e: env::random::Error) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "NO_RANDOMNESS",
@@ -64,7 +65,7 @@ fn no_randomness(e: getrandom::Error) -> Error {
 /// A random id for a new directory.
 pub(crate) fn random_id() -> Result<DirectoryId> {
     let mut id = DirectoryId::default();
-    getrandom::fill(&mut id).map_err(no_randomness)?;
+    env::random::fill(&mut id).map_err(no_randomness)?;
     Ok(id)
 }
 

@@ -3,7 +3,9 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
+
+use crate::env;
 
 /// So far a clock may be ahead of those of the others, and a recorded time of the clock.
 const TOLERANCE: Duration = Duration::from_secs(600);
@@ -28,7 +30,7 @@ impl Clock {
 
     /// Microseconds since 1970 (UTC).
     pub(crate) fn now_us(&self) -> i64 {
-        let now = SystemTime::now()
+        let now = env::wall_clock()
             .duration_since(UNIX_EPOCH)
             .ok()
             .and_then(|d| i64::try_from(d.as_micros()).ok())

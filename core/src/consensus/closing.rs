@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::failure::Failure;
 use super::state_machine::ApplyThread;
+use crate::env::{self, blocking};
 use crate::error::ErrorKind;
-use crate::host::blocking;
 use crate::log::Log;
 use crate::sqlite::Database;
 
@@ -45,11 +45,11 @@ pub(super) struct Patience(tokio::task::JoinHandle<()>);
 
 impl Patience {
     pub(super) fn begin(database: Database) -> Patience {
-        Patience(tokio::spawn(async move {
-            tokio::time::sleep(LAST).await;
+        Patience(env::spawn(async move {
+            env::sleep(LAST).await;
             loop {
                 database.brake().abandon();
-                tokio::time::sleep(SHORT).await;
+                env::sleep(SHORT).await;
             }
         }))
     }

@@ -14,6 +14,7 @@ use super::membership::CurrentMembership;
 use super::raft::Consensus;
 use super::start::HEARTBEAT;
 use super::types::{NodeId, Payload, TypeConfig};
+use crate::env;
 use crate::error::{Effect, Error, ErrorKind, Result};
 use crate::proto;
 use crate::sqlite::{Hold, LoadStep};
@@ -90,11 +91,11 @@ impl Consensus {
             if entry.responder(responder).await.is_err() {
                 return None;
             }
-            match tokio::time::timeout(DECISION, result).await {
+            match env::timeout(DECISION, result).await {
                 // Its lease has run out for a moment.
                 Ok(Ok(Err(e))) => {
                     tracing::debug!(error = %e, "a decision is not in the log yet");
-                    tokio::time::sleep(HEARTBEAT).await;
+                    env::sleep(HEARTBEAT).await;
                 }
                 Ok(Ok(Ok(response))) => return Some(response.log_id.index),
                 // One that takes nothing back is applied behind what goes on: nobody waits for that.
@@ -163,7 +164,7 @@ impl Consensus {
             return Ok(None);
         }
         let (raft, leader) = (self.raft.clone(), super::types::log_id(seen.term(), 0).leader_id);
-        let raised = tokio::spawn(async move {
+        let raised = env::spawn(async move {
             let _one = one;
             let (responder, result) = ProgressResponder::<TypeConfig, _>::complete_only();
             let entry = raft.write(codec::level_to_entry(level)).with_leader(leader);

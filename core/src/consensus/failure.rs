@@ -10,9 +10,9 @@ use futures_util::FutureExt;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use tokio::sync::watch;
-use tokio::time::Instant;
 
 use super::types::{Metrics, TypeConfig};
+use crate::env;
 use crate::error::{Effect, Error, ErrorKind};
 use crate::log::Log;
 use crate::sqlite::Database;
@@ -52,12 +52,12 @@ impl Failure {
 
     /// The cause, for somebody whose answer was lost; that this node was closed where there is no other.
     pub(super) async fn cause(&self) -> Error {
-        let patience = Instant::now() + SOON;
+        let patience = env::now() + SOON;
         loop {
             match self.get() {
                 Some(cause) => return cause,
-                None if Instant::now() >= patience => return Error::closed(),
-                None => tokio::time::sleep(LOOK).await,
+                None if env::now() >= patience => return Error::closed(),
+                None => env::sleep(LOOK).await,
             }
         }
     }

@@ -13,7 +13,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::type_config::alias::WatchReceiverOf;
 
 use super::types::{self, LogId, Metrics, TypeConfig};
-use crate::host::sleep::asleep;
+use crate::env::{self, asleep};
 use crate::sync::{Mutex, MutexGuard};
 
 /// Moments closer to each other than this are kept as one...
@@ -55,7 +55,7 @@ impl Known {
     /// Forgets what was known before the machine slept: no clock here has counted that time.
     fn wake(&mut self, asleep: Duration) {
         if asleep > self.asleep + NAP {
-            let awake = Some(Instant::now());
+            let awake = Some(env::now());
             *self = Known { asleep, awake, ..Known::default() };
         }
     }
@@ -134,7 +134,7 @@ impl Freshness {
     /// committed then it knows. Not before it has committed an entry of its own term: until then
     /// more may be committed than it knows.
     pub(crate) fn lead(&self, metrics: &Metrics) {
-        let now = Instant::now();
+        let now = env::now();
         let quorum = match &metrics.last_quorum_acked {
             _ if metrics.state != ServerState::Leader => None,
             _ if metrics.membership_config.voter_ids().eq([metrics.id.clone()]) => {
@@ -166,7 +166,7 @@ impl Freshness {
     pub(crate) fn quorum_age(&self) -> Duration {
         match self.known().quorum {
             Some(Quorum::Always) => Duration::ZERO,
-            Some(Quorum::At(at)) => at.elapsed(),
+            Some(Quorum::At(at)) => env::since(at),
             None => Duration::MAX,
         }
     }
@@ -176,7 +176,7 @@ impl Freshness {
     pub(crate) fn follow(&self, term: u64, leader_commit: Option<&LogId>, quorum_age: Duration) {
         if let Some(committed) = leader_commit
             && types::term_of(committed) == term
-            && let Some(at) = Instant::now().checked_sub(quorum_age)
+            && let Some(at) = env::now().checked_sub(quorum_age)
         {
             self.heard(committed.index, at);
         }
@@ -194,7 +194,7 @@ pub(crate) async fn watch(
     while metrics.changed().await.is_ok() {
         freshness.lead(&metrics.borrow_watched());
         // They change several times with every write, and with each answer to a heartbeat.
-        tokio::time::sleep(PAUSE).await;
+        env::sleep(PAUSE).await;
     }
 }
 

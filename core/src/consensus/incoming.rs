@@ -23,6 +23,7 @@ use super::codec;
 use super::snapshot::{PAGES_AT_ONCE, ReadyImage, SnapshotData, blocking, storage_failed};
 use super::types::{self, Snapshot, SnapshotMeta, StoredMembership, Vote};
 use crate::disk::check_room;
+use crate::env::{self, Mistake};
 use crate::error::{Error, ErrorKind, Result};
 use crate::host::descriptors::above_standard;
 use crate::host::files;
@@ -106,7 +107,7 @@ impl Incoming {
         files::create_dir_all(&dir).map_err(io)?;
         for path in files::list(&dir).map_err(io)? {
             let changed = std::fs::symlink_metadata(&path).and_then(|found| found.modified());
-            let age = changed.ok().and_then(|at| at.elapsed().ok());
+            let age = changed.ok().and_then(|at| env::wall_clock().duration_since(at).ok());
             if !path.ends_with(FILE) || age.is_none_or(|age| age > KEPT) {
                 files::remove_file(&path).map_err(io)?;
             }
@@ -167,7 +168,12 @@ impl Incoming {
         let mut current = self.current.lock().await;
         drop(current.take());
         let turn = self.turn.clone().try_lock_owned().map_err(|_| installing())?;
-        let (path, database) = (self.dir.join(FILE), self.database.clone());
+        let name = if Mistake::TransferIntoLiveFile.is_made() {
+            "../state/quorumlite.replica"
+        } else {
+            FILE
+        };
+        let (path, database) = (self.dir.join(name), self.database.clone());
         let length = begin.length;
         let opened = blocking({
             let path = path.clone();
@@ -190,7 +196,7 @@ impl Incoming {
             file,
             page_size,
             had,
-            used: Instant::now(),
+            used: env::now(),
             turn,
         });
         self.watch(begin.transfer);
@@ -201,12 +207,12 @@ impl Incoming {
     /// checkpoints.
     fn watch(&self, id: u64) {
         let current = Arc::downgrade(&self.current);
-        tokio::spawn(async move {
+        env::spawn(async move {
             loop {
-                tokio::time::sleep(SILENCE).await;
+                env::sleep(SILENCE).await;
                 let Some(current) = current.upgrade() else { return };
                 let mut current = current.lock().await;
-                let silent = |t: &mut Transfer| t.used.elapsed() >= SILENCE;
+                let silent = |t: &mut Transfer| env::since(t.used) >= SILENCE;
                 match current.as_mut().filter(|t| t.id == id).map(silent) {
                     Some(false) => {}
                     Some(true) => {
@@ -247,7 +253,7 @@ impl Incoming {
         let mut transfer = current.take_if(|t| t.id == id).ok_or_else(replaced)?;
         let (transfer, result) = blocking(move || {
             let result = f(&mut transfer);
-            transfer.used = Instant::now();
+            transfer.used = env::now();
             Ok((transfer, result))
         })
         .await?;
@@ -445,7 +451,9 @@ impl Transfer {
     }
 
     fn verify(&mut self) -> Result<()> {
-        self.file.sync_all().map_err(|e| storage_failed(&self.path, e))?;
+        if !Mistake::SkipImageSync.is_made() {
+            self.file.sync_all().map_err(|e| storage_failed(&self.path, e))?;
+        }
         if self.present != self.length {
             return Err(damaged("is incomplete"));
         }

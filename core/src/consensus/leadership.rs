@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use super::raft::Consensus;
 use super::types::{Metrics, NodeId, Raft, TypeConfig, Vote};
+use crate::env;
 use crate::error::{Error, ErrorKind, Result};
 use crate::transport::{Client, Lane};
 
@@ -81,7 +82,7 @@ impl Consensus {
 
     /// How long ago a leader was last heard.
     pub(crate) fn silence(&self) -> Option<Duration> {
-        self.service.last_contact().map(|at| at.elapsed())
+        self.service.last_contact().map(env::since)
     }
 
     /// Notices when another node leads, or none.
@@ -214,10 +215,10 @@ pub(crate) struct Follower {
 
 /// See [`Consensus::hand_over`].
 pub(super) async fn hand_over(raft: &Raft, client: &Client) {
-    let until = Instant::now() + HAND_OVER;
+    let until = env::now() + HAND_OVER;
     let mut server = raft.server_metrics();
     let mut asked = Vec::new();
-    while Instant::now() < until
+    while env::now() < until
         && let Some(next) = successor(raft, client, &asked)
     {
         if raft.trigger().transfer_leader(next.clone()).await.is_err() {
@@ -233,13 +234,13 @@ pub(super) async fn hand_over(raft: &Raft, client: &Client) {
                 }
             }
         };
-        if tokio::time::timeout(TAKE_OVER, taken_over).await.is_ok() {
+        if env::timeout(TAKE_OVER, taken_over).await.is_ok() {
             // Where a third node is missing, the next leader cannot commit its first entry without this one, nor say that
             // what came before is committed: it would stand there with writes that are acknowledged, and not show them.
             let begun = async {
                 while log.borrow_watched().last_log_index <= end && log.changed().await.is_ok() {}
             };
-            _ = tokio::time::timeout(TAKE_OVER, begun).await;
+            _ = env::timeout(TAKE_OVER, begun).await;
             return;
         }
         asked.push(next);
@@ -301,18 +302,17 @@ impl LeaderWatch {
     /// Waits for the next change, at most until `deadline`. False: the deadline has passed or Raft
     /// has stopped.
     pub(crate) async fn changed(&mut self, deadline: Instant) -> bool {
-        let until = tokio::time::Instant::from_std(deadline);
         let changed = async {
             tokio::select! {
                 changed = self.metrics.changed() => changed.is_ok(),
                 changed = self.contacts.changed() => changed.is_ok(),
             }
         };
-        match tokio::time::timeout_at(until, changed).await {
+        match env::timeout_at(deadline, changed).await {
             Ok(true) => true,
             Ok(false) => {
                 // Nobody may spin on a Raft that has stopped.
-                tokio::time::sleep_until(until.min(tokio::time::Instant::now() + STOPPED)).await;
+                env::sleep_until(deadline.min(env::now() + STOPPED)).await;
                 false
             }
             Err(_) => false,

@@ -11,6 +11,8 @@ use prost::Message;
 use super::codec;
 use super::held_back::voided_by;
 use super::types::{self, Entry, LogId, TypeConfig, Vote};
+use crate::env::Mistake;
+use crate::env::simulation::{self, Observed, observe};
 use crate::log::{Log, LogPosition, Record};
 use crate::proto;
 use crate::sqlite::{Database, Position};
@@ -53,6 +55,12 @@ fn entry_to_record(entry: Entry) -> Record {
         index: entry.log_id.index,
         payload: codec::payload_to_bytes(&entry.payload),
     }
+}
+
+/// `entry` as a simulation is told of it.
+pub(super) fn observed(entry: &Entry) -> simulation::Entry {
+    let checksum = crc32c::crc32c(&codec::payload_to_bytes(&entry.payload));
+    simulation::Entry { index: entry.log_id.index, term: types::term_of(&entry.log_id), checksum }
 }
 
 fn position(id: &LogId) -> LogPosition {
@@ -131,13 +139,22 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let bytes = codec::vote_to_proto(vote).encode_to_vec().into();
-        durable(|done| self.log.save_vote(bytes, done)).await
+        if !Mistake::ForgetVote.is_made() {
+            durable(|done| self.log.save_vote(bytes, done)).await?;
+        }
+        observe(|| Observed::Voted {
+            term: vote.leader_id.term,
+            candidate: vote.leader_id.voted_for.as_str().to_owned(),
+            is_elected: vote.committed,
+        });
+        Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         let Some(committed) = committed else { return Ok(()) };
         // Not when the entries are applied: one of these may be what holds that up.
         let upto = Position { term: types::term_of(&committed), index: committed.index };
+        observe(|| Observed::Committed { index: upto.index, term: upto.term });
         let mut news = self.database.brake().commit(upto);
         while !news.is_empty() {
             let entries = self.read(news.clone(), MAX_REPLICATION_BYTES)?;
@@ -176,16 +193,33 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = <TypeConfig as RaftTypeConfig>::Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let records = entries.into_iter().map(entry_to_record).collect();
+        let mut last_term = None;
+        let entries = entries.into_iter().inspect(|entry| {
+            observe(|| {
+                let before = last_term.replace(types::term_of(&entry.log_id));
+                let previous_term = before.or(self.log.state().last.map(|last| last.term));
+                Observed::Appended { entry: observed(entry), previous_term }
+            });
+        });
+        let records = entries.map(entry_to_record).collect();
+        if Mistake::AcknowledgeBeforeSync.is_made() {
+            return self
+                .log
+                .append(records, Box::new(drop))
+                .map(|()| callback.io_completed(Ok(())));
+        }
         self.log.append(records, Box::new(move |result| callback.io_completed(result)))
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {
         let index = last_log_id.map(|id| id.index);
+        observe(|| Observed::Truncated { from: index.map_or(0, |index| index + 1) });
         durable(|done| self.log.truncate_after(index, done)).await
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
-        durable(|done| self.log.purge(position(&log_id), done)).await
+        durable(|done| self.log.purge(position(&log_id), done)).await?;
+        observe(|| Observed::Purged { upto: log_id.index });
+        Ok(())
     }
 }

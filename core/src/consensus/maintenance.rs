@@ -15,6 +15,7 @@ use super::addresses::Addresses;
 use super::failure::Failure;
 use super::leadership::hand_over;
 use super::types::Raft;
+use crate::env::{self, Mistake};
 use crate::log::Log;
 use crate::sqlite::{CHECKPOINT_INTERVAL, CheckpointPolicy, Database};
 use crate::sync::Mutex;
@@ -50,7 +51,7 @@ impl Maintenance {
     pub(super) fn start(task: MaintenanceTask) -> Maintenance {
         let (stop, stopped) = watch::channel(false);
         let keep_from = Arc::new(AtomicU64::new(u64::MAX));
-        let running = tokio::spawn(task.run(stopped, keep_from.clone()).in_current_span());
+        let running = env::spawn(task.run(stopped, keep_from.clone()).in_current_span());
         Maintenance { stop, task: Mutex::new(Some(running)), keep_from }
     }
 
@@ -76,7 +77,7 @@ impl MaintenanceTask {
         // Not all metrics: those change several times with every write.
         let mut metrics = self.raft.server_metrics();
         let mut checkpoints = CheckpointPolicy::default();
-        let mut look = tokio::time::Instant::now();
+        let mut look = env::now();
         let mut at_rest = false;
         loop {
             tokio::select! {
@@ -96,9 +97,9 @@ impl MaintenanceTask {
                 // Also where the apply thread has ended: why, is known in a moment.
                 _ = self.applied.changed(), if at_rest => {
                     at_rest = false;
-                    look = look.min(tokio::time::Instant::now() + CHECKPOINT_INTERVAL);
+                    look = look.min(env::now() + CHECKPOINT_INTERVAL);
                 }
-                () = tokio::time::sleep_until(look) => {
+                () = env::sleep_until(look) => {
                     if let Err(e) = self.database.check_files() {
                         self.log.give_up(&io::Error::other(e));
                     }
@@ -111,7 +112,7 @@ impl MaintenanceTask {
                     self.purge(keep_from.load(Ordering::Relaxed)).await;
                     at_rest = checkpoints.nothing_left;
                     let due = if at_rest { REST } else { due };
-                    look = tokio::time::Instant::now() + due;
+                    look = env::now() + due;
                 }
             }
         }
@@ -132,7 +133,7 @@ impl MaintenanceTask {
     async fn purge(&self, for_backups: u64) {
         // A later build may not know any more what entries of an earlier level mean.
         let mut upto = self.database.last_of_other_levels();
-        if self.log.size_bytes() > self.max_log_bytes {
+        if self.log.size_bytes() > self.max_log_bytes && !Mistake::NeverPurge.is_made() {
             let keep_from = self.log.index_to_keep(self.max_log_bytes / 2);
             let has_room = self.log.size_bytes() / FOR_BACKUPS <= self.max_log_bytes;
             let keep_from = if has_room { keep_from.min(Some(for_backups)) } else { keep_from };

@@ -13,6 +13,7 @@ use super::member::{MemberEntry, MemberInfo};
 use super::raft::Consensus;
 use super::types::{LogId, Membership, Metrics, NodeId, Raft, SharedInfo, TypeConfig, term_of};
 use crate::config::Role;
+use crate::env;
 use crate::error::Result;
 use crate::voter_policy::VoterPolicy;
 
@@ -271,7 +272,7 @@ pub(super) async fn complete_changes(raft: Raft, changing: Arc<tokio::sync::Mute
             Err(RaftError::Fatal(_)) => return,
             Err(e) => {
                 tracing::debug!(error = %e, "a change of the members is not completed yet");
-                tokio::time::sleep(AGAIN).await;
+                env::sleep(AGAIN).await;
             }
         }
     }

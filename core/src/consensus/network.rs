@@ -25,6 +25,7 @@ use super::progress::Transfers;
 use super::runtime::PATIENCE;
 use super::snapshot::{self, SnapshotData};
 use super::types::{LogId, NodeId, SharedInfo, Snapshot, TypeConfig, Vote};
+use crate::env::Mistake;
 use crate::proto::{self, Method};
 use crate::sqlite::Database;
 use crate::transport::{CallError, Client, Lane, PendingCall};
@@ -266,7 +267,10 @@ where
         let before: usize = self.in_flight.iter().map(|append| append.bytes).sum();
         let timeout = append_timeout(before + bytes);
         let call = self.network.post(self.network.lane, Method::Append, body, timeout);
-        let answer = Box::pin(call.await?.wait());
+        let mut answer: BoxFuture<'static, _> = Box::pin(call.await?.wait());
+        if Mistake::AnswerBeforeQuorum.is_made() && !rpc.entries.is_empty() {
+            answer = Box::pin(async { Ok(codec::encode(&proto::AppendResponse::default())) });
+        }
         self.in_flight.push_back(InFlight { bytes, answer, prev, last });
         Ok(())
     }

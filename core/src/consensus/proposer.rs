@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::maybe_done;
 use openraft::errors::{ClientWriteError, RaftError};
@@ -22,6 +22,7 @@ use super::leadership::not_leader;
 use super::own_batches::OwnBatches;
 use super::types::{Raft, TypeConfig};
 use crate::boxed::{Boxed, boxed};
+use crate::env;
 use crate::error::{Effect, Error, ErrorKind, Result};
 use crate::proto;
 use crate::sqlite::{CommandResult, Database};
@@ -116,7 +117,7 @@ impl Proposer {
             own_batches,
             seed: SplitMix64(seed),
         };
-        tokio::spawn(failure.guard("the proposer", task.run()).in_current_span());
+        env::spawn(failure.guard("the proposer", task.run()).in_current_span());
         Proposer { queue, units: Arc::new(Semaphore::new(QUEUE_UNITS)) }
     }
 
@@ -273,7 +274,7 @@ impl ProposerTask {
             return;
         }
         // Behind all that is on its way: answered once that is applied.
-        let before = tokio::time::timeout(BEFORE_TURN, self.raft.write_blank());
+        let before = env::timeout(BEFORE_TURN, self.raft.write_blank());
         let before = tokio::select! {
             biased;
             () = granted.closed() => return,
@@ -285,12 +286,12 @@ impl ProposerTask {
             Ok(Err(_)) => Err(not_leader(None)),
             Err(_) => Err(no_turn()),
         };
-        let until = tokio::time::Instant::now() + TURN;
+        let until = env::now() + TURN;
         let failed = index.is_err();
         if granted.send(index).is_err() || failed {
             return;
         }
-        let end = tokio::time::sleep_until(until);
+        let end = env::sleep_until(until);
         tokio::pin!(end);
         while self.waiting.len() < QUEUE {
             tokio::select! {
@@ -347,7 +348,7 @@ impl ProposerTask {
             return replies.into_iter().for_each(|(reply, _)| drop(reply.send(Err(e.clone()))));
         }
         drop(rooms);
-        let (begun, is_near) = (Instant::now(), self.is_near.clone());
+        let (begun, is_near) = (env::now(), self.is_near.clone());
         self.answering.lock().push(boxed(async move {
             let outcome = match result.await {
                 Ok(Ok(response)) => Ok(response.data),
@@ -355,7 +356,7 @@ impl ProposerTask {
                 // The state machine has stopped without an answer.
                 Err(_) => Err(lost()),
             };
-            is_near.store(begun.elapsed() < NEAR, Ordering::Relaxed);
+            is_near.store(env::since(begun) < NEAR, Ordering::Relaxed);
             drop(permit);
             match outcome {
                 Ok(results) => {

@@ -37,9 +37,9 @@ use super::start::{make_tables, start_failed, start_raft};
 use super::state_machine::{ApplyQueue, ApplyThread, StateMachine, TRANSACTION_ENTRIES};
 use super::types::{Metrics, NodeId, Raft};
 use crate::config::Config;
+use crate::env::{self, Mistake, blocking};
 use crate::error::{Effect, Error, ErrorKind, Result};
 use crate::events::Events;
-use crate::host::blocking;
 use crate::log::{Log, LogOptions};
 use crate::proto::{self, Method};
 use crate::sqlite::{ApplyPace, CommandResult, Database};
@@ -121,7 +121,7 @@ impl Consensus {
         let hashes = machine.hashes();
         let own_batches = machine.own_batches();
         let apply_queue = machine.queue();
-        tokio::spawn(watch_pace(database.pace(), machine.handed_over(), machine.applied()));
+        env::spawn(watch_pace(database.pace(), machine.handed_over(), machine.applied()));
         let handed_over = machine.handed_over();
 
         let node_id = NodeId::from(node_id);
@@ -153,7 +153,7 @@ impl Consensus {
             }
         };
         let clock = Clock::ahead_by(config.pretended_clock_us);
-        let seed = getrandom::u64().map_err(|e| start_failed(&e))?;
+        let seed = env::random::u64().map_err(|e| start_failed(&e))?;
         let proposer = span.in_scope(|| {
             let (clock, database) = (clock.clone(), database.clone());
             Proposer::start(raft.clone(), seed, clock, database, own_batches, failure.clone())
@@ -169,11 +169,11 @@ impl Consensus {
             max_log_bytes,
         };
         let maintenance = span.in_scope(|| Maintenance::start(maintained));
-        tokio::spawn(failure.clone().watch_raft(raft.metrics(), raft.server_metrics()));
-        tokio::spawn(leadership::tick_for_others(raft.clone()));
-        tokio::spawn(freshness::watch(freshness.clone(), raft.metrics()));
+        env::spawn(failure.clone().watch_raft(raft.metrics(), raft.server_metrics()));
+        env::spawn(leadership::tick_for_others(raft.clone()));
+        env::spawn(freshness::watch(freshness.clone(), raft.metrics()));
         let membership_change = Arc::<tokio::sync::Mutex<()>>::default();
-        tokio::spawn(membership::complete_changes(raft.clone(), membership_change.clone()));
+        env::spawn(membership::complete_changes(raft.clone(), membership_change.clone()));
         let service = RaftService::new(
             raft.clone(),
             incoming,
@@ -332,6 +332,9 @@ impl Consensus {
 
     /// The log index that a linearizable read must have applied; only the leader can say.
     pub(crate) async fn read_index(&self) -> Result<u64> {
+        if Mistake::ReadIndexWithoutQuorum.is_made() {
+            return Ok(self.commit_index());
+        }
         let fresh = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(PATIENCE);
         match self.raft.get_read_log_id(fresh).await {
             Ok((read, _)) => Ok(read.index()),
@@ -430,6 +433,6 @@ async fn watch_pace(
         {
             return;
         }
-        tokio::time::sleep(PACE).await;
+        env::sleep(PACE).await;
     }
 }

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use futures_util::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::env;
 use crate::error::{Error, Result};
 
 type Waiter = oneshot::Sender<Result<u64>>;
@@ -39,7 +40,7 @@ impl ReadBarrier {
         let round: Arc<Round> = Arc::new(round);
         let rounds = Arc::new(AtomicUsize::new(0));
         let (shared, under_way) = (round.clone(), rounds.clone());
-        tokio::spawn(async move {
+        env::spawn(async move {
             while let Some(first) = queue.recv().await {
                 // Only reads that began before the round may use its answer.
                 let mut sharing = vec![first];

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::host::threads;
+use crate::env::threads;
 use crate::sqlite::Database;
 use crate::sync::Mutex;
 

@@ -9,6 +9,7 @@ use openraft_rt_tokio::TokioRuntime;
 use tracing::Instrument;
 
 use super::start::HEARTBEAT;
+use crate::env::Mistake;
 
 /// Answers are waited for at least so long. openraft gives a heartbeat up when the next one would be due, and
 /// a vote after the shortest election timeout: where a round trip takes longer, nobody could ever lead.
@@ -72,6 +73,7 @@ impl AsyncRuntime for Runtime {
         future: F,
     ) -> Self::Timeout<R, F> {
         let least = if duration == HEARTBEAT { PATIENCE_WITH_HEARTBEATS } else { PATIENCE };
+        let least = if Mistake::ImpatientHeartbeats.is_made() { duration } else { least };
         Inner::timeout(duration.max(least), future)
     }
 

@@ -16,8 +16,8 @@ use super::incoming::Incoming;
 use super::leadership::LEADER_FORGOTTEN;
 use super::progress::Transfers;
 use super::types::{self, Entry, NodeId, Raft, TypeConfig, Vote};
+use crate::env::{self, Mistake, blocking};
 use crate::error::{Error, ErrorKind, Result};
-use crate::host::blocking;
 use crate::proto;
 use crate::sqlite::{Database, Levels};
 use crate::status::SnapshotProgress;
@@ -100,13 +100,13 @@ impl RaftService {
 
     fn heard_leader(&self) {
         self.contact.send_if_modified(|last| {
-            let before = last.replace(Instant::now());
-            before.is_none_or(|at| at.elapsed() >= LEADER_FORGOTTEN)
+            let before = last.replace(env::now());
+            before.is_none_or(|at| env::since(at) >= LEADER_FORGOTTEN)
         });
     }
 
     fn check_admitted(&self) -> Result<()> {
-        if self.admitted.load(Ordering::Acquire) {
+        if self.admitted.load(Ordering::Acquire) || Mistake::EmptyNodeVotes.is_made() {
             return Ok(());
         }
         Err(Error::new(
@@ -192,10 +192,13 @@ impl RaftService {
             }
             next = next.saturating_add(1);
         }
+        let too_early =
+            entries.last().filter(|_| Mistake::ApplyBeforeCommit.is_made()).map(|e| e.log_id);
         let rpc = AppendEntriesRequest::<TypeConfig> {
             vote,
             prev_log_id,
-            leader_commit: request.leader_commit.as_ref().map(codec::log_id_from_proto),
+            leader_commit: too_early
+                .or(request.leader_commit.as_ref().map(codec::log_id_from_proto)),
             entries,
         };
         if let Err(what) = self.history.check(&rpc, request.prev_checksum) {

@@ -10,6 +10,7 @@ use super::log_store::LogStore;
 use super::network::Network;
 use super::state_machine::StateMachine;
 use super::types::{Metrics, NodeId, Raft};
+use crate::env::Mistake;
 use crate::error::{Error, ErrorKind, Result};
 use crate::host::fork;
 
@@ -61,9 +62,9 @@ fn raft_config() -> Result<Arc<openraft::Config>> {
         heartbeat_interval: HEARTBEAT.as_millis() as u64,
         election_timeout_min: ELECTION_MIN.as_millis() as u64,
         election_timeout_max: ELECTION_MAX.as_millis() as u64,
-        enable_pre_vote: Some(true),
+        enable_pre_vote: Some(!Mistake::SkipPreVote.is_made()),
         // A restarted leader may have sent entries that its own log lost: it must be elected anew.
-        enable_leader_restore: Some(false),
+        enable_leader_restore: Some(Mistake::KeepLeadingAfterRestart.is_made()),
         // A follower that was restored from an older copy has lost what it had acknowledged, and is sent
         // it again. (One that lost everything is not admitted before it has joined anew.)
         allow_log_reversion: Some(true),

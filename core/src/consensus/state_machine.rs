@@ -22,13 +22,15 @@ use super::codec::{self, Decoded};
 use super::failure::panicked;
 use super::held_back::{self, HeldBack};
 use super::live_database::LiveDatabase;
+use super::log_store::observed;
 use super::own_batches::OwnBatches;
 use super::replica_hashes::ReplicaHashes;
 use super::snapshot::{ReadyImage, SnapshotData};
 use super::types::{self, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::env::simulation::{Observed, observe};
+use crate::env::{self, Mistake, blocking, threads};
 use crate::error::{Error, ErrorKind, Result};
 use crate::events::{Event, EventKind, Events};
-use crate::host::{blocking, threads};
 use crate::log::Log;
 use crate::sqlite::{self, Applied, DEEP_STACK, Database, EntryKind, Position, Writer};
 
@@ -207,7 +209,7 @@ impl StateMachine {
     /// starts, before anybody can take back what holds it up, and is content with less. It reads what comes
     /// after that state from the log.
     async fn settle(&self) -> Result<()> {
-        match tokio::time::timeout(SETTLE, self.ask(Work::State)).await {
+        match env::timeout(SETTLE, self.ask(Work::State)).await {
             Ok(result) => result.map(drop),
             Err(_) => Ok(()),
         }
@@ -298,7 +300,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
         self.settle().await.map_err(storage_error)?;
         let meta = meta(&self.database.applied()).map_err(storage_error)?;
-        Ok((meta.last_log_id, meta.last_membership))
+        let again = u64::from(Mistake::ApplyTwiceAfterRestart.is_made());
+        let last = meta.last_log_id.map(|id| LogId { index: id.index.saturating_sub(again), ..id });
+        Ok((last, meta.last_membership))
     }
 
     async fn apply<Strm>(&mut self, mut entries: Strm) -> Result<(), io::Error>
@@ -354,6 +358,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let image = snapshot.into_file(&self.incoming).await.map_err(storage_error)?;
         let upto = |id: &LogId| Position { term: types::term_of(id), index: id.index };
         self.database.brake().replaced(meta.last_log_id.as_ref().map(upto));
+        observe(|| Observed::Installing { index: meta.last_log_id.map_or(0, |id| id.index) });
         let applied = self.ask(|tx| Work::Install(image, tx)).await.map_err(storage_error)?;
         if log_id(applied.position) != meta.last_log_id {
             let e = Error::new(
@@ -373,6 +378,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         // receiver is ready. Before the first one was asked for there is nothing to send.
         if !self.snapshot_built.load(Ordering::Acquire) {
             return Ok(None);
+        }
+        if Mistake::BusyKillsStateMachine.is_made() {
+            let database = self.database.clone();
+            super::snapshot::blocking(move || database.image()).await.map_err(storage_error)?;
         }
         let applied = self.database.applied();
         let live = LiveDatabase::new(self.database.clone(), self.queue(), applied.index());
@@ -529,6 +538,10 @@ impl ApplyLoop {
         let mut decoded = Vec::with_capacity(entries.len());
         for (entry, responder) in entries {
             let index = entry.log_id.index;
+            observe(|| Observed::Applying(observed(&entry)));
+            if Mistake::LeakEntries.is_made() {
+                std::mem::forget(entry.clone());
+            }
             responders.push(responder);
             let (entry, check) = match self.decode(entry) {
                 Ok(decoded) => decoded,
@@ -586,7 +599,16 @@ fn position(entry: &types::Entry) -> Position {
     Position { term: types::term_of(&entry.log_id), index: entry.log_id.index }
 }
 
-fn commands(batch: codec::Batch) -> EntryKind {
+fn commands(mut batch: codec::Batch) -> EntryKind {
+    if Mistake::OwnClock.is_made() {
+        batch.timestamp_us = super::clock::Clock::default().now_us();
+    }
+    if Mistake::OwnRandomness.is_made() {
+        batch
+            .commands
+            .iter_mut()
+            .for_each(|command| command.seed = env::random::u64().unwrap_or(0));
+    }
     EntryKind::Commands { timestamp_us: batch.timestamp_us, commands: batch.commands }
 }
 

@@ -6,6 +6,7 @@ use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::raft::Consensus;
+use crate::env;
 use crate::error::Error;
 use crate::metrics::Buckets;
 use crate::status::SnapshotProgress;
@@ -65,7 +66,7 @@ impl Consensus {
     /// was what is applied here now. `None`: not since it was opened.
     pub(crate) fn staleness(&self) -> Option<Duration> {
         self.freshness.lead(&self.raft.metrics().borrow_watched());
-        self.freshness.at(self.database.applied_index()).map(|at| at.elapsed())
+        self.freshness.at(self.database.applied_index()).map(|at| env::since(at))
     }
 
     /// The index up to which this node knows entries to be committed.

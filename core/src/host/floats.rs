@@ -98,7 +98,7 @@ mod tests {
     use std::hint::black_box;
 
     use super::*;
-    use crate::host::threads;
+    use crate::env::threads;
 
     /// What `-ffast-math` sets: results and operands that are subnormal are zero.
     const FAST: Modes = if cfg!(target_arch = "x86_64") { STANDARD | 0x8040 } else { 1 << 24 };

@@ -12,10 +12,11 @@ use std::ops::{Deref, DerefMut};
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::descriptors::{above_standard, is_above_standard};
 use super::folder::FileId;
+use crate::env;
 use crate::error::{Error, Result};
 use crate::sync::Mutex;
 
@@ -71,7 +72,7 @@ impl<T: Into<OwnedFd> + From<OwnedFd> + AsRawFd> Own<T> {
 impl<T: AsRawFd> Own<T> {
     /// As [`Own::new`], for what must be taken `out` of a runtime, and put back `into` it, to get another
     /// number.
-    pub(super) fn moved<S: Into<OwnedFd> + From<OwnedFd> + AsRawFd>(
+    pub(crate) fn moved<S: Into<OwnedFd> + From<OwnedFd> + AsRawFd>(
         opened: T,
         out: impl FnOnce(T) -> std::io::Result<S>,
         into: impl FnOnce(S) -> std::io::Result<T>,
@@ -127,7 +128,7 @@ impl Whole {
             WHOLE.fetch_add(1, Ordering::SeqCst);
             while FORKING.load(Ordering::SeqCst) > 0 {
                 WHOLE.fetch_sub(1, Ordering::SeqCst);
-                std::thread::sleep(LOOK_AGAIN);
+                env::block_for(LOOK_AGAIN);
                 WHOLE.fetch_add(1, Ordering::SeqCst);
             }
         }
@@ -235,7 +236,7 @@ fn install() {
         }
         let me = std::process::id();
         if found == me {
-            std::thread::sleep(LOOK_AGAIN);
+            env::block_for(LOOK_AGAIN);
         } else if INSTALLED.compare_exchange(found, me, Ordering::SeqCst, Ordering::SeqCst).is_ok()
         {
             // SAFETY: they live as long as the process. It fails for want of memory only.
@@ -264,16 +265,16 @@ unsafe extern "C" fn prepare() {
         return;
     }
     FORKING.fetch_add(1, Ordering::SeqCst);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = env::now() + PATIENCE;
     let mine = usize::from(DEPTH.get() > 0);
     let wait = |done: &dyn Fn() -> bool| loop {
         if done() {
             return true;
         }
-        if Instant::now() >= deadline {
+        if env::now() >= deadline {
             return false;
         }
-        std::thread::sleep(LOOK_AGAIN);
+        env::block_for(LOOK_AGAIN);
     };
     let ready = wait(&|| WHOLE.load(Ordering::SeqCst) == mine)
         && wait(&|| LOCKS.get().is_none_or(|locks| (locks.try_all)()));

@@ -20,7 +20,7 @@ use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_core::span::Current;
 
 use super::fork::{self, Whole};
-use super::threads;
+use crate::env::threads;
 use crate::error::{Error, Result};
 use crate::sync::Mutex;
 

@@ -4,20 +4,14 @@
 //! For programs that use this crate there is [`runtime`], which the language bindings run on. What
 //! the crate does in a process is told in `docs/embedding.md`.
 
-pub(crate) mod blocking;
 pub(crate) mod descriptors;
 pub(crate) mod files;
 pub(crate) mod floats;
 pub(crate) mod folder;
 pub(crate) mod fork;
-pub(crate) mod local_socket;
 mod logging;
 pub(crate) mod memory_file;
 pub(crate) mod memory_folder;
-mod runtime;
-pub(crate) mod sleep;
-pub(crate) mod socket;
-pub(crate) mod threads;
 
 /// `path`, from the root on: the process may change its working directory before the path is used.
 #[doc(hidden)]
@@ -28,6 +22,7 @@ pub fn absolute(path: std::path::PathBuf) -> std::path::PathBuf {
 
 #[doc(hidden)]
 pub use logging::{LogRecord, start_logging};
-pub use runtime::{Runtime, runtime};
+
+pub use crate::env::runtime::{Runtime, runtime};
 #[doc(hidden)]
-pub use threads::start as spawn_thread;
+pub use crate::env::threads::start as spawn_thread;

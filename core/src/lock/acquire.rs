@@ -9,6 +9,7 @@ use super::keeper::{Taken, take};
 use super::watch::Looks;
 use crate::boxed::boxed;
 use crate::consensus::agreement::random_u64;
+use crate::env;
 use crate::error::{Error, ErrorKind, Result};
 use crate::node::Node;
 use crate::sqlite::leases::{Claim, LONGEST_NAME};
@@ -73,7 +74,7 @@ impl Node {
             let waiting = async {
                 let queue = self.lock_queues().of(name);
                 self.claim(name, &options)?;
-                let first = tokio::time::timeout_at(deadline.into(), queue.lock()).await;
+                let first = env::timeout_at(deadline, queue.lock()).await;
                 let _first = first.map_err(|_| not_in_time(name, HELD))?;
                 loop {
                     let left = match self.ask_for_lock(name, &options, deadline).await? {
@@ -81,7 +82,7 @@ impl Node {
                         Taken::No { left } => left,
                     };
                     let free = self.seems_free(name, left.max(PAUSE));
-                    let free = tokio::time::timeout_at(deadline.into(), free).await;
+                    let free = env::timeout_at(deadline, free).await;
                     free.map_err(|_| not_in_time(name, HELD))??;
                 }
             };
@@ -115,7 +116,7 @@ impl Node {
         options: &LockOptions,
         deadline: Instant,
     ) -> Result<Taken> {
-        let deadline = deadline.max(Instant::now() + ANSWER);
+        let deadline = deadline.max(env::now() + ANSWER);
         take(self, self.claim(name, options)?, deadline).await.map_err(|e| match e.kind() {
             ErrorKind::Timeout => not_in_time(name, e.message()).with_source(e),
             _ => e,
@@ -139,16 +140,16 @@ impl Node {
 
     /// Waits, by the local copy alone, until the lock is released, or was not renewed for as long as it had `left`.
     async fn seems_free(&self, name: &str, left: Duration) -> Result<()> {
-        let mut runs_out = Instant::now() + left;
+        let mut runs_out = env::now() + left;
         let mut looks = Looks::new(self, name)?;
         let Some(mut known) = looks.now().await? else { return Ok(()) };
         loop {
             looks.wait(runs_out).await?;
             let Some(lease) = looks.now().await? else { return Ok(()) };
             if lease != known {
-                runs_out = Instant::now() + Duration::from_micros(lease.ttl_us.cast_unsigned());
+                runs_out = env::now() + Duration::from_micros(lease.ttl_us.cast_unsigned());
                 known = lease;
-            } else if Instant::now() >= runs_out {
+            } else if env::now() >= runs_out {
                 return Ok(());
             }
         }

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use tokio_util::sync::CancellationToken;
 
+use crate::env::{self, asleep};
 use crate::error::Result;
-use crate::host::sleep::asleep;
 use crate::sqlite::leases::{guard, lock_lost};
 use crate::sync::Mutex;
 
@@ -83,11 +83,11 @@ pub(super) struct Moment(Instant, Duration);
 
 impl Moment {
     pub(super) fn now() -> Moment {
-        Moment(Instant::now(), asleep())
+        Moment(env::now(), asleep())
     }
 
     pub(super) fn elapsed(self) -> Duration {
-        self.0.elapsed() + asleep().saturating_sub(self.1)
+        env::since(self.0) + asleep().saturating_sub(self.1)
     }
 }
 

@@ -9,6 +9,7 @@ use tokio::sync::oneshot;
 use super::held::{Lock, Moment, Tenure};
 use crate::boxed::boxed;
 use crate::cluster::ClusterCore;
+use crate::env;
 use crate::error::{Effect, Error, ErrorKind, Result};
 use crate::node::Node;
 use crate::sqlite::leases::{Answer, Claim};
@@ -64,7 +65,7 @@ impl Keeper {
                 // Too little of it is left for a renewal. Taking it again is one.
                 Ok(Answer::Held { .. }) => {
                     may_hold = true;
-                    if Instant::now() < deadline && !tell.is_closed() {
+                    if env::now() < deadline && !tell.is_closed() {
                         continue;
                     }
                     let message = "the cluster takes more than half of the ttl to answer: choose a longer one";
@@ -101,11 +102,11 @@ impl Keeper {
         let every = self.ttl / 4;
         let mut pause = every.saturating_sub(taken.elapsed());
         while let Some(left) = tenure.left() {
-            tokio::time::sleep(pause.min(left)).await;
+            env::sleep(pause.min(left)).await;
             let Some(left) = tenure.left() else { break };
             let asked = Moment::now();
-            let renewal = self.send(self.claim.renew(), Instant::now() + left);
-            pause = match tokio::time::timeout(left, renewal).await {
+            let renewal = self.send(self.claim.renew(), env::now() + left);
+            pause = match env::timeout(left, renewal).await {
                 Ok(Ok(Answer::Held { .. })) => {
                     tenure.renewed(asked);
                     every.saturating_sub(asked.elapsed())
@@ -118,7 +119,7 @@ impl Keeper {
     }
 
     async fn release(&self) {
-        let deadline = Instant::now() + self.node.timeout(None).min(self.ttl);
+        let deadline = env::now() + self.node.timeout(None).min(self.ttl);
         if let Err(e) = self.send(self.claim.release(), deadline).await {
             tracing::info!(lock = self.claim.name, error = %e, "a lock is left to run out");
         }

@@ -7,6 +7,7 @@ use tokio::sync::watch;
 
 use super::acquire::check_name;
 use crate::boxed::boxed;
+use crate::env;
 use crate::error::{Error, Result};
 use crate::node::{FOR_EVER, Node, ReadOptions};
 use crate::sqlite::leases::Lease;
@@ -65,7 +66,7 @@ impl Node {
                 if holder.as_ref().map(|holder| holder.token) != known {
                     return Ok(holder);
                 }
-                looks.wait(Instant::now() + lasts).await?;
+                looks.wait(env::now() + lasts).await?;
             }
         }))
     }
@@ -98,7 +99,7 @@ impl<'a> Looks<'a> {
     /// The lease, in a state that is not older than what the handle has seen.
     pub(super) async fn now(&mut self) -> Result<Option<Lease>> {
         let (node, core) = (self.node, self.node.core()?);
-        core.wait_applied(node.seen(), Instant::now() + FOR_EVER).await?;
+        core.wait_applied(node.seen(), env::now() + FOR_EVER).await?;
         self.applied.mark_unchanged();
         let (query, kept) = (Arc::new(Lease::query(self.name)), node.reads().token());
         let read = node.begin_read(&ReadOptions::default());
@@ -108,9 +109,9 @@ impl<'a> Looks<'a> {
 
     /// Waits until there may be something new since the last look, at most `until` then.
     pub(super) async fn wait(&mut self, until: Instant) -> Result<()> {
-        tokio::time::sleep(PAUSE).await;
-        let until = until.min(Instant::now() + LONGEST_PAUSE);
-        let changed = tokio::time::timeout_at(until.into(), self.applied.changed()).await;
+        env::sleep(PAUSE).await;
+        let until = until.min(env::now() + LONGEST_PAUSE);
+        let changed = env::timeout_at(until, self.applied.changed()).await;
         match (self.node.core()?.stopped(), changed) {
             (Some(error), _) => Err(error),
             (None, Ok(Err(_))) => Err(Error::closed()),

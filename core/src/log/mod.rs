@@ -39,8 +39,9 @@ use std::thread::{self, JoinHandle, ThreadId};
 use bytes::Bytes;
 
 use crate::disk::{self, Cause};
+use crate::env::threads;
 use crate::error::{Error, ErrorKind};
-use crate::host::{files, folder, threads};
+use crate::host::{files, folder};
 use crate::metrics::Buckets;
 use crate::sync::Mutex;
 use cache::Cache;

@@ -12,6 +12,7 @@ use super::format::{
 };
 use super::state::{HardState, purge_body};
 use super::storage::{SegmentFile, Storage};
+use crate::env;
 use crate::host::folder::FileId;
 
 /// The name of the file of segment `sequence`.
@@ -146,6 +147,6 @@ pub(super) fn record_head(body: &[u8]) -> Option<(u64, u64)> {
 
 fn random_salt() -> io::Result<u64> {
     let mut salt = [0; 8];
-    getrandom::fill(&mut salt).map_err(|error| io::Error::other(error.to_string()))?;
+    env::random::fill(&mut salt).map_err(|error| io::Error::other(error.to_string()))?;
     Ok(u64::from_le_bytes(salt))
 }

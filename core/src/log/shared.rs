@@ -17,6 +17,7 @@ use super::segment::{RecordPlace, Segment};
 use super::{
     Done, LogOptions, LogPosition, LogState, MAX_PAYLOAD_BYTES, Owner, Record, storage_failed,
 };
+use crate::env;
 use crate::error::Error;
 use crate::metrics::Histogram;
 use crate::sync::{Condvar, Mutex};
@@ -213,7 +214,7 @@ impl Shared {
         core.check()?;
         core.committed = Some(committed);
         if core.committed_since.is_none() {
-            core.committed_since = Some(Instant::now());
+            core.committed_since = Some(env::now());
             // A writer that will look by itself is left alone: waking a thread for every write costs
             // as much as a fast disk's sync.
             if core.asleep {
@@ -288,10 +289,10 @@ impl Shared {
     pub(super) fn next_batch(&self) -> Batch {
         let mut core = self.core.lock();
         // What was just written is soon committed: that may come without a wake-up.
-        let mut expected = Some(Instant::now() + COMMITTED_DELAY);
+        let mut expected = Some(env::now() + COMMITTED_DELAY);
         loop {
             let written_alone = core.committed_since.map(|since| since + COMMITTED_DELAY);
-            let now = Instant::now();
+            let now = env::now();
             if !core.queue.is_empty() || core.closing || written_alone.is_some_and(|due| due <= now)
             {
                 break;

@@ -7,6 +7,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::env::Mistake;
 use crate::host::folder::{FileId, Folder, check_descriptor};
 use crate::host::fork::Own;
 use crate::private;
@@ -105,7 +106,7 @@ impl Storage for Directory {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.folder.sync()
+        if Mistake::SkipDirectorySync.is_made() { Ok(()) } else { self.folder.sync() }
     }
 
     fn check(&self, name: &str, file: &dyn SegmentFile) -> io::Result<()> {

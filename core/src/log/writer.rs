@@ -15,6 +15,7 @@ use super::state::{HardState, pair, purge_body, truncate_body};
 use super::storage::Storage;
 use super::{Done, LogOptions, LogPosition, Record};
 use crate::disk::is_too_many_files;
+use crate::env::{self, Mistake};
 use crate::host::folder::replaced;
 
 /// Capacity of the first segment in bytes; each further one is twice as large, up to the option.
@@ -78,7 +79,7 @@ impl Writer {
             active: recovered.active,
             end: recovered.end,
             synced: recovered.end,
-            looked: Instant::now(),
+            looked: env::now(),
             tail: Default::default(),
             seen: Default::default(),
             buffer: Vec::new(),
@@ -216,16 +217,16 @@ impl Writer {
         let sequence = self.active.header.sequence + 1;
         let capacity = (self.capacity() * 2).max(FIRST_SEGMENT_BYTES);
         let capacity = capacity.min(self.options.segment_bytes);
-        let begun = Instant::now();
+        let begun = env::now();
         let segment = loop {
             let (storage, end) = (&*self.storage, self.end);
             match Segment::create(storage, sequence, end, capacity, frame_len, &self.state) {
                 // The application may have taken all descriptors for a moment. Nothing hangs on this file yet.
                 Err(e)
                     if e.raw_os_error().is_some_and(is_too_many_files)
-                        && begun.elapsed() < PATIENCE =>
+                        && env::since(begun) < PATIENCE =>
                 {
-                    std::thread::sleep(LOOK);
+                    env::block_for(LOOK);
                 }
                 made => break Arc::new(made?),
             }
@@ -265,14 +266,19 @@ impl Writer {
     fn flush(&mut self, last: bool) -> io::Result<()> {
         self.write_buffer()?;
         if self.synced < self.end {
-            let begun = Instant::now();
-            self.active.file.sync()?;
-            self.shared.syncs.record(begun.elapsed());
+            let begun = env::now();
+            if !Mistake::SkipLogSync.is_made() {
+                self.active
+                    .file
+                    .sync()
+                    .or_else(|e| Mistake::IgnoreFailedSync.is_made().then_some(()).ok_or(e))?;
+            }
+            self.shared.syncs.record(env::since(begun));
         }
-        if last || self.synced < self.end && self.looked.elapsed() >= LOOK {
+        if last || self.synced < self.end && env::since(self.looked) >= LOOK {
             self.check_name(&self.active)?;
             self.check_content()?;
-            self.looked = Instant::now();
+            self.looked = env::now();
         }
         self.synced = self.end;
         if !self.placed.is_empty() {

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use sha2::{Digest, Sha256};
 
 use crate::boxed::{Boxed, boxed};
+use crate::env::blocking;
 use crate::error::{Error, Result};
-use crate::host::blocking;
 use crate::transaction::Transaction;
 
 /// Every language has whole numbers up to this one.

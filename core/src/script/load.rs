@@ -13,8 +13,8 @@ use crate::backup::Unpacked;
 use crate::boxed::{Boxed, boxed};
 use crate::cluster::{MAX_COMMAND_BYTES, MAX_STATEMENTS};
 use crate::config::Consistency;
+use crate::env::blocking;
 use crate::error::{Error, ErrorKind, Result};
-use crate::host::blocking;
 use crate::node::{Node, ReadOptions, WriteOptions};
 use crate::session::{
     Answer, Control, OWN, REFERRING, Settings, Verb, control, dropped_table, pragma, too_late,

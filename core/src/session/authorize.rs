@@ -3,8 +3,8 @@
 use super::control::{Control, control};
 use super::pragmas::pragma;
 use crate::callbacks::{Action, Authorization, Callbacks};
+use crate::env::blocking;
 use crate::error::{Error, ErrorKind, Result};
-use crate::host::blocking;
 
 // <https://www.sqlite.org/c3ref/c_alter_table.html>
 const PRAGMA: i32 = 19;

@@ -6,12 +6,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rusqlite::Connection;
 
 use crate::cancel::Cancel;
 use crate::disk::{self, Cause};
+use crate::env;
 use crate::error::{Error, ErrorKind, Result};
 use crate::host::files;
 use crate::host::memory_folder::MemoryFolder;
@@ -345,7 +346,7 @@ impl Database {
     /// Those of reading, and what `cancel` says; `Busy` where it had to give way several times.
     pub(crate) fn content_hash_unless(&self, cancel: &Cancel) -> Result<(String, u64)> {
         for _ in 0..HASH_ATTEMPTS {
-            let deadline = Instant::now() + HASH_TIME;
+            let deadline = env::now() + HASH_TIME;
             let readers = &self.shared.readers;
             match readers.with_connection(deadline, cancel, content_hash::content_hash) {
                 Err(e) if e.code() == "SQLITE_INTERRUPT" => {}
@@ -367,7 +368,7 @@ impl Database {
     /// # Errors
     /// Those of reading; `SQLITE_INTERRUPT` where it gave way.
     pub(crate) fn content_hash_from(&self, begun: impl FnOnce()) -> Result<(String, u64)> {
-        let (deadline, cancel) = (Instant::now() + HASH_TIME, Cancel::new());
+        let (deadline, cancel) = (env::now() + HASH_TIME, Cancel::new());
         self.shared
             .readers
             .with_connection(deadline, &cancel, |conn| content_hash::content_hash_from(conn, begun))

@@ -39,8 +39,6 @@ pub(crate) use apply::keys::Key;
 pub(crate) use apply::leases;
 pub(crate) use apply::meta::{Applied, Position};
 pub(crate) use apply::record::result_dropped;
-#[cfg(test)]
-pub(crate) use apply::replay::BLIND;
 pub(crate) use apply::step::{Act, Seen, Step, digest, digest_error};
 pub(crate) use apply::writer::{Entry, EntryKind, Writer};
 pub(crate) use build::fingerprint;
@@ -50,8 +48,6 @@ pub(crate) use determinism::precheck::refuse_early;
 pub(crate) use dump::dump;
 pub(crate) use error::multiple_statements;
 pub(crate) use levels::{FIRST_LEVEL, Levels};
-#[cfg(test)]
-pub(crate) use overlay::footprint::CARELESS;
 pub(crate) use overlay::footprint::Footprint;
 pub(crate) use overlay::trial::Tried;
 pub(crate) use read::calling::Influence;

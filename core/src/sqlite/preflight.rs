@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 
 use rusqlite::{Connection, ffi};
 
+use crate::env::{self, threads};
 use crate::error::{Error, ErrorKind, Result};
-use crate::host::threads;
 use crate::sqlite::apply::compile;
 use crate::sqlite::apply::execute::CACHED_SQL;
 use crate::sqlite::connection;
@@ -61,11 +61,11 @@ struct Bound {
 impl Bound {
     /// For this thread, which had used the processor for so long when it began.
     fn after(begun: Duration) -> Bound {
-        Bound { earliest: Instant::now() + COMPILE_TIME, processor: begun + COMPILE_TIME }
+        Bound { earliest: env::now() + COMPILE_TIME, processor: begun + COMPILE_TIME }
     }
 
     fn is_reached(self) -> bool {
-        Instant::now() >= self.earliest && threads::processor_time() >= self.processor
+        env::now() >= self.earliest && threads::processor_time() >= self.processor
     }
 }
 
@@ -171,7 +171,7 @@ impl Preflight {
             }
             place += 1;
             if place >= CONNECTIONS {
-                let left = deadline.checked_duration_since(Instant::now())?;
+                let left = deadline.checked_duration_since(env::now())?;
                 wait = TURN.min(left);
             }
         }
@@ -245,7 +245,7 @@ impl Database {
                     }
                 },
             };
-            if Instant::now() >= deadline {
+            if env::now() >= deadline {
                 return Err(not_compiled());
             }
             let (code, took) = compile::with_deep_stack(|| {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::handle::Transaction;
 use super::options::{TransactionMode, TransactionOptions};
+use crate::env;
 use crate::error::{Error, ErrorKind, Result};
 use crate::node::Node;
 
@@ -132,7 +133,7 @@ impl Attempts {
             return false;
         }
         self.after.fetch_max(index, Ordering::Relaxed);
-        tokio::time::sleep(pause(conflicts)).await;
+        env::sleep(pause(conflicts)).await;
         true
     }
 }
@@ -150,6 +151,6 @@ pub(super) fn is_conflict(error: &Error) -> bool {
 /// Those who met must not meet again.
 fn pause(conflicts: u32) -> Duration {
     let longest = PAUSE.saturating_mul(2 << conflicts.min(16)).min(LONGEST_PAUSE);
-    let random = getrandom::u32().unwrap_or_default();
+    let random = env::random::u32().unwrap_or_default();
     longest.mul_f64(f64::from(random) / f64::from(u32::MAX))
 }

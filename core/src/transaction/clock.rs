@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use tokio::task::AbortHandle;
 
 use super::handle::Inner;
+use crate::env::{self, blocking};
 use crate::error::{Error, ErrorKind, Result};
-use crate::host::blocking;
 use crate::sync::Mutex;
 
 /// Most transactions are over within this, and never get a task that watches them: that would wake a thread for each.
@@ -25,13 +25,7 @@ pub(super) struct Clock {
 
 impl Clock {
     pub(super) fn new() -> Clock {
-        Clock {
-            began: None,
-            running: 0,
-            idle_since: Instant::now(),
-            watch: None,
-            is_stopped: false,
-        }
+        Clock { began: None, running: 0, idle_since: env::now(), watch: None, is_stopped: false }
     }
 
     /// The transaction is over.
@@ -57,11 +51,11 @@ impl Unwatched {
     }
 
     async fn watch_those_that_last(self) {
-        tokio::time::sleep(UNWATCHED).await;
+        env::sleep(UNWATCHED).await;
         let all = std::mem::take(&mut *self.0.lock());
         for transaction in all.iter().filter_map(Weak::upgrade) {
             let mut clock = transaction.clock.lock();
-            let task = || tokio::spawn(watch(Arc::downgrade(&transaction))).abort_handle();
+            let task = || env::spawn(watch(Arc::downgrade(&transaction))).abort_handle();
             if !clock.is_stopped
                 && let Some(before) = clock.watch.replace(task())
             {
@@ -74,7 +68,7 @@ impl Unwatched {
 impl Inner {
     /// When a statement that begins now must end.
     pub(super) fn deadline(&self) -> Instant {
-        let began = self.clock.lock().began.unwrap_or_else(Instant::now);
+        let began = self.clock.lock().began.unwrap_or_else(env::now);
         let total = began.checked_add(self.options.total_timeout);
         let own = self.node.deadline(self.options.timeout);
         total.map_or(own, |total| total.min(own))
@@ -85,7 +79,7 @@ impl Inner {
         let mut clock = self.clock.lock();
         clock.running += 1;
         if first {
-            clock.began = Some(Instant::now());
+            clock.began = Some(env::now());
             self.node.unwatched().add(this);
         }
     }
@@ -93,12 +87,12 @@ impl Inner {
     pub(super) fn ends(&self) {
         let mut clock = self.clock.lock();
         clock.running -= 1;
-        clock.idle_since = Instant::now();
+        clock.idle_since = env::now();
     }
 
     /// When to look again whether it took too long; the error where it did.
     fn due(&self) -> Result<Instant> {
-        let (now, options) = (Instant::now(), &self.options);
+        let (now, options) = (env::now(), &self.options);
         let clock = self.clock.lock();
         let total = clock.began.and_then(|began| began.checked_add(options.total_timeout));
         let lies_idle = clock.running == 0;
@@ -123,7 +117,7 @@ async fn watch(transaction: Weak<Inner>) {
             None => return,
         };
         match due {
-            Ok(at) => tokio::time::sleep_until(at.into()).await,
+            Ok(at) => env::sleep_until(at).await,
             Err(why) => {
                 let Some(transaction) = transaction.upgrade() else { return };
                 // A statement that runs has a deadline of its own.

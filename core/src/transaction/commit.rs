@@ -12,8 +12,8 @@ use super::handle::{Inner, Progress, Transaction};
 use super::record::Recorded;
 use crate::boxed::boxed;
 use crate::cluster::{ClusterCore, Turn};
+use crate::env::blocking;
 use crate::error::{Error, ErrorKind, Result};
-use crate::host::blocking;
 use crate::sqlite::Footprint;
 use crate::statement::ExecuteResult;
 

@@ -14,8 +14,8 @@ use crate::boxed::{Boxed, boxed};
 use crate::callbacks::Callbacks;
 use crate::cancel::Cancel;
 use crate::cluster::{ClusterCore, Turn, check_size};
+use crate::env::{self, blocking};
 use crate::error::{Error, ErrorKind, Result};
-use crate::host::blocking;
 use crate::host::floats::StandardFloats;
 use crate::node::{Node, ReadOptions};
 use crate::sqlite::{Act, Guest, Key, Snapshot, StatementInfo, refuse_early};
@@ -118,7 +118,7 @@ impl Node {
         patience: Duration,
     ) -> Result<Transaction> {
         self.core()?;
-        let seed = getrandom::u64().map_err(|e| {
+        let seed = env::random::u64().map_err(|e| {
             let message = format!("the operating system gives no randomness: {e}");
             Error::new(ErrorKind::Unavailable, "NO_RANDOMNESS", message)
         })?;

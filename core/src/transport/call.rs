@@ -5,9 +5,10 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use std::time::Instant;
 use tokio::sync::oneshot;
-use tokio::time::Instant;
 
+use crate::env;
 use crate::error::{Error, ErrorKind};
 use crate::sync::Mutex;
 
@@ -146,7 +147,7 @@ impl PendingCall {
     /// # Errors
     /// [`CallError`]; `TimedOut` once the timeout given to the call has passed since its start.
     pub(crate) async fn wait(mut self) -> Result<Bytes, CallError> {
-        match tokio::time::timeout_at(self.deadline, &mut self.answer).await {
+        match env::timeout_at(self.deadline, &mut self.answer).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(_)) => Err(CallError::Lost(Error::new(
                 ErrorKind::Unavailable,

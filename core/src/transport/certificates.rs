@@ -9,6 +9,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::tls::{Configs, provider};
+use crate::env;
 use crate::error::{Error, Result};
 use crate::sync::Mutex;
 
@@ -56,7 +57,7 @@ impl Certificates {
             cert: cert.to_owned(),
             key: key.to_owned(),
             check_every,
-            loaded: Mutex::new(Loaded { configs, stamps, checked: Instant::now() }),
+            loaded: Mutex::new(Loaded { configs, stamps, checked: env::now() }),
         })
     }
 
@@ -64,8 +65,8 @@ impl Certificates {
     /// replaced, say) the previous ones stay in force and a warning is logged.
     pub(super) fn current(&self) -> Configs {
         let mut loaded = self.loaded.lock();
-        if loaded.checked.elapsed() >= self.check_every {
-            loaded.checked = Instant::now();
+        if env::since(loaded.checked) >= self.check_every {
+            loaded.checked = env::now();
             let stamps = [stamp(&self.ca), stamp(&self.cert), stamp(&self.key)];
             if stamps != loaded.stamps {
                 match read(&self.ca, &self.cert, &self.key) {

@@ -2,13 +2,12 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
@@ -17,6 +16,7 @@ use super::connection::{Outbox, Queued, Reader, Writer, write_loop};
 use super::handshake::{Established, dial};
 use super::wire::{Frame, FrameKind};
 use super::{Lane, Limits, Local, Peer, Tls};
+use crate::env;
 use crate::error::{Error, ErrorKind};
 use crate::sync::Mutex;
 
@@ -175,7 +175,7 @@ impl Client {
                         deadline,
                     );
                     let frame = Frame::request(id, method, body.clone());
-                    match timeout_at(deadline, connection.outbox.push(frame)).await {
+                    match env::timeout_at(deadline, connection.outbox.push(frame)).await {
                         Ok(Ok(())) => return Ok(pending),
                         Ok(Err(_)) => lost(&address, "it was closed"),
                         Err(_) => {
@@ -237,7 +237,7 @@ impl Client {
         let dialling = dial(address, expect, tls, local, Lane::Control);
         let hello = tokio::select! {
             () = self.pool.stop.cancelled() => Err(Error::closed()),
-            hello = timeout_at(deadline(timeout), dialling) => {
+            hello = env::timeout_at(deadline(timeout), dialling) => {
                 hello.unwrap_or_else(|_| Err(silent(address)))
             }
         };
@@ -249,7 +249,7 @@ impl Client {
     pub(crate) async fn shutdown(&self) {
         self.pool.stop.cancel();
         self.pool.tasks.close();
-        let _ = timeout(CLOSING, self.pool.tasks.wait()).await;
+        let _ = env::timeout(CLOSING, self.pool.tasks.wait()).await;
     }
 }
 
@@ -278,7 +278,7 @@ impl Pool {
                     return Ok(connection.clone());
                 }
                 Phase::Open(connection) => {
-                    state.failures = if connection.opened.elapsed() < SETTLED {
+                    state.failures = if env::since(connection.opened) < SETTLED {
                         state.failures.saturating_add(1)
                     } else {
                         0
@@ -289,7 +289,7 @@ impl Pool {
                 Phase::Idle => self.connect(&slot, &mut state, address, expect, lane),
             }
         };
-        timeout_at(deadline, attempt).await.unwrap_or_else(|_| {
+        env::timeout_at(deadline, attempt).await.unwrap_or_else(|_| {
             // While attempts are paused, the reason of the last failure is worth more than silence.
             Err(slot.0.lock().last_error.clone().unwrap_or_else(|| silent(address)))
         })
@@ -307,14 +307,14 @@ impl Pool {
         let (done, result) = oneshot::channel();
         state.hurry = CancellationToken::new();
         let pause = self.limits.back_off(state.failures);
-        let pause = state.hurry.clone().run_until_cancelled_owned(tokio::time::sleep(pause));
+        let pause = state.hurry.clone().run_until_cancelled_owned(env::sleep(pause));
         let attempt: Attempt =
             async move { result.await.unwrap_or_else(|_| Err(Error::closed())) }.boxed().shared();
         state.phase = Phase::Connecting(attempt.clone());
         // A task of its own: the attempt goes on when the caller who started it gives up.
         let (pool, slot, address) = (self.clone(), slot.clone(), address.clone());
         let expect = expect.map(str::to_owned);
-        self.tasks.spawn(async move {
+        env::spawn_tracked(&self.tasks, async move {
             let result = tokio::select! {
                 () = pool.stop.cancelled() => Err(Error::closed()),
                 result = pool.open(&address, expect.as_deref(), lane, pause) => result,
@@ -347,21 +347,24 @@ impl Pool {
     ) -> Result<Arc<Connection>, Error> {
         pause.await;
         let dialling = dial(address, expect, self.tls.as_deref(), &*self.local, lane);
-        let Established { reader, writer, peer } = timeout(self.limits.connect, dialling)
+        let Established { reader, writer, peer } = env::timeout(self.limits.connect, dialling)
             .await
             .unwrap_or_else(|_| Err(silent(address)))?;
         let (outbox, queue) = Outbox::new(&self.limits);
         let calls = Arc::new(Calls::default());
-        self.tasks.spawn(run(
-            self.limits.clone(),
-            self.stop.clone(),
-            address.clone(),
-            calls.clone(),
-            reader,
-            writer,
-            queue,
-        ));
-        Ok(Arc::new(Connection { peer, outbox, calls, opened: Instant::now() }))
+        env::spawn_tracked(
+            &self.tasks,
+            run(
+                self.limits.clone(),
+                self.stop.clone(),
+                address.clone(),
+                calls.clone(),
+                reader,
+                writer,
+                queue,
+            ),
+        );
+        Ok(Arc::new(Connection { peer, outbox, calls, opened: env::now() }))
     }
 }
 
@@ -422,14 +425,14 @@ impl Limits {
         }
         let doubled = self.min_back_off.saturating_mul(1 << (failures - 1).min(16));
         let full = doubled.min(self.max_back_off);
-        let random = getrandom::u32().unwrap_or(u32::MAX);
+        let random = env::random::u32().unwrap_or(u32::MAX);
         full.mul_f64(0.5 + 0.5 * f64::from(random) / f64::from(u32::MAX))
     }
 }
 
 /// The longest timeout means none; a year is as good.
 fn deadline(timeout: Duration) -> Instant {
-    Instant::now() + timeout.min(Duration::from_secs(365 * 24 * 3600))
+    env::now() + timeout.min(Duration::from_secs(365 * 24 * 3600))
 }
 
 fn lost(address: &str, why: impl std::fmt::Display) -> Error {

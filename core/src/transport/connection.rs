@@ -8,12 +8,12 @@ use bytes::{Bytes, BytesMut};
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio::time::timeout;
 use tokio_util::codec::{Decoder, LengthDelimitedCodec};
 
 use super::limits::Limits;
 use super::traffic::{Counted, Traffic};
 use super::wire::Frame;
+use crate::env;
 
 /// A TCP or TLS stream.
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -64,7 +64,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             if self.buf.capacity() == self.buf.len() {
                 self.buf.reserve(READ_BUFFER);
             }
-            match timeout(silence, self.io.read_buf(&mut self.buf)).await {
+            match env::timeout(silence, self.io.read_buf(&mut self.buf)).await {
                 Err(_) => {
                     return Err(io::Error::new(
                         io::ErrorKind::TimedOut,
@@ -91,7 +91,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// TCP socket with unread bytes resets it, which can destroy what was written last before the
     /// peer has read it.
     pub(super) async fn drain(&mut self, limit: Duration) {
-        let _ = timeout(limit, async {
+        let _ = env::timeout(limit, async {
             loop {
                 self.buf.clear();
                 self.buf.reserve(4096);
@@ -181,7 +181,7 @@ pub(super) async fn write_loop<W: AsyncWrite + Unpin>(
     const EXPECTED: u8 = 8;
     let mut expected = 0u8;
     loop {
-        match timeout(limits.keep_alive, queue.recv_many(&mut batch, BATCH)).await {
+        match env::timeout(limits.keep_alive, queue.recv_many(&mut batch, BATCH)).await {
             Ok(0) => return within(limits.write, io.shutdown()).await,
             Ok(_) => {}
             Err(_) => {
@@ -237,7 +237,7 @@ async fn within<T>(
     deadline: Duration,
     operation: impl Future<Output = io::Result<T>>,
 ) -> io::Result<T> {
-    timeout(deadline, operation).await.unwrap_or_else(|_| {
+    env::timeout(deadline, operation).await.unwrap_or_else(|_| {
         Err(io::Error::new(
             io::ErrorKind::TimedOut,
             format!("it did not take in what was sent for {deadline:?}"),

@@ -9,7 +9,6 @@ use prost::Message;
 use rustls::ServerConfig;
 use rustls::server::Acceptor;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_rustls::server::StartHandshake;
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
@@ -23,9 +22,8 @@ use super::wire::{
 };
 use super::{Build, ClusterId, Lane, Local, Peer, Tls, same_cluster};
 use crate::config::{split_address, validate_node_id};
+use crate::env::{self, socket};
 use crate::error::{Error, ErrorKind};
-use crate::host::fork::Own;
-use crate::host::socket;
 
 /// The first byte of every TLS handshake. Our own hello starts with 0: it is shorter than 2^24.
 const TLS_HANDSHAKE: u8 = 0x16;
@@ -53,7 +51,6 @@ pub(super) async fn dial(
 ) -> Result<Established, Error> {
     let tcp = machines::connect(address).await;
     let tcp = tcp.map_err(|e| unreachable(address, &e))?;
-    socket::tune(&tcp);
     let stream: Box<dyn Stream> = match tls {
         None => Box::new(tcp),
         Some(tls) => {
@@ -153,18 +150,17 @@ impl From<io::Error> for Rejected {
 
 /// An accepted connection whose first words are those of a node.
 pub(super) enum Opened {
-    Plain(Own<TcpStream>),
-    Tls(Box<StartHandshake<Own<TcpStream>>>, Arc<ServerConfig>),
+    Plain(socket::Stream),
+    Tls(Box<StartHandshake<socket::Stream>>, Arc<ServerConfig>),
 }
 
 /// Hears the first words of an accepted connection. Until a node would have said them nothing costly is done.
 /// The caller sets the deadline.
 pub(super) async fn open(
-    tcp: Own<TcpStream>,
+    mut tcp: socket::Stream,
     address: &str,
     tls: Option<&Tls>,
 ) -> Result<Opened, Rejected> {
-    socket::tune(&tcp);
     let mut first = [0];
     if tcp.peek(&mut first).await? == 0 {
         return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
@@ -327,7 +323,7 @@ fn reply(local: &dyn Local, refusal: Option<WireError>) -> HelloReply {
 
 /// One side speaks TLS, the other does not: tell the peer in plain words. A plain peer reads them, a
 /// TLS peer sees that they are not TLS.
-async fn refuse_mismatch(tcp: Own<TcpStream>, address: &str, we_use_tls: bool) -> Rejected {
+async fn refuse_mismatch(tcp: socket::Stream, address: &str, we_use_tls: bool) -> Rejected {
     let (reader, mut writer) = tokio::io::split(tcp);
     let mut reader = FrameReader::new(reader, MAX_HELLO);
     if we_use_tls {
@@ -371,10 +367,10 @@ async fn send<W: AsyncWrite + Unpin>(writer: &mut W, bytes: &[u8]) -> io::Result
 }
 
 /// Ends a failed TLS handshake so that the alert which says why reaches the peer.
-async fn linger(mut tcp: Own<TcpStream>) {
+async fn linger(mut tcp: socket::Stream) {
     let _ = tcp.shutdown().await;
     let mut sink = [0; 4096];
-    let _ = tokio::time::timeout(LINGER, async {
+    let _ = env::timeout(LINGER, async {
         while matches!(tcp.read(&mut sink).await, Ok(n) if n > 0) {}
     })
     .await;

@@ -43,11 +43,10 @@ mod with {
     use std::time::Duration;
 
     use mdns_sd::{ServiceDaemon, ServiceEvent, ServiceInfo};
-    use tokio::time::{Instant, timeout_at};
 
     use super::SERVICE;
     use crate::config::split_address;
-    use crate::host::{blocking, threads};
+    use crate::env::{self, blocking, threads};
 
     /// The property that says where a member is reached. Its host need not be in DNS under that name.
     const ADDRESS: &str = "address";
@@ -82,7 +81,7 @@ mod with {
     pub(crate) async fn announce(address: &str) -> io::Result<Announcement> {
         let port = split_address(address).map_or(0, |(_, port)| port);
         let name =
-            format!("{:016x}", getrandom::u64().map_err(|e| io::Error::other(e.to_string()))?);
+            format!("{:016x}", env::random::u64().map_err(|e| io::Error::other(e.to_string()))?);
         let host = format!("{name}.local.");
         let service = format!("{SERVICE}.");
         let info = ServiceInfo::new(&service, &name, &host, "", port, &[(ADDRESS, address)][..]);
@@ -101,16 +100,16 @@ mod with {
     pub(crate) async fn nodes() -> io::Result<Vec<String>> {
         let asking = start().await?;
         let answers = asking.0.browse(&format!("{SERVICE}.")).map_err(io::Error::other)?;
-        let mut until = Instant::now() + LISTEN;
+        let mut until = env::now() + LISTEN;
         let mut nodes = Vec::new();
-        while let Ok(Ok(answer)) = timeout_at(until, answers.recv_async()).await {
+        while let Ok(Ok(answer)) = env::timeout_at(until, answers.recv_async()).await {
             let ServiceEvent::ServiceResolved(found) = answer else { continue };
             let address = found.get_property_val_str(ADDRESS).unwrap_or_default();
             // It is to lead to one node, which nobody else chooses.
             let is_node = split_address(address).is_some() && !address.contains('@');
             if is_node && !nodes.iter().any(|known| known == address) {
                 nodes.push(address.to_owned());
-                until = until.min(Instant::now() + MORE);
+                until = until.min(env::now() + MORE);
             }
             if nodes.len() >= MOST_NODES {
                 break;

@@ -8,12 +8,10 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use tokio::net::{TcpStream, lookup_host};
 
 use super::local_network::{self, is_local_network};
 use super::srv::{self, is_service};
-use crate::host::fork::Own;
-use crate::host::socket;
+use crate::env::{self, socket};
 
 /// The next address is tried as well where one has not answered for so long.
 const NEXT: Duration = Duration::from_millis(250);
@@ -31,7 +29,7 @@ pub(super) fn name_of(address: &str) -> &str {
 
 /// Connects to `address`, "host:port", or to the one machine of those behind it that comes after an "@".
 /// Addresses of a name are tried side by side, in turns of the two families (RFC 8305, "Happy Eyeballs").
-pub(super) async fn connect(address: &str) -> io::Result<Own<TcpStream>> {
+pub(super) async fn connect(address: &str) -> io::Result<socket::Stream> {
     if is_service(address) {
         return Err(srv::nobody(address));
     }
@@ -42,7 +40,7 @@ pub(super) async fn connect(address: &str) -> io::Result<Own<TcpStream>> {
                 Err(io::Error::new(io::ErrorKind::InvalidInput, "not the address of a machine"))
             }
         },
-        None => connect_any(in_turns(lookup_host(address).await?)).await,
+        None => connect_any(in_turns(socket::look_up(address).await?)).await,
     }
 }
 
@@ -58,7 +56,7 @@ pub(crate) async fn nodes_of(address: String) -> Vec<String> {
         }
     };
     // Who asks has to greet them after that.
-    let found = tokio::time::timeout(LOOKUP, look_up).await;
+    let found = env::timeout(LOOKUP, look_up).await;
     match found.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
         Ok(nodes) if !nodes.is_empty() => nodes,
         Ok(_) => vec![address],
@@ -72,7 +70,7 @@ pub(crate) async fn nodes_of(address: String) -> Vec<String> {
 /// The machines that `address` stands for, as addresses for a [`Client`](super::Client): itself, where it
 /// is one, or cannot be looked up.
 pub(crate) async fn machines(address: &str) -> Vec<String> {
-    match lookup_host(address).await {
+    match socket::look_up(address).await {
         Ok(found) => tell_apart(address, &found.collect::<Vec<_>>()),
         Err(_) => vec![address.to_owned()],
     }
@@ -100,7 +98,7 @@ fn in_turns(found: impl Iterator<Item = SocketAddr>) -> VecDeque<SocketAddr> {
     turns
 }
 
-async fn connect_any(mut addresses: VecDeque<SocketAddr>) -> io::Result<Own<TcpStream>> {
+async fn connect_any(mut addresses: VecDeque<SocketAddr>) -> io::Result<socket::Stream> {
     let mut attempts = FuturesUnordered::new();
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
     loop {
@@ -114,7 +112,7 @@ async fn connect_any(mut addresses: VecDeque<SocketAddr>) -> io::Result<Own<TcpS
                 Ok(tcp) => return Ok(tcp),
                 Err(e) => last = e,
             },
-            () = tokio::time::sleep(NEXT), if !addresses.is_empty() => {}
+            () = env::sleep(NEXT), if !addresses.is_empty() => {}
         }
     }
 }

@@ -12,6 +12,8 @@ use std::num::NonZeroU32;
 
 use ring::{hmac, pbkdf2};
 
+use crate::env;
+
 const PREFIX: &[u8] = b"quorumlite ";
 const NONCE: usize = 16;
 const SALT: &[u8] = b"quorumlite transport 1 pass";
@@ -31,7 +33,7 @@ impl PassKey {
     /// A new pass; none where the system has no randomness, which TLS would not survive either.
     pub(super) fn issue(&self) -> Option<Vec<u8>> {
         let mut nonce = [0; NONCE];
-        getrandom::fill(&mut nonce).ok()?;
+        env::random::fill(&mut nonce).ok()?;
         Some([PREFIX, &nonce, hmac::sign(&self.0, &nonce).as_ref()].concat())
     }
 

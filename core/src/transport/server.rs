@@ -10,9 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 use tracing::Instrument;
@@ -23,9 +21,8 @@ use super::strangers::{Place, Strangers};
 use super::wire::{Frame, FrameKind};
 use super::{Handler, Limits, Local, Peer, Tls};
 use crate::disk::{self, Cause};
+use crate::env::{self, socket};
 use crate::error::{Effect, Error, ErrorKind, Result};
-use crate::host::fork::Own;
-use crate::host::socket;
 use crate::sync::Mutex;
 
 /// Listens at one address. Dropping it closes everything at once; [`Server::shutdown`] lets requests
@@ -114,7 +111,7 @@ impl Server {
             limits,
         });
         let accepting = shared.clone();
-        shared.tasks.spawn(async move {
+        env::spawn_tracked(&shared.tasks, async move {
             let accepting = &accepting;
             let stop = &accepting.stop;
             // The listener is closed with this task.
@@ -125,7 +122,7 @@ impl Server {
                 () = stop.cancelled() => {}
                 () = accept => {}
             }
-            socket::stop_listening(listener);
+            listener.stop();
         });
         Ok(Server { shared, local_addr, _kill: kill.drop_guard() })
     }
@@ -146,20 +143,20 @@ impl Server {
         let shared = &self.shared;
         shared.stop.cancel();
         shared.tasks.close();
-        if timeout(shared.limits.drain, shared.tasks.wait()).await.is_err() {
+        if env::timeout(shared.limits.drain, shared.tasks.wait()).await.is_err() {
             shared.kill.cancel();
             // Nothing waits for anything any more, unless a handler blocks its thread.
-            let _ = timeout(Duration::from_secs(1), shared.tasks.wait()).await;
+            let _ = env::timeout(Duration::from_secs(1), shared.tasks.wait()).await;
         }
     }
 }
 
 /// Accepts for ever. Being out of file descriptors or memory passes: pause and go on.
-pub(super) async fn accept_loop<F>(
+pub(super) async fn accept_loop<F, S>(
     mut accept: impl FnMut() -> F,
-    mut serve: impl FnMut(TcpStream, SocketAddr),
+    mut serve: impl FnMut(S, SocketAddr),
 ) where
-    F: Future<Output = io::Result<(TcpStream, SocketAddr)>>,
+    F: Future<Output = io::Result<(S, SocketAddr)>>,
 {
     const MIN_PAUSE: Duration = Duration::from_millis(10);
     const MAX_PAUSE: Duration = Duration::from_secs(1);
@@ -188,7 +185,7 @@ pub(super) async fn accept_loop<F>(
                 if pause == MIN_PAUSE {
                     tracing::warn!(%error, "cannot accept connections now; trying again");
                 }
-                tokio::time::sleep(pause).await;
+                env::sleep(pause).await;
                 pause = (pause * 2).min(MAX_PAUSE);
             }
         }
@@ -196,11 +193,7 @@ pub(super) async fn accept_loop<F>(
 }
 
 impl Shared {
-    fn serve_new(self: &Arc<Self>, tcp: TcpStream, address: SocketAddr) {
-        let tcp = match Own::stream(tcp) {
-            Ok(tcp) => tcp,
-            Err(error) => return tracing::debug!(%address, %error, "a connection is given up"),
-        };
+    fn serve_new(self: &Arc<Self>, tcp: socket::Stream, address: SocketAddr) {
         let stranger = self.strangers.enter(address.ip());
         let shared = self.clone();
         let serving = async move {
@@ -210,14 +203,14 @@ impl Shared {
             }
         };
         let span = tracing::info_span!("transport", node = self.local.node_id());
-        self.tasks.spawn(serving.instrument(span));
+        env::spawn_tracked(&self.tasks, serving.instrument(span));
     }
 
-    async fn serve(self: &Arc<Self>, tcp: Own<TcpStream>, address: SocketAddr, stranger: Place) {
+    async fn serve(self: &Arc<Self>, tcp: socket::Stream, address: SocketAddr, stranger: Place) {
         let hello = self.introduce(tcp, address, stranger);
         let established = tokio::select! {
             () = self.stop.cancelled() => return,
-            hello = timeout(self.limits.hello, hello) => match hello {
+            hello = env::timeout(self.limits.hello, hello) => match hello {
                 Ok(Ok(established)) => established,
                 Ok(Err(Rejected::Refused(error))) => return self.refused(address, error),
                 Ok(Err(Rejected::Stranger(error))) => {
@@ -270,7 +263,7 @@ impl Shared {
 
     async fn introduce(
         &self,
-        tcp: Own<TcpStream>,
+        tcp: socket::Stream,
         address: SocketAddr,
         stranger: Place,
     ) -> std::result::Result<(Established, OwnedSemaphorePermit), Rejected> {
@@ -286,14 +279,14 @@ impl Shared {
         let quiet = last.as_ref().is_some_and(|(from, what, at)| {
             from.ip() == address.ip()
                 && what.code() == error.code()
-                && at.elapsed() < Duration::from_secs(10)
+                && env::since(*at) < Duration::from_secs(10)
         });
         if quiet {
             tracing::debug!(%address, %error, "refused a peer");
         } else {
             tracing::warn!(%address, %error, "refused a peer");
         }
-        *last = Some((address, error, Instant::now()));
+        *last = Some((address, error, env::now()));
     }
 }
 
@@ -413,7 +406,7 @@ impl Requests {
                         () = async { respond(answer.await).await } => {}
                     }
                 };
-                self.shared.tasks.spawn(answering.in_current_span());
+                env::spawn_tracked(&self.shared.tasks, answering.in_current_span());
             }
         }
     }

@@ -40,8 +40,7 @@ pub(super) async fn nodes(service: &str) -> io::Result<Vec<String>> {
         |e: &dyn std::fmt::Display| io::Error::new(io::ErrorKind::InvalidData, e.to_string());
     let name: Name<Vec<u8>> = service.parse().map_err(|e| invalid(&e))?;
     // It reads a file.
-    let servers =
-        crate::host::blocking::run(ResolvConf::default).await.map_err(io::Error::other)?;
+    let servers = crate::env::blocking::run(ResolvConf::default).await.map_err(io::Error::other)?;
     #[cfg(test)]
     let servers = tests::pretended().unwrap_or(servers);
     let answer = StubResolver::from_conf(servers).query((name, Rtype::SRV)).await?;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
 
+use crate::env;
 use crate::sync::Mutex;
 
 /// A bounded number of places. A newcomer always gets one: when all are taken, an older connection from the source
@@ -72,7 +73,7 @@ impl Taken {
             self.connections.iter().filter(|(_, (from, _))| self.counts.get(from) == most);
         let mut older: Vec<u64> = largest.map(|(number, _)| *number).collect();
         older.truncate(older.len().div_ceil(2));
-        let chance = getrandom::u32().unwrap_or(0) as usize;
+        let chance = env::random::u32().unwrap_or(0) as usize;
         let lost = older.get(chance % older.len().max(1)).and_then(|number| self.remove(*number));
         if let Some(lost) = lost {
             lost.cancel();

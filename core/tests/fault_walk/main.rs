@@ -1,8 +1,8 @@
 //! Power cuts, failing disks and full disks, at every point at which they could matter.
 //!
 //! A scripted workload runs on real nodes while everything that they do to the disk is recorded
-//! (`calls.rs`). For each sync point of the recording, the directories are laid down as a power cut
-//! just before and just after it could leave them (`model.rs`): without anything that was not
+//! (`core/sim/disk`). For each sync point of the recording, the directories are laid down as a power cut
+//! just before and just after it could leave them: without anything that was not
 //! synced, with a torn last write, with any part of it in any order. On each of them a node is
 //! opened. It must open, or refuse with `Corruption`; nothing acknowledged may be missing, nothing
 //! may be there twice or in part, and every row, its random number and its time included, must be
@@ -12,19 +12,19 @@
 
 #![cfg(target_os = "linux")]
 
-mod calls;
 mod cluster_walk;
 mod copies;
 mod cut_transaction;
 mod failing_disk;
 mod failing_member;
 mod ledger;
-mod model;
 mod power_cut;
 #[path = "../support/mod.rs"]
 mod support;
 
 use std::path::Path;
+
+use quorumlite_sim_disk::{calls, model};
 
 /// The number in an environment variable.
 fn number(variable: &str) -> Option<u64> {

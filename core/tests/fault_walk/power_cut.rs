@@ -190,7 +190,7 @@ async fn nothing_acknowledged_is_lost_wherever_the_power_fails() {
             disk.after_power_cut(loss, &mut random, state.path());
             let name = format!("{loss:?} at operation {at} of {}", ops.len());
             let permit = room.clone().acquire_owned().await.expect("open");
-            let again = (loss == Loss::Random).then(|| random.next());
+            let again = (loss == Loss::Random).then(|| random.any());
             let surviving = survive(state, name, reached, story.clone(), again, tally.clone());
             running.spawn(async move {
                 surviving.await;

@@ -15,6 +15,7 @@ use crate::cluster::waits::CHECK;
 use crate::config::{Config, Role};
 use crate::consensus::MemberInfo;
 use crate::consensus::agreement::{older_identity, random_id};
+use crate::env;
 use crate::error::{Error, Result};
 use crate::proto::JoinRequest;
 use crate::transport::Local;
@@ -157,7 +158,7 @@ impl ClusterCore {
         let (core, wanted) = (Arc::downgrade(self), self.wanted(config));
         let task = async move {
             while let Some(core) = core.upgrade().filter(|core| core.stopped().is_none()) {
-                let deadline = Instant::now() + LATER;
+                let deadline = env::now() + LATER;
                 let behind = core.opened_behind.load(Ordering::Acquire);
                 let said = async {
                     core.wait_applied(behind, deadline).await?;
@@ -171,10 +172,10 @@ impl ClusterCore {
                 }
                 // Nobody who closes the node waits for this.
                 drop(core);
-                tokio::time::sleep(CHECK).await;
+                env::sleep(CHECK).await;
             }
         };
-        tokio::spawn(task.in_current_span());
+        env::spawn(task.in_current_span());
     }
 
     async fn restart_member(&self, wanted: &Wanted, deadline: Instant) -> Result<()> {
@@ -188,7 +189,7 @@ impl ClusterCore {
         }
         self.identity.set_address(self.address.clone());
         self.wait_caught_up(self.consensus.commit_index(), deadline).await?;
-        let patience = deadline.min(Instant::now() + RESTART_WAIT);
+        let patience = deadline.min(env::now() + RESTART_WAIT);
         tokio::select! {
             in_touch = self.wait_in_touch(patience) => match in_touch? {
                 true => {
@@ -215,13 +216,13 @@ impl ClusterCore {
             if self.consensus.leader().is_some() && self.consensus.in_touch() {
                 return Ok(true);
             }
-            let now = Instant::now();
+            let now = env::now();
             if now >= deadline {
                 return Ok(false);
             }
             // Hearing from a known leader changes nothing that Raft reports: there is nothing to
             // watch.
-            tokio::time::sleep(CHECK.min(deadline - now)).await;
+            env::sleep(CHECK.min(deadline - now)).await;
         }
     }
 
@@ -236,7 +237,7 @@ impl ClusterCore {
         {
             // Who is alone leads within milliseconds: the time has passed while this process was stopped, or had no
             // processor.
-            ready = self.lead_and_catch_up(Instant::now() + GRACE).await;
+            ready = self.lead_and_catch_up(env::now() + GRACE).await;
         }
         match ready {
             // Nobody else has a vote: what is in the log will be committed.
@@ -252,8 +253,7 @@ impl ClusterCore {
         let index = self.read_index(deadline).await?;
         self.wait_caught_up(index, deadline).await?;
         // Before anybody writes or joins: a new database begins at the newest level.
-        let at = tokio::time::Instant::from_std(deadline);
-        match tokio::time::timeout_at(at, self.raise_level()).await {
+        match env::timeout_at(deadline, self.raise_level()).await {
             Ok(raised) => raised?,
             // What is being applied for long holds it up: it is done later.
             Err(_) if self.consensus.database().applied().has_level() => {}

@@ -13,6 +13,7 @@ use sha2::{Digest, Sha256};
 use super::join::Wanted;
 use crate::cluster::ClusterCore;
 use crate::config::Role;
+use crate::env::{self, Mistake};
 use crate::error::{Error, ErrorKind, Result};
 use crate::transport::Peer;
 
@@ -64,10 +65,10 @@ impl ClusterCore {
             if let Some(e) = self.stopped() {
                 return Err(e);
             }
-            if Instant::now() + pause >= deadline {
+            if env::now() + pause >= deadline {
                 return Err(peers_missing(&missing));
             }
-            tokio::time::sleep(pause).await;
+            env::sleep(pause).await;
             pause = (pause * 2).min(MAX_PAUSE);
         }
     }
@@ -87,25 +88,25 @@ impl ClusterCore {
             if let Some(e) = self.stopped() {
                 return Err(e);
             }
-            if Instant::now() + MIN_PAUSE >= deadline {
+            if env::now() + MIN_PAUSE >= deadline {
                 return Err(peers_missing(
                     "this node has begun it, and a majority has not joined yet",
                 ));
             }
-            tokio::time::sleep(MIN_PAUSE).await;
+            env::sleep(MIN_PAUSE).await;
         }
     }
 
     /// Waits until all are in, for a while: of three nodes of which two are members none may be lost, and whoever lists
     /// three counts on that as soon as one is open.
     async fn wait_for_all(&self, peers: &[String], deadline: Instant) {
-        let patience = deadline.min(Instant::now() + ALL_IN);
+        let patience = deadline.min(env::now() + ALL_IN);
         let all = distinct(peers).len();
         while self.consensus.members().iter().filter(|m| !m.info.joining).count() < all
             && self.stopped().is_none()
-            && Instant::now() + MIN_PAUSE < patience
+            && env::now() + MIN_PAUSE < patience
         {
-            tokio::time::sleep(MIN_PAUSE).await;
+            env::sleep(MIN_PAUSE).await;
         }
     }
 
@@ -152,12 +153,22 @@ impl ClusterCore {
                 names.len()
             ));
         }
+        if Mistake::BootstrapWithoutPeers.is_made()
+            && peers.first().is_some_and(|first| self.is_own(first))
+        {
+            return Ok(Met::Complete { first: true });
+        }
         let circle = missing.is_empty().then(|| digest(&names));
         self.identity.set_circle(circle.clone());
         let Some(circle) = circle else { return Ok(Met::Waiting(missing.join("; "))) };
         let differs = |(_, peer): &&(String, Peer)| peer.circle.as_ref() != Some(&circle);
         Ok(match met.iter().find(differs) {
-            None => Met::Complete { first: names.keys().next().is_some_and(|first| first == me) },
+            None => Met::Complete {
+                first: names
+                    .keys()
+                    .next()
+                    .is_some_and(|first| first == me || Mistake::DoubleBootstrap.is_made()),
+            },
             Some((address, peer)) => Met::Waiting(format!(
                 "{:?} at {address} has not met the same nodes; was it opened with the same peers?",
                 peer.node_id
@@ -176,7 +187,7 @@ fn distinct(peers: &[String]) -> BTreeSet<String> {
 pub(super) async fn refuse_shared_names(peers: &[String]) -> Result<()> {
     for peer in peers {
         // Who cannot be found is missing, for now.
-        let Ok(found) = tokio::net::lookup_host(peer).await else { continue };
+        let Ok(found) = env::socket::look_up(peer).await else { continue };
         let found: BTreeSet<_> = found.collect();
         let v4 = found.iter().filter(|address| address.is_ipv4()).count();
         if v4.max(found.len() - v4) > 1 {

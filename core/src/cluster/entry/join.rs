@@ -12,6 +12,7 @@ use crate::cluster::ClusterCore;
 use crate::cluster::routing::leader::remaining_ms;
 use crate::config::{Role, split_address};
 use crate::consensus::codec;
+use crate::env;
 use crate::error::{Error, ErrorKind, Result};
 use crate::proto::{self, Method};
 use crate::transport::local_network::is_local_network;
@@ -85,7 +86,7 @@ impl ClusterCore {
         while !self.consensus.is_fresh() {
             let others = self.candidates(wanted);
             self.greet_all(others).await;
-            tokio::time::sleep(MAX_PAUSE).await;
+            env::sleep(MAX_PAUSE).await;
         }
         std::future::pending().await
     }
@@ -144,7 +145,7 @@ impl ClusterCore {
             if let Some(refusal) = refusal.or(refused_elsewhere.filter(|_| !is_open)) {
                 return Err(refusal);
             }
-            if Instant::now() + pause >= deadline {
+            if env::now() + pause >= deadline {
                 let last = last.map_or_else(String::new, |e| format!(" (last: {e})"));
                 return Err(Error::new(
                     ErrorKind::Unavailable,
@@ -156,7 +157,7 @@ impl ClusterCore {
                     ),
                 ));
             }
-            tokio::time::sleep(pause).await;
+            env::sleep(pause).await;
             pause = (pause * 2).min(MAX_PAUSE);
         }
     }
@@ -193,7 +194,7 @@ impl ClusterCore {
         let members = self.consensus.members();
         let voters = members.iter().filter(|m| m.role == Role::Voter).count();
         let others = members.into_iter().filter(|m| m.node_id != self.consensus.node_id());
-        let left = deadline.saturating_duration_since(Instant::now()).min(HELLO_TIMEOUT);
+        let left = deadline.saturating_duration_since(env::now()).min(HELLO_TIMEOUT);
         let asked = others.filter(|m| m.role == Role::Voter).map(|m| async move {
             let address = self.consensus.address_of(&m);
             let hello = self.client.hello_to(&address, Some(&m.node_id), left).await;
@@ -227,7 +228,7 @@ impl ClusterCore {
 
     /// Asks all addresses at once who is there, and gives each some time.
     pub(crate) async fn greet_all(&self, addresses: Vec<String>) -> Vec<(String, Result<Peer>)> {
-        self.hellos(addresses, Instant::now() + HELLO_TIMEOUT).await
+        self.hellos(addresses, env::now() + HELLO_TIMEOUT).await
     }
 
     async fn hellos(
@@ -257,7 +258,7 @@ impl ClusterCore {
                     let nodes = nodes_of(address.clone()).await;
                     join_all(nodes.iter().map(|node| machines(node))).await.concat()
                 };
-                let found = tokio::time::timeout(HELLO_TIMEOUT, all).await;
+                let found = env::timeout(HELLO_TIMEOUT, all).await;
                 let found = found.unwrap_or_else(|_| vec![address]);
                 let hello = |a| Box::pin(self.say_hello(a, anybody, deadline));
                 let asked = found.into_iter().map(hello);
@@ -275,7 +276,7 @@ impl ClusterCore {
         anybody: bool,
         deadline: Instant,
     ) -> (String, Result<Peer>) {
-        let left = deadline.saturating_duration_since(Instant::now());
+        let left = deadline.saturating_duration_since(env::now());
         let hello = self.client.hello(&address, left.min(HELLO_TIMEOUT)).await;
         let hello = hello.map_err(CallError::into_error).map_err(|e| match e.kind() {
             ErrorKind::Forbidden if anybody && e.code() != "FORBIDDEN_VERSION" => Error::new(
@@ -436,7 +437,7 @@ impl ClusterCore {
         request: proto::JoinRequest,
         deadline: Instant,
     ) -> Result<proto::MemberResponse> {
-        let timeout = deadline.saturating_duration_since(Instant::now());
+        let timeout = deadline.saturating_duration_since(env::now());
         let body = codec::encode(&request);
         let reply = self
             .client

@@ -11,8 +11,8 @@ use crate::archive::{Restored, Source, fetch};
 use crate::cancel::Cancel;
 use crate::cluster::directory::DataDirectory;
 use crate::config::Config;
+use crate::env::blocking;
 use crate::error::{Error, Result};
-use crate::host::blocking;
 
 /// Fills `directory` with what is to be restored, if anything is, unless it has a database. Nothing is at work in it any
 /// more when this returns.

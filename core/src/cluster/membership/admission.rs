@@ -11,6 +11,7 @@ use crate::cluster::ClusterCore;
 use crate::config::Role;
 use crate::consensus::member::{directory_from_proto, directory_to_proto};
 use crate::consensus::{CurrentMembership, MemberChange, MemberEntry, MemberInfo};
+use crate::env::Mistake;
 use crate::error::{Error, ErrorKind, Result};
 use crate::proto;
 use crate::transport::Local;
@@ -102,6 +103,7 @@ impl ClusterCore {
             let may_go = |member: &MemberEntry| {
                 let directory = directory(member);
                 request.replaces.as_ref() == Some(&directory) && directory != request.directory
+                    || Mistake::LatePrepare.is_made()
             };
             if listed.as_ref().is_some_and(|member| directory(member) != request.directory) {
                 self.refuse_if_elsewhere(request, &seen).await?;

@@ -2,13 +2,14 @@
 //! then on none of them can go back to an older one.
 
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use tracing::Instrument;
 
 use crate::cluster::ClusterCore;
 use crate::consensus::{CurrentMembership, MemberEntry};
+use crate::env;
 use crate::error::{Error, ErrorKind, Result};
 use crate::sqlite::FIRST_LEVEL;
 
@@ -109,15 +110,15 @@ pub(in crate::cluster) fn start(core: &Arc<ClusterCore>) {
             let mut news = core.consensus.watch_leader();
             if !core.leads() {
                 drop(core);
-                news.changed(Instant::now() + REST).await;
+                news.changed(env::now() + REST).await;
                 continue;
             }
             if let Err(e) = core.raise_level().await {
                 tracing::debug!(error = %e, "the apply level is left as it is for now");
             }
             drop(core);
-            tokio::time::sleep(LOOK).await;
+            env::sleep(LOOK).await;
         }
     };
-    tokio::spawn(task.in_current_span());
+    env::spawn(task.in_current_span());
 }

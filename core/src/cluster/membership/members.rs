@@ -6,6 +6,7 @@ use crate::cluster::ClusterCore;
 use crate::cluster::entry::join::Wanted;
 use crate::config::{Config, Consistency};
 use crate::consensus::{MemberEntry, codec};
+use crate::env;
 use crate::error::{Error, ErrorKind, Result};
 use crate::proto::{self, Method};
 use crate::status::Member;
@@ -80,11 +81,10 @@ impl ClusterCore {
 
     /// The shared barrier of linearizable reads, tried again while there is time.
     pub(crate) async fn shared_read_index(&self, deadline: Instant) -> Result<u64> {
-        let at = tokio::time::Instant::from_std(deadline);
         loop {
-            match tokio::time::timeout_at(at, self.barrier.index()).await {
+            match env::timeout_at(deadline, self.barrier.index()).await {
                 Ok(Ok(index)) => return Ok(index),
-                Ok(Err(e)) if Instant::now() >= deadline => return Err(e),
+                Ok(Err(e)) if env::now() >= deadline => return Err(e),
                 Ok(Err(e)) => match e.kind() {
                     ErrorKind::Unavailable | ErrorKind::Timeout
                         if self.stopped().is_none() && self.removed().is_none() => {}

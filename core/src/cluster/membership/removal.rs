@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use crate::cluster::ClusterCore;
+use crate::env;
 use crate::error::{Error, ErrorKind};
 use crate::proto;
 use crate::sync::Mutex;
@@ -56,7 +57,7 @@ impl ClusterCore {
             if self.removed().is_some() {
                 return;
             }
-            tokio::time::sleep(ASK).await;
+            env::sleep(ASK).await;
         }
     }
 
@@ -70,13 +71,13 @@ impl ClusterCore {
 /// Starts the task of one node; it ends with it.
 pub(in crate::cluster) fn start(core: &Arc<ClusterCore>) {
     let weak: Weak<ClusterCore> = Arc::downgrade(core);
-    tokio::spawn(async move {
+    env::spawn(async move {
         while let Some(core) = weak.upgrade().filter(|core| core.stopped().is_none()) {
             if core.consensus.leader().is_none() && core.removed().is_none() {
                 core.ask_for_membership().await;
             }
             drop(core);
-            tokio::time::sleep(LOOK).await;
+            env::sleep(LOOK).await;
         }
     });
 }

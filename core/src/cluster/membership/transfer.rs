@@ -7,6 +7,7 @@ use crate::cluster::ClusterCore;
 use crate::cluster::routing::leader::remaining_ms;
 use crate::config::Role;
 use crate::consensus::codec;
+use crate::env;
 use crate::error::{Error, ErrorKind, Result};
 use crate::proto::{self, Method};
 
@@ -34,9 +35,9 @@ impl ClusterCore {
             let why = match self.consensus.leader() {
                 Some(leader) if leader == node_id => return Ok(()),
                 Some(leader) if now > term => format!("{leader} leads now"),
-                _ if Instant::now() >= deadline => "nobody has in time".to_owned(),
+                _ if env::now() >= deadline => "nobody has in time".to_owned(),
                 _ => {
-                    watch.changed(deadline.min(Instant::now() + LOOK)).await;
+                    watch.changed(deadline.min(env::now() + LOOK)).await;
                     if let Some(e) = self.stopped() {
                         return Err(e);
                     }

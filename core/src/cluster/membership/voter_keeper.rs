@@ -9,6 +9,7 @@ use super::voter_choice::{Candidate, Choice, choose};
 use crate::cluster::ClusterCore;
 use crate::config::Role;
 use crate::consensus::{CurrentMembership, LEADER_FORGOTTEN, MemberChange, MemberInfo};
+use crate::env;
 use crate::error::Result;
 use crate::voter_policy::VoterPolicy;
 
@@ -25,7 +26,7 @@ struct Watch(HashMap<String, (bool, Instant)>);
 
 impl Watch {
     fn see(&mut self, node_id: &str, answers: bool) -> Duration {
-        let now = Instant::now();
+        let now = env::now();
         let seen = self.0.entry(node_id.to_owned()).or_insert((answers, now));
         if seen.0 != answers {
             *seen = (answers, now);
@@ -100,7 +101,7 @@ fn changes(seen: &CurrentMembership, choice: &Choice) -> Vec<MemberChange> {
 /// Starts the task of one node; it ends with it.
 pub(in crate::cluster) fn start(core: &Arc<ClusterCore>) {
     let weak: Weak<ClusterCore> = Arc::downgrade(core);
-    tokio::spawn(async move {
+    env::spawn(async move {
         let mut watch = Watch::default();
         while let Some(core) = weak.upgrade().filter(|core| core.stopped().is_none()) {
             // Before it is looked: nothing may change in between.
@@ -108,14 +109,14 @@ pub(in crate::cluster) fn start(core: &Arc<ClusterCore>) {
             let Some(policy) = core.consensus.voter_policy().filter(|_| core.leads()) else {
                 watch.0.clear();
                 drop(core);
-                news.changed(Instant::now() + REST).await;
+                news.changed(env::now() + REST).await;
                 continue;
             };
             if let Err(e) = core.keep_voters_once(&policy, &mut watch).await {
                 tracing::debug!(error = %e, "the voters are left as they are for now");
             }
             drop(core);
-            tokio::time::sleep(LOOK).await;
+            env::sleep(LOOK).await;
         }
     });
 }

@@ -11,6 +11,7 @@ use super::router::{deadline, replaced, too_late};
 use super::writes::check_size;
 use crate::cluster::ClusterCore;
 use crate::consensus::{MAX_COMMANDS, codec, time_on_the_way};
+use crate::env;
 use crate::error::{ErrorKind, Result};
 use crate::proto::{self, Method};
 use crate::sqlite::{CommandResult, Key, refuse_early, result_dropped};
@@ -81,7 +82,7 @@ impl ClusterCore {
     ) -> Result<Vec<CommandResult>> {
         // It is sent again after that: no leader shall keep many copies. To the leader, and from there to the others.
         let attempt = MAX_ATTEMPT + time_on_the_way(2 * bytes);
-        let timeout_ms = remaining_ms(deadline.min(Instant::now() + attempt));
+        let timeout_ms = remaining_ms(deadline.min(env::now() + attempt));
         let body = codec::encode(&proto::GroupRequest { commands: commands.clone(), timeout_ms });
         let local = || async {
             let room = self.consensus.room(bytes, 0).await;

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use crate::cluster::ClusterCore;
 use crate::consensus::{codec, stopped_maybe_applied, time_on_the_way};
+use crate::env::{self, Mistake};
 use crate::error::{Effect, Error, ErrorKind, Result};
 use crate::proto::{self, Method};
 use crate::transport::{CallError, Lane};
@@ -127,7 +128,7 @@ impl ClusterCore {
                     last = e;
                 }
             }
-            let now = Instant::now();
+            let now = env::now();
             if now >= deadline {
                 return Err(if unknown { maybe_applied(last.message()) } else { last });
             }
@@ -144,7 +145,7 @@ impl ClusterCore {
         request: &Request,
         decode: &impl Fn(Bytes) -> Result<T>,
     ) -> Attempt<T> {
-        let left = deadline.saturating_duration_since(Instant::now());
+        let left = deadline.saturating_duration_since(env::now());
         let (lane, timeout) = match request.method {
             // To ask again would begin it again: it may take as long as it likes.
             Method::Query => (Lane::Data, left),
@@ -317,7 +318,7 @@ fn no_answer(node: &str) -> Error {
 pub(super) fn maybe_applied(why: &str) -> Error {
     Error::new(
         ErrorKind::Timeout,
-        "TIMEOUT_MAYBE_APPLIED",
+        if Mistake::DenyUnknownEffect.is_made() { "TIMEOUT" } else { "TIMEOUT_MAYBE_APPLIED" },
         format!("the deadline passed, and the write may still be applied: {why}"),
     )
     .with_effect(Effect::Unknown)
@@ -354,6 +355,6 @@ impl Drop for AbandonedRead<'_> {
 
 /// What is left until `deadline`, in milliseconds.
 pub(crate) fn remaining_ms(deadline: Instant) -> u64 {
-    let left = deadline.saturating_duration_since(Instant::now());
+    let left = deadline.saturating_duration_since(env::now());
     u64::try_from(left.as_millis()).unwrap_or(u64::MAX)
 }

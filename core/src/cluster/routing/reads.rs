@@ -11,8 +11,8 @@ use super::leader::{Request, remaining_ms};
 use crate::cancel::Cancel;
 use crate::cluster::ClusterCore;
 use crate::consensus::codec;
+use crate::env::{self, Mistake, blocking};
 use crate::error::{Effect, Error, ErrorKind, Result};
-use crate::host::blocking;
 use crate::proto::{self, Method};
 use crate::sqlite::{Place, Readers};
 use crate::statement::{Rows, Statement};
@@ -29,7 +29,7 @@ impl ClusterCore {
         cancel: &Cancel,
         kept: impl Clone + Send + 'static,
     ) -> Result<(Rows, u64)> {
-        let read = getrandom::u64().unwrap_or_default();
+        let read = env::random::u64().unwrap_or_default();
         let body = codec::encode(&proto::QueryRequest {
             statement: Some(codec::statement_to_proto(statement)),
             timeout_ms: remaining_ms(deadline),
@@ -70,7 +70,7 @@ impl ClusterCore {
         // A task that does nothing but read must let others run.
         tokio::task::coop::consume_budget().await;
         let readers = self.consensus.database().readers();
-        let left = deadline.saturating_duration_since(Instant::now());
+        let left = deadline.saturating_duration_since(env::now());
         if let Some(answer) = readers.read_quickly(&statement, left, cancel) {
             return Ok(answer);
         }
@@ -102,8 +102,8 @@ impl ClusterCore {
                     drop(kept);
                     result
                 });
-                let at = tokio::time::Instant::from_std(deadline + NOTICE);
-                match tokio::time::timeout_at(at, read).await {
+                let at = deadline + NOTICE;
+                match env::timeout_at(at, read).await {
                     Ok(done) => done.unwrap_or_else(|e| Err(Error::closed().with_source(e))),
                     // One of SQLite's instructions takes long: the interrupt reaches it after that.
                     Err(_) => Err(read_too_long()),
@@ -133,7 +133,7 @@ impl ClusterCore {
                 Either::Left((index, early)) => (index?, Either::Left(early)),
                 Either::Right((result, barrier)) => (barrier.await?, Either::Right(ready(result))),
             };
-            if index <= applied {
+            if index <= applied || Mistake::KeepEarlyRead.is_made() {
                 return early.await;
             }
             index

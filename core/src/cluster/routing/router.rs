@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 
 use crate::cluster::ClusterCore;
 use crate::consensus::codec;
+use crate::env;
 use crate::error::{Effect, Error, ErrorKind, Result};
 use crate::proto::{self, Method};
 use crate::sqlite::Hold;
@@ -31,7 +32,7 @@ impl Router {
 }
 
 pub(in crate::cluster) fn deadline(timeout_ms: u64) -> Instant {
-    Instant::now() + Duration::from_millis(timeout_ms).min(MAX_TIMEOUT)
+    env::now() + Duration::from_millis(timeout_ms).min(MAX_TIMEOUT)
 }
 
 impl Handler for Router {
@@ -267,8 +268,7 @@ fn member_response(index: u64) -> Result<Bytes> {
 
 /// Bounds the work for a request whose sender will not wait any longer.
 pub(super) async fn within<T>(timeout_ms: u64, work: impl Future<Output = Result<T>>) -> Result<T> {
-    let at = tokio::time::Instant::from_std(deadline(timeout_ms));
-    tokio::time::timeout_at(at, work).await.unwrap_or_else(|_| Err(too_late()))
+    env::timeout_at(deadline(timeout_ms), work).await.unwrap_or_else(|_| Err(too_late()))
 }
 
 pub(in crate::cluster) fn replaced() -> Error {

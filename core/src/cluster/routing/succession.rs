@@ -6,12 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use tokio::time::error::Elapsed;
-use tokio::time::timeout_at;
-
 use crate::boxed::{Boxed, boxed};
 use crate::cluster::ClusterCore;
 use crate::config::Role;
+use crate::env::{self, Elapsed};
 use crate::error::Error;
 use crate::proto::Method;
 use crate::transport::CallError;
@@ -50,8 +48,8 @@ impl ClusterCore {
     ) -> Option<Result<T, Elapsed>> {
         let mut answer = std::pin::pin!(answer);
         // Most calls are over long before: they need not watch anything.
-        let soon = deadline.min(Instant::now() + LONG);
-        match timeout_at(soon.into(), answer.as_mut()).await {
+        let soon = deadline.min(env::now() + LONG);
+        match env::timeout_at(soon, answer.as_mut()).await {
             Err(_) if soon < deadline => {}
             answer => return Some(answer),
         }
@@ -59,7 +57,7 @@ impl ClusterCore {
         let replaced = self.replaced(leader, address, method);
         tokio::select! {
             biased;
-            answer = timeout_at(deadline.into(), answer) => Some(answer),
+            answer = env::timeout_at(deadline, answer) => Some(answer),
             () = replaced => None,
         }
     }
@@ -71,21 +69,21 @@ impl ClusterCore {
             let mut silent = false;
             while self.consensus.leader().is_none_or(|now| now == leader) {
                 silent = self.consensus.silence().is_none_or(|silence| silence >= SILENT);
-                watch.changed(Instant::now() + SILENT).await;
+                watch.changed(env::now() + SILENT).await;
             }
             if silent && leader != self.node_id() {
                 return;
             }
-            let since = Instant::now();
+            let since = env::now();
             // A read would begin again elsewhere.
-            while method == Method::Query || since.elapsed() < LAST_ANSWER {
+            while method == Method::Query || env::since(since) < LAST_ANSWER {
                 if leader != self.node_id() {
-                    let sign = tokio::time::timeout(SIGN_OF_LIFE, self.ping(address, leader)).await;
+                    let sign = env::timeout(SIGN_OF_LIFE, self.ping(address, leader)).await;
                     if !matches!(sign, Ok(Some(_))) {
                         return;
                     }
                 }
-                tokio::time::sleep(SIGN_OF_LIFE).await;
+                env::sleep(SIGN_OF_LIFE).await;
             }
         })
     }
@@ -112,14 +110,14 @@ impl ClusterCore {
 
     /// Whether nobody listens at `address` any more; then how long it took to learn that.
     async fn has_ended(&self, address: &str) -> Option<Duration> {
-        let began = Instant::now();
-        while began.elapsed() < LOOK && self.stopped().is_none() {
-            let asked = Instant::now();
+        let began = env::now();
+        while env::since(began) < LOOK && self.stopped().is_none() {
+            let asked = env::now();
             match self.client.hello(address, LOOK).await.map_err(CallError::into_error) {
                 Ok(_) => return None,
-                Err(e) if is_refused(&e) => return Some(asked.elapsed()),
+                Err(e) if is_refused(&e) => return Some(env::since(asked)),
                 // It may just be ending.
-                Err(_) => tokio::time::sleep(LOOK_AGAIN).await,
+                Err(_) => env::sleep(LOOK_AGAIN).await,
             }
         }
         None
@@ -140,9 +138,9 @@ impl ClusterCore {
         let Some(place) = voters.iter().position(|id| id == self.node_id()) else { return };
         let turn = TURN.max(round_trip * ROUND_TRIPS);
         let mut wait = FIRST_TURN + turn * place as u32;
-        let began = Instant::now();
-        while began.elapsed() < TURNS.max(turn * voters.len() as u32) {
-            tokio::time::sleep(wait).await;
+        let began = env::now();
+        while env::since(began) < TURNS.max(turn * voters.len() as u32) {
+            env::sleep(wait).await;
             if self.stopped().is_some() {
                 return;
             }

@@ -9,6 +9,7 @@ use super::leader::remaining_ms;
 use super::reads::read_error;
 use crate::cluster::ClusterCore;
 use crate::consensus::{TURN, TurnGuard, codec};
+use crate::env;
 use crate::error::{ErrorKind, Result};
 use crate::proto::{self, Method};
 use crate::sync::Mutex;
@@ -81,7 +82,7 @@ impl Turn {
 
     /// Whether a commit is likely to come before its end.
     pub(crate) fn has_time_left(&self) -> bool {
-        self.given.elapsed() < TURN * 19 / 20
+        env::since(self.given) < TURN * 19 / 20
     }
 
     /// The commit was answered, which has ended it.
@@ -101,11 +102,11 @@ impl ClusterCore {
         patience: Duration,
         deadline: Instant,
     ) -> Result<Option<Turn>> {
-        let now = Instant::now();
+        let now = env::now();
         // The rest is for the transaction.
         let patience = patience.clamp(ON_THE_WAY, PATIENCE);
         let deadline = now + patience.min(deadline.saturating_duration_since(now) / 2);
-        let turn = getrandom::u64().unwrap_or_default().max(1);
+        let turn = env::random::u64().unwrap_or_default().max(1);
         let mut waiting = Turn { core: self.clone(), turn, given: now, index: 0 };
         let request = proto::TurnRequest {
             turn,
@@ -116,7 +117,7 @@ impl ClusterCore {
         let body = codec::encode(&request);
         let given = self.index_from_leader(deadline, Method::TakeTurn, body, local).await;
         match given.map_err(read_error) {
-            Ok(index) => (waiting.index, waiting.given) = (index, Instant::now()),
+            Ok(index) => (waiting.index, waiting.given) = (index, env::now()),
             Err(e) if e.kind() == ErrorKind::Timeout || e.retryable() => return Ok(None),
             Err(e) => return Err(e),
         }
@@ -129,7 +130,7 @@ impl ClusterCore {
         self.turns.begin(&request, guard);
         let turns = self.turns.clone();
         self.runtime.spawn(async move {
-            tokio::time::sleep(TURN).await;
+            env::sleep(TURN).await;
             turns.forget(request.turn);
         });
         Ok(index)

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::consensus::codec;
+use crate::env::{self, Mistake};
 use crate::error::{Error, ErrorKind, Result};
 use crate::proto;
 use crate::sqlite::{Key, Step};
@@ -39,7 +40,7 @@ pub(crate) struct WriteIdentity {
 impl Identities {
     pub(crate) fn new() -> Result<Arc<Identities>> {
         let mut client = [0; 16];
-        getrandom::fill(&mut client).map_err(|e| {
+        env::random::fill(&mut client).map_err(|e| {
             Error::new(
                 ErrorKind::Unavailable,
                 "NO_RANDOMNESS",
@@ -65,7 +66,8 @@ impl Identities {
         let (client, sequence) = (open.client, open.next);
         open.next += 1;
         open.unanswered.insert(sequence);
-        let acked_below = open.unanswered.first().copied().unwrap_or(sequence);
+        let first = open.unanswered.first().filter(|_| !Mistake::AcknowledgeOpenWrites.is_made());
+        let acked_below = first.copied().unwrap_or(sequence);
         drop(open);
         WriteIdentity { identities: self.clone(), client, sequence, acked_below }
     }

@@ -10,8 +10,8 @@ use super::write_identity::WriteIdentity;
 use crate::boxed::{Boxed, boxed};
 use crate::cluster::ClusterCore;
 use crate::consensus::codec;
+use crate::env::{self, blocking};
 use crate::error::{Effect, Error, ErrorKind, Result};
-use crate::host::blocking;
 use crate::proto::{self, Method};
 use crate::sqlite::{Key, Step, refuse_early, too_complex};
 use crate::statement::{ExecuteResult, Statement};
@@ -119,7 +119,7 @@ impl ClusterCore {
             });
             // What goes before it does not count; where its turn does not come, the other side says so.
             _ = begun.await;
-            match tokio::time::timeout(patience, compiled).await {
+            match env::timeout(patience, compiled).await {
                 Ok(Ok(result)) => result,
                 Ok(Err(e)) => Err(Error::closed().with_source(e)),
                 Err(_) => Err(too_complex()),

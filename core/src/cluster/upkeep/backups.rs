@@ -11,6 +11,7 @@ use super::shipper::Shipper;
 use crate::archive::{Archive, Backups};
 use crate::cancel::Cancel;
 use crate::cluster::ClusterCore;
+use crate::env;
 use crate::error::{Error, Result};
 use crate::events::{Event, EventKind};
 use crate::sync::Mutex;
@@ -58,7 +59,7 @@ pub(super) struct Backoff {
 
 impl Backoff {
     pub(super) fn new(work: Work) -> Backoff {
-        Backoff { work, pause: FIRST_PAUSE, until: Instant::now() }
+        Backoff { work, pause: FIRST_PAUSE, until: env::now() }
     }
 
     /// Tells of `error`, unless it came from closing or from another node's leading.
@@ -72,7 +73,7 @@ impl Backoff {
         core.backing.told.lock().errors[self.work as usize] = Some(text.clone());
         let message = format!("a backup has failed, and is tried again in {again} s: {text}");
         core.events.send(Event::new(EventKind::BackupFailed, message).about(core.node_id()));
-        self.until = Instant::now() + self.pause;
+        self.until = env::now() + self.pause;
         let longest = match self.work {
             Work::Log => Duration::from_secs(60),
             // Each try copies the database.
@@ -104,7 +105,7 @@ impl Backing {
         self.tasks.close();
         let is_failing = self.told.lock().errors[Work::Log as usize].is_some();
         let patience = if is_failing { LAST_TRY } else { LAST_WORDS };
-        if tokio::time::timeout(patience, self.tasks.wait()).await.is_err() {
+        if env::timeout(patience, self.tasks.wait()).await.is_err() {
             tracing::warn!("the node closes before its backup is complete");
         }
         self.cancel.close();
@@ -131,12 +132,15 @@ pub(in crate::cluster) fn start(core: &Arc<ClusterCore>, prepared: Option<(Archi
         // The library of the stores panics at some credentials and answers. That must not end backups in silence.
         loop {
             let shipper = Shipper::new(core.clone(), archive.clone(), options.clone());
-            if core.backing.tasks.spawn(shipper.run().in_current_span()).await.is_ok() {
+            if env::spawn_tracked(&core.backing.tasks, shipper.run().in_current_span())
+                .await
+                .is_ok()
+            {
                 return;
             }
             panics.failed(&core, &super::shipper::did_not_end());
             let pause = async {
-                tokio::time::sleep_until(panics.until.into()).await;
+                env::sleep_until(panics.until.into()).await;
                 Ok(())
             };
             if core.backing.closing.unless(pause).await.is_err() {
@@ -144,5 +148,5 @@ pub(in crate::cluster) fn start(core: &Arc<ClusterCore>, prepared: Option<(Archi
             }
         }
     };
-    tasks.spawn(task.in_current_span());
+    env::spawn_tracked(&tasks, task.in_current_span());
 }

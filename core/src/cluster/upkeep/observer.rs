@@ -3,13 +3,14 @@
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tracing::Instrument;
 
 use crate::cancel::Cancel;
 use crate::cluster::ClusterCore;
 use crate::config::Role;
+use crate::env;
 use crate::error::ErrorKind;
 use crate::events::{Event, EventKind, EventStream};
 use crate::status::Halted;
@@ -151,10 +152,10 @@ pub(in crate::cluster) fn start(core: &Arc<ClusterCore>) {
                 return;
             }
             drop(core);
-            watch.changed(Instant::now() + AT_THE_LATEST).await;
+            watch.changed(env::now() + AT_THE_LATEST).await;
         }
     };
-    tokio::spawn(task.in_current_span());
+    env::spawn(task.in_current_span());
 }
 
 #[cfg(test)]

@@ -4,13 +4,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::sync::Notify;
 use tracing::Instrument;
 
 use crate::cluster::ClusterCore;
 use crate::consensus::MemberEntry;
+use crate::env;
 use crate::sync::Mutex;
 
 /// How often the members are asked.
@@ -68,9 +69,9 @@ impl ClusterCore {
     }
 
     async fn ask_peer(&self, member: &MemberEntry) -> Option<Answer> {
-        let (before, begun) = (self.consensus.clock().now_us(), Instant::now());
+        let (before, begun) = (self.consensus.clock().now_us(), env::now());
         let pong = self.ping(&self.consensus.address_of(member), &member.node_id).await?;
-        let round_trip = begun.elapsed();
+        let round_trip = env::since(begun);
         let halfway = before + round_trip.as_micros() as i64 / 2;
         let clock_offset_us = (pong.clock_us != 0).then(|| pong.clock_us.saturating_sub(halfway));
         let version = Some(pong.version).filter(|version| !version.is_empty());
@@ -94,10 +95,10 @@ pub(in crate::cluster) fn start(core: &Arc<ClusterCore>) {
             core.compare_clocks();
             drop(core);
             tokio::select! {
-                () = tokio::time::sleep(INTERVAL) => {}
-                () = ask.notified() => tokio::time::sleep(TOGETHER).await,
+                () = env::sleep(INTERVAL) => {}
+                () = ask.notified() => env::sleep(TOGETHER).await,
             }
         }
     };
-    tokio::spawn(task.in_current_span());
+    env::spawn(task.in_current_span());
 }

@@ -8,6 +8,7 @@ use tracing::Instrument;
 
 use crate::cluster::ClusterCore;
 use crate::consensus::codec;
+use crate::env;
 use crate::proto::{self, Method};
 use crate::sync::Mutex;
 use crate::transport::Lane;
@@ -48,15 +49,14 @@ impl ReplicaCheck {
 
 /// Starts the tasks of one node; they end with it. Every node compares, whoever asked for it.
 pub(in crate::cluster) fn start(core: &Arc<ClusterCore>, interval: Option<Duration>) {
-    tokio::spawn(compare_always(Arc::downgrade(core)).in_current_span());
+    env::spawn(compare_always(Arc::downgrade(core)).in_current_span());
     if let Some(interval) = interval {
-        tokio::spawn(mark_always(Arc::downgrade(core), interval).in_current_span());
+        env::spawn(mark_always(Arc::downgrade(core), interval).in_current_span());
     }
 }
 
 async fn mark_always(core: Weak<ClusterCore>, interval: Duration) {
-    let mut ticks = tokio::time::interval(interval);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut ticks = env::interval(interval);
     loop {
         ticks.tick().await;
         let Some(core) = core.upgrade().filter(|core| core.stopped().is_none()) else { return };
@@ -125,7 +125,7 @@ impl ClusterCore {
             }
             // Members that are away now are compared at a later mark.
             self.consensus.hashes().get(index)?;
-            tokio::time::sleep(PAUSE).await;
+            env::sleep(PAUSE).await;
         }
         None
     }

@@ -8,6 +8,7 @@ use tracing::Instrument;
 
 use crate::cluster::ClusterCore;
 use crate::consensus::{MemberEntry, codec};
+use crate::env;
 use crate::proto::{self, Method};
 use crate::sqlite::Longest;
 use crate::transport::Lane;
@@ -125,8 +126,8 @@ pub(in crate::cluster) fn start(core: &Arc<ClusterCore>, bound: Option<Duration>
             if nothing_waits && handed_over.changed().await.is_err() {
                 return;
             }
-            tokio::time::sleep(LOOK).await;
+            env::sleep(LOOK).await;
         }
     };
-    tokio::spawn(task.in_current_span());
+    env::spawn(task.in_current_span());
 }

@@ -17,9 +17,10 @@ use crate::cancel::Cancel;
 use crate::cluster::ClusterCore;
 use crate::consensus::agreement::random_u64;
 use crate::disk::backup_failed;
+use crate::env::{self, blocking};
 use crate::error::{Error, ErrorKind, Result};
 use crate::events::{Event, EventKind};
-use crate::host::{blocking, files};
+use crate::host::files;
 use crate::sqlite::check_copy;
 
 /// A segment has so many bytes of entries, or one entry.
@@ -91,7 +92,7 @@ impl Shipper {
                 core.consensus.keep_log_from(None);
                 self.logs.succeeded(&core);
                 self.bases.succeeded(&core);
-            } else if is_last || Instant::now() >= self.logs.until {
+            } else if is_last || env::now() >= self.logs.until {
                 let led = core.backing.cancel.unless(self.lead()).await;
                 if let Some(upload) = self.upload.take() {
                     upload.cancel.close();
@@ -113,22 +114,22 @@ impl Shipper {
     async fn lead(&mut self) -> Result<bool> {
         let (core, options) = (self.turn.core.clone(), self.turn.options.clone());
         self.survey().await?;
-        let (surveyed, mut shipped) = (Instant::now(), None::<Instant>);
+        let (surveyed, mut shipped) = (env::now(), None::<Instant>);
         let (mut looked, mut due) = (surveyed, None::<Instant>);
         let pause = if options.is_continuous() { options.continuous } else { LOOK };
         let pause = pause.min(options.interval).min(LOOK);
         while self.turn.lasts() {
             let is_last = core.backing.closing.ended();
-            if self.upload.is_none() && Instant::now() >= self.bases.until && self.is_due().await? {
-                let is_late = due.get_or_insert_with(Instant::now).elapsed() >= SPARED;
+            if self.upload.is_none() && env::now() >= self.bases.until && self.is_due().await? {
+                let is_late = env::since(*due.get_or_insert_with(env::now)) >= SPARED;
                 if is_last || is_late || !core.consensus.database().readers().is_held() {
                     due = None;
                     self.begin_base().await?;
                 }
             }
-            let is_time = shipped.is_none_or(|at| at.elapsed() >= options.continuous);
-            if is_last || (is_time && Instant::now() >= self.logs.until) {
-                shipped = Some(Instant::now());
+            let is_time = shipped.is_none_or(|at| env::since(at) >= options.continuous);
+            if is_last || (is_time && env::now() >= self.logs.until) {
+                shipped = Some(env::now());
                 match self.ship(core.consensus.database().applied_index()).await {
                     Ok(()) => self.logs.succeeded(&core),
                     // What has taken long, and may still go well, is not given up for it.
@@ -144,14 +145,14 @@ impl Shipper {
             if self.upload.as_ref().is_some_and(|upload| upload.task.is_finished()) {
                 self.end_base().await;
             }
-            if self.upload.is_none() && surveyed.elapsed() >= options.interval.max(SURVEYS) {
+            if self.upload.is_none() && env::since(surveyed) >= options.interval.max(SURVEYS) {
                 break;
             }
             // Without its base the log restores nothing.
             if let Some(base) = self.base.as_ref().filter(|_| self.upload.is_none())
-                && looked.elapsed() >= SURVEYS
+                && env::since(looked) >= SURVEYS
             {
-                looked = Instant::now();
+                looked = env::now();
                 if !self.turn.archive.has(base).await {
                     break;
                 }
@@ -162,7 +163,7 @@ impl Shipper {
 
     async fn pause(&self, time: Duration) {
         let sleep = async {
-            tokio::time::sleep(time).await;
+            env::sleep(time).await;
             Ok(())
         };
         _ = self.turn.core.backing.closing.unless(sleep).await;
@@ -277,7 +278,7 @@ impl Shipper {
         };
         let name = self.turn.name(Kind::Base { made }, to);
         let upload = self.turn.clone().upload(name.clone(), copy, cancel.clone());
-        let task = core.backing.tasks.spawn(upload.in_current_span());
+        let task = env::spawn_tracked(&core.backing.tasks, upload.in_current_span());
         self.base = Some(name.clone());
         self.upload = Some(Upload { name, cancel, task });
         Ok(())
@@ -317,7 +318,7 @@ impl Turn {
     /// Makes sure that nobody has led since this turn began, and that all is applied that anybody before has sent.
     async fn confirm(&self) -> Result<()> {
         let consensus = &self.core.consensus;
-        let confirmed = tokio::time::timeout(CONFIRM, async {
+        let confirmed = env::timeout(CONFIRM, async {
             let index = consensus.read_index().await?;
             let applied = consensus.applied().wait_for(|applied| *applied >= index).await.is_ok();
             Ok::<_, Error>(applied && self.lasts())

@@ -7,8 +7,8 @@ use tracing::Instrument;
 
 use crate::cluster::ClusterCore;
 use crate::config::Role;
+use crate::env::{self, blocking};
 use crate::error::ErrorKind;
-use crate::host::blocking;
 use crate::metrics::{Counted, figures, text};
 use crate::sqlite;
 use crate::status::{Member, Status, VERSION};
@@ -168,16 +168,16 @@ impl ClusterCore {
                 {
                     break recorded;
                 }
-                tokio::time::sleep(Duration::from_millis(1)).await;
+                env::sleep(Duration::from_millis(1)).await;
             }
         };
-        let Ok(mut recorded) = tokio::time::timeout(END, free).await else { return };
+        let Ok(mut recorded) = env::timeout(END, free).await else { return };
         if !recorded.is_heard() {
             return;
         }
         let figures = figures(&self.status(), &self.counted());
         let told = blocking::run(move || recorded.end(figures));
-        match tokio::time::timeout(END, told).await {
+        match env::timeout(END, told).await {
             Ok(Ok(())) => {}
             Ok(Err(e)) => tracing::warn!(error = %e, "the recorder of metrics failed"),
             Err(_) => tracing::warn!("the recorder of metrics takes long: closing goes on"),
@@ -201,8 +201,8 @@ pub(in crate::cluster) fn start(core: &Arc<ClusterCore>) {
             if stopped {
                 return;
             }
-            tokio::time::sleep(RECORDS).await;
+            env::sleep(RECORDS).await;
         }
     };
-    tokio::spawn(task.in_current_span());
+    env::spawn(task.in_current_span());
 }

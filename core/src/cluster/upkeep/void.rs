@@ -7,6 +7,7 @@ use crate::cluster::ClusterCore;
 use crate::cluster::routing::leader::remaining_ms;
 use crate::config::Role;
 use crate::consensus::codec;
+use crate::env;
 use crate::error::{Error, ErrorKind, Result};
 use crate::proto::{self, Method};
 
@@ -108,8 +109,7 @@ impl ClusterCore {
             return Err(e);
         }
         let Some(halted) = self.consensus.database().halted() else { return Ok(()) };
-        let at = tokio::time::Instant::from_std(deadline);
-        tokio::time::timeout_at(at, self.consensus.retry_apply()).await.unwrap_or_else(|_| {
+        env::timeout_at(deadline, self.consensus.retry_apply()).await.unwrap_or_else(|_| {
             Err(Error::new(
                 ErrorKind::Timeout,
                 "TIMEOUT",

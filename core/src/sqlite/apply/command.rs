@@ -4,6 +4,7 @@ use std::cell::Cell;
 
 use rusqlite::{Connection, ffi};
 
+use crate::env::Mistake;
 use crate::error::{Error, ErrorKind, Result};
 use crate::sqlite::apply::budget::Budget;
 use crate::sqlite::apply::carried;
@@ -147,7 +148,7 @@ impl Running<'_> {
             }
             let again = close && !afresh;
             let undone = result.is_err() || again;
-            if undone {
+            if undone && !Mistake::KeepHalfBatch.is_made() {
                 compile::roll_back_to(conn, "ROLLBACK TO quorumlite_command")?;
             }
             internal::run(conn, "RELEASE quorumlite_command")?;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use rusqlite::{Connection, ffi};
 
+use crate::env;
 use crate::sqlite::determinism::{context, functions};
 use crate::sqlite::memory;
 
@@ -37,7 +38,7 @@ unsafe extern "C" fn fault(
     if context::is_active() && happening.split(',').any(|k| k == kind) {
         match kind {
             "abort" => std::process::abort(),
-            "sleep" => std::thread::sleep(Duration::from_secs(3)),
+            "sleep" => env::block_for(Duration::from_secs(3)),
             "nomem" => {
                 memory::lack();
                 // SAFETY: `ctx` is the live context of this call.

@@ -26,11 +26,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use crate::env::threads::ProcessorTime;
 use crate::error::{Error, ErrorKind};
 use crate::host::descriptors::open_above;
 use crate::host::folder::{FileId, check_descriptor};
 use crate::host::memory_folder::MemoryFolder;
-use crate::host::threads::ProcessorTime;
 use crate::private;
 use crate::status::Halted;
 

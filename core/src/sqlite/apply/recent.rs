@@ -22,6 +22,7 @@ use foldhash::fast::RandomState;
 use prost::Message;
 use rusqlite::{Connection, OptionalExtension, params};
 
+use crate::env::Mistake;
 use crate::error::{Error, ErrorKind, Result};
 use crate::sqlite::apply::client::{Client, Results};
 use crate::sqlite::apply::command::CommandResult;
@@ -173,6 +174,7 @@ impl Recent {
             undo: Vec::new(),
             looked_up: None,
         };
+        records.retain(|_, _| !Mistake::IdentitiesInMemoryOnly.is_made());
         for (id, records) in records {
             let Some(&(_, first)) = records.first() else { continue };
             let born = since.get(&id).copied().unwrap_or(first);

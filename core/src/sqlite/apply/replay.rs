@@ -7,6 +7,7 @@
 
 use rusqlite::Connection;
 
+use crate::env::Mistake;
 use crate::error::{Error, ErrorKind, Result};
 use crate::sqlite::apply::carried::carried;
 use crate::sqlite::apply::command::{CommandResult, Running, transaction_lost};
@@ -20,10 +21,6 @@ use crate::sqlite::error::Failure;
 use crate::sqlite::internal;
 use crate::sqlite::overlay::trial::{RELEASE_SAVEPOINT, RETURN_TO_SAVEPOINT, SAVEPOINT};
 use crate::statement::{ExecuteResult, Statement};
-
-/// Compares nothing, in this process: a test must notice that.
-#[cfg(test)]
-pub(crate) static BLIND: std::sync::atomic::AtomicBool = std::sync::atomic::AtomicBool::new(false);
 
 /// Runs one statement of a transaction, on trial and when it is applied. Virtual tables write what they hold back:
 /// otherwise that would count as what a later statement did, or fail at a savepoint.
@@ -107,10 +104,7 @@ impl Running<'_> {
                 return Ok(Err(error.clone()));
             }
             let difference = step.seen.difference(statement, &now);
-            #[cfg(test)]
-            let difference =
-                difference.filter(|_| !BLIND.load(std::sync::atomic::Ordering::Relaxed));
-            if let Some(difference) = difference {
+            if let Some(difference) = difference.filter(|_| !Mistake::SkipDigest.is_made()) {
                 return Ok(Err(conflict(number, step, difference)));
             }
             if let (Ok(now), Some(result)) = (now, results.last_mut()) {

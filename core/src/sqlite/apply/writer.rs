@@ -7,6 +7,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rusqlite::{Connection, ffi};
 
+use crate::env::Mistake;
+use crate::env::simulation::simulator;
 use crate::error::{Error, ErrorKind, Result};
 use crate::sqlite::apply::brake::RolledBack;
 use crate::sqlite::apply::carried::{Carried, carried};
@@ -405,6 +407,9 @@ impl Writer {
                         let verdict = voided.as_ref().or_else(|| doomed.get(&(i, slot)));
                         let now = levels::time_at(applied.level(), applied.timestamp_us);
                         self.mark.command(Some(at.index));
+                        if let Some(simulator) = simulator() {
+                            simulator.apply();
+                        }
                         let outcome = self.command((at.index, slot), now, command, verdict)?;
                         self.mark.command(None);
                         match outcome {
@@ -518,6 +523,7 @@ impl Writer {
         };
         match self.recent.known(&identity) {
             Known::New => {}
+            _ if Mistake::DropIdentities.is_made() => {}
             Known::Kept(place) => {
                 return Ok(Outcome::Done(self.recent.result(conn, place)?));
             }
@@ -600,7 +606,9 @@ impl Writer {
             }
             self.recent.record(index, &identity, result, !command.steps.is_empty());
             // What failed has no effect, and leaves its key free.
-            if let (Some(key), Ok(_)) = (&command.key, result) {
+            if let (Some(key), Ok(_)) = (&command.key, result)
+                && !Mistake::ForgetKeys.is_made()
+            {
                 key.keep(conn, room, (index, timestamp_us), result)?;
             }
         }

@@ -2,10 +2,11 @@
 //! `uuid()` and `uuid7()`. Here is also where all the others are put on a connection.
 
 use std::ffi::{CStr, c_char, c_int, c_void};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use rusqlite::{Connection, ffi};
 
+use crate::env;
 use crate::sqlite::determinism::{
     context, django, json_patch, math, regexp, strings, texts, variance,
 };
@@ -126,7 +127,7 @@ impl Arguments<'_> {
 
 /// Fills from the command's generator, or from the system where no command is being applied.
 fn fill(bytes: &mut [u8]) -> bool {
-    context::fill_random(bytes) || getrandom::fill(bytes).is_ok()
+    context::fill_random(bytes) || env::random::fill(bytes).is_ok()
 }
 
 /// `random()`: as SQLite's own, never the one integer that `abs()` cannot take.
@@ -232,7 +233,7 @@ unsafe extern "C" fn uuid7(
             bytes[7] = count as u8;
             u64::try_from(timestamp_us / 1000).unwrap_or(0).saturating_add(ordinal / 4096)
         }
-        None => SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as u64),
+        None => env::wall_clock().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis() as u64),
     };
     bytes[..6].copy_from_slice(&milliseconds.to_be_bytes()[2..]);
     // SAFETY: `ctx` is the live context of this call.

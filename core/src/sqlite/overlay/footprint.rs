@@ -9,6 +9,7 @@ use rusqlite::Connection;
 
 use crate::callbacks::Callbacks;
 use crate::cancel::Cancel;
+use crate::env::Mistake;
 use crate::error::Result;
 use crate::sqlite::apply::carried::{Carried, carried};
 use crate::sqlite::apply::compile::reload_schema;
@@ -17,11 +18,6 @@ use crate::sqlite::program::Program;
 use crate::sqlite::read::calling::{Calling, Purpose};
 use crate::sqlite::{error, internal};
 use crate::statement::Statement;
-
-/// Finds no table written, in this process: a test must notice that.
-#[cfg(test)]
-pub(crate) static CARELESS: std::sync::atomic::AtomicBool =
-    std::sync::atomic::AtomicBool::new(false);
 
 /// See the module's documentation.
 pub(crate) struct Footprint {
@@ -77,9 +73,7 @@ impl Footprint {
         let Some(mut written) = database.shared.written.lock().since(self.index) else {
             return Ok(None);
         };
-        written.retain(|sql| !self.harmless.contains(sql));
-        #[cfg(test)]
-        written.retain(|_| !CARELESS.load(std::sync::atomic::Ordering::Relaxed));
+        written.retain(|sql| !self.harmless.contains(sql) && !Mistake::SkipFootprint.is_made());
         // Had the schema changed up to `applied`, one of the texts would say so. Where it has since, the answer is of no
         // use to anybody: it is for a commit that comes right after `applied`.
         let look = |conn: &Connection| {

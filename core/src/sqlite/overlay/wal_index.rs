@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use rusqlite::{Connection, ffi};
 
+use crate::env;
 use crate::error::Result;
 use crate::sqlite::error::code_name;
 use crate::sqlite::internal::node_error;
@@ -174,7 +175,7 @@ fn read_header(
         }
         match attempt < ATTEMPTS {
             true => std::hint::spin_loop(),
-            false => std::thread::sleep(BREAK),
+            false => env::block_for(BREAK),
         }
     }
     Err(node_error(

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use crate::env;
 use crate::sqlite::read::pool::{Registered, Shared};
 use crate::sqlite::read::readers::Readers;
 
@@ -27,7 +28,7 @@ impl Readers {
     /// still runs, and reads go on as if nothing had been.
     pub(crate) fn gate_within(&self, wait: Duration, interrupt: bool) -> Option<ReaderGate> {
         let mut pool = self.0.pool.lock();
-        let now = Instant::now();
+        let now = env::now();
         if !interrupt && pool.streams.iter().any(|held| is_long(held, now)) {
             // A stream ends when its consumer likes: nobody need wait to see that it does not.
             return None;
@@ -56,7 +57,7 @@ impl Readers {
 
     /// Whether a transaction or a stream is open that a gate would have to end.
     pub(crate) fn is_held(&self) -> bool {
-        let now = Instant::now();
+        let now = env::now();
         self.0.pool.lock().streams.iter().any(|held| is_long(held, now))
     }
 

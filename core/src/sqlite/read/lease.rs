@@ -8,6 +8,7 @@ use std::time::Instant;
 use rusqlite::InterruptHandle;
 
 use crate::cancel::{Cancel, Listening};
+use crate::env;
 use crate::error::Error;
 use crate::sqlite::apply::settings::Switches;
 use crate::sqlite::determinism::analyze;
@@ -166,7 +167,7 @@ impl Lease<'_> {
 
     /// Why the read was interrupted, where it was not a gate.
     pub(super) fn why(&self) -> Option<Error> {
-        self.cancel.why().or_else(|| (Instant::now() >= self.deadline.get()).then(timeout))
+        self.cancel.why().or_else(|| (env::now() >= self.deadline.get()).then(timeout))
     }
 
     /// Sets another deadline.

@@ -9,6 +9,7 @@ use rusqlite::{Connection, InterruptHandle};
 
 use crate::cancel::Cancel;
 use crate::disk::too_many_files;
+use crate::env;
 use crate::error::{Error, ErrorKind};
 use crate::host::descriptors;
 use crate::host::memory_folder::MemoryFolder;
@@ -167,13 +168,13 @@ impl Shared {
         deadline: Instant,
         cancel: &Cancel,
     ) -> crate::Result<()> {
-        on.wait_until(pool, deadline.min(Instant::now() + WAIT_SLICE));
+        on.wait_until(pool, deadline.min(env::now() + WAIT_SLICE));
         if cancel.asks() {
             pool.unlocked(|| cancel.ask());
         }
         match cancel.why() {
             Some(error) => Err(error),
-            None if Instant::now() >= deadline => Err(timeout()),
+            None if env::now() >= deadline => Err(timeout()),
             None => Ok(()),
         }
     }
@@ -185,7 +186,7 @@ impl Shared {
 
     /// As [`Shared::add_stream`], for a transaction, which is likely to be short.
     pub(super) fn add_snapshot(&self, wake: Arc<dyn Fn() + Send + Sync>, used: LastUsed) -> u64 {
-        self.register(wake, Some((Instant::now() + SHORT, used)))
+        self.register(wake, Some((env::now() + SHORT, used)))
     }
 
     fn register(
@@ -205,7 +206,7 @@ impl Shared {
     pub(super) fn oldest_snapshot_gives_way(&self, idle: Duration) {
         let pool = self.pool.lock();
         let count = pool.streams.len();
-        let lies_idle = |used: &LastUsed| used.lock().is_some_and(|used| used.elapsed() >= idle);
+        let lies_idle = |used: &LastUsed| used.lock().is_some_and(|used| env::since(used) >= idle);
         let held = pool.streams.iter().filter(|held| held.used.as_ref().is_some_and(lies_idle));
         let oldest_first: Vec<_> = held.map(|held| held.wake.clone()).collect();
         drop(pool);
@@ -242,7 +243,7 @@ impl Pool {
 
     /// How many connections there may be.
     fn most(&self) -> usize {
-        self.shortage.filter(|s| s.since.elapsed() < SHORTAGE).map_or(usize::MAX, |s| s.most)
+        self.shortage.filter(|s| env::since(s.since) < SHORTAGE).map_or(usize::MAX, |s| s.most)
     }
 }
 
@@ -297,7 +298,7 @@ impl<'a> Turn<'a> {
                     return Err(error);
                 }
                 let most = pool.leased.saturating_sub(SPARE).max(1).min(pool.most());
-                pool.shortage = Some(Shortage { most, since: Instant::now() });
+                pool.shortage = Some(Shortage { most, since: env::now() });
                 lacking = Some(error);
                 if !pool.idle.is_empty() || pool.leased == 0 {
                     continue;

@@ -10,6 +10,8 @@ use std::time::Instant;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use crate::env;
+
 /// Hands out places, of which there are only so many.
 #[derive(Clone)]
 pub(crate) struct Queue {
@@ -43,8 +45,7 @@ impl Queue {
         }
         self.waiting.fetch_add(1, Ordering::Relaxed);
         let _waiting = Waiting(&self.waiting);
-        let at = tokio::time::Instant::from_std(deadline);
-        let permit = tokio::time::timeout_at(at, self.places.clone().acquire_owned()).await;
+        let permit = env::timeout_at(deadline, self.places.clone().acquire_owned()).await;
         Some(Place { _permit: permit.ok()?.ok()? })
     }
 
@@ -107,7 +108,7 @@ pub(super) fn park_until<T>(
             std::thread::park();
             continue;
         };
-        let left = deadline.saturating_duration_since(Instant::now());
+        let left = deadline.saturating_duration_since(env::now());
         if left.is_zero() {
             return Err(Unparked::Late);
         }

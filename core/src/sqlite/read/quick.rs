@@ -3,11 +3,12 @@
 
 use std::hash::BuildHasher;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use foldhash::fast::RandomState;
 
 use crate::cancel::Cancel;
+use crate::env;
 use crate::host::floats::StandardFloats;
 use crate::sqlite::apply::budget::Budget;
 use crate::sqlite::apply::execute;
@@ -58,13 +59,13 @@ impl Readers {
         if known.load(Ordering::Relaxed) != hash || statement.size() > SMALL || timeout < PATIENCE {
             return None;
         }
-        let until = Instant::now() + PATIENCE;
+        let until = env::now() + PATIENCE;
         let _place = self.0.reads.try_place()?;
         let lease = self.try_lease(|_| true, until, cancel)?;
         let _bounds = (StandardFloats::new(), Budget::begin(STEPS, true));
         let applied = self.0.applied.load(Ordering::Acquire);
         let rows = execute::read(&lease.reader.conn, statement);
-        if rows.is_err() || Instant::now() > until {
+        if rows.is_err() || env::now() > until {
             known.store(0, Ordering::Relaxed);
         }
         if !matches!(&rows, Err(Failure::Node(e)) if e.code() != "SQLITE_INTERRUPT") {

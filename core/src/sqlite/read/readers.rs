@@ -10,6 +10,7 @@ use rusqlite::Connection;
 
 use crate::callbacks::Callbacks;
 use crate::cancel::Cancel;
+use crate::env;
 use crate::error::{Error, ErrorKind};
 use crate::host::fork;
 use crate::sqlite::apply::execute;
@@ -151,7 +152,7 @@ impl Readers {
 
     /// Waits for the place of the one content hash; an hour is for ever.
     pub(crate) async fn hash_place(&self) -> Option<Place> {
-        self.0.hashes.place(Instant::now() + Duration::from_secs(3600)).await
+        self.0.hashes.place(env::now() + Duration::from_secs(3600)).await
     }
 
     /// Runs one statement that reads. The log index that comes with the rows is one that the read
@@ -168,10 +169,10 @@ impl Readers {
         cancel: &Cancel,
         place: Place,
     ) -> crate::Result<(Rows, u64)> {
-        let begun = Instant::now();
+        let begun = env::now();
         let answer =
             self.read_by(|conn| execute::read(conn, statement), deadline, cancel, place)?;
-        self.0.quick.took(statement, begun.elapsed());
+        self.0.quick.took(statement, env::since(begun));
         Ok(answer)
     }
 

@@ -4,6 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
 
 use crate::cancel::Cancel;
+use crate::env;
 use crate::sqlite::read::calling::Calling;
 
 /// Virtual machine instructions between two looks: few, since one of them may take long.
@@ -43,7 +44,7 @@ enum Look {
 
 impl Running {
     pub(in crate::sqlite) fn begin(deadline: Instant, cancel: &Cancel) -> Running {
-        let ask = cancel.asks().then(|| Instant::now() + ASK);
+        let ask = cancel.asks().then(|| env::now() + ASK);
         let read = Read { deadline, cancel: cancel.clone(), ask };
         Running { before: RUNNING.replace(Some(read)), before_was_cut_short: CUT_SHORT.take() }
     }
@@ -64,7 +65,7 @@ impl Running {
 
     /// As [`Running::must_end`], without asking anybody.
     pub(crate) fn has_ended() -> bool {
-        let has_ended = |read: &Read| Instant::now() >= read.deadline || read.cancel.ended();
+        let has_ended = |read: &Read| env::now() >= read.deadline || read.cancel.ended();
         RUNNING.with_borrow(|read| read.as_ref().is_some_and(has_ended))
     }
 
@@ -112,7 +113,7 @@ impl Drop for Running {
 
 impl Read {
     fn look(&mut self) -> Look {
-        let now = Instant::now();
+        let now = env::now();
         if now >= self.deadline || self.cancel.ended() {
             return Look::End;
         }

@@ -12,6 +12,7 @@ use rusqlite::Connection;
 
 use crate::callbacks::Callbacks;
 use crate::cancel::{Cancel, Listening};
+use crate::env;
 use crate::error::{Error, ErrorKind, Result};
 use crate::sqlite::apply::execute;
 use crate::sqlite::apply::keys::Key;
@@ -92,7 +93,7 @@ impl Readers {
     pub(crate) async fn snapshot_place(&self, deadline: Instant) -> Result<Place> {
         let mut place = pin!(self.0.snapshots.place(deadline));
         let place = loop {
-            match tokio::time::timeout(IDLE, &mut place).await {
+            match env::timeout(IDLE, &mut place).await {
                 Ok(place) => break place,
                 Err(_) => self.0.oldest_snapshot_gives_way(IDLE),
             }
@@ -152,7 +153,7 @@ impl Readers {
         let cancel = Cancel::child([cancel, &self.0.closing]);
         // Loaded before the state is taken, which is at least as new.
         let index = self.0.applied.load(Ordering::Acquire);
-        let used = LastUsed::new(Mutex::new(Some(Instant::now())));
+        let used = LastUsed::new(Mutex::new(Some(env::now())));
         Arc::new_cyclic(|held: &Weak<Held>| {
             let held = held.clone();
             let wake: Arc<dyn Fn() + Send + Sync> = Arc::new(move || {
@@ -410,7 +411,7 @@ impl Drop for Guest {
         guests.count -= 1;
         let mut lent = None;
         if guests.count == 0 {
-            *self.0.used.lock() = Some(Instant::now());
+            *self.0.used.lock() = Some(env::now());
             lent = guests.lent.take();
         }
         drop(guests);
@@ -454,7 +455,7 @@ impl Held {
         let result = work(reader);
         drop(running);
         if self.guests.lock().count == 0 {
-            *self.used.lock() = Some(Instant::now());
+            *self.used.lock() = Some(env::now());
         }
         let error = match result {
             Ok(value) => {
@@ -464,7 +465,7 @@ impl Held {
             }
             Err(Failure::Statement(error)) => error,
             Err(Failure::Node(error)) if error.code() == "SQLITE_INTERRUPT" => {
-                let late = || (Instant::now() >= deadline).then(late);
+                let late = || (env::now() >= deadline).then(late);
                 cancel.why().or_else(late).unwrap_or_else(given_way)
             }
             Err(Failure::Node(error)) => error,

@@ -11,8 +11,8 @@ use rusqlite::Connection;
 use tokio::sync::mpsc;
 
 use crate::cancel::{Cancel, CancelOnDrop};
+use crate::env::{self, threads};
 use crate::error::{Error, ErrorKind, Result};
-use crate::host::threads;
 use crate::sqlite::apply::execute;
 use crate::sqlite::error::Failure;
 use crate::sqlite::read::pool::timeout;
@@ -226,13 +226,13 @@ struct Gathered {
 
 impl Gathered {
     fn new() -> Self {
-        Gathered { rows: Vec::new(), bytes: 0, since: Instant::now() }
+        Gathered { rows: Vec::new(), bytes: 0, since: env::now() }
     }
 
     fn is_full(&self) -> bool {
         self.rows.len() >= BATCH_ROWS
             || self.bytes >= BATCH_BYTES
-            || self.since.elapsed() >= BATCH_TIME
+            || env::since(self.since) >= BATCH_TIME
     }
 }
 
@@ -288,7 +288,7 @@ impl Producer {
                     None => interrupted_once = true,
                 },
             }
-            deadline = deadline.max(Instant::now() + self.pace.batch);
+            deadline = deadline.max(env::now() + self.pace.batch);
         }
     }
 
@@ -305,7 +305,7 @@ impl Producer {
         drop(running);
         result.map_err(|failure| match failure.into_error() {
             error if error.code() == "SQLITE_INTERRUPT" => {
-                let late = || (Instant::now() >= deadline.get()).then(timeout);
+                let late = || (env::now() >= deadline.get()).then(timeout);
                 self.cancel.why().or_else(late).unwrap_or_else(interrupted)
             }
             error => error,
@@ -344,9 +344,9 @@ impl Producer {
 
     /// Waits until the consumer has taken the batch before this one.
     fn hand_over(&self, until: &dyn Fn(Instant), batch: Batch) -> Result<(), Failure> {
-        until(Instant::now() + NO_DEADLINE);
+        until(env::now() + NO_DEADLINE);
         let must_end = || self.readers.0.interrupt.load(Ordering::Relaxed) || self.cancel.ended();
-        let patience = Instant::now().checked_add(self.pace.idle);
+        let patience = env::now().checked_add(self.pace.idle);
         let permit = match park_until(self.batches.reserve(), patience, must_end) {
             Ok(Ok(permit)) => permit,
             Ok(Err(_)) => return Err(Failure::Statement(Error::closed())),
@@ -357,7 +357,7 @@ impl Producer {
             }
         };
         permit.send(batch);
-        until(Instant::now() + self.pace.batch);
+        until(env::now() + self.pace.batch);
         Ok(())
     }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use rusqlite::{Connection, ffi};
 
+use crate::env::Mistake;
 use crate::error::{Error, Result};
 use crate::sqlite::apply::meta::Applied;
 use crate::sqlite::connection;
@@ -196,7 +197,9 @@ impl Database {
         // checkpoint takes it from there meanwhile.
         let applied = self.applied();
         let conn = checkpointer.connection()?;
-        sync(conn, ffi::SQLITE_FCNTL_JOURNAL_POINTER).map_err(|e| fail(&self.shared, e))?;
+        if !Mistake::PurgeWithoutBarrier.is_made() {
+            sync(conn, ffi::SQLITE_FCNTL_JOURNAL_POINTER).map_err(|e| fail(&self.shared, e))?;
+        }
         self.shared.publish_synced(applied.position)?;
         Ok(applied)
     }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::host::blocking;
+use crate::env::{self, blocking};
 use crate::sqlite::database::Database;
 
 /// How often sizes are looked at while something is applied, and until nothing is left to do...
@@ -48,9 +48,9 @@ impl CheckpointPolicy {
     /// Whether nothing was written for a while.
     fn at_rest(&mut self, applied: u64) -> bool {
         match self.applied {
-            Some((same, since)) if same == applied => since.elapsed() >= INTERVAL,
+            Some((same, since)) if same == applied => env::since(since) >= INTERVAL,
             _ => {
-                self.applied = Some((applied, Instant::now()));
+                self.applied = Some((applied, env::now()));
                 false
             }
         }
@@ -59,7 +59,7 @@ impl CheckpointPolicy {
     /// Notes that the log is filled up to `wal` now, and says how long it takes to grow by one
     /// checkpoint's worth, if it goes on as it does.
     fn pace(&mut self, wal: u64) -> Duration {
-        let now = Instant::now();
+        let now = env::now();
         let Some((seen, at)) = self.seen.replace((wal, now)) else { return INTERVAL };
         // Less than before: it is filled from its beginning again.
         let grown = wal.checked_sub(seen).unwrap_or(wal);
@@ -79,7 +79,7 @@ impl CheckpointPolicy {
     pub(crate) async fn checkpoint(&mut self, database: &Database) -> Duration {
         let quiet = self.at_rest(database.applied_index());
         self.nothing_left = false;
-        let at_rest = quiet && self.prevented.is_none_or(|at| at.elapsed() >= TRUNCATE_AGAIN);
+        let at_rest = quiet && self.prevented.is_none_or(|at| env::since(at) >= TRUNCATE_AGAIN);
         let file = database.wal_bytes();
         let wal = if file < PASSIVE_BYTES {
             file
@@ -113,7 +113,7 @@ impl CheckpointPolicy {
             }
         });
         match done.await {
-            Ok(Ok(done)) => self.prevented = (!done).then(Instant::now),
+            Ok(Ok(done)) => self.prevented = (!done).then(env::now),
             Ok(Err(e)) => tracing::warn!(error = %e, "a checkpoint failed"),
             Err(e) => tracing::error!(error = %e, "a checkpoint panicked"),
         }

@@ -8,12 +8,13 @@ use std::path::{Path, PathBuf};
 use std::ptr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags, ffi};
 
 use crate::cancel::Cancel;
+use crate::env;
 use crate::error::{Error, ErrorKind, Result};
 use crate::host::files::{self, File};
 use crate::host::memory_folder::MemoryFolder;
@@ -89,11 +90,11 @@ impl Database {
     /// # Errors
     /// Also what `cancel` says.
     pub(in crate::sqlite) fn image_sparing(&self, cancel: &Cancel) -> Result<Image> {
-        let until = Instant::now() + SPARED;
+        let until = env::now() + SPARED;
         for _ in 0..ATTEMPTS / 2 {
-            while self.readers().is_held() && Instant::now() < until {
+            while self.readers().is_held() && env::now() < until {
                 cancel.why().map_or(Ok(()), Err)?;
-                std::thread::sleep(PATIENCE / 10);
+                env::block_for(PATIENCE / 10);
             }
             if let Some(image) = self.try_image(HELD_UP, false)? {
                 return Ok(image);

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use rusqlite::Connection;
 
+use crate::env;
 use crate::error::{ErrorKind, Result};
 use crate::sqlite::storage::stand_ins::with_stand_ins;
 use crate::sqlite::{connection, internal};
@@ -49,14 +50,14 @@ impl KnownSound {
     /// # Errors
     /// As [`problems`].
     pub(in crate::sqlite) fn despite(&mut self, conn: &Connection, sql: &str) -> Result<bool> {
-        if self.0.as_ref().is_some_and(|(known, at)| known == sql && at.elapsed() < SOUND) {
+        if self.0.as_ref().is_some_and(|(known, at)| known == sql && env::since(*at) < SOUND) {
             return Ok(true);
         }
         // Not on this connection, which would look into full-text indexes too: one of these may lag behind its texts on
         // every node.
         let path = conn.path().unwrap_or_default();
         let is_sound = problems(&connection::open_checker(Path::new(path))?)?.is_empty();
-        self.0 = is_sound.then(|| (sql.to_owned(), Instant::now()));
+        self.0 = is_sound.then(|| (sql.to_owned(), env::now()));
         Ok(is_sound)
     }
 }

@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use tokio::runtime::Builder;
 
-use super::descriptors;
-use super::folder::FileId;
-use super::fork::{Own, Whole};
 use super::threads::{self, SignalsBlocked};
 use crate::disk::{Cause, too_many_files};
 use crate::error::Result;
+use crate::host::descriptors;
+use crate::host::folder::FileId;
+use crate::host::fork::{Own, Whole};
 use crate::sync::{Condvar, Mutex};
 
 /// Threads for work that blocks that are there from the beginning and for ever, so that nothing waits for

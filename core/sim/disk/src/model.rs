@@ -15,15 +15,23 @@ pub type FileId = usize;
 /// One thing that was done to the disk. Paths are relative to the root that is watched.
 #[derive(Debug, Clone)]
 pub enum Op {
+    /// A new file.
     Create(PathBuf, FileId),
+    /// A new folder.
     MakeDir(PathBuf),
+    /// Bytes at an offset.
     Write(FileId, u64, Arc<[u8]>),
+    /// A file is cut or lengthened.
     SetLen(FileId, u64),
+    /// A file is made durable.
     Sync(FileId),
     /// A sync that failed: what it should have made durable counts as clean all the same.
     FailedSync(FileId),
+    /// From, to.
     Rename(PathBuf, PathBuf),
+    /// A name goes.
     Remove(PathBuf),
+    /// The names in a folder are made durable.
     SyncDir(PathBuf),
     /// As [`Op::FailedSync`]: no later sync makes these names durable.
     FailedSyncDir(PathBuf),
@@ -68,7 +76,8 @@ pub enum Loss {
 pub struct Random(pub u64);
 
 impl Random {
-    pub fn next(&mut self) -> u64 {
+    /// Any number.
+    pub fn any(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -76,8 +85,9 @@ impl Random {
         z ^ (z >> 31)
     }
 
+    /// A number below `end`.
     pub fn below(&mut self, end: u64) -> u64 {
-        self.next() % end
+        self.any() % end
     }
 }
 
@@ -144,6 +154,25 @@ impl Disk {
         (disk, ids)
     }
 
+    /// Forgets the names that a failed sync has lost, and gives the files that have one.
+    pub(crate) fn reopen(&mut self) -> BTreeMap<PathBuf, FileId> {
+        let mut names = self.names.clone();
+        self.unsynced_names.iter().for_each(|change| change.apply(&mut names));
+        self.current = names.clone();
+        self.current.retain(|path, _| is_reached(&names, path));
+        let files = self.current.iter().filter_map(|(path, entry)| match entry {
+            Entry::File(id) => Some((path.clone(), *id)),
+            Entry::Dir => None,
+        });
+        files.collect()
+    }
+
+    /// An id that no file has had.
+    pub(crate) fn next_id(&self) -> FileId {
+        self.files.last_key_value().map_or(0, |(id, _)| id + 1)
+    }
+
+    /// Does what was recorded.
     pub fn perform(&mut self, op: &Op) {
         let moved = match op {
             Op::Rename(from, _) => self.current.get(from).copied(),
@@ -217,9 +246,7 @@ impl Disk {
             }
         }
         for (path, entry) in &names {
-            // A name in a directory that is lost is lost as well.
-            let found = path.ancestors().skip(1).filter(|dir| !dir.as_os_str().is_empty());
-            if !found.into_iter().all(|dir| names.get(dir) == Some(&Entry::Dir)) {
+            if !is_reached(&names, path) {
                 continue;
             }
             let path = target.join(path);
@@ -256,6 +283,12 @@ impl Disk {
             })
             .cloned()
     }
+}
+
+/// A name in a directory that is lost is lost as well.
+fn is_reached(names: &BTreeMap<PathBuf, Entry>, path: &Path) -> bool {
+    let mut above = path.ancestors().skip(1).filter(|dir| !dir.as_os_str().is_empty());
+    above.all(|dir| names.get(dir) == Some(&Entry::Dir))
 }
 
 /// Shared memory of SQLite's, made anew at each start; it is not written by calls.
@@ -305,7 +338,7 @@ fn write_sector(bytes: &mut Vec<u8>, at: usize, sector: &[u8], random: &mut Rand
         0..3 => return,
         3..6 => sector.to_vec(),
         6 => sector[..random.below(sector.len() as u64 + 1) as usize].to_vec(),
-        _ => sector.iter().map(|_| random.next() as u8).collect(),
+        _ => sector.iter().map(|_| random.any() as u8).collect(),
     };
     apply(bytes, &Change::Write(at as u64, kept.into()));
 }

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot::{Receiver, channel};
 
-use super::floats::StandardFloats;
+use crate::host::floats::StandardFloats;
 use crate::sync::Mutex;
 
 /// Does `work` on a thread of the runtime's that may block, beginning at once. The result comes through
 /// what it returns (an error there: `work` has panicked); dropping that does not end the work.
 ///
 /// Where the application's own runtime has no such thread and gets none, tokio panics. Then the calling
-/// thread does it: closing a node, above all, must come to its end. (With [`super::runtime`] there always
+/// thread does it: closing a node, above all, must come to its end. (With [`super::runtime::runtime`] there always
 /// are such threads.)
 pub(crate) fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Receiver<T> {
     let (result, receiver) = channel();

@@ -11,11 +11,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use std::collections::BTreeMap;
-use std::sync::{LazyLock, Mutex, MutexGuard};
+use std::sync::{LazyLock, Mutex, MutexGuard, OnceLock};
 
 use libc::{mode_t, off64_t, size_t, ssize_t};
 
-use crate::model::{Disk, FileId, Mark, Op, is_ignored, move_below};
+use crate::model::{Disk, FileId, Loss, Mark, Op, Random, is_ignored, move_below};
 
 /// Descriptors below this can be watched; a test process has fewer.
 const DESCRIPTORS: usize = 1 << 16;
@@ -23,6 +23,9 @@ const DESCRIPTORS: usize = 1 << 16;
 static WATCHED: [AtomicBool; DESCRIPTORS] = [const { AtomicBool::new(false) }; DESCRIPTORS];
 static OPEN: LazyLock<Mutex<HashMap<c_int, Open>>> = LazyLock::new(Mutex::default);
 static RECORDERS: Mutex<Vec<Arc<Recorder>>> = Mutex::new(Vec::new());
+
+/// Called before a sync below a watched directory takes effect: the time that it takes.
+pub static BEFORE_SYNC: OnceLock<fn()> = OnceLock::new();
 
 #[derive(Clone)]
 struct Open {
@@ -63,6 +66,7 @@ struct State {
     fault: Option<Fault>,
     calls: usize,
     syncs: usize,
+    written: usize,
     injected: usize,
     /// What the first call that failed was to change.
     failed: Option<(&'static str, PathBuf)>,
@@ -74,24 +78,44 @@ struct State {
 pub struct Watch(Arc<Recorder>);
 
 impl Watch {
+    /// Watches `root`, of which all is durable now.
     pub fn new(root: &Path) -> Watch {
         Watch::failing(root, None)
     }
 
+    /// As [`Watch::new`], on a disk that fails.
     pub fn failing(root: &Path, fault: Option<Fault>) -> Watch {
         let root = root.canonicalize().expect("the directory to watch");
         let (begin, ids) = Disk::of(&root);
+        Watch::from(root, begin, ids, fault)
+    }
+
+    /// Lays `disk` down below `root`, an empty directory, and watches that: as a killed process leaves it to the next one,
+    /// with all that was not synced still to be lost.
+    pub fn going_on(root: &Path, mut disk: Disk) -> Watch {
+        disk.after_power_cut(Loss::None, &mut Random(0), root);
+        let ids = disk.reopen();
+        Watch::from(root.canonicalize().expect("the directory to watch"), disk, ids, None)
+    }
+
+    fn from(
+        root: PathBuf,
+        begin: Disk,
+        ids: BTreeMap<PathBuf, FileId>,
+        fault: Option<Fault>,
+    ) -> Watch {
         let lens = ids
             .iter()
             .map(|(path, id)| (*id, std::fs::metadata(root.join(path)).expect("a file").len()))
             .collect();
-        let next_id = ids.len();
+        let next_id = begin.next_id();
         let state = State { begin, ids, lens, next_id, fault, ..State::default() };
         let recorder = Arc::new(Recorder { root, state: Mutex::new(state) });
         lock(&RECORDERS).push(recorder.clone());
         Watch(recorder)
     }
 
+    /// Records what the script has reached.
     pub fn mark(&self, mark: Mark) {
         lock(&self.0.state).ops.push(Op::Mark(mark));
     }
@@ -121,6 +145,20 @@ impl Watch {
     pub fn recorded(&self) -> (Disk, Vec<Op>) {
         let state = lock(&self.0.state);
         (state.begin.clone(), state.ops.clone())
+    }
+
+    /// The disk as it is now.
+    pub fn into_disk(self) -> Disk {
+        let mut state = lock(&self.0.state);
+        let mut disk = std::mem::take(&mut state.begin);
+        state.ops.drain(..).for_each(|op| disk.perform(&op));
+        disk
+    }
+
+    /// How much memory the recording takes, in bytes.
+    pub fn recorded_bytes(&self) -> usize {
+        let state = lock(&self.0.state);
+        state.written + state.ops.capacity() * size_of::<Op>()
     }
 
     /// How many calls and how many syncs there were.
@@ -316,6 +354,7 @@ unsafe fn write_file(fd: c_int, data: *const c_void, len: size_t, at: Option<u64
     if done > 0 {
         // SAFETY: the caller gives `len` bytes, of which `done` were read just now.
         let bytes = unsafe { std::slice::from_raw_parts(data.cast::<u8>(), done as usize) };
+        state.written += bytes.len();
         state.ops.push(Op::Write(id, offset, bytes.into()));
         let len = state.lens.entry(id).or_default();
         *len = (*len).max(offset + done as u64);
@@ -326,6 +365,9 @@ unsafe fn write_file(fd: c_int, data: *const c_void, len: size_t, at: Option<u64
 fn sync_file(fd: c_int, real: c_long) -> c_int {
     // SAFETY: a descriptor is all that it takes.
     let Some(open) = watched(fd) else { return unsafe { libc::syscall(real, fd) } as c_int };
+    if let Some(wait) = BEFORE_SYNC.get() {
+        wait();
+    }
     let mut state = lock(&open.recorder.state);
     let error = state.injected(Kind::Sync, &open.target);
     match (open.target, error) {
@@ -388,19 +430,25 @@ fn removed(state: &mut State, path: PathBuf) {
 // on the platforms that this is built for it is passed in the same place.)
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn open(path: *const c_char, flags: c_int, mode: mode_t) -> c_int {
+unsafe extern "C" fn open(path: *const c_char, flags: c_int, mode: mode_t) -> c_int {
     // SAFETY: see above.
     unsafe { open_file(libc::AT_FDCWD, path, flags, mode) }
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn open64(path: *const c_char, flags: c_int, mode: mode_t) -> c_int {
+unsafe extern "C" fn open64(path: *const c_char, flags: c_int, mode: mode_t) -> c_int {
     // SAFETY: see above.
     unsafe { open_file(libc::AT_FDCWD, path, flags, mode) }
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn openat(
+unsafe extern "C" fn openat(dir: c_int, path: *const c_char, flags: c_int, mode: mode_t) -> c_int {
+    // SAFETY: see above.
+    unsafe { open_file(dir, path, flags, mode) }
+}
+
+#[unsafe(no_mangle)]
+unsafe extern "C" fn openat64(
     dir: c_int,
     path: *const c_char,
     flags: c_int,
@@ -411,24 +459,13 @@ pub unsafe extern "C" fn openat(
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn openat64(
-    dir: c_int,
-    path: *const c_char,
-    flags: c_int,
-    mode: mode_t,
-) -> c_int {
-    // SAFETY: see above.
-    unsafe { open_file(dir, path, flags, mode) }
-}
-
-#[unsafe(no_mangle)]
-pub unsafe extern "C" fn write(fd: c_int, data: *const c_void, len: size_t) -> ssize_t {
+unsafe extern "C" fn write(fd: c_int, data: *const c_void, len: size_t) -> ssize_t {
     // SAFETY: see above.
     unsafe { write_file(fd, data, len, None) }
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn pwrite(
+unsafe extern "C" fn pwrite(
     fd: c_int,
     data: *const c_void,
     len: size_t,
@@ -439,7 +476,7 @@ pub unsafe extern "C" fn pwrite(
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn pwrite64(
+unsafe extern "C" fn pwrite64(
     fd: c_int,
     data: *const c_void,
     len: size_t,
@@ -450,40 +487,40 @@ pub unsafe extern "C" fn pwrite64(
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn fsync(fd: c_int) -> c_int {
+unsafe extern "C" fn fsync(fd: c_int) -> c_int {
     sync_file(fd, libc::SYS_fsync)
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn fdatasync(fd: c_int) -> c_int {
+unsafe extern "C" fn fdatasync(fd: c_int) -> c_int {
     sync_file(fd, libc::SYS_fdatasync)
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn ftruncate(fd: c_int, len: off64_t) -> c_int {
+unsafe extern "C" fn ftruncate(fd: c_int, len: off64_t) -> c_int {
     truncate_file(fd, len)
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn ftruncate64(fd: c_int, len: off64_t) -> c_int {
+unsafe extern "C" fn ftruncate64(fd: c_int, len: off64_t) -> c_int {
     truncate_file(fd, len)
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn close(fd: c_int) -> c_int {
+unsafe extern "C" fn close(fd: c_int) -> c_int {
     forget(fd);
     // SAFETY: see above.
     unsafe { libc::syscall(libc::SYS_close, fd) as c_int }
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn rename(from: *const c_char, to: *const c_char) -> c_int {
+unsafe extern "C" fn rename(from: *const c_char, to: *const c_char) -> c_int {
     // SAFETY: see above.
     unsafe { renameat(libc::AT_FDCWD, from, libc::AT_FDCWD, to) }
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn renameat(
+unsafe extern "C" fn renameat(
     from_dir: c_int,
     from: *const c_char,
     to_dir: c_int,
@@ -509,7 +546,7 @@ pub unsafe extern "C" fn renameat(
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn unlinkat(dir: c_int, path: *const c_char, flags: c_int) -> c_int {
+unsafe extern "C" fn unlinkat(dir: c_int, path: *const c_char, flags: c_int) -> c_int {
     change_name(
         // SAFETY: see above.
         unsafe { absolute(dir, path) }.and_then(|path| watcher(&path)),
@@ -521,19 +558,19 @@ pub unsafe extern "C" fn unlinkat(dir: c_int, path: *const c_char, flags: c_int)
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn unlink(path: *const c_char) -> c_int {
+unsafe extern "C" fn unlink(path: *const c_char) -> c_int {
     // SAFETY: see above.
     unsafe { unlinkat(libc::AT_FDCWD, path, 0) }
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn rmdir(path: *const c_char) -> c_int {
+unsafe extern "C" fn rmdir(path: *const c_char) -> c_int {
     // SAFETY: see above.
     unsafe { unlinkat(libc::AT_FDCWD, path, libc::AT_REMOVEDIR) }
 }
 
 #[unsafe(no_mangle)]
-pub unsafe extern "C" fn mkdir(path: *const c_char, mode: mode_t) -> c_int {
+unsafe extern "C" fn mkdir(path: *const c_char, mode: mode_t) -> c_int {
     change_name(
         // SAFETY: see above.
         unsafe { absolute(libc::AT_FDCWD, path) }.and_then(|path| watcher(&path)),

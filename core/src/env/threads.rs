@@ -6,8 +6,8 @@ use std::mem::MaybeUninit;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use super::floats::StandardFloats;
 use crate::error::{Error, ErrorKind};
+use crate::host::floats::StandardFloats;
 
 /// Signals that a thread causes itself: blocked, they would end the process without a word.
 const OWN: [libc::c_int; 7] = [

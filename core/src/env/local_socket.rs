@@ -11,8 +11,8 @@ use rustix::fs::Mode;
 use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::net::{UnixDatagram, UnixListener, UnixStream};
 
-use super::folder::Folder;
-use super::fork::{Own, Whole};
+use crate::host::folder::Folder;
+use crate::host::fork::{Own, Whole};
 use crate::private;
 
 /// The longest path that every system takes as the address of a socket.

@@ -1,0 +1,114 @@
+//! The program on each machine: it opens a node, runs clients on it, and ends when it is told to or the node has.
+
+use std::time::Duration;
+
+use quorumlite::{Config, Node, Role};
+use tokio::runtime::{Builder, Handle};
+use tokio::time::sleep;
+
+use crate::chance;
+use crate::invariants::stays_up;
+use crate::machine::Running;
+use crate::plan::MAX_LOG_BYTES;
+use crate::trace::note;
+use crate::workloads;
+use crate::world::{Locked, name, world};
+
+/// How often it looks at the status of its node.
+const LOOK: Duration = Duration::from_millis(150);
+/// The apply levels of the old build, and of the new one, in which commands see another time.
+const BUILDS: [std::ops::RangeInclusive<u32>; 2] = [5..=5, 5..=6];
+
+pub fn main(machine: usize) {
+    world().enter(machine);
+    let mut builder = match world().plan.has_workers {
+        true => Builder::new_multi_thread(),
+        false => Builder::new_current_thread(),
+    };
+    let runtime = builder.worker_threads(2).enable_time().build().expect("a runtime");
+    runtime.block_on(serve(machine));
+    note!("exits");
+    running(machine, |running| running.has_exited = true);
+    std::mem::forget(runtime);
+}
+
+fn running<T>(machine: usize, look: impl FnOnce(&mut Running) -> T) -> T {
+    look(world().machine(machine).running.as_mut().expect("this process"))
+}
+
+async fn serve(machine: usize) {
+    let terminate = running(machine, |running| running.terminate.clone());
+    let node = loop {
+        let opened = tokio::select! {
+            opened = Node::open(config(machine)) => opened,
+            () = terminate.notified() => return,
+        };
+        match opened {
+            Ok(node) => break node,
+            Err(error) => {
+                note!("does not open: {error}");
+                stays_up::check_error(machine, &error, &[]);
+            }
+        }
+        if world().machine(machine).has_disk_failed() {
+            return;
+        }
+        sleep(chance::millis(50..=500)).await;
+    };
+    note!("is open");
+    world().machine(machine).has_opened = true;
+    running(machine, |running| running.open = Some((Handle::current(), node.clone())));
+    let clients = tokio::spawn(workloads::run_clients(machine, node.clone()));
+    tokio::select! {
+        () = watch(machine, &node, &clients) => {}
+        () = terminate.notified() => {}
+    }
+    note!("closes");
+    let _handle = running(machine, |running| (running.open.take(), running.status.take()));
+    if let Err(error) = node.close().await {
+        stays_up::check_error(machine, &error, &[]);
+    }
+}
+
+/// Returns when `node` is of no use any more.
+async fn watch(machine: usize, node: &Node, clients: &tokio::task::JoinHandle<()>) {
+    loop {
+        let status = node.status().expect("it is open");
+        world().invariants.locked().see_status(&status);
+        if !stays_up::goes_on(machine, &status) {
+            return note!("has ended: {}", status.not_serving.unwrap_or_default());
+        }
+        running(machine, |running| {
+            running.status = Some(status);
+            running.is_idle = clients.is_finished();
+        });
+        sleep(LOOK).await;
+    }
+}
+
+/// What an operator would give the node: the addresses that the machines have now.
+fn config(machine: usize) -> Config {
+    let (world, plan) = (world(), &world().plan);
+    let address = |machine| world.machine(machine).address.to_string();
+    let build = BUILDS[usize::from(world.machine(machine).has_new_build)].clone();
+    let mut config = Config::new(running(machine, |running| running.dir.clone()))
+        .node_id(name(machine))
+        .listen(address(machine))
+        .insecure(true)
+        .socket(false)
+        .max_log_bytes(MAX_LOG_BYTES)
+        .check_interval(Duration::from_secs(3));
+    if plan.is_upgraded {
+        config = config.pretended_levels(build);
+    }
+    if plan.has_learner && machine == plan.machines - 1 {
+        config = config.role(Role::Learner);
+    }
+    if plan.founders > 1 && machine < plan.founders {
+        config.peers((0..plan.founders).map(address))
+    } else if machine > 0 || world.is_formed() {
+        config.join(world.all().filter(|other| *other != machine).map(address))
+    } else {
+        config
+    }
+}

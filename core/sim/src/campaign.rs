@@ -1,0 +1,175 @@
+//! [`Campaign`]: many seeds, each in a process of its own, on all cores.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::ops::Range;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Stdio};
+use std::sync::{Mutex, mpsc};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use quorumlite::simulation::Mistake;
+use tempfile::TempDir;
+use tracing::Level;
+
+use crate::trace::{FAILED, PASSED};
+use crate::world::Locked;
+
+/// No seed takes so long, in real time, but one in which a thread spins, or waits where the kernel does not see it.
+const HANGS: Duration = Duration::from_secs(300);
+
+/// See the module's documentation.
+pub struct Campaign {
+    pub seeds: Range<u64>,
+    pub mistake: Option<Mistake>,
+    /// Each is run twice.
+    pub twice: bool,
+}
+
+impl Campaign {
+    /// Prints the seeds that fail, and what all others have gone through. True where none fails.
+    pub fn report(&self) -> bool {
+        let (began, mut failed) = (Instant::now(), 0);
+        let mut sums = BTreeMap::<String, u64>::new();
+        self.run(|seed, verdict| {
+            match verdict {
+                Ok(summary) => {
+                    for (what, count) in summary.split(' ').filter_map(|word| word.split_once('='))
+                    {
+                        *sums.entry(what.to_owned()).or_default() += count.parse().unwrap_or(0);
+                    }
+                }
+                Err(why) => {
+                    failed += 1;
+                    let mistake =
+                        self.mistake.map(|m| format!(" MISTAKE={m:?}")).unwrap_or_default();
+                    println!(
+                        "seed {seed} {FAILED} {why}\n    make sim-replay SEED={seed}{mistake}"
+                    );
+                }
+            }
+            true
+        });
+        let Range { start, end } = self.seeds;
+        println!(
+            "{} seeds from {start} on, {failed} failed, in {:.0?}",
+            end - start,
+            began.elapsed()
+        );
+        let sums: Vec<_> = sums.iter().map(|(what, sum)| format!("{sum} {what}")).collect();
+        println!("simulated: {}", sums.join(", "));
+        failed == 0
+    }
+
+    /// Hands each verdict to `goes_on`. Where that says no, no further seed is begun; all lower ones still end.
+    fn run(&self, mut goes_on: impl FnMut(u64, Result<String, String>) -> bool) {
+        let seeds = Mutex::new(self.seeds.clone());
+        let (verdict, verdicts) = mpsc::channel();
+        thread::scope(|threads| {
+            for core in 0..thread::available_parallelism().map_or(1, usize::from) {
+                let (verdict, next) = (verdict.clone(), || seeds.locked().next());
+                threads.spawn(move || {
+                    while let Some(seed) = next() {
+                        _ = verdict.send((seed, self.judge(seed, core)));
+                    }
+                });
+            }
+            drop(verdict);
+            for (seed, verdict) in verdicts {
+                if !goes_on(seed, verdict) {
+                    *seeds.locked() = 0..0;
+                }
+            }
+        });
+    }
+
+    fn judge(&self, seed: u64, core: usize) -> Result<String, String> {
+        let first = verdict(seed, core, self.mistake);
+        match self.twice.then(|| verdict(seed, core, self.mistake)) {
+            Some(second) if second != first => {
+                Err(format!("replay: {first:?}, and then {second:?}"))
+            }
+            _ => first,
+        }
+    }
+}
+
+/// Prints the trace of `seed`. True where it passes.
+pub fn replay(seed: u64, mistake: Option<Mistake>, log: Option<Level>) -> bool {
+    let (mut command, _root) = process(seed, 0, mistake);
+    command.arg("--trace").args(log.map(|level| format!("--log={level}")));
+    command.status().expect("this program starts").success()
+}
+
+/// Prints the table of `docs/testing.md`, for `only` or else for all. True where each is found within so many `seeds`.
+pub fn find_mistakes(seeds: u64, only: &[Mistake]) -> bool {
+    println!("| mistake | what it is | seeds needed | found by |\n|---|---|---:|---|");
+    let mut are_found = true;
+    for (mistake, what) in Mistake::ALL.iter().filter(|(m, _)| only.is_empty() || only.contains(m))
+    {
+        let mut failed = BTreeMap::new();
+        Campaign { seeds: 0..seeds, mistake: Some(*mistake), twice: false }.run(|seed, outcome| {
+            // A seed that fails without the mistake too says nothing of it.
+            if let Err(why) = outcome
+                && verdict(seed, 0, None).is_ok()
+            {
+                failed.insert(seed, why);
+            }
+            failed.is_empty()
+        });
+        let (needed, by) = match failed.first_key_value() {
+            Some((seed, why)) => ((seed + 1).to_string(), why.split(':').next().unwrap_or(why)),
+            None => (format!("over {seeds}"), "NOT FOUND"),
+        };
+        println!("| `{mistake:?}` | {what} | {needed} | {} |", by.replace('_', " "));
+        are_found &= !failed.is_empty();
+    }
+    are_found
+}
+
+/// The command for one seed, and the folder that it works in.
+fn process(seed: u64, core: usize, mistake: Option<Mistake>) -> (Command, TempDir) {
+    let mut folder = tempfile::Builder::new();
+    folder.prefix("quorumlite-sim-");
+    // In memory where that can be had: it is only faster. A container's 64 MB there would not do.
+    let in_memory = has_room("/dev/shm").then(|| folder.tempdir_in("/dev/shm").ok()).flatten();
+    let root = in_memory.unwrap_or_else(|| folder.tempdir().expect("a temporary folder"));
+    let mut command = Command::new("/proc/self/exe");
+    command.arg0("quorumlite-sim").arg("seed").arg(seed.to_string());
+    command.arg(root.path().canonicalize().expect("it is there")).arg(core.to_string());
+    command.args(mistake.map(|mistake| format!("--mistake={mistake:?}")));
+    (command, root)
+}
+
+fn has_room(folder: &str) -> bool {
+    let folder = std::ffi::CString::new(folder).expect("a name");
+    // SAFETY: the name is a C string, and the place is valid for the answer.
+    unsafe {
+        let mut found: libc::statvfs = std::mem::zeroed();
+        libc::statvfs(folder.as_ptr(), &raw mut found) == 0
+            && found.f_bavail * found.f_frsize > 2 << 30
+    }
+}
+
+/// The last line of a run that passes, or why it does not.
+fn verdict(seed: u64, core: usize, mistake: Option<Mistake>) -> Result<String, String> {
+    let (mut command, root) = process(seed, core, mistake);
+    let mut child = command.stdout(Stdio::piped()).spawn().expect("this program starts");
+    let mut output = child.stdout.take().expect("it is piped");
+    let (said, heard) = mpsc::channel();
+    thread::spawn(move || {
+        let mut text = String::new();
+        _ = output.read_to_string(&mut text);
+        _ = said.send(text);
+    });
+    let text = heard.recv_timeout(HANGS).inspect_err(|_| _ = child.kill());
+    let status = child.wait().expect("it has started");
+    let text = text.map_err(|_| format!("hang: no end after {HANGS:?} of real time"))?;
+    let text = text.replace(&root.path().display().to_string(), "");
+    match text.lines().last().and_then(|line| line.split_once(' ')) {
+        Some((PASSED, summary)) if status.success() => Ok(summary.to_owned()),
+        Some((FAILED, why)) => Err(why.to_owned()),
+        _ => Err(format!("crash: {status}")),
+    }
+}

@@ -1,0 +1,20 @@
+//! Money that is moved between accounts adds up to the same in every state that anybody sees, at any level of consistency:
+//! writes are atomic, and a read sees one state (Gray and Reuter, "Transaction Processing", 1993, section 1.2;
+//! `docs/consistency.md`, "Reads").
+
+use crate::trace::require;
+use crate::world::who;
+
+pub const ACCOUNTS: usize = 4;
+/// What each of them begins with.
+pub const BALANCE: i64 = 100;
+
+pub fn check(balances: &[i64]) {
+    require!(
+        balances.len() == ACCOUNTS
+            && balances.iter().all(|balance| *balance >= 0)
+            && balances.iter().sum::<i64>() == BALANCE * ACCOUNTS as i64,
+        "{} sees the balances {balances:?}",
+        who()
+    );
+}

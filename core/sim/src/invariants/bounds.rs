@@ -1,0 +1,54 @@
+//! What a node keeps does not grow with what it has been through: at rest its log, its directory and its memory are within
+//! bounds that follow from its settings and its content (`docs/operations.md`; `ARCHITECTURE.md`, "Nothing holds SQLite's log
+//! up for ever").
+
+use std::path::Path;
+use std::time::Duration;
+
+use crate::kernel;
+use crate::plan::MAX_LOG_BYTES;
+use crate::trace::{broken, note};
+use crate::world::{name, world};
+
+/// How long tidying up may take: a transfer whose sender is gone is given up after two minutes.
+const TIDYING: Duration = Duration::from_secs(130);
+const MIB: u64 = 1 << 20;
+
+/// The log goes in whole segments, a quarter of its bound each.
+const LOG: u64 = MAX_LOG_BYTES * 3 / 2;
+/// The log; a database of 1 MiB at most, and as much of a snapshot that broke off; SQLite's log, which is emptied from 4 MiB on.
+const DIRECTORY: u64 = LOG + (1 + 1 + 4) * MIB + MIB / 2;
+/// Without what SQLite takes: the end of the log, the buffers of its writer and of the connections.
+const HEAP: u64 = 6 * MIB;
+
+pub fn check() {
+    for machine in world().all() {
+        let is_within =
+            |(log, directory, heap)| log <= LOG && directory <= DIRECTORY && heap <= HEAP;
+        let holds = world().wait_until(TIDYING, || sizes(machine).is_some_and(is_within));
+        let (log, directory, heap) = sizes(machine).unwrap_or_default();
+        let found = format!(
+            "{} has a log of {log}, files of {directory} and a heap of {heap} bytes",
+            name(machine)
+        );
+        if !holds {
+            broken!("{found}; the bounds are {LOG}, {DIRECTORY} and {HEAP}")
+        }
+        // The heap is left out: it holds paths, whose lengths the seed does not choose.
+        note!("{} has a log of {log} and files of {directory} bytes", name(machine));
+    }
+}
+
+fn sizes(machine: usize) -> Option<(u64, u64, u64)> {
+    let machine = world().machine(machine);
+    let running = machine.running.as_ref()?;
+    let heap = kernel::heap_bytes(running.process).saturating_sub(running.watch.recorded_bytes());
+    Some((bytes_in(&running.dir.join("log")), bytes_in(&running.dir), heap as u64))
+}
+
+fn bytes_in(path: &Path) -> u64 {
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| bytes_in(&entry.path())).sum(),
+        Err(_) => path.metadata().map_or(0, |file| file.len()),
+    }
+}

@@ -1,0 +1,41 @@
+//! Replicas that have applied the same log index have the same content (Schneider, "Implementing Fault-Tolerant Services
+//! Using the State Machine Approach", 1990; `ARCHITECTURE.md`, "Replicas are equal").
+
+use std::collections::BTreeMap;
+
+use quorumlite::Status;
+
+use super::liveness;
+use crate::trace::{broken, note, require};
+use crate::world::{name, world};
+
+/// While they run, the nodes compare the hashes of their content themselves, at log indexes that the leader marks.
+pub fn see_status(status: &Status) {
+    if let Some(divergence) = &status.divergence {
+        broken!("{} says: {divergence}", status.node_id)
+    }
+}
+
+/// At rest the simulator does, without trusting them.
+pub fn check_all() {
+    let mut hashes = BTreeMap::new();
+    let have_met = world().wait_until(liveness::BOUND, || {
+        let mut indexes = Vec::new();
+        for machine in world().all() {
+            let hash = |_, node: quorumlite::Node| async move { node.content_hash().await.ok() };
+            let found = liveness::insist(machine, liveness::BOUND, hash);
+            note!("{} has {:.12} at {}", name(machine), found.hash, found.index);
+            let (other, hash) = hashes.entry(found.index).or_insert((machine, found.hash.clone()));
+            require!(
+                *hash == found.hash,
+                "{} and {} differ at index {}",
+                name(*other),
+                name(machine),
+                found.index
+            );
+            indexes.push(found.index);
+        }
+        indexes.iter().all(|index| *index == indexes[0])
+    });
+    require!(have_met, "the nodes do not come to the same index");
+}

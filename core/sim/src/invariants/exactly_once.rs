@@ -1,0 +1,105 @@
+//! A write that was acknowledged is there, once. One whose error says that it was not applied is not there, and never will be.
+//! Any other is there once or not at all (`docs/consistency.md`, "Writes"; Lee et al., "Implementing Linearizability at Large
+//! Scale and Low Latency", SOSP 2015).
+
+use std::collections::BTreeSet;
+use std::fmt::{Debug, Display};
+
+use quorumlite::{Error, ErrorKind};
+
+use crate::trace::broken;
+
+/// What the caller of a write knows of it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fate {
+    Applied,
+    NotApplied,
+    Unknown,
+}
+
+impl Fate {
+    /// By the table in `docs/consistency.md`, and nothing else.
+    pub fn of<T>(result: &Result<T, Error>) -> Fate {
+        let Err(error) = result else { return Fate::Applied };
+        match (error.kind(), error.code()) {
+            (_, "RESULT_DROPPED") => Fate::Applied,
+            (ErrorKind::Closed, _)
+            | (_, "STOPPED_MAYBE_APPLIED" | "TIMEOUT_MAYBE_APPLIED" | "PEER_TIMEOUT") => {
+                Fate::Unknown
+            }
+            _ => Fate::NotApplied,
+        }
+    }
+}
+
+/// What can be had once (the answer for a key, a job, a name) was given to `earlier`, and now to `now`.
+pub fn check_repeat<T: PartialEq + Debug>(what: impl Display, earlier: Option<T>, now: T) {
+    if let Some(earlier) = earlier.filter(|earlier| *earlier != now) {
+        broken!("{what} was {earlier:?}, and is {now:?}")
+    }
+}
+
+/// Writes that each leave their number in the database.
+#[derive(Default)]
+pub struct Ledger(Vec<Fate>);
+
+impl Ledger {
+    /// The number of a new write. Should its caller be killed, nothing is ever known of it.
+    pub fn begin(&mut self) -> i64 {
+        self.0.push(Fate::Unknown);
+        self.0.len() as i64 - 1
+    }
+
+    pub fn end(&mut self, number: i64, fate: Fate) {
+        self.0[number as usize] = fate;
+    }
+
+    /// `found`: the numbers in `table`, after all calls have ended.
+    pub fn check(&self, table: &str, found: &[i64]) {
+        if let Err(what) = self.compare(found) {
+            broken!("in {table}, {what}")
+        }
+    }
+
+    fn compare(&self, found: &[i64]) -> Result<(), String> {
+        let mut seen = BTreeSet::new();
+        for &number in found {
+            match usize::try_from(number).ok().and_then(|i| self.0.get(i)) {
+                _ if !seen.insert(number) => {
+                    return Err(format!("write {number} was applied twice"));
+                }
+                None => return Err(format!("nobody wrote {number}")),
+                Some(Fate::NotApplied) => {
+                    return Err(format!("write {number} failed, and is there"));
+                }
+                Some(_) => {}
+            }
+        }
+        let is_lost =
+            |(number, fate): &(i64, &Fate)| **fate == Fate::Applied && !seen.contains(number);
+        match (0..).zip(&self.0).find(is_lost) {
+            Some((number, _)) => Err(format!("write {number} was acknowledged, and is lost")),
+            None => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_write_of_unknown_fate_may_be_there_or_not() {
+        let ledger = Ledger(vec![Fate::Applied, Fate::NotApplied, Fate::Unknown]);
+        assert_eq!(ledger.compare(&[0]), Ok(()));
+        assert_eq!(ledger.compare(&[2, 0]), Ok(()));
+        for (found, said) in [
+            (&[2][..], "is lost"),
+            (&[0, 1], "failed, and is there"),
+            (&[0, 2, 2], "twice"),
+            (&[0, 3], "nobody wrote"),
+        ] {
+            assert!(ledger.compare(found).unwrap_err().contains(said), "{found:?}");
+        }
+    }
+}

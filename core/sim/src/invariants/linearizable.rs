@@ -1,0 +1,127 @@
+//! Writes, and reads at `linearizable` and `strong`, each take effect at one moment between their call and their answer
+//! (Herlihy and Wing, "Linearizability", 1990). Stateright's tester searches all orders, so histories must be short.
+
+use stateright::semantics::{ConsistencyTester, LinearizabilityTester, SequentialSpec};
+
+use crate::trace::require;
+
+/// The most calls on one register.
+pub const CALLS: usize = 8;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Call {
+    Read,
+    Write(i64),
+    /// From the first value to the second, where it has the first.
+    Swap(i64, i64),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Answer {
+    Value(Option<i64>),
+    Changed(bool),
+}
+
+#[derive(Debug, Clone, Default)]
+struct Register(Option<i64>);
+
+impl SequentialSpec for Register {
+    type Op = Call;
+    type Ret = Answer;
+
+    fn invoke(&mut self, call: &Call) -> Answer {
+        match *call {
+            Call::Read => Answer::Value(self.0),
+            Call::Swap(from, _) if self.0 != Some(from) => Answer::Changed(false),
+            Call::Write(to) | Call::Swap(_, to) => {
+                self.0 = Some(to);
+                Answer::Changed(true)
+            }
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Event {
+    Called(Call),
+    Answered(Answer),
+}
+
+/// The calls on one register and their answers, in the order in which they truly came, each with the number of its call.
+#[derive(Debug, Default)]
+pub struct History {
+    events: Vec<(usize, Event)>,
+    calls: usize,
+}
+
+impl History {
+    pub fn is_full(&self) -> bool {
+        self.calls >= CALLS
+    }
+
+    /// The number of a new call. Without an answer it may take effect at any later time, or never.
+    pub fn call(&mut self, call: Call) -> usize {
+        self.calls += 1;
+        self.events.push((self.calls, Event::Called(call)));
+        self.calls
+    }
+
+    pub fn answer(&mut self, call: usize, answer: Answer) {
+        self.events.push((call, Event::Answered(answer)));
+    }
+
+    /// It has certainly had no effect.
+    pub fn withdraw(&mut self, call: usize) {
+        self.events.retain(|(number, _)| *number != call);
+    }
+
+    pub fn check(&self, register: usize) {
+        require!(self.is_linearizable(), "register {register} went through {:?}", self.events);
+    }
+
+    fn is_linearizable(&self) -> bool {
+        let mut tester = LinearizabilityTester::new(Register::default());
+        for (call, event) in &self.events {
+            match *event {
+                Event::Called(what) => tester.on_invoke(*call, what),
+                Event::Answered(what) => tester.on_return(*call, what),
+            }
+            .expect("each call has one answer at most");
+        }
+        tester.is_consistent()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Write 1, which is answered before the reads or never; then reads, one after the other.
+    fn history(is_answered: bool, reads: &[Option<i64>]) -> History {
+        let mut history = History::default();
+        let write = history.call(Call::Write(1));
+        if is_answered {
+            history.answer(write, Answer::Changed(true));
+        }
+        for value in reads {
+            let read = history.call(Call::Read);
+            history.answer(read, Answer::Value(*value));
+        }
+        history
+    }
+
+    #[test]
+    fn a_read_sees_what_was_answered_or_read_before_it() {
+        assert!(history(true, &[Some(1)]).is_linearizable());
+        assert!(!history(true, &[None]).is_linearizable());
+        assert!(history(false, &[None, Some(1)]).is_linearizable());
+        assert!(!history(false, &[Some(1), None]).is_linearizable());
+    }
+
+    #[test]
+    fn a_write_that_failed_is_not_seen() {
+        let mut history = history(false, &[Some(1)]);
+        history.withdraw(1);
+        assert!(!history.is_linearizable());
+    }
+}

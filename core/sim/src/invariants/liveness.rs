@@ -1,0 +1,60 @@
+//! When all is mended, every node serves again within a bound, with nobody's help but that of whoever restarts a process
+//! (Alpern and Schneider, "Defining Liveness", 1985; `docs/operations.md`).
+
+use std::time::Duration;
+
+use quorumlite::Node;
+
+use crate::kernel;
+use crate::trace::{broken, require};
+use crate::workloads;
+use crate::world::{name, world};
+
+/// It covers the pauses of TCP, an `open` that times out and is tried again, and a long statement after a restart.
+pub const BOUND: Duration = Duration::from_secs(45);
+
+/// Each node takes a write, and answers a linearizable read.
+pub fn check() {
+    check_on(&world().all().collect::<Vec<_>>());
+}
+
+/// As [`check`], for these.
+pub fn check_on(machines: &[usize]) {
+    let deadline = kernel::now() + BOUND;
+    for machine in machines {
+        insist(*machine, deadline.saturating_sub(kernel::now()), workloads::probe);
+    }
+}
+
+/// No call waits for ever.
+pub fn check_calls_end() {
+    let is_idle = |machine| world().machine(machine).running.as_ref().is_some_and(|r| r.is_idle);
+    let have_ended = world().wait_until(BOUND, || world().all().all(is_idle));
+    require!(have_ended, "not all calls end: {}", statuses());
+}
+
+/// Has `machine` do `work` until that gives something, which must be within `bound`.
+pub fn insist<T: Send + 'static, F: Future<Output = Option<T>> + Send + 'static>(
+    machine: usize,
+    bound: Duration,
+    work: fn(usize, Node) -> F,
+) -> T {
+    let mut result = None;
+    world().wait_until(bound, || {
+        result =
+            world().call(machine, bound.min(BOUND / 3), move |node| work(machine, node)).flatten();
+        result.is_some()
+    });
+    result.unwrap_or_else(|| broken!("{} does not serve: {}", name(machine), statuses()))
+}
+
+fn statuses() -> String {
+    let of = |machine| match world().status(machine) {
+        None => format!("{} is not open", name(machine)),
+        Some(status) => format!(
+            "{} is {} in term {}, has applied {} of {}",
+            status.node_id, status.state, status.term, status.applied_index, status.last_log_index
+        ),
+    };
+    world().all().map(of).collect::<Vec<_>>().join("; ")
+}

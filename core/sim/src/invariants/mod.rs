@@ -1,0 +1,75 @@
+//! What must be true, an invariant a file. A run that breaks one ends there, with the name of that file.
+//!
+//! Those of Raft follow what each node does to its log, as it happens ([`Invariants`]). Those of the database know only what
+//! clients were told, and are given that by the workloads.
+
+mod applied;
+pub mod bank_total;
+pub mod bounds;
+mod committed;
+pub mod equal_state;
+pub mod exactly_once;
+pub mod linearizable;
+pub mod liveness;
+mod log_matching;
+mod one_cluster;
+mod one_leader;
+mod pre_vote;
+pub mod serializable;
+#[cfg(test)]
+mod serializable_tests;
+pub mod session;
+pub mod stays_up;
+
+use quorumlite::Status;
+use quorumlite::simulation::Observed;
+
+use crate::world::name;
+
+/// What has been seen of all nodes.
+#[derive(Default)]
+pub struct Invariants {
+    cluster: one_cluster::OneCluster,
+    votes: one_leader::Votes,
+    candidacies: pre_vote::Candidacies,
+    entries: log_matching::Entries,
+    committed: committed::Committed,
+    applied: applied::Applied,
+}
+
+impl Invariants {
+    /// The node on `machine`, which has `received` so many packets, has done something.
+    pub fn observe(&mut self, machine: usize, what: &Observed, received: u64) {
+        match what {
+            Observed::Voted { term, candidate, is_elected } => {
+                self.votes.see(machine, *term, candidate, *is_elected);
+                if !is_elected && *candidate == name(machine) {
+                    self.candidacies.see(machine, received);
+                }
+            }
+            Observed::Appended { entry, previous_term } => {
+                self.entries.see(entry, *previous_term);
+                self.committed.see_appended(entry);
+            }
+            Observed::Committed { index, term } => {
+                self.committed.see(*index, *term, &self.entries);
+                if self.votes.leads(machine) {
+                    self.applied.see_committed(*index);
+                }
+            }
+            Observed::Applying(entry) => self.applied.see(entry, &self.committed),
+            Observed::Truncated { .. } | Observed::Purged { .. } | Observed::Installing { .. } => {}
+        }
+    }
+
+    /// An open node says this of itself.
+    pub fn see_status(&mut self, status: &Status) {
+        self.cluster.see(status);
+        equal_state::see_status(status);
+    }
+
+    /// The disk of `machine` was replaced: it cannot be held to its word.
+    pub fn forget(&mut self, machine: usize) {
+        self.votes.forget(machine);
+    }
+}

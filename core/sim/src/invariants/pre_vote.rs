@@ -1,0 +1,29 @@
+//! A node that hears nobody does not raise its term, with which it would depose the leader when it is back (Ongaro's thesis,
+//! section 9.6).
+
+use std::collections::BTreeMap;
+
+use crate::kernel::{self, Process};
+use crate::trace::require;
+use crate::world::name;
+
+/// So often a node may stand for election on what had reached it before: pre-votes, a transfer, or nothing where it is the
+/// only voter.
+const ON_OLD_NEWS: u32 = 2;
+
+/// For each machine: its process, how many packets it had received, and how often it has stood since.
+#[derive(Default)]
+pub struct Candidacies(BTreeMap<usize, ((Process, u64), u32)>);
+
+impl Candidacies {
+    pub fn see(&mut self, machine: usize, received: u64) {
+        let now = (kernel::this_process(), received);
+        let (then, times) = self.0.entry(machine).or_insert((now, 0));
+        *times = if std::mem::replace(then, now) == now { *times + 1 } else { 1 };
+        require!(
+            *times <= ON_OLD_NEWS,
+            "{} has stood for election {times} times without hearing from anybody",
+            name(machine)
+        );
+    }
+}

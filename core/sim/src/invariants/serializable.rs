@@ -1,0 +1,179 @@
+//! Transactions are strictly serializable: there is an order of them, which agrees with real time, in which each saw all that
+//! came before it and nothing else (Papadimitriou, "The Serializability of Concurrent Database Updates", 1979).
+//!
+//! To search for that order takes too long. But where every write appends a number of its own to a list, the lists tell who
+//! depends on whom, and there is such an order exactly where these dependencies have no cycle (Adya's thesis, 1999, chapter
+//! 3; Kingsbury and Alvaro, "Elle", VLDB 2020). That takes time in proportion to the history.
+
+use std::collections::BTreeMap;
+
+use super::exactly_once::Fate;
+use crate::trace::broken;
+
+/// By their keys.
+pub type Lists = BTreeMap<i64, Vec<i64>>;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Step {
+    /// To the list with this key, this number.
+    Append(i64, i64),
+    /// Of the list with this key, which was so.
+    Read(i64, Vec<i64>),
+}
+
+#[derive(Debug, Clone)]
+pub struct Transaction {
+    /// When it began and when its commit was answered, by a count of such moments.
+    pub began: usize,
+    pub ended: Option<usize>,
+    pub fate: Fate,
+    pub steps: Vec<Step>,
+}
+
+/// `lists`: as they are after all of `history`.
+pub fn check(history: &[Transaction], lists: &Lists) {
+    if let Err(what) = anomaly(history, lists) {
+        broken!("{what}")
+    }
+}
+
+pub(super) fn anomaly(history: &[Transaction], lists: &Lists) -> Result<(), String> {
+    let writers = writers(history, lists)?;
+    let is_committed = committed(history, &writers)?;
+    // Each moment is a node too, after the transactions: so real time takes one edge a moment, not one a pair.
+    let moments = history.iter().map(|t| t.ended.unwrap_or(t.began) + 1).max().unwrap_or(0);
+    let mut graph = Graph(vec![Vec::new(); history.len() + moments]);
+    (history.len() + 1..graph.0.len()).for_each(|moment| graph.add(moment - 1, moment));
+    for writers in writers.values() {
+        writers.windows(2).for_each(|pair| graph.add(pair[0], pair[1]));
+    }
+    for (id, transaction) in history.iter().enumerate().filter(|(id, _)| is_committed[*id]) {
+        graph.add(history.len() + transaction.began, id);
+        if let (Some(ended), Fate::Applied) = (transaction.ended, transaction.fate) {
+            graph.add(id, history.len() + ended);
+        }
+        let mut own = Lists::new();
+        for step in &transaction.steps {
+            let (key, seen) = match step {
+                Step::Append(key, number) => {
+                    own.entry(*key).or_default().push(*number);
+                    continue;
+                }
+                Step::Read(key, seen) => (key, seen),
+            };
+            let list = lists.get(key).map_or(&[][..], Vec::as_slice);
+            if !list.starts_with(seen) {
+                return Err(format!(
+                    "transaction {id} read {seen:?} in list {key}, which became {list:?}"
+                ));
+            }
+            let writers = writers.get(key).map_or(&[][..], Vec::as_slice);
+            let own = own.get(key).map_or(&[][..], Vec::as_slice);
+            let sees_of_its_own =
+                writers[..seen.len()].iter().filter(|writer| **writer == id).count();
+            if !seen.ends_with(own) || sees_of_its_own != own.len() {
+                return Err(format!(
+                    "transaction {id} had appended {own:?} to list {key}, and read {seen:?}"
+                ));
+            }
+            writers[..seen.len()].last().into_iter().for_each(|before| graph.add(*before, id));
+            writers.get(seen.len()).into_iter().for_each(|after| graph.add(id, *after));
+        }
+    }
+    let Some(cycle) = graph.cycle() else { return Ok(()) };
+    let cycle = cycle.iter().filter_map(|id| Some(format!("{id} {:?}", history.get(*id)?.steps)));
+    Err(format!(
+        "each of these transactions comes before the next: {}",
+        cycle.collect::<Vec<_>>().join(", ")
+    ))
+}
+
+/// Who appended each element of each list.
+fn writers(history: &[Transaction], lists: &Lists) -> Result<BTreeMap<i64, Vec<usize>>, String> {
+    let mut unseen = BTreeMap::new();
+    for (id, transaction) in history.iter().enumerate() {
+        unseen
+            .extend(appends(transaction).enumerate().map(|(place, append)| (append, (id, place))));
+    }
+    let mut writers = BTreeMap::new();
+    for (key, list) in lists {
+        let mut found: Vec<(usize, usize)> = Vec::new();
+        for number in list {
+            let writer = unseen.remove(&(*key, *number));
+            let writer = writer
+                .ok_or(format!("{number} is in list {key} more often than it was appended"))?;
+            if found.last().is_some_and(|last| last.0 == writer.0 && last.1 > writer.1) {
+                return Err(format!(
+                    "the appends of transaction {} are out of order in list {key}",
+                    writer.0
+                ));
+            }
+            found.push(writer);
+        }
+        writers.insert(*key, found.into_iter().map(|(id, _)| id).collect());
+    }
+    Ok(writers)
+}
+
+/// Which transactions have taken effect: each with all of its appends or with none, and as its caller was told.
+fn committed(
+    history: &[Transaction],
+    writers: &BTreeMap<i64, Vec<usize>>,
+) -> Result<Vec<bool>, String> {
+    let mut present = vec![0; history.len()];
+    writers.values().flatten().for_each(|id| present[*id] += 1);
+    let judge = |(id, transaction): (usize, &Transaction)| {
+        let (present, all) = (present[id], appends(transaction).count());
+        match transaction.fate {
+            Fate::NotApplied | Fate::Unknown if present == 0 => Ok(false),
+            Fate::Applied | Fate::Unknown if present == all => Ok(true),
+            fate => Err(format!(
+                "{present} of {all} appends of transaction {id} are there; it was {fate:?}"
+            )),
+        }
+    };
+    history.iter().enumerate().map(judge).collect()
+}
+
+fn appends(transaction: &Transaction) -> impl Iterator<Item = (i64, i64)> {
+    transaction.steps.iter().filter_map(|step| match step {
+        Step::Append(key, number) => Some((*key, *number)),
+        Step::Read(..) => None,
+    })
+}
+
+/// For each node, those that must come before it.
+struct Graph(Vec<Vec<usize>>);
+
+impl Graph {
+    fn add(&mut self, before: usize, after: usize) {
+        if before != after {
+            self.0[after].push(before);
+        }
+    }
+
+    /// Takes away what nothing comes before (Kahn, 1962). Each node that is left has another one before it, and to follow
+    /// these leads into a cycle.
+    fn cycle(&self) -> Option<Vec<usize>> {
+        let mut waits: Vec<_> = self.0.iter().map(Vec::len).collect();
+        let mut after = vec![Vec::new(); waits.len()];
+        for (node, before) in self.0.iter().enumerate() {
+            before.iter().for_each(|before| after[*before].push(node));
+        }
+        let mut free: Vec<_> = (0..waits.len()).filter(|node| waits[*node] == 0).collect();
+        while let Some(node) = free.pop() {
+            for &next in &after[node] {
+                waits[next] -= 1;
+                free.extend((waits[next] == 0).then_some(next));
+            }
+        }
+        let mut path = vec![waits.iter().position(|waits| *waits > 0)?];
+        loop {
+            let before = *self.0[path[path.len() - 1]].iter().find(|node| waits[**node] > 0)?;
+            if let Some(start) = path.iter().position(|node| *node == before) {
+                return Some(path.drain(start..).rev().collect());
+            }
+            path.push(before);
+        }
+    }
+}

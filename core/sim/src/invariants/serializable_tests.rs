@@ -1,0 +1,142 @@
+//! The checker of transactions itself: histories that are known to be bad, by the names of Adya's thesis, and good ones that
+//! look much like them.
+
+use super::exactly_once::Fate::{self, Applied, NotApplied, Unknown};
+use super::serializable::Step::{self, Append};
+use super::serializable::{Lists, Transaction, anomaly};
+
+const X: i64 = 0;
+const Y: i64 = 1;
+
+fn read(key: i64, list: &[i64]) -> Step {
+    Step::Read(key, list.to_vec())
+}
+
+/// Transactions that all overlap in time.
+fn at_once(all: &[(Fate, &[Step])]) -> Vec<Transaction> {
+    let one = |(i, (fate, steps)): (usize, &(Fate, &[Step]))| Transaction {
+        began: i,
+        ended: Some(all.len() + i),
+        fate: *fate,
+        steps: steps.to_vec(),
+    };
+    all.iter().enumerate().map(one).collect()
+}
+
+/// Each begins after the one before it has ended.
+fn in_turn(all: &[(Fate, &[Step])]) -> Vec<Transaction> {
+    let mut history = at_once(all);
+    for (i, transaction) in history.iter_mut().enumerate() {
+        (transaction.began, transaction.ended) = (2 * i, Some(2 * i + 1));
+    }
+    history
+}
+
+fn judge(history: &[Transaction], x: &[i64], y: &[i64]) -> Result<(), String> {
+    anomaly(history, &Lists::from([(X, x.to_vec()), (Y, y.to_vec())]))
+}
+
+#[track_caller]
+fn is_refused(history: &[Transaction], x: &[i64], y: &[i64], said: &str) {
+    let verdict = judge(history, x, y);
+    assert!(verdict.as_ref().is_err_and(|what| what.contains(said)), "{verdict:?}");
+}
+
+const CYCLE: &str = "comes before the next";
+
+#[test]
+fn g0_writes_in_two_orders() {
+    let both = at_once(&[
+        (Applied, &[Append(X, 1), Append(Y, 1)]),
+        (Applied, &[Append(X, 2), Append(Y, 2)]),
+    ]);
+    assert_eq!(judge(&both, &[2, 1], &[2, 1]), Ok(()));
+    is_refused(&both, &[1, 2], &[2, 1], CYCLE);
+}
+
+#[test]
+fn g1a_a_read_of_what_was_rolled_back() {
+    let history = at_once(&[(NotApplied, &[Append(X, 1)]), (Applied, &[read(X, &[1])])]);
+    is_refused(&history, &[], &[], "which became");
+    is_refused(&history, &[1], &[], "it was NotApplied");
+}
+
+#[test]
+fn g1b_a_read_of_half_a_transaction() {
+    let history = at_once(&[(Applied, &[Append(X, 1), Append(X, 2)]), (Applied, &[read(X, &[1])])]);
+    is_refused(&history, &[1, 2], &[], CYCLE);
+}
+
+#[test]
+fn g1c_each_reads_what_the_other_wrote() {
+    let history = at_once(&[
+        (Applied, &[Append(X, 1), read(Y, &[2])]),
+        (Applied, &[Append(Y, 2), read(X, &[1])]),
+    ]);
+    is_refused(&history, &[1], &[2], CYCLE);
+}
+
+#[test]
+fn g_single_read_skew() {
+    let with = |y| {
+        at_once(&[(Applied, &[Append(X, 1), Append(Y, 1)]), (Applied, &[read(X, &[]), read(Y, y)])])
+    };
+    assert_eq!(judge(&with(&[]), &[1], &[1]), Ok(()));
+    is_refused(&with(&[1]), &[1], &[1], CYCLE);
+}
+
+#[test]
+fn g2_write_skew() {
+    let with = |x| {
+        at_once(&[(Applied, &[read(Y, &[]), Append(X, 1)]), (Applied, &[read(X, x), Append(Y, 2)])])
+    };
+    assert_eq!(judge(&with(&[1]), &[1], &[2]), Ok(()));
+    is_refused(&with(&[]), &[1], &[2], CYCLE);
+}
+
+#[test]
+fn a_lost_update() {
+    let history = at_once(&[
+        (Applied, &[read(X, &[]), Append(X, 1)]),
+        (Applied, &[read(X, &[]), Append(X, 2)]),
+    ]);
+    is_refused(&history, &[2], &[], "0 of 1 appends");
+    is_refused(&history, &[1, 2], &[], CYCLE);
+}
+
+#[test]
+fn a_stale_read_is_serializable_but_not_strictly() {
+    let both: &[(Fate, &[Step])] = &[(Applied, &[Append(X, 1)]), (Applied, &[read(X, &[])])];
+    assert_eq!(judge(&at_once(both), &[1], &[]), Ok(()));
+    is_refused(&in_turn(both), &[1], &[], CYCLE);
+}
+
+#[test]
+fn a_commit_without_an_answer_takes_effect_whenever_it_likes_but_as_a_whole() {
+    let history = in_turn(&[(Unknown, &[Append(X, 1), Append(Y, 1)]), (Applied, &[read(X, &[])])]);
+    assert_eq!(judge(&history, &[], &[]), Ok(()));
+    assert_eq!(judge(&history, &[1], &[1]), Ok(()));
+    is_refused(&history, &[1], &[], "1 of 2 appends");
+}
+
+#[test]
+fn appends_are_there_once_in_their_order_and_seen_by_their_own_transaction() {
+    let two = at_once(&[(Applied, &[Append(X, 1), Append(X, 2)])]);
+    is_refused(&two, &[1, 2, 2], &[], "more often");
+    is_refused(&two, &[2, 1], &[], "out of order");
+    is_refused(&at_once(&[(Applied, &[Append(X, 1), read(X, &[])])]), &[1], &[], "had appended");
+    is_refused(&at_once(&[(Applied, &[read(X, &[1]), Append(X, 1)])]), &[1], &[], "had appended");
+}
+
+#[test]
+fn one_stale_read_is_found_in_a_long_history() {
+    let mut steps = Vec::new();
+    for i in 0..1000 {
+        steps.push([read(X, &(0..i).collect::<Vec<_>>()), Append(X, i), read(Y, &[])]);
+    }
+    let all: Vec<_> = steps.iter().map(|steps| (Applied, &steps[..])).collect();
+    let (mut history, list) = (in_turn(&all), (0..1000).collect::<Vec<_>>());
+    assert_eq!(judge(&history, &list, &[]), Ok(()));
+    history[700].steps[0] = read(X, &list[..699]);
+    is_refused(&history, &list, &[], CYCLE);
+}

@@ -1,0 +1,37 @@
+//! A node ends only where its own disk has failed, and leaves its cluster only where somebody has asked for that. Whatever
+//! else happens gives errors that pass: never `Corruption`, and none that blames the caller (`ARCHITECTURE.md`, "A node fails
+//! as a whole, once, with a cause"; `docs/errors.md`).
+
+use quorumlite::{Error, ErrorKind, Status};
+
+use crate::trace::require;
+use crate::world::{name, world};
+
+/// A call on `machine` has ended with `error`. `expected`: what its own statements may well give.
+pub fn check_error(machine: usize, error: &Error, expected: &[ErrorKind]) {
+    use ErrorKind::{Busy, Closed, Conflict, Corruption, Timeout, Unavailable};
+    let has_disk_failed = world().machine(machine).has_disk_failed();
+    let is_excused = match (error.kind(), error.code()) {
+        (Corruption, _) | (_, "EXPIRED_IDENTITY") => false,
+        (_, "FORBIDDEN_REMOVED") => world().machine(machine).may_be_removed,
+        (_, "START_FAILED") => has_disk_failed,
+        (Busy | Closed | Conflict | Timeout | Unavailable, _) => true,
+        (kind, _) => expected.contains(&kind) || has_disk_failed,
+    };
+    require!(is_excused, "{} answers {}: {error}", name(machine), error.code());
+}
+
+/// Whether the node with `status` is still of use.
+pub fn goes_on(machine: usize, status: &Status) -> bool {
+    let why = status.not_serving.as_deref().unwrap_or_default();
+    let is_excused = if status.state == "stopped" {
+        world().machine(machine).has_disk_failed()
+    } else if why.contains("was removed") {
+        world().machine(machine).may_be_removed
+    } else {
+        require!(status.halted.is_none(), "{} has halted: {why}", status.node_id);
+        return true;
+    };
+    require!(is_excused, "{} has ended: {why}", status.node_id);
+    false
+}

@@ -1,0 +1,305 @@
+//! Who runs next, and what time it is then.
+
+use std::cell::{Cell, UnsafeCell};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use fastrand::Rng;
+
+use super::calls::{wait_for_turn, wake_for_turn};
+use super::clocks::Clocks;
+
+/// A thread that asks for the time so often without waiting is spinning until it has passed.
+const SPINNING: u32 = 20_000;
+/// The most that it takes to go on with another thread, in nanoseconds.
+const SWITCH_NS: u64 = 20_000;
+/// A thread that wakes another one loses its turn once in so many times.
+const PREEMPTED: u32 = 16;
+
+/// Threads that are paused and killed together, and share their clocks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Process(pub(super) usize);
+
+/// That of the simulator's own threads.
+const SIMULATOR: Process = Process(0);
+
+/// A thread. It is never freed, so its address names it.
+pub(super) struct Thread {
+    /// 1 from when it is given the turn until it has seen that.
+    pub(super) turn: AtomicU32,
+    process: Process,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum State {
+    Ready,
+    /// For a wake at this address, or until this time.
+    Waiting(usize, Option<Duration>),
+    /// Until no other thread is ready.
+    Settling,
+}
+
+struct Live {
+    thread: &'static Thread,
+    handle: libc::pthread_t,
+    state: State,
+    has_timed_out: bool,
+}
+
+struct Kernel {
+    now: Duration,
+    random: Rng,
+    threads: Vec<Live>,
+    /// By process.
+    clocks: Vec<Clocks>,
+    paused: Vec<Process>,
+    switches: u64,
+    looks_at_the_clock: u32,
+}
+
+struct Shared(UnsafeCell<Option<Kernel>>);
+
+// SAFETY: only the thread that has the turn touches it, and the turn is handed on with release and acquire.
+unsafe impl Sync for Shared {}
+
+static KERNEL: Shared = Shared(UnsafeCell::new(None));
+
+thread_local! {
+    static ME: Cell<Option<&'static Thread>> = const { Cell::new(None) };
+    /// The process of the next thread that this one starts, where that is not its own.
+    static STARTS: Cell<Option<Process>> = const { Cell::new(None) };
+}
+
+/// `work` must neither wait nor come here again.
+fn kernel<T>(work: impl FnOnce(&mut Kernel) -> T) -> T {
+    assert!(is_simulated(), "this thread is not simulated");
+    // SAFETY: a simulated thread that runs has the turn, and holds no other reference.
+    work(unsafe { &mut *KERNEL.0.get() }.as_mut().expect("the kernel is started"))
+}
+
+/// From here on the calling thread is simulated, and all that it starts. There must be no other one.
+pub fn start(seed: u64) {
+    let thread = Box::leak(Box::new(Thread { turn: AtomicU32::new(0), process: SIMULATOR }));
+    let kernel = Kernel {
+        now: Duration::ZERO,
+        random: Rng::with_seed(seed),
+        threads: vec![Live { thread, handle: 0, state: State::Ready, has_timed_out: false }],
+        clocks: vec![Clocks::TRUE],
+        paused: Vec::new(),
+        switches: 0,
+        looks_at_the_clock: 0,
+    };
+    // SAFETY: no thread is simulated yet.
+    unsafe { *KERNEL.0.get() = Some(kernel) };
+    ME.set(Some(thread));
+}
+
+pub(super) fn is_simulated() -> bool {
+    ME.get().is_some()
+}
+
+/// That of the calling thread.
+pub fn this_process() -> Process {
+    ME.get().map_or(SIMULATOR, |me| me.process)
+}
+
+/// How long the run has truly lasted.
+pub fn now() -> Duration {
+    kernel(|kernel| kernel.now)
+}
+
+/// The one source of chance. `draw` must not wait.
+pub fn with_random<T>(draw: impl FnOnce(&mut Rng) -> T) -> T {
+    kernel(|kernel| draw(&mut kernel.random))
+}
+
+/// How often the turn was handed on, and the state of chance: two runs that differ in anything soon differ in this.
+pub fn fingerprint() -> (u64, u64) {
+    kernel(|kernel| (kernel.switches, kernel.random.get_seed()))
+}
+
+/// Starts a process whose clocks count `rate` microseconds a second, and whose wall clock is `ahead_ms` ahead.
+pub fn spawn(rate: u32, ahead_ms: i64, main: impl FnOnce() + Send + 'static) -> Process {
+    let process = kernel(|kernel| {
+        kernel.clocks.push(Clocks { rate, ahead_ms });
+        Process(kernel.clocks.len() - 1)
+    });
+    STARTS.set(Some(process));
+    std::thread::spawn(main);
+    process
+}
+
+/// Sets the wall clock of `process` to be `ahead_ms` ahead.
+pub fn jump_wall_clock(process: Process, ahead_ms: i64) {
+    kernel(|kernel| kernel.clocks[process.0].ahead_ms = ahead_ms);
+}
+
+/// Returns when all other threads wait. None of them is then between two steps of something that takes no time, such as
+/// holding a lock that all processes share.
+pub fn settle() {
+    hand_on(State::Settling);
+}
+
+/// No thread of `process` runs until [`resume`]; its clocks go on. To be called right after [`settle`].
+pub fn pause(process: Process) {
+    kernel(|kernel| kernel.paused.push(process));
+}
+
+/// Ends [`pause`].
+pub fn resume(process: Process) {
+    kernel(|kernel| kernel.paused.retain(|paused| *paused != process));
+}
+
+/// No thread of `process` ever runs again. To be called right after [`settle`].
+pub fn kill(process: Process) {
+    kernel(|kernel| kernel.threads.retain(|live| live.thread.process != process));
+}
+
+/// The clocks of the calling thread, and the true time.
+pub(super) fn clocks() -> (Clocks, Duration) {
+    kernel(|kernel| (kernel.clocks[this_process().0], kernel.now))
+}
+
+/// As [`clocks`], for the simulated program.
+pub(super) fn look_at_clocks() -> (Clocks, Duration) {
+    let looks = kernel(|kernel| {
+        kernel.looks_at_the_clock += 1;
+        kernel.looks_at_the_clock
+    });
+    if looks > SPINNING {
+        wait(0, Some(Duration::from_millis(1)));
+    }
+    clocks()
+}
+
+/// Waits for a [`wake`] at `address`, at most for `span` of the caller's clock. False where that has passed.
+pub(super) fn wait(address: usize, span: Option<Duration>) -> bool {
+    let (clocks, now) = clocks();
+    hand_on(State::Waiting(address, span.map(|span| now + clocks.true_span(span))));
+    !kernel(|kernel| std::mem::take(&mut kernel.me().has_timed_out))
+}
+
+/// Makes up to `most` threads ready that wait at `address`, and says how many.
+pub(super) fn wake(address: usize, most: usize) -> usize {
+    let woken = kernel(|kernel| kernel.wake(address, most));
+    if woken > 0 && with_random(|random| random.u32(..PREEMPTED)) == 0 {
+        yield_now();
+    }
+    woken
+}
+
+pub(super) fn yield_now() {
+    hand_on(State::Ready);
+}
+
+/// A thread that the caller is about to start.
+pub(super) fn new_thread() -> &'static Thread {
+    let process = STARTS.take().unwrap_or_else(this_process);
+    Box::leak(Box::new(Thread { turn: AtomicU32::new(0), process }))
+}
+
+/// The system has started `thread`.
+pub(super) fn started(thread: &'static Thread, handle: libc::pthread_t) {
+    let live = Live { thread, handle, state: State::Ready, has_timed_out: false };
+    kernel(|kernel| kernel.threads.push(live));
+}
+
+/// The first thing that `thread` does.
+pub(super) fn begin(thread: &'static Thread) {
+    wait_for_turn(thread);
+    ME.set(Some(thread));
+}
+
+/// The last thing that a thread does.
+pub(super) fn end() {
+    let next = kernel(|kernel| {
+        let me = kernel.me().thread;
+        kernel.threads.retain(|live| !std::ptr::eq(live.thread, me));
+        kernel.wake(address_of(me), usize::MAX);
+        kernel.next()
+    });
+    ME.set(None);
+    give_turn(next);
+}
+
+/// Waits for the end of a thread.
+pub(super) fn join(handle: libc::pthread_t) {
+    let find = |kernel: &mut Kernel| {
+        kernel.threads.iter().find(|live| live.handle == handle).map(|live| live.thread)
+    };
+    if let Some(thread) = kernel(find) {
+        wait(address_of(thread), None);
+    }
+}
+
+fn address_of(thread: &'static Thread) -> usize {
+    std::ptr::from_ref(thread).addr()
+}
+
+fn hand_on(state: State) {
+    let (me, next) = kernel(|kernel| {
+        kernel.me().state = state;
+        (kernel.me().thread, kernel.next())
+    });
+    if !std::ptr::eq(me, next) {
+        give_turn(next);
+        wait_for_turn(me);
+    }
+}
+
+fn give_turn(next: &'static Thread) {
+    next.turn.store(1, Ordering::Release);
+    wake_for_turn(next);
+}
+
+impl Kernel {
+    fn me(&mut self) -> &mut Live {
+        let me = ME.get().expect("a simulated thread");
+        self.threads.iter_mut().find(|live| std::ptr::eq(live.thread, me)).expect("a live thread")
+    }
+
+    fn wake(&mut self, address: usize, most: usize) -> usize {
+        let waits = |live: &&mut Live| matches!(live.state, State::Waiting(at, _) if at == address);
+        self.threads
+            .iter_mut()
+            .filter(waits)
+            .take(most)
+            .map(|live| live.state = State::Ready)
+            .count()
+    }
+
+    /// Any thread that is ready; or else one that waits for that; or else the one whose time comes first.
+    fn next(&mut self) -> &'static Thread {
+        self.switches += 1;
+        self.looks_at_the_clock = 0;
+        self.now += Duration::from_nanos(self.random.u64(..SWITCH_NS));
+        let (mut ready, mut chosen, mut first) = (0, None, None);
+        for (i, live) in self.threads.iter().enumerate() {
+            let due = match live.state {
+                _ if self.paused.contains(&live.thread.process) => continue,
+                State::Ready => {
+                    ready += 1;
+                    if ready == 1 || self.random.u32(..ready) == 0 {
+                        chosen = Some(i);
+                    }
+                    continue;
+                }
+                State::Settling => Duration::ZERO,
+                State::Waiting(_, Some(due)) => due,
+                State::Waiting(_, None) => continue,
+            };
+            if first.is_none_or(|(earliest, _)| due < earliest) {
+                first = Some((due, i));
+            }
+        }
+        let i = chosen.unwrap_or_else(|| {
+            let (due, i) = first.expect("the simulator's own threads always wait with a bound");
+            self.now = self.now.max(due);
+            let live = &mut self.threads[i];
+            live.has_timed_out = live.state != State::Settling;
+            live.state = State::Ready;
+            i
+        });
+        self.threads[i].thread
+    }
+}

@@ -1,0 +1,140 @@
+//! [`Machine`]: a disk, an address, and the process that runs there.
+//!
+//! A killed process keeps its files open, and their locks, since nothing of it runs any more. So each one gets a directory of
+//! its own, in which is laid down what the one before it has left.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumlite::{Node, Status};
+use quorumlite_sim_disk::calls::Watch;
+use quorumlite_sim_disk::model::{Disk, Loss, Random};
+use tokio::runtime::Handle;
+use tokio::sync::Notify;
+
+use crate::kernel::{self, Process};
+use crate::plan::Plan;
+use crate::trace::note;
+use crate::world::{name, world};
+use crate::{application, chance};
+
+/// See the module's documentation.
+pub struct Machine {
+    pub address: SocketAddr,
+    pub running: Option<Running>,
+    /// What its disk holds while no process runs; and what that loses when it is next used, where the power has failed.
+    pub disk: (Disk, Option<Loss>),
+    /// It is not started before this time...
+    pub down_until: Duration,
+    /// ...nor while so many faults keep it down.
+    pub holds: u32,
+    /// How many processes it has had.
+    pub lives: u32,
+    pub has_opened: bool,
+    pub has_new_build: bool,
+    /// Somebody has asked for that, and such a request may arrive at any time.
+    pub may_be_removed: bool,
+    pub clock_ahead_ms: i64,
+    pub disk_stalls_until: Duration,
+    pub next_command_takes: Option<Duration>,
+}
+
+/// A process on a machine.
+pub struct Running {
+    pub process: Process,
+    /// The directory of its node.
+    pub dir: PathBuf,
+    pub watch: Watch,
+    /// Its node, where that is open.
+    pub open: Option<(Handle, Node)>,
+    pub status: Option<Status>,
+    /// SIGTERM.
+    pub terminate: Arc<Notify>,
+    /// Its clients have ended.
+    pub is_idle: bool,
+    pub has_exited: bool,
+}
+
+impl Machine {
+    pub fn new(machine: usize, plan: &Plan) -> Machine {
+        Machine {
+            address: SocketAddr::from(([10, 0, machine as u8 + 1, 1], 7000)),
+            running: None,
+            disk: Default::default(),
+            down_until: chance::millis(0..=chance::pick(&[0, 100, 1000])),
+            holds: 0,
+            lives: 0,
+            has_opened: false,
+            has_new_build: !plan.is_upgraded,
+            may_be_removed: false,
+            clock_ahead_ms: 0,
+            disk_stalls_until: Duration::ZERO,
+            next_command_takes: None,
+        }
+    }
+
+    /// Whether a call on its disk has failed, for the process that runs.
+    pub fn has_disk_failed(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| running.watch.injected() > 0)
+    }
+}
+
+/// As a service manager does: clears a process away that has ended, and starts one where that is due.
+pub fn look_after(machine: usize) {
+    if world().machine(machine).running.as_ref().is_some_and(|running| running.has_exited) {
+        stop(machine, None);
+    }
+    // A cluster that a new build began would refuse the old one.
+    let is_formed = world().is_formed();
+    let mut this = world().machine(machine);
+    if this.running.is_some() || this.holds > 0 || this.down_until > kernel::now() {
+        return;
+    }
+    this.lives += 1;
+    this.has_new_build |= is_formed;
+    let root = world().root.join(format!("{}-{}", name(machine), this.lives));
+    std::fs::create_dir(&root).expect("a folder");
+    let watch = match std::mem::take(&mut this.disk) {
+        (disk, None) => Watch::going_on(&root, disk),
+        (disk, Some(loss)) => {
+            disk.after_power_cut(loss, &mut Random(chance::below(usize::MAX) as u64), &root);
+            Watch::new(&root)
+        }
+    };
+    note!("{} starts at {}", name(machine), this.address);
+    world().count("starts");
+    world().network.switch_on(machine, this.address.ip());
+    let drift = world().plan.drift;
+    let rate = chance::within(1_000_000 - drift..=1_000_000 + drift) as u32;
+    let process = kernel::spawn(rate, this.clock_ahead_ms, move || application::main(machine));
+    this.running = Some(Running {
+        process,
+        dir: root.join("data"),
+        watch,
+        open: None,
+        status: None,
+        terminate: Arc::default(),
+        is_idle: false,
+        has_exited: false,
+    });
+}
+
+/// Kills the process on `machine`; with a `loss`, by cutting the power.
+pub fn stop(machine: usize, loss: Option<Loss>) {
+    kernel::settle();
+    let mut this = world().machine(machine);
+    if let Some(running) = this.running.take() {
+        kernel::kill(running.process);
+        // Its destructor is code of the process.
+        std::mem::forget(running.open);
+        this.disk = (running.watch.into_disk(), None);
+        this.next_command_takes = None;
+        match loss {
+            None => world().network.close_all(running.process),
+            Some(_) => world().network.switch_off(machine, running.process),
+        }
+    }
+    this.disk.1 = this.disk.1.or(loss);
+}

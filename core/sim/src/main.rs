@@ -1,0 +1,11 @@
+//! The program of the simulation: `make sim`, `make sim-replay` and `make sim-mistakes` call it.
+
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+fn main() -> std::process::ExitCode {
+    quorumlite_sim::main()
+}
+
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+fn main() {
+    println!("== NOT TESTED: the simulation needs Linux with glibc");
+}

@@ -1,0 +1,110 @@
+//! Faults of the network.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use super::{lasting, names, victim, victims};
+use crate::chance;
+use crate::network::Link;
+use crate::trace::note;
+use crate::world::{name, world};
+
+/// Does `spoil` to the links that are `hit` (from, to), and `mend` after `time`.
+fn spoil_links(
+    what: String,
+    time: Duration,
+    hit: impl Fn(usize, usize) -> bool,
+    spoil: impl Fn(&mut Link),
+    mend: impl Fn(&mut Link),
+) {
+    let change_all = |change: &dyn Fn(&mut Link)| {
+        for from in world().all() {
+            for to in world().all().filter(|to| *to != from && hit(from, *to)) {
+                world().network.change_link(from, to, change);
+            }
+        }
+    };
+    note!("FAULT {what}");
+    change_all(&spoil);
+    sleep(time);
+    change_all(&mend);
+    note!("MENDED {what}");
+}
+
+fn cut(what: String, time: Duration, hit: impl Fn(usize, usize) -> bool) {
+    spoil_links(what, time, hit, |link| link.cuts += 1, |link| link.cuts -= 1);
+}
+
+/// As [`spoil_links`], for all links of some machines.
+fn spoil_some(what: String, spoil: impl Fn(&mut Link), mend: impl Fn(&mut Link)) {
+    let machines = victims();
+    let hit = |from, to| machines.contains(&from) || machines.contains(&to);
+    spoil_links(format!("{what} around {}", names(&machines)), lasting(), hit, spoil, mend);
+}
+
+pub fn isolate(machine: usize, time: Duration) {
+    cut(format!("{} is cut off", name(machine)), time, |from, to| from == machine || to == machine);
+}
+
+pub fn partition() {
+    let all = chance::order(world().plan.machines);
+    let (these, those) = all.split_at(all.len() / 2);
+    let what = format!("partition {} | {}", names(these), names(those));
+    cut(what, lasting(), |from, to| these.contains(&from) != these.contains(&to));
+}
+
+pub fn one_way() {
+    let machine = victim();
+    match chance::one_in(2) {
+        true => {
+            cut(format!("{} is not heard", name(machine)), lasting(), |from, _| from == machine)
+        }
+        false => cut(format!("{} hears nobody", name(machine)), lasting(), |_, to| to == machine),
+    }
+}
+
+pub fn bridge() {
+    let all = chance::order(world().plan.machines);
+    let (these, those) = all[1..].split_at((all.len() - 1) / 2);
+    let what = format!("only {} reaches both {} and {}", name(all[0]), names(these), names(those));
+    let apart = |from, to| these.contains(&from) && those.contains(&to);
+    cut(what, lasting(), |from, to| apart(from, to) || apart(to, from));
+}
+
+pub fn delay() {
+    let delay = chance::millis(0..=500);
+    let what = format!("delays of up to {delay:.0?}");
+    spoil_some(what, |link| link.delay = delay, |link| link.delay = Duration::ZERO);
+}
+
+pub fn drop_packets() {
+    let every = chance::pick(&[2, 5, 20]);
+    let what = format!("one packet in {every} is lost");
+    spoil_some(what, |link| link.drops = Some(every), |link| link.drops = None);
+}
+
+pub fn duplicate() {
+    let every = chance::pick(&[1, 3, 10]);
+    let what = format!("one message in {every} arrives twice");
+    spoil_some(what, |link| link.repeats = Some(every), |link| link.repeats = None);
+}
+
+pub fn slow_down() {
+    let rate = chance::pick(&[8_000, 100_000, 1_000_000]);
+    spoil_some(
+        format!("{rate} bytes a second"),
+        |link| link.rate = Some(rate),
+        |link| link.rate = None,
+    );
+}
+
+pub fn reset() {
+    for _ in 0..chance::within(1..=5) {
+        let appends = |what: &_| matches!(what, quorumlite::simulation::Observed::Appended { .. });
+        // Right after an append somebody waits for an answer.
+        world().ambush(appends, chance::millis(0..=300));
+        let machine = victim();
+        note!("FAULT the connections of {} are reset", name(machine));
+        world().network.reset(machine);
+    }
+}

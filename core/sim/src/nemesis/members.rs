@@ -1,0 +1,149 @@
+//! Changes of who belongs to the cluster.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use quorumlite::{Node, Role, VoterPolicy};
+
+use super::processes::keep_down;
+use super::{FAULTS, lasting, victim};
+use crate::chance;
+use crate::invariants::liveness;
+use crate::trace::note;
+use crate::world::{Locked, name, world};
+
+/// How long an operator waits for an answer.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// A run has one kind of these at most, one after the other. Together they could rightly end a cluster: a disk that is lost
+/// while a removal is on its way may be that of one of two voters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MemberFault {
+    /// Members leave or are removed, and join again with their data.
+    Removal,
+    /// Members are promoted and demoted, by calls and by the cluster itself.
+    Roles,
+    /// A member comes back with nothing.
+    EmptyDisk,
+    /// A member comes back with a copy of what it had earlier.
+    OldDisk,
+}
+
+impl MemberFault {
+    pub const ALL: &[MemberFault] =
+        &[MemberFault::Removal, MemberFault::Roles, MemberFault::EmptyDisk, MemberFault::OldDisk];
+
+    pub(super) fn inflict(self) {
+        if !world().is_formed() {
+            return;
+        }
+        match self {
+            MemberFault::Removal => remove(),
+            MemberFault::Roles => change_role(),
+            MemberFault::EmptyDisk => empty_disk(),
+            MemberFault::OldDisk => old_disk(),
+        }
+    }
+}
+
+/// Has the node on `machine` make a call, which may well be refused.
+fn ask<F: Future<Output = quorumlite::Result<()>> + Send + 'static>(
+    machine: usize,
+    what: &str,
+    call: impl FnOnce(Node) -> F + Send + 'static,
+) {
+    note!("FAULT {} is asked to {what}", name(machine));
+    match world().call(machine, PATIENCE * 2, call) {
+        Some(Ok(())) => {
+            note!("{} was able to {what}", name(machine));
+            world().count("changes-of-members");
+        }
+        Some(Err(error)) => note!("{} cannot {what}: {}", name(machine), error.code()),
+        None => note!("{} does not answer", name(machine)),
+    }
+}
+
+fn anybody() -> usize {
+    chance::below(world().plan.machines)
+}
+
+pub fn transfer() {
+    let to = name(anybody());
+    ask(anybody(), &format!("let {to} lead"), |node| async move {
+        node.transfer_leadership(&to, Some(PATIENCE)).await
+    });
+}
+
+fn remove() {
+    let machine = victim();
+    let id = name(machine);
+    world().machine(machine).may_be_removed = true;
+    match chance::one_in(3) {
+        true => {
+            ask(machine, "leave", |node| async move { node.leave(false, Some(PATIENCE)).await })
+        }
+        false => ask(anybody(), &format!("remove {id}"), |node| async move {
+            node.remove_member(&id, false, Some(PATIENCE)).await
+        }),
+    }
+}
+
+fn change_role() {
+    let id = name(victim());
+    match chance::below(5) {
+        0 | 1 => ask(anybody(), &format!("demote {id}"), |node| async move {
+            node.demote(&id, false, Some(PATIENCE)).await
+        }),
+        2 | 3 => ask(anybody(), &format!("promote {id}"), |node| async move {
+            node.promote(&id, Some(PATIENCE)).await
+        }),
+        _ => ask(anybody(), "keep three voters", |node| async move {
+            let policy = VoterPolicy::new(3).replace_after(Duration::from_secs(1));
+            node.keep_voters(Some(policy), Some(PATIENCE)).await
+        }),
+    }
+}
+
+/// Whether all nodes are open, and know of three voters: so one of them may forget.
+fn is_whole() -> bool {
+    world().all().all(|machine| {
+        world().status(machine).is_some_and(|status| {
+            let voters = status.members.iter().filter(|member| member.role == Role::Voter).count();
+            status.members.len() == world().plan.machines && voters >= 3
+        })
+    })
+}
+
+fn empty_disk() {
+    if !world().wait_until(PATIENCE, is_whole) {
+        return;
+    }
+    let machine = victim();
+    keep_down(&[machine], chance::one_in(2), || {
+        note!("FAULT {} has lost its disk", name(machine));
+        world().count("empty-disks");
+        sleep(lasting() / 10);
+        world().machine(machine).disk = Default::default();
+        world().invariants.locked().forget(machine);
+    });
+}
+
+/// Raft trusts each member to remember what it has acknowledged. So nothing else may go wrong until this one has been told
+/// again: what happens then is in `docs/operations.md`, and not simulated.
+fn old_disk() {
+    let machine = victim();
+    let mut copy = Default::default();
+    keep_down(&[machine], false, || copy = world().machine(machine).disk.clone());
+    sleep(lasting());
+    let _alone = FAULTS.write();
+    liveness::check();
+    keep_down(&[machine], false, || {
+        let others: Vec<_> = world().all().filter(|other| *other != machine).collect();
+        liveness::check_on(&others);
+        note!("FAULT {} has an old copy of its disk", name(machine));
+        world().count("old-disks");
+        world().machine(machine).disk = copy;
+        world().invariants.locked().forget(machine);
+    });
+    liveness::check();
+}

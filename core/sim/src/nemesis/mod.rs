@@ -1,0 +1,171 @@
+//! What is done to the cluster. Each fault is a function that breaks something, waits, and mends it.
+
+mod links;
+mod members;
+mod processes;
+mod snapshots;
+
+use std::sync::RwLock;
+use std::thread::{scope, sleep};
+use std::time::Duration;
+
+pub use members::MemberFault;
+pub use processes::blackout;
+
+use crate::world::world;
+use crate::{chance, kernel};
+
+/// What a correct cluster survives at any time, and in any combination.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fault {
+    /// One machine is cut off from all others.
+    Isolation,
+    /// Two groups are cut off from each other.
+    Partition,
+    /// A machine hears nobody, or is not heard.
+    OneWay,
+    /// Two groups reach each other only through one machine.
+    Bridge,
+    /// Packets take up to 500 ms longer.
+    Delays,
+    /// Packets are lost.
+    Drops,
+    /// Messages arrive twice, up to 3 s apart.
+    Duplicates,
+    /// The links of a machine carry 64 kbit/s to 8 Mbit/s.
+    SlowLink,
+    /// Connections are reset.
+    Resets,
+    /// SIGSTOP.
+    Pause,
+    /// A wall clock is set by up to a day, either way.
+    ClockJump,
+    /// SIGTERM.
+    Close,
+    /// SIGKILL.
+    Kill,
+    /// Machines lose their power, and writes that were not synced.
+    PowerCut,
+    /// Machines come back on other addresses.
+    Move,
+    /// Syncs take seconds.
+    DiskStall,
+    /// A disk is full, fails a sync, or fails altogether.
+    DiskFailure,
+    /// The leadership is handed over.
+    Transfer,
+    /// A command takes seconds.
+    LongStatement,
+    /// So much is written that logs are purged.
+    Purge,
+    /// A machine is away meanwhile, and needs a snapshot.
+    Snapshot,
+}
+
+impl Fault {
+    pub const ALL: &[Fault] = {
+        use Fault::*;
+        &[
+            Isolation,
+            Partition,
+            OneWay,
+            Bridge,
+            Delays,
+            Drops,
+            Duplicates,
+            SlowLink,
+            Resets,
+            Pause,
+            ClockJump,
+            Close,
+            Kill,
+            PowerCut,
+            Move,
+            DiskStall,
+            DiskFailure,
+            Transfer,
+            LongStatement,
+            Purge,
+            Snapshot,
+        ]
+    };
+
+    fn inflict(self) {
+        match self {
+            Fault::Isolation => links::isolate(victim(), lasting()),
+            Fault::Partition => links::partition(),
+            Fault::OneWay => links::one_way(),
+            Fault::Bridge => links::bridge(),
+            Fault::Delays => links::delay(),
+            Fault::Drops => links::drop_packets(),
+            Fault::Duplicates => links::duplicate(),
+            Fault::SlowLink => links::slow_down(),
+            Fault::Resets => links::reset(),
+            Fault::Pause => processes::pause(),
+            Fault::ClockJump => processes::jump_clock(),
+            Fault::Close => processes::close(),
+            Fault::Kill => processes::crash(false),
+            Fault::PowerCut => processes::crash(true),
+            Fault::Move => processes::move_away(),
+            Fault::DiskStall => processes::stall_disk(),
+            Fault::DiskFailure => processes::fail_disk(),
+            Fault::Transfer => members::transfer(),
+            Fault::LongStatement => snapshots::long_statement(),
+            Fault::Purge => snapshots::purge(),
+            Fault::Snapshot => snapshots::snapshot(),
+        }
+    }
+}
+
+/// Held for reading by each fault; for writing by one that must be alone.
+static FAULTS: RwLock<()> = RwLock::new(());
+
+/// Does what the plan says. All is mended when it returns.
+pub fn run() {
+    let plan = &world().plan;
+    let end = kernel::now() + plan.duration;
+    let keep_doing = |fault: &(dyn Fn() + Sync)| loop {
+        sleep(chance::millis(0..=700));
+        if kernel::now() >= end {
+            return;
+        }
+        fault();
+        world().count("faults");
+    };
+    let any_fault = || {
+        let _shared = FAULTS.read();
+        chance::pick(&plan.faults).inflict();
+    };
+    scope(|threads| {
+        for _ in 0..plan.overlap {
+            threads.spawn(|| keep_doing(&any_fault));
+        }
+        if let Some(fault) = plan.member_fault {
+            keep_doing(&|| fault.inflict());
+        }
+    });
+}
+
+/// The leader, as often as not.
+fn victim() -> usize {
+    if chance::one_in(2) { world().leader() } else { chance::below(world().plan.machines) }
+}
+
+/// One machine, some, or all.
+fn victims() -> Vec<usize> {
+    let machines = world().plan.machines;
+    match chance::below(5) {
+        0 => chance::order(machines),
+        1 => chance::order(machines)[..chance::within(1..=machines)].to_vec(),
+        _ => vec![victim()],
+    }
+}
+
+/// Too short to be noticed, about as long as an election takes, or longer than most timeouts.
+fn lasting() -> Duration {
+    chance::millis(chance::pick(&[0..=100, 100..=1500, 1000..=3000, 1000..=3000, 3000..=6000]))
+}
+
+fn names(machines: &[usize]) -> String {
+    machines.iter().map(|machine| crate::world::name(*machine)).collect::<Vec<_>>().join(" ")
+}

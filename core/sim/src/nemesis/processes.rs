@@ -1,0 +1,146 @@
+//! Faults of processes, and of the clocks and disks below them.
+
+use std::net::SocketAddr;
+use std::thread::sleep;
+use std::time::Duration;
+
+use quorumlite::simulation::Observed;
+use quorumlite_sim_disk::calls::Fault as DiskFault;
+use quorumlite_sim_disk::model::Loss;
+
+use super::{lasting, names, victim, victims};
+use crate::kernel::{self, Process};
+use crate::trace::note;
+use crate::world::{Moment, name, world};
+use crate::{chance, machine};
+
+/// When a crash does the most harm.
+const BAD_MOMENTS: &[Moment] = &[
+    |what| matches!(what, Observed::Appended { .. }),
+    |what| matches!(what, Observed::Committed { .. }),
+    |what| matches!(what, Observed::Voted { .. } | Observed::Truncated { .. }),
+];
+
+fn process_of(machine: usize) -> Option<Process> {
+    world().machine(machine).running.as_ref().map(|running| running.process)
+}
+
+/// Stops `machines` at one moment, and lets them start again after `meanwhile`.
+pub fn keep_down(machines: &[usize], cuts_power: bool, meanwhile: impl FnOnce()) {
+    kernel::settle();
+    machines.iter().filter_map(|machine| process_of(*machine)).for_each(kernel::pause);
+    for &machine in machines {
+        let loss =
+            cuts_power.then(|| chance::pick(&[Loss::All, Loss::LastWriteTorn, Loss::Random]));
+        match loss {
+            Some(loss) => {
+                note!("FAULT {} loses its power (of what is not synced: {loss:?})", name(machine))
+            }
+            None => note!("FAULT {} is killed", name(machine)),
+        }
+        world().machine(machine).holds += 1;
+        machine::stop(machine, loss);
+    }
+    meanwhile();
+    machines.iter().for_each(|machine| world().machine(*machine).holds -= 1);
+}
+
+pub fn crash(cuts_power: bool) {
+    let mut machines = victims();
+    if chance::one_in(2)
+        && let Some(machine) = world().ambush(chance::pick(BAD_MOMENTS), Duration::from_secs(2))
+    {
+        sleep(chance::up_to(world().plan.sync * chance::within(0..=3) as u32));
+        if let [only] = &mut machines[..] {
+            *only = machine;
+        }
+    }
+    keep_down(&machines, cuts_power, || sleep(lasting() / chance::pick(&[2, 100])));
+}
+
+/// All machines lose their power at once.
+pub fn blackout() {
+    keep_down(&chance::order(world().plan.machines), true, || ());
+}
+
+pub fn close() {
+    for machine in victims() {
+        note!("FAULT {} is told to end", name(machine));
+        let mut machine = world().machine(machine);
+        machine.down_until = kernel::now() + lasting() / 2;
+        machine.running.iter().for_each(|running| running.terminate.notify_one());
+    }
+    sleep(lasting());
+}
+
+pub fn pause() {
+    let machine = victim();
+    kernel::settle();
+    let Some(process) = process_of(machine) else { return };
+    kernel::pause(process);
+    note!("FAULT {} is paused", name(machine));
+    sleep(lasting());
+    kernel::resume(process);
+    note!("MENDED {} goes on", name(machine));
+}
+
+pub fn jump_clock() {
+    let machine = victim();
+    let by = chance::pick(&[100, 5000, 3_600_000, 86_400_000]) * chance::pick(&[-1, 1]);
+    // Idempotency keys are kept for a day of the log's time: a clock that is further ahead ends them, as is documented.
+    let by = by.min(43_200_000);
+    let set = |ahead_ms: i64| {
+        note!("FAULT the clock of {} is {ahead_ms} ms ahead", name(machine));
+        world().machine(machine).clock_ahead_ms = ahead_ms;
+        process_of(machine)
+            .into_iter()
+            .for_each(|process| kernel::jump_wall_clock(process, ahead_ms));
+    };
+    set(by);
+    sleep(lasting());
+    set(0);
+}
+
+pub fn move_away() {
+    if !world().is_formed() {
+        return;
+    }
+    let machines = victims();
+    keep_down(&machines, chance::one_in(4), || {
+        for &machine in &machines {
+            let mut this = world().machine(machine);
+            // At the old address connections are refused, or nobody answers.
+            this.address = match chance::one_in(2) {
+                true => SocketAddr::new(this.address.ip(), this.address.port() + 1),
+                false => {
+                    ([10, 0, machine as u8 + 1, this.lives as u8 + 1], this.address.port()).into()
+                }
+            };
+        }
+        note!("FAULT {} will have other addresses", names(&machines));
+        sleep(lasting() / 2);
+    });
+}
+
+pub fn stall_disk() {
+    let (machines, time) = (victims(), lasting() / 2);
+    note!("FAULT the disks of {} stall for {time:.3?}", names(&machines));
+    for machine in machines {
+        world().machine(machine).disk_stalls_until = kernel::now() + time;
+    }
+    sleep(time);
+}
+
+pub fn fail_disk() {
+    let (machine, after) = (victim(), chance::within(1..=chance::pick(&[3, 40])));
+    let fault =
+        chance::pick(&[DiskFault::Sync(after), DiskFault::Io(after), DiskFault::Space(after)]);
+    let Some(process) = process_of(machine) else { return };
+    note!("FAULT the disk of {} fails: {fault:?}", name(machine));
+    world().machine(machine).running.iter().for_each(|running| running.watch.arm(fault));
+    sleep(lasting());
+    // The next process finds the disk mended.
+    if process_of(machine) == Some(process) {
+        keep_down(&[machine], chance::one_in(2), || ());
+    }
+}

@@ -1,0 +1,75 @@
+//! What makes nodes purge their logs and send each other snapshots, and what gets in the way of that.
+
+use std::thread::{scope, sleep};
+use std::time::Duration;
+
+use quorumlite::simulation::Observed;
+
+use super::links;
+use super::processes::keep_down;
+use crate::plan::MAX_LOG_BYTES;
+use crate::trace::note;
+use crate::workloads::ballast;
+use crate::world::{Moment, world};
+use crate::{chance, kernel};
+
+/// How long a purge, or a snapshot, is waited for.
+const PATIENCE: Duration = Duration::from_secs(4);
+
+pub fn long_statement() {
+    let time = chance::millis(500..=6000);
+    note!("FAULT the next command takes {time:.3?}");
+    world().all().for_each(|machine| world().machine(machine).next_command_takes = Some(time));
+    sleep(time);
+    world().all().for_each(|machine| world().machine(machine).next_command_takes = None);
+}
+
+/// Writes more than a log keeps, and waits until the leader has purged some.
+fn overflow() {
+    let leader = world().leader();
+    let purged = || world().status(leader).map(|status| status.purged_index);
+    let before = purged();
+    note!("FAULT more is written than a log keeps");
+    let bytes = MAX_LOG_BYTES as usize * chance::pick(&[5, 5, 5, 6, 12]) / 4;
+    world().call(leader, PATIENCE, move |node| ballast::write(leader, node, bytes));
+    world().wait_until(PATIENCE / 2, || purged() != before);
+}
+
+/// Crashes the next node that comes to `moment`, within so many syncs after it.
+fn crash_after(moment: Moment, syncs: usize) {
+    if let Some(machine) = world().ambush(moment, PATIENCE) {
+        sleep(chance::up_to(world().plan.sync * syncs as u32));
+        keep_down(&[machine], !chance::one_in(4), || sleep(chance::millis(0..=500)));
+    }
+}
+
+pub fn purge() {
+    scope(|threads| {
+        if chance::one_in(2) {
+            threads.spawn(|| crash_after(|what| matches!(what, Observed::Purged { .. }), 2));
+        }
+        overflow();
+    });
+}
+
+pub fn snapshot() {
+    let leader = world().leader();
+    let others = chance::order(world().plan.machines).into_iter().filter(|other| *other != leader);
+    let Some(away) = others.last() else { return };
+    if chance::one_in(2) {
+        keep_down(&[away], chance::one_in(2), overflow);
+    } else {
+        scope(|threads| {
+            threads.spawn(|| links::isolate(away, chance::millis(1500..=3000)));
+            overflow();
+        });
+    }
+    let installs: Moment = |what| matches!(what, Observed::Installing { .. });
+    let began = kernel::now();
+    match chance::below(3) {
+        0 => crash_after(installs, 10),
+        1 => long_statement(),
+        _ => _ = world().ambush(installs, PATIENCE),
+    }
+    note!("MENDED the snapshot had {:.3?}", kernel::now() - began);
+}

@@ -1,0 +1,46 @@
+//! [`Link`]: the way from one machine to another.
+
+use std::time::Duration;
+
+use crate::{chance, kernel};
+
+/// Bytes a second of a link that is well: a gigabit.
+const FAST: u64 = 125_000_000;
+
+/// One direction between two machines, shared by all their connections.
+#[derive(Debug, Clone)]
+pub struct Link {
+    latency: Duration,
+    /// So many partitions lie across it.
+    pub cuts: u32,
+    /// Each packet takes up to so much longer.
+    pub delay: Duration,
+    /// One packet in so many is dropped.
+    pub drops: Option<usize>,
+    /// One message in so many arrives once more, later.
+    pub repeats: Option<usize>,
+    /// Bytes a second, where it is slow.
+    pub rate: Option<u64>,
+    /// What was handed to it is sent by then.
+    busy_until: Duration,
+}
+
+impl Link {
+    pub(super) fn new(latency: Duration) -> Link {
+        let (delay, busy_until) = Default::default();
+        Link { latency, cuts: 0, delay, drops: None, repeats: None, rate: None, busy_until }
+    }
+
+    /// When so many bytes arrive that are sent now.
+    pub(super) fn arrival(&mut self, bytes: usize) -> Duration {
+        let sending =
+            Duration::from_nanos(bytes as u64 * 1_000_000_000 / self.rate.unwrap_or(FAST));
+        self.busy_until = self.busy_until.max(kernel::now()) + sending;
+        self.busy_until + self.latency + chance::up_to(self.latency / 4 + self.delay)
+    }
+
+    /// Whether the packet that is due does not arrive.
+    pub(super) fn loses_one(&self) -> bool {
+        self.cuts > 0 || self.drops.is_some_and(chance::one_in)
+    }
+}

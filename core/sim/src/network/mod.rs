@@ -1,0 +1,211 @@
+//! TCP between machines, as far as a program can tell it from the real one.
+//!
+//! Bytes arrive in order or not at all. So a packet that is dropped, or meets a partition, shows as a delay: it is sent again
+//! after pauses that double (RFC 6298). The one liberty is that messages can be repeated, which TCP never does and whoever
+//! retries does all the time.
+
+mod link;
+mod pipe;
+mod socket;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap, VecDeque};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Condvar, Mutex};
+use std::task::Waker;
+use std::time::Duration;
+
+pub use link::Link;
+use pipe::{Packet, Pipe};
+pub use socket::{connect, listen};
+
+use crate::kernel::{self, Process};
+use crate::world::Locked;
+
+/// All links, and what is on them.
+pub struct Network {
+    state: Mutex<State>,
+    /// Something is due earlier than was known.
+    news: Condvar,
+}
+
+struct State {
+    /// By sender, then by receiver.
+    links: Vec<Vec<Link>>,
+    /// The two directions of a connection lie side by side: see [`back`].
+    pipes: Vec<Pipe>,
+    /// When the first packet of each pipe that has one is due.
+    due: BinaryHeap<Reverse<(Duration, usize)>>,
+    /// Which machine has which address.
+    addresses: BTreeMap<IpAddr, usize>,
+    listeners: BTreeMap<SocketAddr, Backlog>,
+    is_on: Vec<bool>,
+    /// How many packets each machine has received.
+    received: Vec<u64>,
+}
+
+struct Backlog {
+    process: Process,
+    /// The pipes that new connections write to, and where these come from.
+    waiting: VecDeque<(usize, SocketAddr)>,
+    acceptor: Option<Waker>,
+}
+
+/// The other direction.
+fn back(pipe: usize) -> usize {
+    pipe ^ 1
+}
+
+impl Network {
+    /// So many machines, all `latency` apart.
+    pub fn new(machines: usize, latency: Duration) -> Network {
+        let state = State {
+            links: vec![vec![Link::new(latency); machines]; machines],
+            pipes: Vec::new(),
+            due: BinaryHeap::new(),
+            addresses: BTreeMap::new(),
+            listeners: BTreeMap::new(),
+            is_on: vec![false; machines],
+            received: vec![0; machines],
+        };
+        Network { state: Mutex::new(state), news: Condvar::new() }
+    }
+
+    /// Carries packets, for ever.
+    pub fn run(&self) {
+        let mut state = self.state.locked();
+        loop {
+            state = match state.due.peek().map(|due| due.0) {
+                None => self.news.wait(state).expect("no panic"),
+                Some((due, _)) if due > kernel::now() => {
+                    self.news.wait_timeout(state, due - kernel::now()).expect("no panic").0
+                }
+                Some((_, pipe)) => {
+                    state.due.pop();
+                    state.deliver(pipe);
+                    state
+                }
+            };
+        }
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.state.locked();
+        let before = state.due.peek().copied();
+        let result = change(&mut state);
+        let is_news = state.due.peek().copied() != before;
+        drop(state);
+        if is_news {
+            self.news.notify_one();
+        }
+        result
+    }
+
+    /// Changes how packets go from one machine to another.
+    pub fn change_link(&self, from: usize, to: usize, change: impl FnOnce(&mut Link)) {
+        change(&mut self.state.locked().links[from][to]);
+    }
+
+    /// `machine` runs, and has `address` and no other.
+    pub fn switch_on(&self, machine: usize, address: IpAddr) {
+        let mut state = self.state.locked();
+        state.is_on[machine] = true;
+        state.addresses.retain(|_, owner| *owner != machine);
+        state.addresses.insert(address, machine);
+    }
+
+    /// The system closes the sockets of a process that has ended.
+    pub fn close_all(&self, process: Process) {
+        self.change(|state| {
+            state.listeners.retain(|_, backlog| backlog.process != process);
+            for pipe in state.pipes_of(process) {
+                state.close(pipe);
+            }
+        });
+    }
+
+    /// `machine` loses its power. Nobody is told, until somebody sends to it when it is back.
+    pub fn switch_off(&self, machine: usize, process: Process) {
+        self.change(|state| {
+            state.is_on[machine] = false;
+            state.listeners.retain(|_, backlog| backlog.process != process);
+            for pipe in state.pipes_of(process) {
+                state.pipes[pipe].lose_writer();
+                state.pipes[back(pipe)].lose_reader();
+            }
+        });
+    }
+
+    /// Something on the way resets the connections of `machine`: it learns that at once, the other side after what is
+    /// under way. So requests are carried out whose answers are lost.
+    pub fn reset(&self, machine: usize) {
+        self.change(|state| {
+            for pipe in 0..state.pipes.len() {
+                if state.pipes[pipe].from == machine && state.pipes[pipe].has_writer() {
+                    state.send(pipe, Packet::Reset);
+                    state.reset(back(pipe));
+                }
+            }
+        });
+    }
+
+    /// How many packets have reached `machine`.
+    pub fn received(&self, machine: usize) -> u64 {
+        self.state.locked().received[machine]
+    }
+}
+
+impl State {
+    /// Those that `process` writes to.
+    fn pipes_of(&self, process: Process) -> Vec<usize> {
+        (0..self.pipes.len()).filter(|pipe| self.pipes[*pipe].writer == process).collect()
+    }
+
+    fn send(&mut self, id: usize, packet: Packet) {
+        let pipe = &mut self.pipes[id];
+        let arrival = self.links[pipe.from][pipe.to].arrival(packet.len());
+        if pipe.push(arrival, packet) {
+            self.due.push(Reverse((arrival, id)));
+        }
+    }
+
+    /// The writer of `pipe` says that it has no more.
+    fn finish(&mut self, pipe: usize) {
+        if self.pipes[pipe].finish() {
+            self.send(pipe, Packet::End);
+        }
+    }
+
+    /// The socket that writes to `pipe` is closed.
+    fn close(&mut self, pipe: usize) {
+        self.finish(pipe);
+        self.pipes[back(pipe)].lose_reader();
+    }
+
+    /// The socket that reads from `pipe` learns that its connection is gone.
+    fn reset(&mut self, pipe: usize) {
+        self.pipes[pipe].break_reader();
+        self.pipes[back(pipe)].break_writer();
+    }
+
+    fn deliver(&mut self, id: usize) {
+        let pipe = &mut self.pipes[id];
+        let to = pipe.to;
+        if !self.is_on[to] || self.links[pipe.from][to].loses_one() {
+            if let Some(again) = pipe.try_again() {
+                self.due.push(Reverse((again, id)));
+            }
+            return;
+        }
+        let (packet, next) = pipe.pop();
+        self.due.extend(next.map(|next| Reverse((next, id))));
+        self.received[to] += 1;
+        match packet {
+            None => {}
+            Some(Packet::Reset) => self.reset(id),
+            Some(Packet::Bytes(_)) if !pipe.has_reader() => self.send(back(id), Packet::Reset),
+            Some(Packet::Bytes(bytes)) => pipe.arrive(bytes),
+            Some(Packet::End) => pipe.end(),
+        }
+    }
+}

@@ -1,0 +1,256 @@
+//! [`Pipe`]: one direction of a connection.
+
+use std::collections::VecDeque;
+use std::io::{self, Read};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use crate::chance;
+use crate::kernel::{self, Process};
+
+/// So many bytes may be on their way and unread before the writer waits.
+const WINDOW: usize = 256 << 10;
+/// The most that travels as one.
+const PACKET: usize = 32 << 10;
+/// The first and the longest pause before a packet is sent again. Linux goes up to two minutes.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_millis(3200));
+
+pub(super) enum Packet {
+    Bytes(Vec<u8>),
+    /// FIN.
+    End,
+    /// RST.
+    Reset,
+}
+
+impl Packet {
+    pub(super) fn len(&self) -> usize {
+        if let Packet::Bytes(bytes) = self { bytes.len() } else { 0 }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum End {
+    Open,
+    /// No more is written; or, of the reader's, no more arrives.
+    Finished,
+    /// Calls fail.
+    Broken,
+    /// There is no socket any more.
+    Gone,
+}
+
+pub(super) struct Pipe {
+    pub(super) from: usize,
+    pub(super) to: usize,
+    pub(super) writer: Process,
+    writing: End,
+    reading: End,
+    /// With when each is due, if those before it have arrived by then.
+    under_way: VecDeque<(Duration, Packet)>,
+    pause: Duration,
+    arrived: VecDeque<u8>,
+    /// Bytes that were written and not read.
+    unread: usize,
+    waiting_writer: Option<Waker>,
+    waiting_reader: Option<Waker>,
+    messages: Messages,
+}
+
+impl Pipe {
+    pub(super) fn new(from: usize, to: usize, writer: Process) -> Pipe {
+        Pipe {
+            from,
+            to,
+            writer,
+            writing: End::Open,
+            reading: End::Open,
+            under_way: VecDeque::new(),
+            pause: PAUSES.0,
+            arrived: VecDeque::new(),
+            unread: 0,
+            waiting_writer: None,
+            waiting_reader: None,
+            messages: Messages::default(),
+        }
+    }
+
+    pub(super) fn has_writer(&self) -> bool {
+        self.writing == End::Open
+    }
+
+    pub(super) fn has_reader(&self) -> bool {
+        matches!(self.reading, End::Open | End::Finished)
+    }
+
+    /// Takes what there is room for, and gives it as a packet: how much that was, and the bytes to send.
+    pub(super) fn write(
+        &mut self,
+        cx: &Context<'_>,
+        parts: &[io::IoSlice<'_>],
+        repeats: Option<usize>,
+    ) -> Poll<io::Result<(usize, Packet)>> {
+        if !self.has_writer() {
+            return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
+        }
+        if self.unread >= WINDOW {
+            self.waiting_writer = Some(cx.waker().clone());
+            return Poll::Pending;
+        }
+        let mut bytes = self.messages.due_again();
+        let before = bytes.len();
+        for part in parts {
+            bytes.extend_from_slice(&part[..part.len().min(before + PACKET - bytes.len())]);
+        }
+        self.messages.follow(&bytes[before..], repeats);
+        self.unread += bytes.len();
+        Poll::Ready(Ok((bytes.len() - before, Packet::Bytes(bytes))))
+    }
+
+    /// As `read`; the bytes stay unless they are to be `taken`.
+    pub(super) fn read(
+        &mut self,
+        cx: &Context<'_>,
+        into: &mut [u8],
+        taken: bool,
+    ) -> Poll<io::Result<usize>> {
+        if self.arrived.is_empty() {
+            return match self.reading {
+                End::Open => {
+                    self.waiting_reader = Some(cx.waker().clone());
+                    Poll::Pending
+                }
+                End::Finished => Poll::Ready(Ok(0)),
+                End::Broken | End::Gone => Poll::Ready(Err(io::ErrorKind::ConnectionReset.into())),
+            };
+        }
+        if !taken {
+            return Poll::Ready(self.arrived.as_slices().0.read(into));
+        }
+        let read = self.arrived.read(into)?;
+        self.unread -= read;
+        wake(&mut self.waiting_writer);
+        Poll::Ready(Ok(read))
+    }
+
+    /// Whether it is the only one under way.
+    pub(super) fn push(&mut self, due: Duration, packet: Packet) -> bool {
+        self.under_way.push_back((due, packet));
+        self.under_way.len() == 1
+    }
+
+    /// The first packet, and when the next one is due.
+    pub(super) fn pop(&mut self) -> (Option<Packet>, Option<Duration>) {
+        self.pause = PAUSES.0;
+        let first = self.under_way.pop_front().map(|(_, packet)| packet);
+        (first, self.under_way.front().map(|(due, _)| *due))
+    }
+
+    /// The first packet was lost: when it is due again, if anybody is there to send it.
+    pub(super) fn try_again(&mut self) -> Option<Duration> {
+        if self.writing == End::Gone {
+            self.under_way.clear();
+            return None;
+        }
+        let pause = self.pause;
+        self.pause = PAUSES.1.min(pause * 2);
+        Some(kernel::now() + pause)
+    }
+
+    pub(super) fn arrive(&mut self, bytes: Vec<u8>) {
+        self.arrived.extend(bytes);
+        wake(&mut self.waiting_reader);
+    }
+
+    pub(super) fn end(&mut self) {
+        if self.reading == End::Open {
+            self.reading = End::Finished;
+            wake(&mut self.waiting_reader);
+        }
+    }
+
+    /// Whether the reader is still to be told.
+    pub(super) fn finish(&mut self) -> bool {
+        let was_open = self.has_writer();
+        if was_open {
+            (self.writing, self.waiting_writer) = (End::Finished, None);
+        }
+        was_open
+    }
+
+    pub(super) fn break_reader(&mut self) {
+        if self.reading == End::Open {
+            self.reading = End::Broken;
+            wake(&mut self.waiting_reader);
+        }
+    }
+
+    pub(super) fn break_writer(&mut self) {
+        if self.has_writer() {
+            self.writing = End::Broken;
+            wake(&mut self.waiting_writer);
+        }
+    }
+
+    pub(super) fn lose_reader(&mut self) {
+        (self.reading, self.waiting_reader) = (End::Gone, None);
+        self.arrived = VecDeque::new();
+    }
+
+    /// Some of what it wrote had not left its machine.
+    pub(super) fn lose_writer(&mut self) {
+        (self.writing, self.waiting_writer) = (End::Gone, None);
+        self.under_way.truncate(chance::within(0..=self.under_way.len()));
+    }
+}
+
+fn wake(waiting: &mut Option<Waker>) {
+    if let Some(waker) = waiting.take() {
+        waker.wake();
+    }
+}
+
+/// Follows where messages begin (each with its length, in four bytes: `transport/wire.rs`), to repeat some.
+#[derive(Default)]
+struct Messages {
+    /// The bytes of the next length that were seen.
+    length: Vec<u8>,
+    /// What is missing of the message under way.
+    missing: usize,
+    /// The first one is the hello, which is not repeated.
+    has_greeted: bool,
+    again: Vec<(Duration, Vec<u8>)>,
+}
+
+impl Messages {
+    fn follow(&mut self, bytes: &[u8], repeats: Option<usize>) {
+        let mut at = 0;
+        while at < bytes.len() {
+            if self.missing > 0 {
+                let skipped = self.missing.min(bytes.len() - at);
+                (self.missing, at) = (self.missing - skipped, at + skipped);
+                continue;
+            }
+            self.length.push(bytes[at]);
+            at += 1;
+            let Ok(length) = self.length[..].try_into() else { continue };
+            self.missing = u32::from_be_bytes(length) as usize;
+            self.length.clear();
+            let whole = at.checked_sub(4).and_then(|start| bytes.get(start..at + self.missing));
+            if std::mem::replace(&mut self.has_greeted, true)
+                && let Some(whole) = whole
+                && repeats.is_some_and(chance::one_in)
+            {
+                let later = chance::pick(&[0, 50, 3000]);
+                self.again.push((kernel::now() + chance::millis(0..=later), whole.to_vec()));
+            }
+        }
+    }
+
+    /// Those that are to go before what is written now.
+    fn due_again(&mut self) -> Vec<u8> {
+        let (is_between, now) = (self.missing == 0 && self.length.is_empty(), kernel::now());
+        let due = self.again.extract_if(.., |(due, _)| is_between && *due <= now);
+        due.flat_map(|(_, message)| message).collect()
+    }
+}

@@ -1,0 +1,77 @@
+//! [`Plan`]: what kind of run a seed is.
+
+use std::time::Duration;
+
+use crate::chance::{self, one_in, pick};
+use crate::nemesis::{Fault, MemberFault};
+use crate::workloads::Workload;
+
+/// The size at which nodes purge their logs, in bytes: the least that they take.
+pub const MAX_LOG_BYTES: u64 = 1 << 20;
+
+/// The cluster, its load and its enemies.
+#[derive(Debug)]
+pub struct Plan {
+    pub machines: usize,
+    /// So many of the first machines begin the cluster, with `peers`; with one, the others join that.
+    pub founders: usize,
+    /// The last machine is opened as a learner.
+    pub has_learner: bool,
+    /// Each runtime has two threads, and not one.
+    pub has_workers: bool,
+    /// Nodes begin with an older build, and come back with a newer one.
+    pub is_upgraded: bool,
+    /// Clocks run fast or slow by up to so many millionths.
+    pub drift: usize,
+    /// From one machine to another.
+    pub latency: Duration,
+    /// The longest that a sync of a disk takes that is well.
+    pub sync: Duration,
+    /// On each machine.
+    pub clients: usize,
+    /// The longest that a client waits between two calls.
+    pub thinking: Duration,
+    pub workloads: Vec<Workload>,
+    /// Some transactions read for long enough to have these reads left out of their commits.
+    pub has_long_reads: bool,
+    pub faults: Vec<Fault>,
+    pub member_fault: Option<MemberFault>,
+    /// So many faults may be under way at once, beside that of the members.
+    pub overlap: usize,
+    /// Faults do not wait until the cluster is there.
+    pub spoils_founding: bool,
+    /// For how long new faults begin.
+    pub duration: Duration,
+    /// When all has healed, all machines lose their power at once.
+    pub ends_in_blackout: bool,
+}
+
+impl Plan {
+    pub fn draw() -> Plan {
+        let machines = pick(&[1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5]);
+        let has_learner = machines > 3 && one_in(2);
+        let voters = machines - usize::from(has_learner);
+        // Most are short, since most of what goes wrong does so soon.
+        let seconds = pick(&[2, 2, 2, 3, 3, 3, 4, 4, 6, 12]);
+        Plan {
+            machines,
+            founders: pick(&[1, voters.min(3), voters]),
+            has_learner,
+            has_workers: one_in(4),
+            is_upgraded: one_in(8),
+            drift: pick(&[0, 100, 50_000]),
+            latency: Duration::from_micros(pick(&[50, 50, 500, 500, 2000, 2000, 20_000, 150_000])),
+            sync: Duration::from_micros(pick(&[200, 2000, 2000, 20_000])),
+            clients: pick(&[1, 1, 2, 3]),
+            thinking: Duration::from_millis(pick(&[100, 200, 400, 400])),
+            workloads: chance::some_of(Workload::ALL, 5),
+            has_long_reads: one_in(12),
+            faults: chance::some_of(Fault::ALL, 6),
+            member_fault: (voters >= 3 && one_in(3)).then(|| pick(MemberFault::ALL)),
+            overlap: pick(&[1, 2, 2, 3]),
+            spoils_founding: one_in(4),
+            duration: Duration::from_secs(seconds),
+            ends_in_blackout: one_in(6),
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! One seed, from its beginning to its end.
+
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use quorumlite::simulation::Mistake;
+use tracing::Level;
+
+use crate::invariants::{bounds, equal_state, liveness};
+use crate::plan::Plan;
+use crate::trace::{self, note};
+use crate::world::World;
+use crate::{kernel, nemesis, workloads};
+
+/// What is to be run.
+pub struct Run {
+    pub seed: u64,
+    pub mistake: Option<Mistake>,
+    /// An empty folder.
+    pub root: PathBuf,
+    /// Which of the cores that this process may use it keeps to.
+    pub core: usize,
+    pub shows_trace: bool,
+    pub log: Option<Level>,
+}
+
+impl Run {
+    /// Ends this process, which must have no other thread, with the verdict.
+    pub fn start(self) -> ! {
+        suit_process(self.core);
+        Mistake::choose(self.mistake);
+        kernel::start(self.seed);
+        trace::start(self.root.display().to_string(), self.shows_trace, self.log);
+        let world = World::create(Plan::draw(), self.root);
+        note!("seed {}: {:?}", self.seed, world.plan);
+
+        if !world.plan.spoils_founding {
+            liveness::check();
+        }
+        nemesis::run();
+        note!("ALL IS MENDED");
+        liveness::check();
+        if world.plan.ends_in_blackout {
+            nemesis::blackout();
+        }
+        world.is_resting.store(true, Ordering::Relaxed);
+        liveness::check_calls_end();
+        liveness::check();
+
+        note!("ALL IS AT REST");
+        liveness::insist(world.leader(), Duration::from_secs(60), workloads::verify);
+        equal_state::check_all();
+        bounds::check();
+        trace::pass(&format!("{} seconds={}", world.counts(), kernel::now().as_secs()))
+    }
+}
+
+/// Nothing here changes what happens, but for the one core: nodes size their pools by the number of them.
+fn suit_process(core: usize) {
+    // SAFETY: each call gets places that are valid for its answers, with their sizes.
+    unsafe {
+        let mut cores: libc::cpu_set_t = std::mem::zeroed();
+        libc::sched_getaffinity(0, size_of_val(&cores), &raw mut cores);
+        let allowed: Vec<_> =
+            (0..libc::CPU_SETSIZE as usize).filter(|i| libc::CPU_ISSET(*i, &cores)).collect();
+        libc::CPU_ZERO(&mut cores);
+        libc::CPU_SET(allowed[core % allowed.len()], &mut cores);
+        libc::sched_setaffinity(0, size_of_val(&cores), &raw const cores);
+        // A thread that is given the turn need not push the one aside that is about to wait.
+        libc::sched_setscheduler(0, libc::SCHED_BATCH, &libc::sched_param { sched_priority: 0 });
+        // Most of the time of a short run would go into page faults.
+        libc::mallopt(libc::M_ARENA_MAX, 1);
+        libc::mallopt(libc::M_MMAP_THRESHOLD, 32 << 20);
+        libc::mallopt(libc::M_TRIM_THRESHOLD, 1 << 30);
+        // Killed processes keep their files.
+        let mut files = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
+        libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut files);
+        files.rlim_cur = files.rlim_max.min(1 << 16);
+        libc::setrlimit(libc::RLIMIT_NOFILE, &raw const files);
+    }
+}

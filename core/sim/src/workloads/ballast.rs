@@ -1,0 +1,25 @@
+//! Large values, which fill the log until it is purged. Few are kept, so that the database stays small; but not so small
+//! that a snapshot would not be compared with it page by page.
+
+use quorumlite::{Node, Statement, params};
+
+use super::client::Client;
+use crate::chance;
+
+pub const SCHEMA: &[&str] =
+    &["CREATE TABLE IF NOT EXISTS ballast(slot INTEGER PRIMARY KEY, bytes)"];
+
+/// Puts about so many `bytes` into the log, unless a write fails.
+pub async fn write(machine: usize, node: Node, bytes: usize) -> Option<()> {
+    let client = Client::new(machine, node);
+    super::create_schema(&client).await?;
+    let mut written = 0;
+    while written < bytes {
+        let value = chance::bytes(chance::within(20_000..=200_000));
+        written += value.len();
+        let (slot, kept) = (chance::within(1..=4) as i64, chance::pick(&[100, 100_000]));
+        let sql = "REPLACE INTO ballast VALUES (?, substr(?, 1, ?))";
+        client.write(Statement::new(sql, params![slot, value, kept])).await.ok()?;
+    }
+    Some(())
+}

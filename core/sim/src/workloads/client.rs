@@ -1,0 +1,123 @@
+//! [`Client`]: a handle of a node whose calls are traced, and whose errors are judged.
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumlite::{
+    Consistency, ErrorKind, ExecuteResult, Node, ReadOptions, Result, Rows, Statement,
+    TransactionMode, TransactionOptions, WriteOptions,
+};
+
+use crate::chance;
+use crate::invariants::session::Seen;
+use crate::invariants::stays_up;
+use crate::trace::note;
+use crate::world::world;
+
+/// Clones are the same session.
+#[derive(Clone)]
+pub struct Client {
+    pub node: Node,
+    pub seen: Arc<Seen>,
+    machine: usize,
+    expected: &'static [ErrorKind],
+}
+
+/// Long enough for a call to be tried on the next leader; or short enough to end while it is under way.
+pub fn timeout() -> Duration {
+    chance::millis(chance::pick(&[0..=300, 2000..=5000, 2000..=5000])) + world().plan.latency * 8
+}
+
+/// Any level.
+pub fn consistency() -> Consistency {
+    use Consistency::*;
+    chance::pick(&[None, Session, Weak, Linearizable, Strong])
+}
+
+/// Any kind of transaction that writes.
+pub fn transaction() -> TransactionOptions {
+    let mode =
+        if chance::one_in(5) { TransactionMode::Immediate } else { TransactionMode::Optimistic };
+    TransactionOptions { mode, timeout: Some(timeout()), ..Default::default() }
+}
+
+/// The first column.
+pub fn numbers(rows: &Rows) -> Vec<i64> {
+    rows.values().iter().map(|row| row[0].as_i64().expect("a number")).collect()
+}
+
+/// A client does something else for a moment.
+pub async fn hesitate() {
+    tokio::time::sleep(chance::millis(0..=chance::pick(&[0, 20, 200]))).await;
+}
+
+impl Client {
+    pub fn new(machine: usize, node: Node) -> Client {
+        Client { node, seen: Arc::default(), machine, expected: &[] }
+    }
+
+    /// The same client, for statements that may well fail so.
+    pub fn expecting(&self, expected: &'static [ErrorKind]) -> Client {
+        Client { expected, ..self.clone() }
+    }
+
+    /// Makes `call`, which is `what` in the trace.
+    pub async fn call<T>(
+        &self,
+        what: impl Display,
+        call: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        note!("> {what}");
+        let result = call.await;
+        match &result {
+            Ok(_) => note!("< {what}"),
+            Err(error) => {
+                note!("< {what}: {}", error.code());
+                stays_up::check_error(self.machine, error, self.expected);
+            }
+        }
+        world().count(if result.is_ok() { "calls" } else { "failed-calls" });
+        result
+    }
+
+    pub async fn write(&self, statement: impl Into<Statement>) -> Result<ExecuteResult> {
+        self.write_with_key(statement.into(), None).await
+    }
+
+    pub async fn write_with_key(
+        &self,
+        statement: Statement,
+        key: Option<String>,
+    ) -> Result<ExecuteResult> {
+        let options = WriteOptions { timeout: Some(timeout()), key };
+        self.call(statement.sql.clone(), self.node.execute_with(statement, options)).await
+    }
+
+    pub async fn write_all(
+        &self,
+        what: &str,
+        statements: Vec<Statement>,
+    ) -> Result<Vec<ExecuteResult>> {
+        let options = WriteOptions { timeout: Some(timeout()), key: None };
+        self.call(what, self.node.execute_batch_with(statements, options)).await
+    }
+
+    pub async fn read(&self, sql: &str, level: Consistency) -> Option<Rows> {
+        let options = ReadOptions {
+            consistency: Some(level),
+            timeout: Some(timeout()),
+            ..Default::default()
+        };
+        let read = self.node.query_with(sql.into(), options);
+        let rows = self.call(format!("{sql} ({})", level.as_str()), read).await.ok()?;
+        if let [row] = rows.values() {
+            note!("  is {row:?}");
+        }
+        Some(rows)
+    }
+
+    pub async fn numbers(&self, sql: &str, level: Consistency) -> Option<Vec<i64>> {
+        self.read(sql, level).await.as_ref().map(numbers)
+    }
+}

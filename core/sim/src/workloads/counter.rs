@@ -1,0 +1,27 @@
+//! A counter that only rises, read at the level of the session after whatever else has shown it to the same handle.
+
+use quorumlite::Consistency;
+
+use super::client::{self, Client};
+use crate::chance;
+
+pub const SCHEMA: &[&str] = &[
+    "CREATE TABLE IF NOT EXISTS counter(id INTEGER PRIMARY KEY, n)",
+    "INSERT OR IGNORE INTO counter VALUES (0, 0)",
+];
+
+const READ: &str = "SELECT n FROM counter";
+
+pub async fn step(client: &Client) -> Option<()> {
+    let floor = client.seen.floor();
+    if chance::one_in(2) {
+        let result = client.write("UPDATE counter SET n = n + 1 RETURNING n").await.ok()?;
+        client.seen.check(floor + 1, client::numbers(&result.rows)[0]);
+    } else {
+        // It may be old itself, and binds the session all the same.
+        client.seen.raise(client.numbers(READ, client::consistency()).await?[0]);
+    }
+    let floor = client.seen.floor();
+    client.seen.check(floor, client.numbers(READ, Consistency::Session).await?[0]);
+    Some(())
+}

@@ -1,0 +1,160 @@
+//! Interactive transactions that read lists and append to them, through `begin` and through sessions with BEGIN and COMMIT
+//! as text. An append is one statement; or the list is read, and written back longer.
+
+use quorumlite::{
+    Consistency, Result, Rows, Session, SessionOptions, Transaction, TransactionOptions,
+};
+
+use super::client::{self, Client};
+use super::histories;
+use crate::chance;
+use crate::invariants::exactly_once::Fate;
+use crate::invariants::serializable::{self, Step};
+use crate::world::world;
+
+pub const SCHEMA: &[&str] =
+    &["CREATE TABLE IF NOT EXISTS lists(id INTEGER PRIMARY KEY, items TEXT)"];
+
+/// So many lists are in use at a time; after so many appends one of them gives way to a new one.
+const IN_USE: usize = 3;
+const APPENDS: i64 = 12;
+
+#[derive(Default)]
+pub struct History {
+    transactions: Vec<serializable::Transaction>,
+    moments: usize,
+    appends: i64,
+}
+
+impl History {
+    fn moment(&mut self) -> usize {
+        self.moments += 1;
+        self.moments
+    }
+
+    fn begin(&mut self) -> usize {
+        let (began, fate) = (self.moment(), Fate::NotApplied);
+        self.transactions.push(serializable::Transaction {
+            began,
+            ended: None,
+            fate,
+            steps: Vec::new(),
+        });
+        self.transactions.len() - 1
+    }
+
+    fn any_list(&self) -> i64 {
+        self.appends / APPENDS + chance::below(IN_USE) as i64
+    }
+
+    /// The number that transaction `id` is to append.
+    fn append(&mut self, id: usize, list: i64) -> i64 {
+        self.appends += 1;
+        self.transactions[id].steps.push(Step::Append(list, self.appends));
+        self.appends
+    }
+}
+
+enum Open {
+    Handle(Transaction),
+    Text(Session),
+}
+
+impl Open {
+    async fn begin(client: &Client, only_reads: bool) -> Result<Open> {
+        if only_reads {
+            let consistency = Some(Consistency::Linearizable);
+            let options = TransactionOptions { read_only: true, consistency, ..Default::default() };
+            return client.node.begin(options).map(Open::Handle);
+        }
+        if chance::one_in(2) {
+            return client.node.begin(client::transaction()).map(Open::Handle);
+        }
+        let session = client.node.session(SessionOptions::default())?;
+        session.execute("BEGIN", ()).await?;
+        Ok(Open::Text(session))
+    }
+
+    async fn read(&self, sql: String) -> Result<Rows> {
+        match self {
+            Open::Handle(transaction) => transaction.query(sql, ()).await,
+            Open::Text(session) => Ok(session.execute(sql, ()).await?.rows().clone()),
+        }
+    }
+
+    async fn write(&self, sql: String) -> Result<()> {
+        match self {
+            Open::Handle(transaction) => transaction.execute(sql, ()).await.map(drop),
+            Open::Text(session) => session.execute(sql, ()).await.map(drop),
+        }
+    }
+
+    async fn commit(&self) -> Result<()> {
+        match self {
+            Open::Handle(transaction) => transaction.commit().await.map(drop),
+            Open::Text(session) => session.execute("COMMIT", ()).await.map(drop),
+        }
+    }
+}
+
+pub async fn step(client: &Client) -> Option<()> {
+    let id = histories().lists.begin();
+    let open = client.call(format!("transaction {id}"), prepare(client, id)).await.ok()?;
+    histories().lists.transactions[id].fate = Fate::Unknown;
+    let steps = format!("{:?}", histories().lists.transactions[id].steps);
+    let result = client.call(format!("commit {id} {steps}"), open.commit()).await;
+    let history = &mut histories().lists;
+    history.transactions[id].ended = Some(history.moment());
+    history.transactions[id].fate = Fate::of(&result);
+    Some(())
+}
+
+/// All but the commit. One that may write does so: one that wrote nothing would be as fresh as its session, and no more.
+async fn prepare(client: &Client, id: usize) -> Result<Open> {
+    let only_reads = chance::one_in(4);
+    let open = Open::begin(client, only_reads).await?;
+    let steps = chance::within(1..=4);
+    let must_write = chance::below(steps);
+    for step in 0..steps {
+        let list = histories().lists.any_list();
+        let writes = !only_reads && (step == must_write || chance::one_in(3));
+        if writes && chance::one_in(2) {
+            let number = histories().lists.append(id, list);
+            let or_else = "ON CONFLICT DO UPDATE SET items = items || excluded.items";
+            open.write(format!("INSERT INTO lists VALUES ({list}, ' {number}') {or_else}")).await?;
+        } else {
+            let rows = open.read(select(list)).await?;
+            let items = rows.values().first().and_then(|row| row[0].as_str()).unwrap_or_default();
+            histories().lists.transactions[id].steps.push(Step::Read(list, parse(items)));
+            if writes {
+                let number = histories().lists.append(id, list);
+                open.write(format!("REPLACE INTO lists VALUES ({list}, '{items} {number}')"))
+                    .await?;
+            }
+        }
+        client::hesitate().await;
+    }
+    Ok(open)
+}
+
+fn select(list: i64) -> String {
+    match world().plan.has_long_reads && chance::one_in(4) {
+        false => format!("SELECT items FROM lists WHERE id = {list}"),
+        true => format!(
+            "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c LIMIT 20000) \
+             SELECT max(items) FROM c LEFT JOIN lists ON id = {list}"
+        ),
+    }
+}
+
+fn parse(items: &str) -> Vec<i64> {
+    items.split_whitespace().map(|number| number.parse().expect("a number")).collect()
+}
+
+pub async fn verify(client: &Client) -> Option<()> {
+    let rows = client.read("SELECT id, items FROM lists", Consistency::Linearizable).await?;
+    let list = |row: &Vec<quorumlite::Value>| Some((row[0].as_i64()?, parse(row[1].as_str()?)));
+    let lists = rows.values().iter().filter_map(list).collect();
+    serializable::check(&histories().lists.transactions, &lists);
+    Some(())
+}

@@ -1,0 +1,152 @@
+//! What clients do, through the public API and nothing else. Each file has a `SCHEMA`, a `step` that makes a call or a few,
+//! and a `verify` for the end.
+
+pub mod ballast;
+mod bank;
+mod client;
+mod counter;
+mod list_append;
+mod names;
+mod queue;
+mod registers;
+mod schema;
+mod search;
+mod set;
+
+use std::sync::MutexGuard;
+
+use client::Client;
+use quorumlite::{Consistency, Node, Statement};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use crate::chance;
+use crate::invariants::exactly_once::Ledger;
+use crate::world::{Locked, world};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Workload {
+    Registers,
+    Set,
+    ListAppend,
+    Bank,
+    Queue,
+    Names,
+    Counter,
+    Schema,
+    Search,
+}
+
+/// What the clients of all machines have asked, and been told.
+#[derive(Default)]
+pub struct Histories {
+    registers: registers::Registers,
+    set: set::Set,
+    lists: list_append::History,
+    queue: queue::Queue,
+    names: names::Names,
+    shapes: Ledger,
+    documents: Ledger,
+}
+
+fn histories() -> MutexGuard<'static, Histories> {
+    world().histories.locked()
+}
+
+impl Workload {
+    pub const ALL: &[Workload] = {
+        use Workload::*;
+        &[Registers, Set, ListAppend, Bank, Queue, Names, Counter, Schema, Search]
+    };
+
+    fn schema(self) -> &'static [&'static str] {
+        match self {
+            Workload::Registers => registers::SCHEMA,
+            Workload::Set => set::SCHEMA,
+            Workload::ListAppend => list_append::SCHEMA,
+            Workload::Bank => bank::SCHEMA,
+            Workload::Queue => queue::SCHEMA,
+            Workload::Names => names::SCHEMA,
+            Workload::Counter => counter::SCHEMA,
+            Workload::Schema => schema::SCHEMA,
+            Workload::Search => search::SCHEMA,
+        }
+    }
+
+    async fn step(self, client: &Client) -> Option<()> {
+        match self {
+            Workload::Registers => registers::step(client).await,
+            Workload::Set => set::step(client).await,
+            Workload::ListAppend => list_append::step(client).await,
+            Workload::Bank => bank::step(client).await,
+            Workload::Queue => queue::step(client).await,
+            Workload::Names => names::step(client).await,
+            Workload::Counter => counter::step(client).await,
+            Workload::Schema => schema::step(client).await,
+            Workload::Search => search::step(client).await,
+        }
+    }
+
+    async fn verify(self, client: &Client) -> Option<()> {
+        match self {
+            Workload::Registers => registers::verify(client).await,
+            Workload::Set => set::verify(client).await,
+            Workload::ListAppend => list_append::verify(client).await,
+            Workload::Bank => bank::verify(client).await,
+            Workload::Queue => queue::verify(client).await,
+            Workload::Names => names::verify(client).await,
+            Workload::Counter => Some(()),
+            Workload::Schema => schema::verify(client).await,
+            Workload::Search => search::verify(client).await,
+        }
+    }
+}
+
+/// Runs the clients of `machine`, until the world rests.
+pub async fn run_clients(machine: usize, node: Node) {
+    let (client, plan) = (Client::new(machine, node), &world().plan);
+    while create_schema(&client).await.is_none() {
+        sleep(chance::millis(50..=200)).await;
+    }
+    let mut clients = JoinSet::new();
+    for client in std::iter::repeat_n(client, plan.clients) {
+        clients.spawn(async move {
+            while !world().is_resting() {
+                chance::pick(&plan.workloads).step(&client).await;
+                // Now and then one call right after the other: only then a node can be behind its own client.
+                if !chance::one_in(4) {
+                    sleep(chance::up_to(plan.thinking)).await;
+                }
+            }
+        });
+    }
+    clients.join_all().await;
+}
+
+/// Makes sure that the local copy has the tables. Any number of nodes may do so at once.
+async fn create_schema(client: &Client) -> Option<()> {
+    let look = "SELECT count(*) FROM sqlite_schema WHERE name = 'ballast'";
+    while client.numbers(look, Consistency::Session).await? == [0] {
+        let all = world().plan.workloads.iter().flat_map(|workload| workload.schema());
+        let all = all.chain(ballast::SCHEMA).map(|sql| Statement::from(*sql));
+        client.write_all("the schema", all.collect()).await.ok()?;
+    }
+    Some(())
+}
+
+/// A write and a linearizable read; none where one of them fails.
+pub async fn probe(machine: usize, node: Node) -> Option<()> {
+    let client = Client::new(machine, node);
+    create_schema(&client).await?;
+    client.write("REPLACE INTO ballast VALUES (0, random())").await.ok()?;
+    client.numbers("SELECT 1", Consistency::Linearizable).await.map(drop)
+}
+
+/// Compares the database with all that clients were told; none where it cannot be read now.
+pub async fn verify(machine: usize, node: Node) -> Option<()> {
+    let client = Client::new(machine, node);
+    for workload in &world().plan.workloads {
+        workload.verify(&client).await?;
+    }
+    Some(())
+}

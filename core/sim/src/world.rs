@@ -1,0 +1,254 @@
+//! [`World`]: everything of one run.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, Sender};
+use std::sync::{Mutex, MutexGuard, OnceLock};
+use std::thread::sleep;
+use std::time::Duration;
+
+use quorumlite::simulation::{self, Connecting, Listener, Observed, Simulator};
+use quorumlite::{Node, Status};
+use quorumlite_sim_disk::calls::BEFORE_SYNC;
+
+use crate::chance;
+use crate::invariants::Invariants;
+use crate::kernel::{self, Process};
+use crate::machine::Machine;
+use crate::network::{self, Network};
+use crate::plan::Plan;
+use crate::trace::note;
+use crate::workloads::Histories;
+
+/// How often the simulator looks at what it waits for.
+const LOOK: Duration = Duration::from_millis(25);
+
+static WORLD: OnceLock<World> = OnceLock::new();
+
+/// Whether something is of the kind that is waited for.
+pub type Moment = fn(&Observed) -> bool;
+
+/// The machines, what is between them, and what is known of them.
+pub struct World {
+    pub plan: Plan,
+    /// Where the directories of the nodes lie.
+    pub root: PathBuf,
+    pub network: Network,
+    pub histories: Mutex<Histories>,
+    pub invariants: Mutex<Invariants>,
+    /// Clients begin no more calls.
+    pub is_resting: AtomicBool,
+    machines: Vec<Mutex<Machine>>,
+    /// The machine of each process that there has been.
+    processes: Mutex<Vec<(Process, usize)>>,
+    ambushes: Mutex<Vec<(Moment, Sender<usize>)>>,
+    /// How often what has happened: to see that runs get to where they are meant to.
+    counts: Mutex<BTreeMap<&'static str, u64>>,
+}
+
+/// The world of this process.
+pub fn world() -> &'static World {
+    WORLD.get().expect("the world is made")
+}
+
+/// A lock of the simulator's. No thread may hold one while time passes: its process could be killed with it.
+pub trait Locked<T> {
+    fn locked(&self) -> MutexGuard<'_, T>;
+}
+
+impl<T> Locked<T> for Mutex<T> {
+    fn locked(&self) -> MutexGuard<'_, T> {
+        self.lock().expect("a panic ends the run")
+    }
+}
+
+/// The id of the node on `machine`.
+pub fn name(machine: usize) -> String {
+    format!("n{}", machine + 1)
+}
+
+/// The name of the calling thread's machine; empty for the simulator.
+pub fn who() -> String {
+    this_machine().map(name).unwrap_or_default()
+}
+
+fn this_machine() -> Option<usize> {
+    thread_local!(static KNOWN: Cell<Option<Option<usize>>> = const { Cell::new(None) });
+    if KNOWN.get().is_none() {
+        let processes = WORLD.get()?.processes.locked();
+        let mine = processes.iter().find(|(process, _)| *process == kernel::this_process());
+        KNOWN.set(Some(mine.map(|(_, machine)| *machine)));
+    }
+    KNOWN.get().flatten()
+}
+
+fn caller() -> usize {
+    this_machine().expect("a thread of a node")
+}
+
+impl World {
+    /// Makes the world of this process, with all machines off.
+    pub fn create(plan: Plan, root: PathBuf) -> &'static World {
+        let world = WORLD.get_or_init(|| World {
+            root,
+            network: Network::new(plan.machines, plan.latency),
+            histories: Mutex::default(),
+            invariants: Mutex::default(),
+            is_resting: AtomicBool::new(false),
+            machines: (0..plan.machines).map(|i| Mutex::new(Machine::new(i, &plan))).collect(),
+            processes: Mutex::default(),
+            ambushes: Mutex::default(),
+            counts: Mutex::default(),
+            plan,
+        });
+        simulation::install(world);
+        BEFORE_SYNC.get_or_init(|| sync);
+        std::thread::spawn(|| world.network.run());
+        std::thread::spawn(|| {
+            loop {
+                world.all().for_each(crate::machine::look_after);
+                sleep(LOOK);
+            }
+        });
+        world
+    }
+
+    /// The numbers of all machines.
+    pub fn all(&self) -> std::ops::Range<usize> {
+        0..self.plan.machines
+    }
+
+    pub fn machine(&self, machine: usize) -> MutexGuard<'_, Machine> {
+        self.machines[machine].locked()
+    }
+
+    /// The first thing that a process does: it runs on `machine`.
+    pub fn enter(&self, machine: usize) {
+        self.processes.locked().push((kernel::this_process(), machine));
+    }
+
+    pub fn is_resting(&self) -> bool {
+        self.is_resting.load(Ordering::Relaxed)
+    }
+
+    /// Whether each machine has been a member.
+    pub fn is_formed(&self) -> bool {
+        self.all().all(|machine| self.machine(machine).has_opened)
+    }
+
+    /// What the node on `machine` said a moment ago, where it is open.
+    pub fn status(&self, machine: usize) -> Option<Status> {
+        self.machine(machine).running.as_ref()?.status.clone()
+    }
+
+    /// Who last said that it leads, in the highest term; or else anybody.
+    pub fn leader(&self) -> usize {
+        let statuses = self.all().filter_map(|machine| Some((self.status(machine)?, machine)));
+        let leaders = statuses.filter(|(status, _)| status.state == "leader");
+        let leader = leaders.max_by_key(|(status, _)| status.term);
+        leader.map_or_else(|| chance::below(self.plan.machines), |(_, machine)| machine)
+    }
+
+    /// Has the application on `machine` do `work`. None where its node is not open, or there is no result within `patience`.
+    pub fn call<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+        &self,
+        machine: usize,
+        patience: Duration,
+        work: impl FnOnce(Node) -> F + Send + 'static,
+    ) -> Option<T> {
+        let (runtime, node) = self.machine(machine).running.as_ref()?.open.clone()?;
+        let (result, results) = mpsc::channel();
+        runtime.spawn(async move { _ = result.send(work(node).await) });
+        results.recv_timeout(patience).ok()
+    }
+
+    /// Waits until a node comes to `moment`, at most for `patience`, and says which.
+    pub fn ambush(&self, moment: Moment, patience: Duration) -> Option<usize> {
+        let (machine, machines) = mpsc::channel();
+        self.ambushes.locked().push((moment, machine));
+        machines.recv_timeout(patience).ok()
+    }
+
+    /// Waits until `holds`, at most for `patience`; says whether it does.
+    pub fn wait_until(&self, patience: Duration, mut holds: impl FnMut() -> bool) -> bool {
+        let deadline = kernel::now() + patience;
+        while !holds() {
+            if kernel::now() >= deadline {
+                return false;
+            }
+            sleep(LOOK);
+        }
+        true
+    }
+
+    pub fn count(&self, what: &'static str) {
+        *self.counts.locked().entry(what).or_default() += 1;
+    }
+
+    /// What was counted, as `name=number`.
+    pub fn counts(&self) -> String {
+        let counts = self.counts.locked();
+        counts.iter().map(|(what, count)| format!("{what}={count}")).collect::<Vec<_>>().join(" ")
+    }
+}
+
+fn sync() {
+    let stalled_until = world().machine(caller()).disk_stalls_until;
+    sleep(stalled_until.saturating_sub(kernel::now()) + chance::up_to(world().plan.sync));
+}
+
+impl Simulator for World {
+    fn connect(&self, address: SocketAddr) -> Connecting {
+        Box::pin(network::connect(&world().network, caller(), address))
+    }
+
+    fn listen(&self, address: SocketAddr) -> io::Result<Box<dyn Listener>> {
+        network::listen(&world().network, address)
+    }
+
+    fn observe(&self, what: Observed) {
+        let machine = caller();
+        match &what {
+            Observed::Appended { entry, .. } => {
+                note!("appends {} of term {}", entry.index, entry.term)
+            }
+            Observed::Applying(entry) => note!("applies {}", entry.index),
+            Observed::Committed { index, .. } => note!("commits {index}"),
+            Observed::Voted { term, candidate, is_elected } => {
+                note!(
+                    "{} {candidate} in term {term}",
+                    if *is_elected { "is led by" } else { "votes for" }
+                );
+            }
+            Observed::Truncated { from } => {
+                note!("cuts its log from {from} on");
+                self.count("truncations");
+            }
+            Observed::Purged { upto } => {
+                note!("has purged its log up to {upto}");
+                self.count("purges");
+            }
+            Observed::Installing { index } => {
+                note!("installs a snapshot at {index}");
+                self.count("snapshots");
+            }
+        }
+        let received = self.network.received(machine);
+        self.invariants.locked().observe(machine, &what, received);
+        for (_, ambush) in self.ambushes.locked().extract_if(.., |(moment, _)| moment(&what)) {
+            _ = ambush.send(machine);
+        }
+    }
+
+    fn apply(&self) {
+        let takes = self.machine(caller()).next_command_takes.take();
+        if let Some(time) = takes {
+            note!("applies a command that takes {time:.3?}");
+            sleep(time);
+        }
+    }
+}

@@ -1,0 +1,26 @@
+//! All that is not a function of a node's input: clocks, chance, tasks and threads, sockets. No other folder names them
+//! (`clippy.toml`), so this is the list of what a simulation has to govern for a seed to replay a run.
+//!
+//! In production each function here is the call of tokio or of the system that it names, inlined. The simulation
+//! (`core/sim`) stands in for the network here, through [`simulation`]. Clocks, chance and threads it takes over one level
+//! below, at the C library, since tokio, openraft, SQLite and every `HashMap` ask for them there as well.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)]
+
+pub(crate) mod blocking;
+mod clock;
+pub(crate) mod local_socket;
+mod mistake;
+pub(crate) mod random;
+pub(crate) mod runtime;
+pub mod simulation;
+pub(crate) mod socket;
+mod tasks;
+pub(crate) mod threads;
+
+pub(crate) use clock::{
+    Elapsed, asleep, block_for, interval, now, since, sleep, sleep_until, timeout, timeout_at,
+    wall_clock,
+};
+pub(crate) use mistake::Mistake;
+pub(crate) use tasks::{Spawner, spawn, spawn_in, spawn_tracked};
