@@ -2,6 +2,9 @@
 # make test   runs every test in every folder, and lint
 #
 # make demo-mixed         one cluster of a Python, a Node.js and a Kotlin process (KILLS=20 for long)
+# make sim                a simulated cluster under faults, from many seeds: SEEDS=2000 FIRST=0 (docs/testing.md)
+# make sim-replay         all that happens in one of them: SEED=7, with LOG=info what the nodes log too
+# make sim-mistakes       bugs that are switched on, and how many seeds it takes to find each
 # make fuzz-determinism   generated statements through a cluster, compared throughout
 # make fuzz-sql           generated and mutated SQL against a node: SECONDS=600 for ten minutes
 # make python-free-threaded   the Python tests without a GIL, where there is a python3.14t
@@ -202,6 +205,21 @@ rust-lint: $(STAMPS)/venv
 rust-test: $(STAMPS)/venv
 	@echo "== rust: tests"
 	cargo test $(CARGO_FLAGS) --workspace
+
+.PHONY: sim sim-replay sim-mistakes
+SEEDS ?= 2000
+FIRST ?= 0
+SIM = cargo run $(CARGO_FLAGS) --profile sim -p quorumlite-sim --
+
+sim:
+	$(SIM) run --seeds $(SEEDS) --first $(FIRST) $(if $(TWICE),--twice) $(if $(MISTAKE),--mistake $(MISTAKE))
+
+sim-replay:
+	$(SIM) replay $(or $(SEED),$(error say which seed: make sim-replay SEED=7)) \
+		$(if $(LOG),--log $(LOG)) $(if $(MISTAKE),--mistake $(MISTAKE))
+
+sim-mistakes:
+	$(SIM) mistakes --seeds $(SEEDS) $(MISTAKE)
 
 fuzz-determinism: $(STAMPS)/venv
 	QUORUMLITE_FUZZ_SECONDS=$(FUZZ_SECONDS) QUORUMLITE_FUZZ_STATEMENTS=$(FUZZ_STATEMENTS) \

@@ -6,16 +6,18 @@ use quorumlite::{Config, Node, Role};
 use tokio::runtime::{Builder, Handle};
 use tokio::time::sleep;
 
-use crate::chance;
 use crate::invariants::stays_up;
 use crate::machine::Running;
 use crate::plan::MAX_LOG_BYTES;
 use crate::trace::note;
 use crate::workloads;
 use crate::world::{Locked, name, world};
+use crate::{chance, kernel};
 
 /// How often it looks at the status of its node.
 const LOOK: Duration = Duration::from_millis(150);
+/// How long a node that may have been removed is left without a leader.
+const FORGOTTEN: Duration = Duration::from_secs(10);
 /// The apply levels of the old build, and of the new one, in which commands see another time.
 const BUILDS: [std::ops::RangeInclusive<u32>; 2] = [5..=5, 5..=6];
 
@@ -72,11 +74,18 @@ async fn serve(machine: usize) {
 
 /// Returns when `node` is of no use any more.
 async fn watch(machine: usize, node: &Node, clients: &tokio::task::JoinHandle<()>) {
+    let mut led = kernel::now();
     loop {
         let status = node.status().expect("it is open");
         world().invariants.locked().see_status(&status);
         if !stays_up::goes_on(machine, &status) {
             return note!("has ended: {}", status.not_serving.unwrap_or_default());
+        }
+        // Nobody tells a node that it was removed; it asks. Where all that it knows have moved, only an operator can help.
+        if status.leader_id.is_some() {
+            led = kernel::now();
+        } else if kernel::now() > led + FORGOTTEN && world().machine(machine).may_be_removed {
+            return note!("is restarted, with the addresses that the others have now");
         }
         running(machine, |running| {
             running.status = Some(status);
@@ -97,7 +106,7 @@ fn config(machine: usize) -> Config {
         .insecure(true)
         .socket(false)
         .max_log_bytes(MAX_LOG_BYTES)
-        .check_interval(Duration::from_secs(3));
+        .check_interval(Duration::from_secs(4));
     if plan.is_upgraded {
         config = config.pretended_levels(build);
     }

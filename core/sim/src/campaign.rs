@@ -19,6 +19,9 @@ use crate::world::Locked;
 /// No seed takes so long, in real time, but one in which a thread spins, or waits where the kernel does not see it.
 const HANGS: Duration = Duration::from_secs(300);
 
+const MALLOC: &str = "glibc.malloc.arena_max=1:glibc.malloc.hugetlb=1:glibc.malloc.top_pad=8388608:\
+    glibc.malloc.mmap_threshold=33554432:glibc.malloc.trim_threshold=1073741824";
+
 /// See the module's documentation.
 pub struct Campaign {
     pub seeds: Range<u64>,
@@ -139,6 +142,8 @@ fn process(seed: u64, core: usize, mistake: Option<Mistake>) -> (Command, TempDi
     command.arg0("quorumlite-sim").arg("seed").arg(seed.to_string());
     command.arg(root.path().canonicalize().expect("it is there")).arg(core.to_string());
     command.args(mistake.map(|mistake| format!("--mistake={mistake:?}")));
+    // Most of the time of a short run would go into page faults: one heap, of huge pages, that never shrinks.
+    command.env("GLIBC_TUNABLES", MALLOC);
     (command, root)
 }
 

@@ -50,6 +50,8 @@ pub struct Running {
     /// Its node, where that is open.
     pub open: Option<(Handle, Node)>,
     pub status: Option<Status>,
+    /// The log index that it last said to be committed: a leader does with each message.
+    pub committed: Option<u64>,
     /// SIGTERM.
     pub terminate: Arc<Notify>,
     /// Its clients have ended.
@@ -115,6 +117,7 @@ pub fn look_after(machine: usize) {
         watch,
         open: None,
         status: None,
+        committed: None,
         terminate: Arc::default(),
         is_idle: false,
         has_exited: false,

@@ -48,22 +48,22 @@ pub struct Plan {
 
 impl Plan {
     pub fn draw() -> Plan {
-        let machines = pick(&[1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5]);
+        let machines = pick(&[1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5]);
         let has_learner = machines > 3 && one_in(2);
         let voters = machines - usize::from(has_learner);
         // Most are short, since most of what goes wrong does so soon.
-        let seconds = pick(&[2, 2, 2, 3, 3, 3, 4, 4, 6, 12]);
+        let seconds = pick(&[1, 1, 1, 2, 2, 2, 2, 2, 3, 3, 4, 10]);
         Plan {
             machines,
             founders: pick(&[1, voters.min(3), voters]),
             has_learner,
-            has_workers: one_in(4),
+            has_workers: one_in(8),
             is_upgraded: one_in(8),
             drift: pick(&[0, 100, 50_000]),
             latency: Duration::from_micros(pick(&[50, 50, 500, 500, 2000, 2000, 20_000, 150_000])),
             sync: Duration::from_micros(pick(&[200, 2000, 2000, 20_000])),
-            clients: pick(&[1, 1, 2, 3]),
-            thinking: Duration::from_millis(pick(&[100, 200, 400, 400])),
+            clients: pick(&[1, 1, 1, 1, 2, 3]),
+            thinking: Duration::from_millis(pick(&[200, 500, 1000, 1000])),
             workloads: chance::some_of(Workload::ALL, 5),
             has_long_reads: one_in(12),
             faults: chance::some_of(Fault::ALL, 6),

@@ -69,10 +69,6 @@ fn suit_process(core: usize) {
         libc::sched_setaffinity(0, size_of_val(&cores), &raw const cores);
         // A thread that is given the turn need not push the one aside that is about to wait.
         libc::sched_setscheduler(0, libc::SCHED_BATCH, &libc::sched_param { sched_priority: 0 });
-        // Most of the time of a short run would go into page faults.
-        libc::mallopt(libc::M_ARENA_MAX, 1);
-        libc::mallopt(libc::M_MMAP_THRESHOLD, 32 << 20);
-        libc::mallopt(libc::M_TRIM_THRESHOLD, 1 << 30);
         // Killed processes keep their files.
         let mut files = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
         libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut files);

@@ -212,6 +212,15 @@ impl Simulator for World {
 
     fn observe(&self, what: Observed) {
         let machine = caller();
+        if let Observed::Committed { index, .. } = what
+            && self
+                .machine(machine)
+                .running
+                .as_mut()
+                .is_some_and(|r| r.committed.replace(index) == Some(index))
+        {
+            return;
+        }
         match &what {
             Observed::Appended { entry, .. } => {
                 note!("appends {} of term {}", entry.index, entry.term)

@@ -9,9 +9,11 @@ use openraft::type_config::alias::{SerdeInstantOf, WatchReceiverOf};
 use openraft::{Instant as _, ServerState};
 use tokio::sync::watch;
 
+use super::agreement::DirectoryId;
 use super::raft::Consensus;
 use super::types::{Metrics, NodeId, Raft, TypeConfig, Vote};
-use crate::env;
+use super::{MemberEntry, MemberInfo};
+use crate::env::{self, Mistake};
 use crate::error::{Error, ErrorKind, Result};
 use crate::transport::{Client, Lane};
 
@@ -115,11 +117,19 @@ impl Consensus {
     /// is a leader after the one of the vote `ended`.
     pub(crate) async fn stand_for_election(&self, ended: &Vote) -> bool {
         match self.vote().await {
-            Some(vote) if vote == *ended || !vote.committed => {
+            Some(vote) if (vote == *ended || !vote.committed) && !self.is_behind_namesake() => {
                 self.raft.trigger().elect(true).await.is_ok()
             }
             _ => false,
         }
+    }
+
+    /// Whether this node has replaced a member of its name, and its log has not come that far yet.
+    pub(crate) fn is_behind_namesake(&self) -> bool {
+        let is_other = |m: &MemberEntry| {
+            m.node_id == self.node_id() && is_namesake(&m.info, self.directory_id)
+        };
+        self.members().iter().any(is_other)
     }
 
     async fn vote(&self) -> Option<Vote> {
@@ -247,17 +257,32 @@ pub(super) async fn hand_over(raft: &Raft, client: &Client) {
     }
 }
 
+/// Whether `listed`, under the name of the node in `directory`, is an earlier member whose place it has taken.
+fn is_namesake(listed: &MemberInfo, directory: DirectoryId) -> bool {
+    listed.directory.is_some_and(|other| other != directory) && !Mistake::NamesakeStands.is_made()
+}
+
 /// Lets Raft's clock run only where there is another member: who is alone hears from nobody, and has nobody
 /// to hold back from an election.
-pub(super) async fn tick_for_others(raft: Raft) {
+///
+/// And lets it stand for election only while the membership means this `directory`. Raft knows members by their names, and a
+/// node that has replaced one of its name goes through all old memberships while it catches up: in the first of them it may be
+/// the only voter, and would elect itself. Elections begin switched off, so this cannot come too late.
+pub(super) async fn follow_membership(raft: Raft, directory: DirectoryId) {
     let mut metrics = raft.server_metrics();
+    let mut is_meant = false;
     loop {
         let alone = {
             let now = metrics.borrow_and_update();
-            now.state == ServerState::Leader
-                && now.membership_config.membership().nodes().count() == 1
+            let membership = now.membership_config.membership();
+            // One that is not listed any more may still have to see its removal committed.
+            if let Some(listed) = membership.get_node(&now.id) {
+                is_meant = !is_namesake(listed, directory);
+            }
+            now.state == ServerState::Leader && membership.nodes().count() == 1
         };
         raft.runtime_config().tick(!alone);
+        raft.runtime_config().elect(is_meant);
         if metrics.changed().await.is_err() {
             return;
         }

@@ -18,14 +18,17 @@ use openraft::raft::{
 use openraft::raft::{TransferLeaderRequest, TransferLeaderResponse};
 
 use super::addresses::Addresses;
+use super::agreement::DirectoryId;
 use super::codec;
 use super::freshness::Freshness;
 use super::history::History;
+use super::member::directory_to_proto;
 use super::progress::Transfers;
 use super::runtime::PATIENCE;
 use super::snapshot::{self, SnapshotData};
 use super::types::{LogId, NodeId, SharedInfo, Snapshot, TypeConfig, Vote};
 use crate::env::Mistake;
+use crate::env::simulation::{Observed, observe};
 use crate::proto::{self, Method};
 use crate::sqlite::Database;
 use crate::transport::{CallError, Client, Lane, PendingCall};
@@ -70,6 +73,7 @@ impl Network {
             history: self.history.clone(),
             transfers: self.transfers.clone(),
             fallback: info.address.clone(),
+            directory: info.directory,
             target,
             lane,
         }
@@ -101,6 +105,7 @@ pub(crate) struct PeerNetwork {
     history: Arc<History>,
     transfers: Transfers,
     fallback: String,
+    directory: Option<DirectoryId>,
     target: NodeId,
     lane: Lane,
 }
@@ -148,6 +153,7 @@ impl PeerNetwork {
             last_log_id: rpc.last_log_id.as_ref().map(codec::log_id_to_proto),
             leadership_transfer: rpc.leadership_transfer,
             pre_vote,
+            directory: directory_to_proto(self.directory),
         };
         let response: proto::VoteResponse = self.call(Method::Vote, &request, PATIENCE).await?;
         let vote = codec::vote_from_proto(response.vote)
@@ -237,6 +243,10 @@ where
     async fn send(&mut self, rpc: AppendEntriesRequest<TypeConfig>) -> RpcResult<()> {
         let prev = rpc.prev_log_id;
         let last = rpc.entries.last().map(|e| e.log_id).or(prev);
+        // Followers may hear of it before this node's own log does.
+        if let Some(id) = &rpc.leader_commit {
+            observe(|| Observed::Committed { index: id.index, term: super::types::term_of(id) });
+        }
         let voided = self.network.database.voided();
         // Heartbeats are enough: few, and they name the last entry that both should have.
         let named = prev.as_ref().filter(|_| rpc.entries.is_empty());

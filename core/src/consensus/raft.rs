@@ -170,7 +170,7 @@ impl Consensus {
         };
         let maintenance = span.in_scope(|| Maintenance::start(maintained));
         env::spawn(failure.clone().watch_raft(raft.metrics(), raft.server_metrics()));
-        env::spawn(leadership::tick_for_others(raft.clone()));
+        env::spawn(leadership::follow_membership(raft.clone(), directory_id));
         env::spawn(freshness::watch(freshness.clone(), raft.metrics()));
         let membership_change = Arc::<tokio::sync::Mutex<()>>::default();
         env::spawn(membership::complete_changes(raft.clone(), membership_change.clone()));
@@ -392,7 +392,7 @@ impl Consensus {
     /// Answers another one of Raft's own messages.
     pub(crate) async fn handle(&self, method: Method, body: Bytes) -> Result<Bytes> {
         match method {
-            Method::Vote => self.service.request_vote(body).await,
+            Method::Vote => self.service.request_vote(body, self.directory_id).await,
             Method::Transfer => self.service.transfer(body).await,
             Method::SnapshotBegin => self.service.snapshot_begin(body).await,
             Method::SnapshotPages => self.service.snapshot_pages(body).await,

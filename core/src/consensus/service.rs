@@ -9,6 +9,7 @@ use openraft::raft::TransferLeaderRequest;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
 use tokio::sync::watch;
 
+use super::agreement::DirectoryId;
 use super::codec;
 use super::freshness::Freshness;
 use super::history::History;
@@ -227,9 +228,18 @@ impl RaftService {
         Ok(codec::encode(&out))
     }
 
-    pub(crate) async fn request_vote(&self, body: Bytes) -> Result<Bytes> {
+    /// `directory`: this node's. One that has replaced a member of its name does not vote in that one's place: a candidate
+    /// that still counts on the old one lacks a part of the log, and would be elected by a node that lacks more.
+    pub(crate) async fn request_vote(&self, body: Bytes, directory: DirectoryId) -> Result<Bytes> {
         self.check_admitted()?;
         let request: proto::VoteRequest = codec::decode(body, "a vote request")?;
+        if !request.directory.is_empty() && request.directory != directory {
+            return Err(Error::new(
+                ErrorKind::Unavailable,
+                "NOT_A_MEMBER",
+                "the vote of an earlier member of this name was asked for, whose data directory is gone",
+            ));
+        }
         let mut rpc = VoteRequest::new(
             codec::vote_from_proto(request.vote)?,
             request.last_log_id.as_ref().map(codec::log_id_from_proto),

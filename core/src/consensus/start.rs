@@ -62,6 +62,8 @@ fn raft_config() -> Result<Arc<openraft::Config>> {
         heartbeat_interval: HEARTBEAT.as_millis() as u64,
         election_timeout_min: ELECTION_MIN.as_millis() as u64,
         election_timeout_max: ELECTION_MAX.as_millis() as u64,
+        // Until the membership is known to mean this node: see `follow_membership`.
+        enable_elect: false,
         enable_pre_vote: Some(!Mistake::SkipPreVote.is_made()),
         // A restarted leader may have sent entries that its own log lost: it must be elected anew.
         enable_leader_restore: Some(Mistake::KeepLeadingAfterRestart.is_made()),

@@ -95,6 +95,8 @@ mistakes! {
     BootstrapWithoutPeers,
     /// A node that has lost its disk takes part before it is admitted.
     EmptyNodeVotes,
+    /// While it catches up, such a node takes itself for the voter whose name it has.
+    NamesakeStands,
     /// A `prepare` that comes late removes the member that has joined since.
     LatePrepare,
     /// A member is not believed where it is.

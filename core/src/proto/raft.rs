@@ -140,6 +140,9 @@ pub(crate) struct VoteRequest {
     pub leadership_transfer: bool,
     #[prost(bool, tag = "4")]
     pub pre_vote: bool,
+    /// The data directory whose vote is meant, by the membership of the candidate; empty from older versions.
+    #[prost(bytes = "vec", tag = "5")]
+    pub directory: Vec<u8>,
 }
 
 /// The answer to RequestVote.

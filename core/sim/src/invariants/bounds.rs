@@ -14,8 +14,8 @@ use crate::world::{name, world};
 const TIDYING: Duration = Duration::from_secs(130);
 const MIB: u64 = 1 << 20;
 
-/// The log goes in whole segments, a quarter of its bound each.
-const LOG: u64 = MAX_LOG_BYTES * 3 / 2;
+/// The log goes in whole segments, a quarter of its bound each, which large entries may leave half empty.
+const LOG: u64 = MAX_LOG_BYTES * 5 / 2;
 /// The log; a database of 1 MiB at most, and as much of a snapshot that broke off; SQLite's log, which is emptied from 4 MiB on.
 const DIRECTORY: u64 = LOG + (1 + 1 + 4) * MIB + MIB / 2;
 /// Without what SQLite takes: the end of the log, the buffers of its writer and of the connections.

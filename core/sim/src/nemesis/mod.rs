@@ -125,7 +125,7 @@ pub fn run() {
     let plan = &world().plan;
     let end = kernel::now() + plan.duration;
     let keep_doing = |fault: &(dyn Fn() + Sync)| loop {
-        sleep(chance::millis(0..=700));
+        sleep(chance::millis(0..=500));
         if kernel::now() >= end {
             return;
         }

@@ -30,7 +30,7 @@ fn overflow() {
     let purged = || world().status(leader).map(|status| status.purged_index);
     let before = purged();
     note!("FAULT more is written than a log keeps");
-    let bytes = MAX_LOG_BYTES as usize * chance::pick(&[5, 5, 5, 6, 12]) / 4;
+    let bytes = MAX_LOG_BYTES as usize * chance::pick(&[5, 5, 5, 5, 5, 6, 6, 12]) / 4;
     world().call(leader, PATIENCE, move |node| ballast::write(leader, node, bytes));
     world().wait_until(PATIENCE / 2, || purged() != before);
 }

@@ -53,6 +53,13 @@ impl ClusterCore {
             self.identity.set_circle(None);
             return entered;
         }
+        // It was stopped while it caught up: what its log says of its name is about the member that it replaces.
+        if self.consensus.is_behind_namesake() {
+            return match wanted.join.is_empty() {
+                true => Err(needs_join()),
+                false => self.join(&wanted, deadline).await,
+            };
+        }
         let alone = members.iter().all(|m| m.node_id == me);
         if !alone || self.consensus.database().applied().has_level() {
             self.say_level();

@@ -5,7 +5,7 @@ use std::hash::BuildHasher;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use foldhash::fast::RandomState;
+use foldhash::fast::FixedState;
 
 use crate::cancel::Cancel;
 use crate::env;
@@ -27,12 +27,13 @@ pub(in crate::sqlite) const SMALL: usize = 4 << 10;
 /// See the module's documentation. A text has one place, from which it pushes out another one.
 pub(super) struct Quick {
     hashes: [AtomicU64; 512],
-    hasher: RandomState,
+    /// Not seeded by addresses: which texts meet in a place would differ between two runs of a simulation.
+    hasher: FixedState,
 }
 
 impl Quick {
     pub(super) fn new() -> Quick {
-        Quick { hashes: [const { AtomicU64::new(0) }; _], hasher: RandomState::default() }
+        Quick { hashes: [const { AtomicU64::new(0) }; _], hasher: FixedState::default() }
     }
 
     fn place(&self, sql: &str) -> (&AtomicU64, u64) {

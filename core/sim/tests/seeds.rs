@@ -1,0 +1,45 @@
+//! The part of the simulation that is in `make test`.
+
+#![cfg(all(target_os = "linux", target_env = "gnu", debug_assertions))]
+
+use std::process::Command;
+
+/// Whether the program succeeds with `arguments`, and what it prints.
+fn simulate(arguments: &str) -> (bool, String) {
+    let program = env!("CARGO_BIN_EXE_quorumlite-sim");
+    let output = Command::new(program).args(arguments.split(' ')).output().unwrap();
+    (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+#[test]
+fn two_hundred_seeds_pass_and_get_everywhere() {
+    let (passed, report) = simulate("run --seeds 200");
+    assert!(passed, "{report}");
+    for reached in ["purges", "snapshots", "truncations", "changes-of-members", "empty-disks", "old-disks"] {
+        assert!(report.contains(reached), "no seed has come to {reached}: {report}");
+    }
+}
+
+#[test]
+fn a_seed_gives_the_same_trace_each_time_and_another_seed_another() {
+    let traces = [1, 2].map(|seed| {
+        let (_, trace) = simulate(&format!("replay {seed}"));
+        assert!(trace.contains("FAULT") && trace.contains("applies"), "{trace}");
+        assert!(trace == simulate(&format!("replay {seed}")).1, "two traces of seed {seed} differ");
+        trace
+    });
+    let [one, other] = traces.each_ref().map(|trace| trace.lines().last());
+    assert_ne!(one, other);
+    assert_eq!(simulate("replay 1 --log info").1.lines().last(), one, "looking closer changes the run");
+}
+
+#[test]
+fn a_seed_that_fails_is_printed_and_fails_so_again() {
+    let (passed, report) = simulate("run --seeds 4 --mistake OwnRandomness");
+    assert!(!passed, "{report}");
+    let failure = report.lines().find_map(|line| line.strip_prefix("seed ")?.split_once(' '));
+    let (seed, failure) = failure.expect(&report);
+    assert!(failure.starts_with("FAILED equal_state"), "{report}");
+    let (passed, trace) = simulate(&format!("replay {seed} --mistake OwnRandomness"));
+    assert_eq!((passed, trace.lines().last()), (false, Some(failure)));
+}
