@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import http.client
+import http.server
 import json
 import os
 import shutil
 import subprocess
 import sys
+import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
 from datetime import datetime, timezone
 from pathlib import Path
@@ -161,6 +164,68 @@ def test_a_bucket_that_is_not_there_is_waited_for(s3: Child) -> None:
         node.execute("CREATE TABLE t(a)")
         until(lambda: first not in s3.ask("list(s3.get_bucket('late').keys)"))
         until(lambda: node.status().backup_error is None)
+
+
+@contextlib.contextmanager
+def between(endpoint: str, change: Callable[[str, bytes], bytes]) -> Iterator[str]:
+    """Give an endpoint for reading, whose answers are changed; one that gets shorter breaks off."""
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            with contextlib.closing(http.client.HTTPConnection(endpoint.split("/")[-1])) as store:
+                store.request(self.command, self.path, headers=dict(self.headers))
+                answer = store.getresponse()
+                body = answer.read()
+            changed = change(self.path, body)
+            with contextlib.suppress(OSError):
+                self.send_response_only(200 if changed.startswith(b"<html>") else answer.status)
+                for name, value in answer.getheaders():
+                    if name.lower() != "content-length":
+                        self.send_header(name, value)
+                self.send_header("Content-Length", str(max(len(body), len(changed))))
+                self.end_headers()
+                self.wfile.write(changed)
+
+        def do_HEAD(self) -> None:
+            self.do_GET()
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, args=[0.01]).start()
+        try:
+            yield f"http://127.0.0.1:{server.server_port}"
+        finally:
+            server.shutdown()
+
+
+def test_a_restore_gets_through_a_broken_network(s3: Child) -> None:
+    s3.ask("s3.create_bucket('far', 'us-east-1')")
+    with quorumlite.open(":memory:", backups=Backups("s3://far/app", options=s3.first)) as node:
+        until(lambda: node.status().backup_index)
+        node.execute("CREATE TABLE t AS SELECT random()")
+        content, cluster = node.content_hash(), node.status().cluster_id
+        until(lambda: node.status().backup_index >= content.index)
+    # The library cannot list such a name.
+    s3.ask("s3.put_object('far', 'app/photos//a', b'') and None")
+    # More often than one request is repeated.
+    breaks = iter(range(6))
+
+    def change(path: str, body: bytes) -> bytes:
+        return body[:-1] if "base-" in path and next(breaks, None) is not None else body
+
+    with between(s3.first["endpoint"], change) as endpoint:
+        # The folder of the cluster will do for the prefix.
+        for url in ["s3://far/app", f"s3://far/app/{cluster}"]:
+            restore = Restore(url, options=s3.first | {"endpoint": endpoint})
+            with quorumlite.open(":memory:", restore=restore, timeout=HANG) as again:
+                assert again.content_hash().hash == content.hash
+    assert next(breaks, None) is None
+
+
+def test_a_web_page_is_no_empty_store(s3: Child) -> None:
+    with between(s3.first["endpoint"], lambda _, body: b"<html></html>".ljust(len(body))) as page:
+        restore = Restore("s3://any/app", options=s3.first | {"endpoint": page}, or_empty=True)
+        with pytest.raises(quorumlite.UnavailableError, match="does not behave like a store"):
+            quorumlite.open(":memory:", restore=restore)
 
 
 def test_options_are_checked(tmp_path: Path) -> None:

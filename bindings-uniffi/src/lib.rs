@@ -24,7 +24,9 @@ mod value;
 #[cfg(test)]
 mod tests;
 
-pub use backup::{BackupFormat, BackupSummary};
+pub use backup::{
+    BackupFormat, BackupOptions, BackupStep, BackupSummary, NativeBackup, NativeUpload,
+};
 pub use cancellation::Cancellation;
 pub use config::{Config, Consistency, ReadOptions, Role};
 pub use directory::{CheckReport, Finding, Recovery, check_directory, recover_lost_quorum};

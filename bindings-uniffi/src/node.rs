@@ -7,7 +7,7 @@ use quorumlite::host::absolute;
 use quorumlite::{LoadOptions, Node, VoterPolicy, WriteOptions};
 use tokio::sync::watch;
 
-use crate::backup::{self, BackupFormat, BackupSummary};
+use crate::backup::BackupSummary;
 use crate::cancellation::Cancellation;
 use crate::config::{Config, ReadOptions, seconds};
 use crate::events::NativeEvents;
@@ -169,22 +169,6 @@ impl NativeNode {
         let (node, options) = (self.node.clone(), write_options(timeout, None)?);
         let work = async move { node.execute_script_file(path, options).await };
         detachable(work).await.map(Into::into)
-    }
-
-    /// Writes the database of this node to a file. Cancelled, it leaves what was there.
-    pub async fn backup(
-        &self,
-        path: String,
-        format: BackupFormat,
-        overwrite: bool,
-        vacuum: bool,
-        compress: bool,
-        cancellation: Arc<Cancellation>,
-    ) -> Result<Option<BackupSummary>> {
-        let (node, path) = (self.node.clone(), absolute(path.into()));
-        let options = backup::options(format, overwrite, vacuum, compress);
-        let work = async move { node.backup(path, options).await };
-        Ok(cancellation.unless(abandonable(work)).await?.map(Into::into))
     }
 
     /// Replaces the whole content by that of a file. Cancelled in time, it leaves what was there.

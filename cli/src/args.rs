@@ -35,7 +35,10 @@ pub enum Command {
 Examples:
   quorumlite shell data/app
   quorumlite shell data/app 'SELECT count(*) FROM person'
-  quorumlite shell --mode csv data/app < report.sql > report.csv")]
+  quorumlite shell --mode csv data/app < report.sql > report.csv
+
+Options may be written as those of sqlite3 are: -header, -csv, -box and so on.")]
+    #[command(args_override_self = true)]
     Shell(ShellArgs),
     /// Run a node without an application, until SIGINT or SIGTERM.
     #[command(after_help = "\
@@ -182,6 +185,30 @@ pub struct ShellArgs {
     /// Show the names of columns.
     #[arg(long)]
     pub header: bool,
+    /// Do not show them.
+    #[arg(long, overrides_with = "header")]
+    pub noheader: bool,
+    /// What stands between values.
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    pub separator: Option<String>,
+    /// What stands after rows.
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    pub newline: Option<String>,
+    /// What is shown in place of NULL.
+    #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
+    pub nullvalue: Option<String>,
+    /// Run the commands in this file first.
+    #[arg(long, value_name = "FILE")]
+    pub init: Option<String>,
+    /// Run this statement or dot-command first.
+    #[arg(long, value_name = "COMMAND")]
+    pub cmd: Vec<String>,
+    /// Show each command before it runs.
+    #[arg(long)]
+    pub echo: bool,
+    /// Read a terminal as a pipe is read: no prompt, no editing.
+    #[arg(long)]
+    pub batch: bool,
     /// Stop at the first error.
     #[arg(long)]
     pub bail: bool,

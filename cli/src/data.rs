@@ -72,7 +72,7 @@ fn tell(file: &Path, done: BackupSummary, json: bool, mut out: impl Write) -> Re
 pub fn dump(args: NodeArgs, json: bool) -> Result<(), Failure> {
     check_there(&args.dir)?;
     Reached::new(&args.dir, &args.node)?.once(async |node| {
-        let (dump, index) = make_dump(node).await?;
+        let (dump, index) = make_dump(node, Vec::new()).await?;
         let threads = Handle::current();
         // On a thread that nobody waits for after Ctrl-C: whoever reads may have stopped.
         let write = move || match json {
@@ -83,9 +83,13 @@ pub fn dump(args: NodeArgs, json: bool) -> Result<(), Failure> {
     })
 }
 
-/// Writes all of the database as SQL.
-pub async fn write_dump(node: &Client, out: &mut Output) -> Result<(), Failure> {
-    copy(make_dump(node).await?.0, out).await
+/// Writes the database as SQL: all of it, or the tables that are `LIKE` one of `tables`.
+pub async fn write_dump(
+    node: &Client,
+    tables: Vec<String>,
+    out: &mut Output,
+) -> Result<(), Failure> {
+    copy(make_dump(node, tables).await?.0, out).await
 }
 
 /// One object, whose text is never in memory as a whole.
@@ -119,10 +123,10 @@ fn unusable(error: io::Error) -> Failure {
 }
 
 /// The database as SQL, in a file that goes with the process, however that ends; and its index.
-async fn make_dump(node: &Client) -> Result<(File, u64), Failure> {
+async fn make_dump(node: &Client, tables: Vec<String>) -> Result<(File, u64), Failure> {
     let folder = tempfile::tempdir().map_err(unusable)?;
     let file = folder.path().join("dump.sql");
-    let options = BackupOptions { format: BackupFormat::Sql, ..Default::default() };
+    let options = BackupOptions { format: BackupFormat::Sql, tables, ..Default::default() };
     let made = node.backup(&file, options, |_| {}).await?;
     let dump = File::open(&file).map_err(unusable)?;
     folder.close().map_err(unusable)?;

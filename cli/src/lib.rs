@@ -33,16 +33,17 @@ use failure::Failure;
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> i32 {
     let arguments: Vec<_> = std::iter::once("quorumlite".into()).chain(arguments).collect();
     let json = arguments.iter().take_while(|a| *a != "--").any(|a| a == "--json");
-    let done = std::panic::catch_unwind(|| match Cli::try_parse_from(arguments) {
-        Ok(cli) => carry_out(cli),
-        Err(wrong) if json && wrong.use_stderr() => {
-            Err(Failure::wrong(wrong.to_string().trim_start_matches("error: ").trim_end()))
-        }
-        Err(said) => {
-            _ = said.print();
-            Err(Failure::Ended(said.exit_code()))
-        }
-    });
+    let done =
+        std::panic::catch_unwind(|| match Cli::try_parse_from(shell::flags::as_ours(arguments)) {
+            Ok(cli) => carry_out(cli),
+            Err(wrong) if json && wrong.use_stderr() => {
+                Err(Failure::wrong(wrong.to_string().trim_start_matches("error: ").trim_end()))
+            }
+            Err(said) => {
+                _ = said.print();
+                Err(Failure::Ended(said.exit_code()))
+            }
+        });
     match done.unwrap_or(Err(Failure::Ended(PANIC))) {
         Ok(()) => 0,
         Err(failure) => {

@@ -485,7 +485,7 @@ impl Config {
                  others join it",
             ));
         }
-        self.backups.iter().try_for_each(Backups::validate)?;
+        self.backups.iter().try_for_each(|backups| backups.validate(&self.dir))?;
         self.restore.iter().try_for_each(Restore::validate)?;
         let is_first = self.join.is_empty() && self.peers.is_empty() && self.role == Role::Voter;
         if self.restore.is_some() && (self.boot.is_some() || !is_first) {

@@ -24,14 +24,15 @@ const fn command(name: &'static str, arguments: &'static str, help: &'static str
 }
 
 /// In the order of the alphabet. Each may be cut short as long as it is clear which one is meant.
-pub const COMMANDS: [Command; 27] = [
+pub const COMMANDS: [Command; 33] = [
     command("backup", "[--overwrite] FILE", "Write the database into a plain SQLite file"),
     command("bail", "on|off", "Stop at the first error of what is not typed"),
     command("changes", "on|off", "Show how many rows statements have changed"),
     command("consistency", "[LEVEL]", "How fresh reads are: none session weak linearizable strong"),
     command("databases", "", "Show where the database is"),
-    command("dump", "", "Show the database as SQL"),
+    command("dump", "[TABLE...]", "Show the database as SQL; TABLE may be a pattern of LIKE"),
     command("echo", "on|off", "Show each command before it runs"),
+    command("eqp", "on|off", "Show the plan of each statement before it runs"),
     command("exit", "[STATUS]", "End this shell"),
     command("explain", "[on|off|auto]", "Show what EXPLAIN gives in a shape of its own"),
     command("headers", "on|off", "Show the names of columns"),
@@ -46,7 +47,7 @@ pub const COMMANDS: [Command; 27] = [
     command(
         "mode",
         "[MODE [TABLE]]",
-        "box column csv insert json line list markdown quote table tabs",
+        "box column csv html insert json line list markdown quote table tabs",
     ),
     command("nullvalue", "TEXT", "Show TEXT in place of NULL"),
     command("once", "FILE", "Write what the next command shows into FILE"),
@@ -54,12 +55,30 @@ pub const COMMANDS: [Command; 27] = [
     command("print", "TEXT...", "Show TEXT"),
     command("quit", "", "End this shell"),
     command("read", "FILE", "Run the commands in FILE"),
+    command(
+        "restore",
+        "[--replace] FILE",
+        "Put an SQLite file in the place of all content, in the whole cluster",
+    ),
     command("schema", "[TABLE]", "Show the CREATE statements; TABLE may be a pattern of LIKE"),
     command("separator", "COLUMN [ROW]", "What stands between values, and after rows"),
+    command("shell", "COMMAND...", "Run a command of the system"),
     command("show", "", "Show the settings"),
     command("status", "", "Show how the node is"),
     command("tables", "[TABLE]", "List tables and views; TABLE may be a pattern of LIKE"),
+    command("timeout", "MILLISECONDS", "How long BEGIN IMMEDIATE waits for its turn"),
     command("timer", "on|off", "Show how long statements take"),
+    command("version", "", "Show the versions of Quorumlite and SQLite"),
+    command("width", "[NUMBER...]", "How wide columns are; negative for values at the right"),
+];
+
+/// What else `sqlite3` calls them.
+const OTHER_NAMES: [(&str, &str); 5] = [
+    ("fullschema", "schema"),
+    ("indices", "indexes"),
+    ("m", "mode"),
+    ("save", "backup"),
+    ("system", "shell"),
 ];
 
 /// Files may read files, but not for ever.
@@ -76,6 +95,7 @@ impl Shell {
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         let Some((name, arguments)) = words.split_first() else { return Err(unknown("")) };
         let command = find(name)?;
+        let is_option = |word: &&str| word.starts_with('-');
         match (command.name, arguments) {
             ("backup", [.., file]) if arguments.len() <= 2 => self.backup(arguments, file)?,
             ("bail", [on]) => self.bail = switch(on)?,
@@ -83,11 +103,17 @@ impl Shell {
             ("consistency", []) => writeln!(self.output, "{}", self.consistency.as_str())?,
             ("consistency", [level]) => self.set_consistency(level)?,
             ("databases", []) => writeln!(self.output, "main: {} r/w", self.directory)?,
-            ("dump", []) => {
+            ("dump", tables) if !tables.iter().any(is_option) => {
+                let tables = tables.iter().map(|table| table.to_string()).collect();
                 let Shell { node, interrupts, output, .. } = self;
-                node.threads.block_on(interrupts.unless(write_dump(&node.client, output)))?;
+                node.threads.block_on(interrupts.unless(write_dump(
+                    &node.client,
+                    tables,
+                    output,
+                )))?;
             }
             ("echo", [on]) => self.echo = switch(on)?,
+            ("eqp", [on]) => self.plans = switch(on)?,
             ("exit", [status]) => {
                 let status = status.parse().map_err(|_| usage(command))?;
                 return Err(Failure::Ended(status));
@@ -125,13 +151,22 @@ impl Shell {
             ("output", []) => self.output = Output::standard(),
             ("print", words) => writeln!(self.output, "{}", words.join(" "))?,
             ("read", [file]) => self.read(file)?,
-            ("schema", []) => self.show_schema("%")?,
-            ("schema", [table]) => self.show_schema(table)?,
+            ("restore", [file] | ["main", file]) => self.restore(file, false)?,
+            ("restore", ["--replace", file]) => self.restore(file, true)?,
+            // Statements are shown as they were written.
+            ("schema", [] | ["--indent"]) => self.show_schema("%")?,
+            ("schema", [table] | ["--indent", table]) if !is_option(table) => {
+                self.show_schema(table)?
+            }
             ("separator", [column, row @ ..]) if row.len() <= 1 => {
                 self.style.column_separator = column.to_string();
                 if let [row] = row {
                     self.style.row_separator = row.to_string();
                 }
+            }
+            ("shell", [_, ..]) => {
+                let (_, rest) = line.trim().split_once(char::is_whitespace).unwrap_or_default();
+                self.system(rest)?;
             }
             ("show", []) => self.show()?,
             ("status", []) => {
@@ -139,7 +174,16 @@ impl Shell {
             }
             ("tables", []) => self.list(schema::TABLES, "%")?,
             ("tables", [table]) => self.list(schema::TABLES, table)?,
+            ("timeout", [time]) => {
+                let time: u32 = time.parse().map_err(|_| usage(command))?;
+                self.wait(self.session.execute(&format!("PRAGMA busy_timeout = {time}").into()))?;
+            }
             ("timer", [on]) => self.timer = switch(on)?,
+            ("version", []) => self.show_version()?,
+            ("width", widths) => {
+                let widths: Result<_, _> = widths.iter().map(|width| width.parse()).collect();
+                self.style.widths = widths.map_err(|_| usage(command))?;
+            }
             _ => return Err(usage(command)),
         }
         Ok(self.output.settle()?)
@@ -161,6 +205,27 @@ impl Shell {
         self.wait(self.node.client.backup(file.as_ref(), options, |_| {})).map(|_| ())
     }
 
+    fn restore(&mut self, file: &str, replace: bool) -> Result<(), Failure> {
+        if self.wait(self.session.in_transaction())? {
+            return Err(Failure::wrong("no file is restored within a transaction: end it first"));
+        }
+        if !replace && !self.texts(schema::TABLES, "%")?.is_empty() {
+            return Err(Failure::wrong(
+                "that removes all that is in the database now, in its whole cluster: say .restore --replace FILE if it is meant",
+            ));
+        }
+        self.wait(self.node.client.load(file.as_ref())).map(|_| ())
+    }
+
+    fn system(&mut self, command: &str) -> Result<(), Failure> {
+        self.output.flush()?;
+        match std::process::Command::new("sh").args(["-c", command]).status() {
+            Ok(status) if status.success() => Ok(()),
+            Ok(status) => Err(Failure::wrong(format!("the command has ended with {status}"))),
+            Err(e) => Err(Failure::wrong(format!("no command can be run: {e}"))),
+        }
+    }
+
     /// A session has one level for all its life: another one goes on after it.
     fn set_consistency(&mut self, level: &str) -> Result<(), Failure> {
         let level = level.parse()?;
@@ -172,7 +237,7 @@ impl Shell {
         Ok(())
     }
 
-    fn read(&mut self, file: &str) -> Result<(), Failure> {
+    pub fn read(&mut self, file: &str) -> Result<(), Failure> {
         if self.depth >= DEEPEST {
             return Err(Failure::wrong(format!(
                 "more than {DEEPEST} files read each other: \"{file}\""
@@ -211,6 +276,7 @@ impl Shell {
 }
 
 fn find(name: &str) -> Result<&'static Command, Failure> {
+    let name = OTHER_NAMES.iter().find(|(other, _)| *other == name).map_or(name, |(_, ours)| ours);
     if let Some(command) = COMMANDS.iter().find(|command| command.name == name) {
         return Ok(command);
     }
@@ -221,7 +287,7 @@ fn find(name: &str) -> Result<&'static Command, Failure> {
     }
 }
 
-/// The words of a command: in double quotes `\n`, `\t` and the like are what they are in C, in single quotes nothing is.
+/// The words of a command: `\n`, `\t` and the like are what they are in C, except in single quotes.
 fn split(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut rest = line.trim();
@@ -237,7 +303,7 @@ fn split(line: &str) -> Vec<String> {
                 break;
             }
             word.push(match c {
-                '\\' if first == '"' => match chars.next() {
+                '\\' if first != '\'' => match chars.next() {
                     Some((_, 'n')) => '\n',
                     Some((_, 'r')) => '\r',
                     Some((_, 't')) => '\t',
@@ -262,6 +328,11 @@ fn switch(word: &str) -> Result<bool, Failure> {
 }
 
 fn unknown(name: &str) -> Failure {
+    if name == "open" {
+        return Failure::wrong(
+            "a shell stays with its database: .restore FILE fills it from an SQLite file, `quorumlite shell DIR` opens another",
+        );
+    }
     Failure::wrong(format!("unknown command: \".{name}\". Enter \".help\" for help"))
 }
 

@@ -108,7 +108,8 @@ struct Completion {
 }
 
 /// Commands whose arguments are files.
-const OF_FILES: [&str; 5] = [".backup", ".import", ".once", ".output", ".read"];
+const OF_FILES: [&str; 7] =
+    [".backup", ".import", ".once", ".output", ".read", ".restore", ".save"];
 
 impl Completer for Completion {
     type Candidate = Pair;

@@ -6,6 +6,7 @@
 
 mod commands;
 mod editor;
+pub mod flags;
 pub mod format;
 mod import;
 mod input;
@@ -35,15 +36,20 @@ const AS_LONG_AS_IT_TAKES: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Carries out `quorumlite shell`.
 pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
-    let is_typed =
-        args.commands.is_empty() && io::stdin().is_terminal() && io::stdout().is_terminal();
+    let is_typed = args.commands.is_empty()
+        && !args.batch
+        && io::stdin().is_terminal()
+        && io::stdout().is_terminal();
     let default = match (json, io::stdout().is_terminal()) {
         (true, _) => Mode::Json,
         (false, true) => Mode::Box,
         (false, false) => Mode::List,
     };
     let mut style = Style::new(args.mode.unwrap_or(default));
-    style.headers = args.header.then_some(true);
+    style.headers = (args.header || args.noheader).then_some(args.header);
+    style.column_separator = args.separator.unwrap_or(style.column_separator);
+    style.row_separator = args.newline.unwrap_or(style.row_separator);
+    style.null = args.nullvalue.unwrap_or_default();
     let (consistency, timeout) = (args.node.consistency, args.node.timeout);
     let mut options = SessionOptions { consistency, timeout, ..SessionOptions::default() };
     let node = Reached::new(&args.dir, &args.node)?;
@@ -63,7 +69,8 @@ pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
         json,
         output: Output::standard(),
         style,
-        echo: false,
+        echo: args.echo,
+        plans: false,
         bail: args.bail,
         changes: false,
         timer: false,
@@ -72,7 +79,10 @@ pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
         depth: 0,
         node,
     };
-    let ended = if is_typed { shell.greet_and_run() } else { shell.run_all(args.commands) };
+    let ended = shell.run_first(args.init, args.cmd).and_then(|()| match is_typed {
+        true => shell.greet_and_run(),
+        false => shell.run_all(args.commands),
+    });
     let errors = shell.errors;
     let ended = ended.and(shell.output.settle().map_err(Failure::from));
     drop(shell.session);
@@ -94,6 +104,8 @@ struct Shell {
     output: Output,
     style: Style,
     echo: bool,
+    /// The plan of each statement is shown before it runs.
+    plans: bool,
     bail: bool,
     changes: bool,
     timer: bool,
@@ -106,9 +118,13 @@ struct Shell {
 }
 
 impl Shell {
-    fn greet_and_run(&mut self) -> Result<(), Failure> {
+    fn show_version(&mut self) -> io::Result<()> {
         let (version, sqlite) = (env!("CARGO_PKG_VERSION"), quorumlite::sqlite_version());
-        writeln!(self.output, "Quorumlite {version} (SQLite {sqlite})")?;
+        writeln!(self.output, "Quorumlite {version} (SQLite {sqlite})")
+    }
+
+    fn greet_and_run(&mut self) -> Result<(), Failure> {
+        self.show_version()?;
         writeln!(self.output, "Enter \".help\" for usage hints.")?;
         if self.directory == ":memory:" {
             writeln!(self.output, "The database is in memory, and gone at the end.")?;
@@ -123,18 +139,29 @@ impl Shell {
         Ok(writeln!(self.output)?)
     }
 
+    /// Runs a file and commands on which the rest may rely: an error in them ends the shell.
+    fn run_first(&mut self, file: Option<String>, commands: Vec<String>) -> Result<(), Failure> {
+        if let Some(file) = file {
+            self.read(&file)?;
+        }
+        self.run_arguments(commands)
+    }
+
     /// Runs what was given as arguments, up to the first error; standard input where nothing was.
     fn run_all(&mut self, commands: Vec<String>) -> Result<(), Failure> {
         if commands.is_empty() {
             return self.run(Input::Text(Box::new(BufReader::new(io::stdin()))));
         }
+        self.run_arguments(commands)
+    }
+
+    fn run_arguments(&mut self, commands: Vec<String>) -> Result<(), Failure> {
         for command in commands {
-            self.run(Input::Argument(Cursor::new(command)))?;
-            if self.errors > 0 {
-                return Err(Failure::Ended(self.status));
+            if self.errors == 0 {
+                self.run(Input::Argument(Cursor::new(command)))?;
             }
         }
-        Ok(())
+        if self.errors > 0 { Err(Failure::Ended(self.status)) } else { Ok(()) }
     }
 
     /// Runs everything that `input` has. An error in it is told, and counted; an argument ends there, as that of
@@ -279,6 +306,13 @@ impl Shell {
         for sql in statements {
             if self.echo {
                 writeln!(self.output, "{sql};")?;
+            }
+            if self.plans {
+                match self.statement(&format!("EXPLAIN QUERY PLAN {sql}")) {
+                    // Not everything has one, and what is wrong is told next.
+                    Ok(()) | Err(Failure::Node(_)) => {}
+                    Err(failure) => return Err(failure),
+                }
             }
             self.statement(sql)?;
         }

@@ -8,7 +8,7 @@ use quorumlite::{Statement, Value};
 use super::Shell;
 use crate::failure::Failure;
 
-pub const TABLES: &str = "SELECT name FROM sqlite_schema WHERE type IN ('table', 'view') AND name NOT LIKE 'sqlite_%' \
+pub const TABLES: &str = "SELECT name FROM sqlite_schema WHERE type IN ('table', 'view') AND name NOT GLOB 'sqlite_*' \
      AND name LIKE ? ORDER BY 1";
 pub const INDEXES: &str =
     "SELECT name FROM sqlite_schema WHERE type = 'index' AND tbl_name LIKE ? ORDER BY 1";
@@ -42,7 +42,8 @@ impl Shell {
         Ok(())
     }
 
-    fn texts(&mut self, sql: &str, pattern: &str) -> Result<Vec<String>, Failure> {
+    /// The first values of the rows that `sql` finds for `pattern`.
+    pub fn texts(&mut self, sql: &str, pattern: &str) -> Result<Vec<String>, Failure> {
         let rows = self.wait(self.session.execute(&Statement::new(sql, [Value::from(pattern)])))?;
         Ok(rows.iter().filter_map(|row| row[0].as_str().map(String::from)).collect())
     }

@@ -164,3 +164,81 @@ fn a_full_disk_does_not_end_the_shell() {
     assert_eq!((status, &*out), (Some(1), "2\n4\n"), "{err}");
     assert_eq!(err.matches("\"/dev/full\" cannot be written").count(), 2, "{err}");
 }
+
+/// What the shell shows for `script`, which must have no error.
+fn shown(arguments: &str, script: &str) -> String {
+    let (status, out, err) = told(&run(quorumlite(arguments), script));
+    assert_eq!((status, &*err), (Some(0), ""), "{arguments}: {script}");
+    out
+}
+
+#[test]
+fn options_may_be_written_as_those_of_sqlite3() {
+    let script = "SELECT 1 AS a, NULL AS b;";
+    for (options, wanted) in [
+        ("-header -csv", "a,b\n1,\n"),
+        ("-batch -header -noheader -separator ; -nullvalue -none", "1;-none\n"),
+        ("-box -line", "    a = 1\n    b = \n"),
+        ("-json -cmd .print", "\n[{\"a\":1,\"b\":null}]\n"),
+    ] {
+        assert_eq!(shown(&format!("shell {options}"), script), wanted);
+    }
+    // Not its help, and the status 0.
+    assert_eq!(told(&run(quorumlite("shell -heder"), script)).0, Some(2));
+    let (status, out, _) = told(&run(quorumlite("shell -cmd .nonsense"), script));
+    assert_eq!((status, &*out), (Some(1), ""));
+}
+
+#[test]
+fn commands_are_what_a_user_of_sqlite3_types() {
+    for (script, wanted) in [
+        (
+            ".m col\n.width 3 -4\nSELECT 'abcd' AS long, 1 AS n;",
+            "lon     n\n---  ----\nabc     1\nd        \n",
+        ),
+        (".mode html\nSELECT '<&';", "<TR><TD>&lt;&amp;</TD>\n</TR>\n"),
+        (".separator \\t\n.timeout 2000\nSELECT 1, 2;", "1\t2\n"),
+        (".print a\n.shell echo 'b  c'", "a\nb  c\n"),
+        (
+            "CREATE TABLE t(a); CREATE INDEX i ON t(a);\n.indices\n.schema --indent t\n.eqp on\nSELECT 1 FROM t NOT INDEXED;",
+            "i\nCREATE TABLE t(a);\nCREATE INDEX i ON t(a);\nQUERY PLAN\n`--SCAN t\n",
+        ),
+    ] {
+        assert_eq!(shown("shell", script), wanted);
+    }
+}
+
+#[test]
+fn a_dump_of_some_tables_adds_just_those_to_another_database() {
+    let all = "CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT, a); CREATE INDEX i ON t(a);
+        INSERT INTO t VALUES (1, -0.0), (7, 0); DELETE FROM t WHERE id = 7;
+        CREATE TABLE u(id INTEGER PRIMARY KEY AUTOINCREMENT); CREATE INDEX j ON u(id); INSERT INTO u VALUES (3);
+        CREATE VIRTUAL TABLE f USING fts5(a); INSERT INTO f VALUES ('word');
+        CREATE VIRTUAL TABLE f_other USING fts5(a); PRAGMA user_version = 2; ANALYZE;";
+    let dump = shown("shell", &format!("{all}\n.dump T f"));
+    assert!(dump.contains("(1,-0.0)") && !dump.contains("other"), "{dump}");
+    let dir = tempfile::tempdir().expect("a directory");
+    ask(
+        dir.path(),
+        "CREATE TABLE u(id INTEGER PRIMARY KEY AUTOINCREMENT); INSERT INTO u VALUES (5)",
+    );
+    let mut load = quorumlite("load");
+    load.arg(dir.path()).arg("-");
+    assert_eq!(told(&run(load, dump)).2, "");
+    let look = "SELECT * FROM sqlite_sequence ORDER BY 1; SELECT * FROM f('word'); PRAGMA user_version;\n.indexes";
+    assert_eq!(ask(dir.path(), look), "t|7\nu|5\nword\n0\ni\n");
+}
+
+#[test]
+fn a_file_is_restored_over_tables_only_where_that_is_said() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("saved.db").display().to_string();
+    shown("shell", &format!("CREATE TABLE t(a);\n.save '{file}'"));
+    assert_eq!(shown("shell", &format!(".restore '{file}'\n.tables")), "t\n");
+    let script = format!(
+        "CREATE TABLE u(a);\n.restore '{file}'\n.tables\n.restore --replace '{file}'\n.tables"
+    );
+    let (status, out, err) = told(&run(quorumlite("shell"), script));
+    assert_eq!((status, &*out), (Some(1), "u\nt\n"));
+    assert!(err.contains("--replace"), "{err}");
+}

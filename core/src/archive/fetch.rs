@@ -67,8 +67,8 @@ impl Source {
         let Restore { url, options, key, .. } = restore;
         let path = Path::new(url);
         if !is_path(url) || !path.is_file() {
-            let archive = Archive::open(url, options, key.as_deref()).await?;
-            let catalog = archive.catalog("").await?;
+            let mut archive = Archive::open(url, options, key.as_deref()).await?;
+            let catalog = archive.search(restore.cluster.as_deref()).await?;
             return match (catalog.is_empty(), restore.or_empty) {
                 (false, _) => Ok(Source::Backups(archive.into(), catalog)),
                 (true, true) => Ok(Source::Nothing),
@@ -157,7 +157,9 @@ pub(crate) async fn fetch(
     let thread = threads::spawn_with_stack("quorumlite-restore", DEEP_STACK, work)
         .map_err(threads::none_to_be_had)?;
     let fetched = cancel.unless(async move {
-        let read = |(key, range): (String, _)| async move { archive.store.read(&key, range).await };
+        let read = |(key, range): (String, _)| async move {
+            archive.store.read_patiently(&key, range).await
+        };
         let mut fetched = stream::iter(reads).map(read).buffered(AHEAD);
         while let Some(part) = fetched.next().await {
             if sender.send(part?).await.is_err() {

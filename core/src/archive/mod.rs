@@ -15,6 +15,8 @@ mod catalog;
 mod catalog_tests;
 mod fetch;
 #[cfg(feature = "object-store")]
+mod folder;
+#[cfg(feature = "object-store")]
 mod http;
 mod name;
 mod options;

@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 
 use crate::consensus::Shipped;
 
-const ENDING: &str = ".qlb";
+pub(super) const ENDING: &str = ".qlb";
 /// What a base is called that takes the place of the one before. Its own name stands in it.
 pub(super) const LATEST: &str = "latest.qlb";
 

@@ -17,6 +17,22 @@ impl Store {
         ))
     }
 
+    pub(super) fn go_up(&mut self) -> Option<String> {
+        match *self {}
+    }
+
+    pub(super) async fn clusters(&self) -> Result<Vec<String>> {
+        match *self {}
+    }
+
+    pub(super) async fn check_is_one(&self) -> Result<()> {
+        match *self {}
+    }
+
+    pub(super) async fn read_patiently(&self, _: &str, _: Range<u64>) -> Result<Bytes> {
+        match *self {}
+    }
+
     pub(super) async fn list(&self, _: &str) -> Result<Vec<(String, u64)>> {
         match *self {}
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use crate::error::{Error, Result};
@@ -63,8 +64,16 @@ impl Backups {
         Backups { url: anchored(self.url), ..self }
     }
 
-    pub(crate) fn validate(&self) -> Result<()> {
+    /// For the node in `dir`.
+    pub(crate) fn validate(&self, dir: &Path) -> Result<()> {
         check_place(&self.url, self.key.as_deref())?;
+        let folder = Path::new(self.url.strip_prefix("file://").unwrap_or(&self.url));
+        let goes_up = folder.components().any(|part| part.as_os_str() == "..");
+        if folder.is_absolute() && !goes_up && folder.starts_with(host::absolute(dir.into())) {
+            return Err(wrong_store(
+                "backups in the data directory would be lost with it: choose a folder elsewhere",
+            ));
+        }
         let continuous = Some(self.continuous).filter(|time| !time.is_zero());
         if !continuous.iter().chain([&self.interval]).all(|t| (SHORTEST..=LONGEST).contains(t)) {
             return Err(wrong_store(

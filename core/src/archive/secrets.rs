@@ -20,7 +20,11 @@ impl Secrets {
             .filter(|(name, _)| ENVIRONMENT.iter().any(|prefix| name.starts_with(prefix)));
         let is_secret = |name: &str| SECRET.iter().any(|word| name.to_lowercase().contains(word));
         let all = options.clone().into_iter().chain(environment);
-        let secret = all.filter(|(name, value)| is_secret(name) && value.len() >= SHORTEST);
+        // The content of a file with credentials is easily given where its path belongs.
+        let is_content = |value: &str| value.contains(['{', '\n']);
+        let secret = all.filter(|(name, value)| {
+            (is_secret(name) || is_content(value)) && value.len() >= SHORTEST
+        });
         Secrets(secret.map(|(_, value)| value).collect())
     }
 

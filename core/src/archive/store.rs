@@ -1,10 +1,11 @@
 //! [`Store`]: objects below one prefix, with errors of ours.
 
 use std::collections::BTreeMap;
-use std::error::Error as _;
 use std::ops::Range;
 use std::panic::AssertUnwindSafe;
+use std::path::PathBuf;
 use std::str::FromStr;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,19 +20,32 @@ use object_store::{
 };
 use url::Url;
 
+use super::folder;
 use super::http::{self, Connector};
+use super::name::{ENDING, is_cluster};
 use super::options::{is_path, wrong_store};
 use super::secrets::Secrets;
+use super::upload::{PART, aside};
 use crate::error::{Error, ErrorKind, Result};
 
 /// A request is repeated a few times at once. Longer troubles are told, and waited out by the caller.
 const RETRIES: usize = 4;
 const RETRY_TIME: Duration = Duration::from_secs(45);
+/// The seconds for which a restore waits after each failure in a row: it would have to begin anew.
+const PAUSES: [u64; 6] = [1, 2, 4, 8, 16, 32];
+/// It asks for no fewer bytes at once, however slow the network is.
+const SMALLEST_READ: u64 = 64 << 10;
+/// What the HTTP client says of a request that has taken too long.
+const TOO_SLOW: &str = "timed out";
 
 /// See the module's documentation.
 pub(super) struct Store {
     objects: Box<dyn ObjectStore>,
     prefix: Path,
+    /// The same, where it is one of this machine.
+    folder: Option<PathBuf>,
+    /// How many bytes a restore asks for at once.
+    at_once: AtomicU64,
     url: String,
     secrets: Secrets,
 }
@@ -116,32 +130,125 @@ impl Store {
             ObjectStoreScheme::Local => return Err(unusable(&"a folder has no options")),
             _ => return Err(unknown()),
         };
-        Ok(Store { objects, prefix, url: url.to_owned(), secrets })
+        let folder = parsed.to_file_path().ok().filter(|_| scheme == ObjectStoreScheme::Local);
+        let at_once = AtomicU64::new(PART as u64);
+        Ok(Store { objects, prefix, folder, at_once, url: url.to_owned(), secrets })
+    }
+
+    /// Where the prefix ends with what may be the id of a cluster: gives that, and takes what is before it for the prefix.
+    pub(super) fn go_up(&mut self) -> Option<String> {
+        let cluster = self.prefix.filename().filter(|name| is_cluster(name))?.to_owned();
+        self.prefix = self.prefix.parts().take(self.prefix.parts().count() - 1).collect();
+        if let Some(folder) = &mut self.folder {
+            folder.pop();
+        }
+        Some(cluster)
     }
 
     fn path(&self, key: &str) -> Path {
         self.prefix.parts().chain(Path::from(key).parts()).collect()
     }
 
-    /// The keys and sizes of all that is in `folder`, which may be empty.
-    pub(super) async fn list(&self, folder: &str) -> Result<Vec<(String, u64)>> {
-        let found = self.objects.list(Some(&self.path(folder))).map_ok(|object| {
+    /// The clusters that have a folder there. What else lies below the prefix is not looked into.
+    pub(super) async fn clusters(&self) -> Result<Vec<String>> {
+        if let Some(folder) = self.folder.clone() {
+            let found = self.in_folder("listed", move || folder::entries(&folder, is_cluster));
+            let folders = found.await?.into_iter().filter(|(_, found)| found.is_dir());
+            return Ok(folders.map(|(name, _)| name).collect());
+        }
+        let found = self.listed(self.objects.list_with_delimiter(Some(&self.prefix))).await?;
+        let names = found.common_prefixes.iter().filter_map(Path::filename);
+        Ok(names.filter(|name| is_cluster(name)).map(str::to_owned).collect())
+    }
+
+    /// The keys and sizes of what is in the folder of `cluster`, which may be nothing.
+    pub(super) async fn list(&self, cluster: &str) -> Result<Vec<(String, u64)>> {
+        if let Some(folder) = self.folder.as_ref().map(|folder| folder.join(cluster)) {
+            let entries = move || folder::entries(&folder, |name| name.ends_with(ENDING));
+            let found = self.in_folder("listed", entries).await?.into_iter();
+            let files = found.filter(|(_, found)| found.is_file());
+            return Ok(files
+                .map(|(name, file)| (format!("{cluster}/{name}"), file.len()))
+                .collect());
+        }
+        let found = self.objects.list(Some(&self.path(cluster))).map_ok(|object| {
             let key = object.location.prefix_match(&self.prefix).map(Path::from_iter);
             (key.unwrap_or_default().to_string(), object.size)
         });
+        self.listed(found.try_collect()).await
+    }
+
+    async fn listed<T>(&self, listing: impl Future<Output = object_store::Result<T>>) -> Result<T> {
         // It is the first request of all, and the environment may have what the library panics at.
-        let found = AssertUnwindSafe(found.try_collect()).catch_unwind().await.map_err(|_| {
+        let found = AssertUnwindSafe(listing).catch_unwind().await.map_err(|_| {
             let why = "look for blanks and line breaks in its credentials, region and endpoint";
             wrong_store(format!("no request can be made to {}: {why}", self.url))
         })?;
         found.map_err(|e| self.failed("listed", &e))
     }
 
+    async fn in_folder<T: Send + 'static>(
+        &self,
+        done: &str,
+        work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
+    ) -> Result<T> {
+        aside(move || Ok(work())).await?.map_err(|e| self.failed(done, &e))
+    }
+
+    /// Makes sure that it is a store that has listed nothing: the library takes any page of a web server for such a list.
+    pub(super) async fn check_is_one(&self) -> Result<()> {
+        use object_store::Error::{NotFound, PermissionDenied};
+        match self.objects.head(&self.path("nothing-is-called-so")).await {
+            Err(NotFound { .. } | PermissionDenied { .. }) => Ok(()),
+            _ => {
+                let text = format!("what answers for {} does not behave like a store", self.url);
+                let error = Error::new(ErrorKind::Unavailable, "STORE_FAILED", text);
+                Err(error.with_advice("check the endpoint and its port, and what is in between"))
+            }
+        }
+    }
+
     pub(super) async fn read(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
         if range.is_empty() {
             return Ok(Bytes::new());
         }
+        if let Some(file) = self.folder.as_ref().map(|folder| folder.join(key)) {
+            return self
+                .in_folder("read", move || folder::read(&file, range))
+                .await
+                .map(Bytes::from);
+        }
         self.objects.get_range(&self.path(key), range).await.map_err(|e| self.failed("read", &e))
+    }
+
+    /// As [`Store::read`], through a network that is away for a minute, or too slow for so many bytes in one request.
+    pub(super) async fn read_patiently(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
+        if self.folder.is_some() {
+            return self.read(key, range).await;
+        }
+        let (mut bytes, mut at, mut pauses) = (Vec::new(), range.start, PAUSES.iter());
+        while at < range.end {
+            let at_once = self.at_once.load(Ordering::Relaxed);
+            let end = range.end.min(at + at_once);
+            let cause = match self.objects.get_range(&self.path(key), at..end).await {
+                Ok(piece) => {
+                    bytes.extend_from_slice(&piece);
+                    (at, pauses) = (end, PAUSES.iter());
+                    continue;
+                }
+                Err(cause) => cause,
+            };
+            let error = self.failed("read", &cause);
+            // What is gone or refused stays so.
+            let may_pass = matches!(cause, object_store::Error::Generic { .. });
+            let Some(&again) = pauses.next().filter(|_| may_pass) else { return Err(error) };
+            if error.message().contains(TOO_SLOW) {
+                self.at_once.fetch_min(SMALLEST_READ.max(at_once / 4), Ordering::Relaxed);
+            }
+            tracing::warn!(error = error.message(), again, "a part of a backup was not fetched");
+            tokio::time::sleep(Duration::from_secs(again)).await;
+        }
+        Ok(bytes.into())
     }
 
     /// Writes a whole object, or nothing.
@@ -169,7 +276,7 @@ impl Store {
     }
 
     /// Without a source, which would have all that is hidden here.
-    fn failed(&self, done: &str, error: &object_store::Error) -> Error {
+    fn failed(&self, done: &str, error: &dyn std::error::Error) -> Error {
         let mut said = error.to_string();
         if let Some(cause) = std::iter::successors(error.source(), |e| (*e).source()).last()
             && !said.contains(&cause.to_string())
@@ -183,7 +290,12 @@ impl Store {
                 "check the credentials, and that they may list, read, write and delete there";
             return Error::new(ErrorKind::Forbidden, "FORBIDDEN_STORE", text).with_advice(advice);
         }
-        let advice = "check that the bucket or folder is there, has room, and can be reached";
+        let advice = match said.contains(TOO_SLOW) {
+            true => {
+                "check that it can be reached; a slow network needs a longer timeout among its options"
+            }
+            false => "check that the bucket or folder is there, has room, and can be reached",
+        };
         Error::new(ErrorKind::Unavailable, "STORE_FAILED", text).with_advice(advice)
     }
 }

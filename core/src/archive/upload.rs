@@ -64,8 +64,33 @@ impl Archive {
         Ok(Archive { store, secret: secret.map(str::to_owned) })
     }
 
-    /// What one cluster has there; all, where that is empty.
+    /// What one cluster has there.
     pub(crate) async fn catalog(&self, cluster: &str) -> Result<Catalog> {
+        self.objects(cluster).await.map(Catalog::new)
+    }
+
+    /// What a restore chooses from: what `cluster` has there, or else all.
+    pub(super) async fn search(&mut self, cluster: Option<&str>) -> Result<Catalog> {
+        let mut objects = match cluster.filter(|named| is_cluster(named)) {
+            Some(named) => self.objects(named).await?,
+            None => Vec::new(),
+        };
+        if objects.is_empty() {
+            for cluster in self.store.clusters().await? {
+                objects.extend(self.objects(&cluster).await?);
+            }
+        }
+        if objects.is_empty() {
+            self.store.check_is_one().await?;
+            // Who has looked into the store may have named the folder in which the objects are.
+            if let Some(cluster) = self.store.go_up() {
+                objects = self.objects(&cluster).await?;
+            }
+        }
+        Ok(Catalog::new(objects))
+    }
+
+    async fn objects(&self, cluster: &str) -> Result<Vec<Object>> {
         let mut objects = Vec::new();
         for (key, bytes) in self.store.list(cluster).await? {
             let name = match key.split_once('/') {
@@ -78,7 +103,7 @@ impl Archive {
             };
             objects.extend(name.map(|name| Object { name, key, bytes }));
         }
-        Ok(Catalog::new(objects))
+        Ok(objects)
     }
 
     /// Whether what this node writes could be restored together with `object`: it has the same key, and a build that

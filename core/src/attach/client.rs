@@ -158,7 +158,8 @@ impl Client {
             BackupFormat::Sql => "sql",
         };
         let BackupOptions { vacuum, compress, after, .. } = *options;
-        let start = BackupStart { format: format.to_owned(), vacuum, compress, after };
+        let tables = options.tables.clone();
+        let start = BackupStart { format: format.to_owned(), vacuum, compress, after, tables };
         let mut line = self.line().await?;
         line.call(Ask::Backup(start), None).await?;
         loop {

@@ -181,6 +181,7 @@ impl Guest {
                     vacuum: start.vacuum,
                     compress: start.compress,
                     after: start.after,
+                    tables: start.tables,
                     ..BackupOptions::default()
                 };
                 self.begun = Begun::Backup(node.begin_backup(None, options));

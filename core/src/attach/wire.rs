@@ -130,6 +130,8 @@ pub(super) struct BackupStart {
     pub compress: bool,
     #[prost(uint64, tag = "4")]
     pub after: u64,
+    #[prost(string, repeated, tag = "5")]
+    pub tables: Vec<String>,
 }
 
 /// By its path, since SQLite may keep a part of a database in a file beside it.

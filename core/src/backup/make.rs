@@ -54,6 +54,9 @@ pub struct BackupOptions {
     /// Whether it is compressed, with gzip. [`Node::load`], [`Config::boot`](crate::Config::boot) and
     /// [`Node::execute_script_file`] take it as it is.
     pub compress: bool,
+    /// Of [`BackupFormat::Sql`]: only the tables and views whose names are `LIKE` one of these, with their indexes and
+    /// triggers. All where there is none.
+    pub tables: Vec<String>,
     /// It has at least all up to this log index, such as that of a write on another node: this one waits for that.
     pub after: u64,
     /// Ends it from outside. Dropping its future does so, too.
@@ -158,6 +161,10 @@ pub(super) fn produce(
     cancel: &Cancel,
     tell: &dyn Fn(BackupProgress),
 ) -> Result<(PathBuf, u64)> {
+    if !options.tables.is_empty() && options.format != BackupFormat::Sql {
+        let message = "a database file has all tables: choose some with the format \"sql\"";
+        return Err(Error::config("CONFIG_BACKUP_FORMAT", message));
+    }
     let telling = |stage| move |done, total| tell(BackupProgress { stage, done, total });
     let at_once = |stage, file: &Path, work: &dyn Fn() -> Result<()>| {
         let total = files::len(file).map_err(|e| backup_failed("read", file, e))?;
@@ -182,6 +189,7 @@ pub(super) fn produce(
         at_once("dump", &file, &|| {
             dump(
                 &file,
+                &options.tables,
                 BufWriter::with_capacity(1 << 20, SparingFile::create(&text)?),
                 name,
                 cancel,

@@ -15,6 +15,7 @@ use crate::host::descriptors::open_above;
 use crate::host::files;
 use crate::host::folder::FileId;
 use crate::host::fork::Own;
+use crate::host::write_back::WriteBack;
 use crate::private;
 use crate::sqlite::leave_room;
 
@@ -119,21 +120,23 @@ impl Target {
     }
 }
 
-/// Is not written where that would fill the disk.
-pub(crate) struct SparingFile(files::File);
+/// Is not written where that would fill the disk, and never keeps the disk busy for long.
+pub(crate) struct SparingFile(files::File, WriteBack);
 
 impl SparingFile {
     /// # Errors
     /// `BACKUP_FAILED`.
     pub(crate) fn create(file: &Path) -> Result<SparingFile> {
-        files::File::create(file).map(SparingFile).map_err(|e| backup_failed("create", file, e))
+        let file = files::File::create(file).map_err(|e| backup_failed("create", file, e))?;
+        Ok(SparingFile(file, WriteBack::default()))
     }
 }
 
 impl Write for SparingFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         leave_room(&self.0, bytes.len() as u64)?;
-        self.0.write(bytes)
+        let written = self.0.write(bytes)?;
+        self.1.wrote(&self.0, written, true).map(|()| written)
     }
 
     fn flush(&mut self) -> io::Result<()> {

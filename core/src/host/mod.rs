@@ -18,6 +18,7 @@ mod runtime;
 pub(crate) mod sleep;
 pub(crate) mod socket;
 pub(crate) mod threads;
+pub(crate) mod write_back;
 
 /// `path`, from the root on: the process may change its working directory before the path is used.
 #[doc(hidden)]

@@ -63,6 +63,8 @@ fn parts() -> Vec<String> {
     let mut parts = vec![
         // Not the newest one: builds with different levels work together.
         format!("level {FIRST_LEVEL}"),
+        // They came within that level, before the first release. A build without them would refuse what the others apply.
+        "locks, migrations, answers of functions".to_owned(),
         format!("sqlite {}", source_id()),
         format!("pointers {}", usize::BITS),
         format!("little-endian {}", cfg!(target_endian = "little")),
@@ -125,7 +127,8 @@ mod tests {
     #[test]
     fn a_fingerprint_is_made_of_everything_that_matters_and_of_no_compiler() {
         let parts = parts();
-        for expected in ["level ", "sqlite 20", "pointers 64", "limits ", "ENABLE_FTS5", "uuid7 s "]
+        for expected in
+            ["level ", "locks", "sqlite 20", "pointers 64", "limits ", "ENABLE_FTS5", "uuid7 s "]
         {
             assert!(parts.iter().any(|p| p.starts_with(expected)), "{expected}: {parts:?}");
         }

@@ -4,6 +4,7 @@
 //! that applications may have remembered, `user_version` and `application_id`. A full-text table goes with its index, for
 //! which there is no other way where it has no content of its own; an R*Tree is filled again.
 
+use std::collections::HashSet;
 use std::io::Write;
 use std::path::Path;
 
@@ -19,16 +20,23 @@ use crate::sqlite::internal;
 use crate::sqlite::storage::copy::{go_on, on_copy};
 use crate::sqlite::text::{identifier, tokens};
 
-/// Writes what is in `copy`, which nobody has open, to `out`; `to` is its name in errors.
+/// Writes what is in `copy`, which nobody has open, to `out`; `to` is its name in errors. Where there are patterns in
+/// `only`, just the tables that are `LIKE` one, with what belongs to them.
 ///
 /// # Errors
 /// `BACKUP_FAILED`; what `cancel` says.
-pub(crate) fn dump(copy: &Path, out: impl Write, to: &Path, cancel: &Cancel) -> Result<()> {
+pub(crate) fn dump(
+    copy: &Path,
+    only: &[String],
+    out: impl Write,
+    to: &Path,
+    cancel: &Cancel,
+) -> Result<()> {
     let prepare = |conn: &Connection| {
         functions::install(conn)?;
         modules::install(conn)
     };
-    on_copy(copy, cancel, prepare, |conn| Dump { conn, out, to, cancel }.run())
+    on_copy(copy, cancel, prepare, |conn| Dump { conn, out, to, cancel }.run(only))
 }
 
 struct Dump<'a, W> {
@@ -60,13 +68,13 @@ impl Object {
 }
 
 impl<W: Write> Dump<'_, W> {
-    fn run(&mut self) -> Result<()> {
+    fn run(&mut self, only: &[String]) -> Result<()> {
         self.write("PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n")?;
         for name in ["user_version", "application_id"] {
             let pragma = format!("PRAGMA {name}");
             let number: i64 =
                 internal::with(self.conn, &pragma, |s| s.query_row([], |row| row.get(0)))?;
-            if number != 0 {
+            if number != 0 && only.is_empty() {
                 self.write(&format!("{pragma}={number};\n"))?;
             }
         }
@@ -74,8 +82,13 @@ impl<W: Write> Dump<'_, W> {
         // and triggers have no page, either.
         let schema = "SELECT type, name, sql, iif(type = 'table', rootpage, 1) AS page FROM sqlite_schema \
                       WHERE sql NOT NULL ORDER BY type <> 'table', page > 0, rowid";
-        let schema: Vec<Object> =
+        let mut schema: Vec<Object> =
             internal::with(self.conn, schema, |s| s.query_map([], Object::of)?.collect())?;
+        let counts = schema.iter().any(|object| object.name == "sqlite_sequence");
+        if !only.is_empty() {
+            let chosen = self.chosen(only)?;
+            schema.retain(|object| chosen.contains(&object.name));
+        }
         let is_filled_again = |name: &str| {
             schema.iter().filter(|o| o.module.as_deref().is_some_and(is_tree)).any(|tree| {
                 let shadow = name.strip_prefix(&*tree.name);
@@ -127,8 +140,41 @@ impl<W: Write> Dump<'_, W> {
             self.write("DELETE FROM sqlite_sequence;\n")?;
             self.rows("sqlite_sequence", None)?;
         }
+        if counts && !has("sqlite_sequence") {
+            schema.iter().try_for_each(|object| self.counter(&object.name))?;
+        }
         self.write("COMMIT;\n")?;
         self.out.flush().map_err(|e| backup_failed("write", self.to, e))
+    }
+
+    /// The names of the tables that are `LIKE` one of `patterns`, and of what belongs to them.
+    fn chosen(&self, patterns: &[String]) -> Result<HashSet<String>> {
+        // A shadow table is called like its virtual table, and then a word without `_`.
+        let like = "SELECT s.name FROM sqlite_schema AS s WHERE s.name NOT GLOB 'sqlite_*' AND (s.tbl_name LIKE ?1 OR EXISTS (\
+                    SELECT 1 FROM pragma_table_list AS own, pragma_table_list AS whole \
+                    WHERE own.name = s.name AND own.type = 'shadow' AND whole.type = 'virtual' AND whole.name LIKE ?1 \
+                    AND whole.name || '_' = rtrim(s.name, 'abcdefghijklmnopqrstuvwxyz')))";
+        let mut chosen = HashSet::new();
+        for pattern in patterns {
+            let names: Vec<String> = internal::with(self.conn, like, |s| {
+                s.query_map([pattern], |row| row.get(0))?.collect()
+            })?;
+            chosen.extend(names);
+        }
+        Ok(chosen)
+    }
+
+    /// Writes where the AUTOINCREMENT of `table` stands, if it has one, and leaves those of others alone.
+    fn counter(&mut self, table: &str) -> Result<()> {
+        let find =
+            "SELECT CAST(seq AS INTEGER) FROM sqlite_sequence WHERE name = ?1 AND seq NOT NULL";
+        let found = internal::with(self.conn, find, |s| {
+            s.query_row([table], |row| row.get::<_, i64>(0)).optional()
+        })?;
+        let (Some(last), table) = (found, text(table)) else { return Ok(()) };
+        self.write(&format!(
+            "DELETE FROM sqlite_sequence WHERE name={table};\nINSERT INTO sqlite_sequence VALUES({table},{last});\n"
+        ))
     }
 
     fn write(&mut self, text: &str) -> Result<()> {
@@ -229,6 +275,8 @@ fn literal(conn: &Connection, value: ValueRef<'_>, to: &mut String) -> rusqlite:
         ValueRef::Real(number) if number.is_infinite() => {
             *to += if number > 0.0 { "1e999" } else { "-1e999" };
         }
+        // SQLite writes it without its sign, and reads it with it.
+        ValueRef::Real(number) if number == 0.0 && number.is_sign_negative() => *to += "-0.0",
         // In as many digits as SQLite's own reading of them needs.
         ValueRef::Real(number) => {
             let mut quote = conn.prepare_cached("SELECT quote(?1)")?;

@@ -48,6 +48,72 @@ async fn a_store_that_is_gone_is_told_and_filled_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_base_that_is_lost_is_missed_and_made_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let node = open(dir, quick(dir)).await;
+    backed_up(&node).await;
+    run(&node, "CREATE TABLE t(a)").await;
+    backed_up(&node).await;
+    // No request fails for it.
+    std::fs::remove_file(&objects(dir, "base-")[0]).unwrap();
+    eventually("another base", || async { listed(dir).await.pop() }).await;
+    let content = backed_up(&node).await;
+    node.close().await.unwrap();
+    assert_eq!(restored(Restore::new(url(dir))).await.unwrap(), content);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn closing_tries_once_more_where_the_store_has_failed() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let node = open(dir, quick(dir)).await;
+    backed_up(&node).await;
+    let (store, away) = (dir.join("store"), dir.join("away"));
+    std::fs::rename(&store, &away).unwrap();
+    std::fs::write(&store, "no folder").unwrap();
+    run(&node, "CREATE TABLE t(a)").await;
+    let content = node.content_hash().await.unwrap();
+    failure(&node).await;
+    // Within the pause.
+    std::fs::remove_file(&store).unwrap();
+    std::fs::rename(&away, &store).unwrap();
+    node.close().await.unwrap();
+    assert_eq!(restored(Restore::new(url(dir))).await.unwrap(), content);
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn what_others_have_put_into_a_folder_is_passed_over() {
+    use std::os::unix::ffi::OsStrExt;
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let node = open(dir, quick(dir)).await;
+    let first = backed_up(&node).await;
+    let base = objects(dir, "base-").remove(0);
+    let cluster = base.parent().unwrap();
+    for folder in [&dir.join("store"), cluster] {
+        for name in [&b"Icon\r"[..], b"\xff.qlb", b"a\n.qlb"] {
+            std::fs::write(folder.join(std::ffi::OsStr::from_bytes(name)), "").unwrap();
+        }
+        std::os::unix::fs::symlink(folder, folder.join("here")).unwrap();
+        std::os::unix::fs::symlink("itself", folder.join("itself")).unwrap();
+    }
+    run(&node, "CREATE TABLE t(a)").await;
+    let content = backed_up(&node).await;
+    node.close().await.unwrap();
+    for place in [&url(dir), cluster.to_str().unwrap()] {
+        assert_eq!(restored(Restore::new(place)).await.unwrap(), content, "{place}");
+    }
+    for name in ["b\u{e4}se [1].qlb", "50%20 base#1", "a\tb?"] {
+        let fetched = dir.join(name);
+        std::fs::copy(&base, &fetched).unwrap();
+        let found = restored(Restore::new(fetched.to_str().unwrap())).await.unwrap();
+        assert_eq!(found.hash, first.hash, "{name}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_never_answers_holds_nobody_up() {
     let dir = tempfile::tempdir().unwrap();
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -91,6 +157,7 @@ async fn wrong_options_are_refused_at_once() {
         with("secret_access_key", "hush-hush"),
         with("token", "hush-hush\n"),
         with("endpoint", "no url"),
+        Backups { url: "gs://bucket".into(), ..with("service_account", r#"{"a": "hush-hush"}"#) },
     ] {
         let config = Config::new(":memory:").backups(backups);
         let error = Node::open(config.clone()).await.unwrap_err();
@@ -98,6 +165,8 @@ async fn wrong_options_are_refused_at_once() {
         assert!(!format!("{error:?} {config:?}").contains("hush"), "{error}");
     }
     let dir = tempfile::tempdir().unwrap();
+    let within = patient(dir.path()).backups(quick(dir.path()));
+    assert_eq!(Node::open(within).await.unwrap_err().code(), "CONFIG_STORE");
     assert_eq!(restored(Restore::new(url(dir.path()))).await.unwrap_err().code(), "CONFIG_RESTORE");
 }
 

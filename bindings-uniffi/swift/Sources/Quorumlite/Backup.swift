@@ -1,3 +1,4 @@
+import Foundation
 internal import QuorumliteFFI
 
 /// What a backup is.
@@ -14,6 +15,47 @@ public struct BackupSummary: Sendable, Hashable {
     public let index: UInt64
     /// Its size.
     public let bytes: Int
+}
+
+/// How far a backup is.
+public struct BackupProgress: Sendable, Hashable {
+    /// `copy`, `vacuum`, `check`, `dump` and `compress`, in this order, as far as they are wanted.
+    public let stage: String
+    /// Bytes of this stage that are done.
+    public let done: Int
+    /// Bytes that this stage reads.
+    public let total: Int
+}
+
+/// Takes the steps of `backup`, which ends with this call.
+func follow(
+    _ backup: NativeBackup,
+    isolation: isolated (any Actor)? = #isolation,
+    _ progress: (BackupProgress) -> Void,
+    _ write: (Data) async throws -> Void
+) async throws -> BackupSummary {
+    defer { backup.end() }
+    while true {
+        switch try await detachable({ try await backup.nextStep() }) {
+        case .progress(let stage, let done, let total):
+            progress(.init(stage: stage, done: Int(clamping: done), total: Int(clamping: total)))
+        case .piece(let bytes): try await write(bytes)
+        case .done(let summary): return BackupSummary(summary)
+        }
+    }
+}
+
+/// Hands all that `read` gives to `upload`, which ends with this call, and has it loaded.
+func fill(
+    _ upload: NativeUpload,
+    isolation: isolated (any Actor)? = #isolation,
+    _ read: () async throws -> Data?
+) async throws -> BackupSummary {
+    defer { upload.end() }
+    while let piece = try await read(), !piece.isEmpty {
+        try await detachable { try await upload.add(bytes: piece) }
+    }
+    return BackupSummary(try await endable { try await upload.finish(cancellation: $0) })
 }
 
 extension BackupFormat {

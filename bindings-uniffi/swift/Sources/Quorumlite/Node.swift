@@ -351,20 +351,42 @@ public final class Node: Sendable {
     ///     (`CONFIG_BACKUP_EXISTS`).
     ///   - vacuum: Whether free pages are left out, for which it is written once more.
     ///   - compress: Whether it is compressed with gzip; `load`, `boot` and `executeScriptFile` take it as it is.
+    ///   - after: It has at least all up to this log index, such as that of a write on another node.
+    ///   - progress: Is told now and then how far it is.
     @discardableResult
     public func backup(
         _ path: String,
         format: BackupFormat = .sqlite,
         overwrite: Bool = false,
         vacuum: Bool = false,
-        compress: Bool = false
+        compress: Bool = false,
+        after: UInt64 = 0,
+        isolation: isolated (any Actor)? = #isolation,
+        progress: (BackupProgress) -> Void = { _ in }
     ) async throws -> BackupSummary {
-        BackupSummary(
-            try await endable { [native] in
-                try await native.backup(
-                    path: path, format: format.native, overwrite: overwrite, vacuum: vacuum,
-                    compress: compress, cancellation: $0)
-            })
+        let options = BackupOptions(
+            format: format.native, overwrite: overwrite, vacuum: vacuum, compress: compress,
+            after: after)
+        return try await follow(native.beginBackup(path: path, options: options), progress) { _ in }
+    }
+
+    /// Hands such a backup to `write`, piece by piece: `node.backup(to: { try file.write(contentsOf: $0) })`.
+    /// The first comes when all are checked, in the data directory; only the return of this call says that
+    /// all have come.
+    @discardableResult
+    public func backup(
+        to write: (Data) async throws -> Void,
+        format: BackupFormat = .sqlite,
+        vacuum: Bool = false,
+        compress: Bool = false,
+        after: UInt64 = 0,
+        isolation: isolated (any Actor)? = #isolation,
+        progress: (BackupProgress) -> Void = { _ in }
+    ) async throws -> BackupSummary {
+        let options = BackupOptions(
+            format: format.native, overwrite: false, vacuum: vacuum, compress: compress,
+            after: after)
+        return try await follow(native.beginBackup(path: nil, options: options), progress, write)
     }
 
     /// Replaces the whole content of the database, on all nodes, by that of an SQLite file: a backup, or a
@@ -374,6 +396,17 @@ public final class Node: Sendable {
     public func load(_ path: String) async throws -> BackupSummary {
         BackupSummary(
             try await endable { [native] in try await native.load(path: path, cancellation: $0) })
+    }
+
+    /// Loads such a file from what `read` gives until that is nil or empty:
+    /// `node.load(from: { try file.read(upToCount: 1 << 20) })`. All of it goes into the data directory first:
+    /// where `read` throws, nothing changes.
+    @discardableResult
+    public func load(
+        from read: () async throws -> Data?,
+        isolation: isolated (any Actor)? = #isolation
+    ) async throws -> BackupSummary {
+        try await fill(native.beginLoad(), read)
     }
 
     /// What this node knows about itself and its cluster; never waits.

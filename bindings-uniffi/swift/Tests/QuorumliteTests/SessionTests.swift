@@ -141,6 +141,45 @@ final class SessionTests: NodeTestCase {
         XCTAssertEqual(loaded.count, 1)
     }
 
+    func testABackupGoesToAStreamAndComesBackFromOne() async throws {
+        struct Mine: Error {}
+        let node = try await withTable()
+        let index = try await node.execute("INSERT INTO t(v) VALUES (randomblob(1500000))").index
+        let writes = Task {
+            for _ in 0..<2 { try await node.execute("INSERT INTO t(v) VALUES (1)") }
+        }
+        var (pieces, told) = ([Data](), [BackupProgress]())
+        let made = try await node.backup(
+            to: { pieces.append($0) }, after: index + 2, progress: { told.append($0) })
+        try await writes.value
+        XCTAssertEqual(made.index, index + 2)
+        XCTAssertEqual(made.bytes, pieces.map(\.count).reduce(0, +))
+        XCTAssertEqual(told.last, .init(stage: "check", done: made.bytes, total: made.bytes))
+
+        try await node.execute("DELETE FROM t")
+        var rest = pieces[...]
+        let broken = try await failure {
+            try await node.load(from: {
+                guard let piece = rest.popFirst() else { throw Mine() }
+                return piece
+            })
+        }
+        XCTAssertTrue(broken is Mine, "\(broken)")
+        let unchanged = try await values(node)
+        XCTAssertEqual(unchanged.count, 0)
+        rest = pieces[...]
+        try await node.load(from: { rest.popFirst() })
+        let loaded = try await values(node)
+        XCTAssertEqual(loaded.count, 3)
+        let full = try await failure { try await node.backup(to: { _ in throw Mine() }) }
+        XCTAssertTrue(full is Mine, "\(full)")
+
+        let waiting = Task { try await node.backup(to: { _ in }, after: .max) }
+        waiting.cancel()
+        let cancelled = try await failure { try await waiting.value }
+        XCTAssertTrue(cancelled is CancellationError, "\(cancelled)")
+    }
+
     func testASavepointIsKeptOrTakenBackWhereItsBlockFails() async throws {
         struct Mine: Error {}
         let node = try await withTable()

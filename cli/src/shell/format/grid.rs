@@ -76,6 +76,8 @@ pub struct Grid {
     has_header: bool,
     is_centred: bool,
     widths: Vec<usize>,
+    /// As [`Style::widths`], for each column.
+    wanted: Vec<i16>,
     held: Vec<Cells>,
     held_bytes: usize,
     /// The header is written, and with it the widths are settled.
@@ -95,13 +97,20 @@ impl Grid {
         };
         let is_column = style.mode == Mode::Column;
         let has_header = !is_column || style.shows_headers();
-        let header: Cells = columns.iter().map(|name| wrap(name)).collect();
+        let mut wanted = style.widths.clone();
+        wanted.resize(columns.len(), 0);
+        let mut header: Cells =
+            columns.iter().zip(&wanted).map(|(name, width)| wrap(name, *width)).collect();
+        for (lines, _) in header.iter_mut().zip(&wanted).filter(|(_, width)| **width != 0) {
+            lines.truncate(1);
+        }
         let mut grid = Grid {
             signs,
             null: style.null.clone(),
             has_header,
             is_centred: !is_column,
-            widths: vec![0; columns.len()],
+            widths: wanted.iter().map(|width| width.unsigned_abs().into()).collect(),
+            wanted,
             held: Vec::new(),
             held_bytes: 0,
             begun: false,
@@ -122,7 +131,8 @@ impl Grid {
     }
 
     pub fn row(&mut self, row: &[Value], out: &mut dyn Write) -> io::Result<()> {
-        let cells: Cells = row.iter().map(|value| wrap(&shown(value, &self.null))).collect();
+        let cell = |(value, width): (&Value, &i16)| wrap(&shown(value, &self.null), *width);
+        let cells: Cells = row.iter().zip(&self.wanted).map(cell).collect();
         if self.begun {
             return self.write_row(&cells, out);
         }
@@ -181,7 +191,11 @@ impl Grid {
                 }
                 let line = lines.get(i).map_or("", String::as_str);
                 let blanks = width.saturating_sub(line.width());
-                let before = if centred { blanks / 2 } else { 0 };
+                let before = match centred {
+                    true => blanks / 2,
+                    false if self.wanted[at] < 0 => blanks,
+                    false => 0,
+                };
                 write!(out, "{:before$}{line}{:2$}", "", "", blanks - before)?;
             }
             writeln!(out, "{right}")?;
@@ -196,9 +210,10 @@ impl Grid {
     }
 }
 
-/// The lines that `text` takes in a cell; at least one.
-fn wrap(text: &str) -> Vec<String> {
+/// The lines that `text` takes in a cell whose width is `wanted`; at least one.
+fn wrap(text: &str, wanted: i16) -> Vec<String> {
     const TAB: usize = 8;
+    let widest = if wanted == 0 { WIDEST } else { wanted.unsigned_abs().into() };
     let mut lines = vec![String::new()];
     let mut width = 0;
     let mut chars = text.chars().peekable();
@@ -208,7 +223,7 @@ fn wrap(text: &str) -> Vec<String> {
             '\t' => (TAB - width % TAB, TAB - width % TAB),
             c => (c.width().unwrap_or(1), 0),
         };
-        if is_end || width + taken > WIDEST {
+        if is_end || (width > 0 && width + taken > widest) {
             lines.push(String::new());
             width = 0;
         }

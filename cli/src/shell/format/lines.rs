@@ -29,6 +29,7 @@ impl Lines {
             Mode::Json => return write_object(columns, row, is_first, out),
             Mode::Insert => return write_insert(style, columns, row, out),
             Mode::Line => return write_fields(style, columns, row, is_first, out),
+            Mode::Html => return write_markup(style, columns, row, is_first, out),
             _ => {}
         }
         if is_first && style.shows_headers() {
@@ -66,6 +67,30 @@ fn write_joined<'a>(
         out.write_all(field.as_bytes())?;
     }
     out.write_all(style.row_separator.as_bytes())
+}
+
+fn write_markup(
+    style: &Style,
+    columns: &[String],
+    row: &[Value],
+    is_first: bool,
+    out: &mut dyn Write,
+) -> io::Result<()> {
+    const ENTITIES: [(char, &str); 5] =
+        [('&', "&amp;"), ('<', "&lt;"), ('>', "&gt;"), ('"', "&quot;"), ('\'', "&#39;")];
+    let mut write_row = |tag: &str, cells: Vec<String>| {
+        out.write_all(b"<TR>")?;
+        for cell in cells {
+            let cell =
+                ENTITIES.iter().fold(cell, |cell, (sign, entity)| cell.replace(*sign, entity));
+            writeln!(out, "<{tag}>{cell}</{tag}>")?;
+        }
+        writeln!(out, "</TR>")
+    };
+    if is_first && style.shows_headers() {
+        write_row("TH", columns.to_vec())?;
+    }
+    write_row("TD", row.iter().map(|value| shown(value, &style.null).into_owned()).collect())
 }
 
 fn write_object(

@@ -24,6 +24,7 @@ pub enum Mode {
     Box,
     Column,
     Csv,
+    Html,
     Insert,
     Json,
     Line,
@@ -34,10 +35,11 @@ pub enum Mode {
     Tabs,
 }
 
-const MODES: [(&str, Mode); 11] = [
+const MODES: [(&str, Mode); 12] = [
     ("box", Mode::Box),
     ("column", Mode::Column),
     ("csv", Mode::Csv),
+    ("html", Mode::Html),
     ("insert", Mode::Insert),
     ("json", Mode::Json),
     ("line", Mode::Line),
@@ -53,13 +55,22 @@ impl Mode {
     pub fn as_str(self) -> &'static str {
         MODES.iter().find(|(_, mode)| *mode == self).map_or("", |(name, _)| name)
     }
+
+    /// Whether one is called so, in full.
+    pub fn is_name(name: &str) -> bool {
+        MODES.iter().any(|(known, _)| *known == name)
+    }
 }
 
 impl FromStr for Mode {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Mode, String> {
-        let found = MODES.iter().find(|(known, _)| *known == name).map(|(_, mode)| *mode);
+        // It may be cut short, and `columns` is common.
+        let is_meant =
+            |known: &str| known.starts_with(name) || (known, name) == ("column", "columns");
+        let found = MODES.iter().find(|(known, _)| !name.is_empty() && is_meant(known));
+        let found = found.map(|(_, mode)| *mode);
         found.ok_or_else(|| {
             let names: Vec<&str> = MODES.iter().map(|(name, _)| *name).collect();
             format!("mode should be one of: {}", names.join(" "))
@@ -76,6 +87,8 @@ pub struct Style {
     pub null: String,
     pub column_separator: String,
     pub row_separator: String,
+    /// Of the first columns, in modes that have some: 0 for as wide as need be, negative for values at the right.
+    pub widths: Vec<i16>,
     /// Into which `insert` inserts.
     pub table: String,
     /// Whether what EXPLAIN gives has a shape of its own, whatever the mode is.
@@ -91,6 +104,7 @@ impl Style {
             null: String::new(),
             column_separator: "|".to_string(),
             row_separator: "\n".to_string(),
+            widths: Vec::new(),
             table: "table".to_string(),
             explains: true,
         };

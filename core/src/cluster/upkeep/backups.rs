@@ -17,8 +17,6 @@ use crate::sync::Mutex;
 
 /// How long closing waits for what is not in the store yet.
 const LAST_WORDS: Duration = Duration::from_secs(5);
-/// How long where the store has failed the last time.
-const LAST_TRY: Duration = Duration::from_secs(1);
 /// The first pause after a failure.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 
@@ -102,9 +100,7 @@ impl Backing {
     pub(in crate::cluster) async fn stop(&self) {
         self.closing.close();
         self.tasks.close();
-        let is_failing = self.told.lock().errors[Work::Log as usize].is_some();
-        let patience = if is_failing { LAST_TRY } else { LAST_WORDS };
-        if tokio::time::timeout(patience, self.tasks.wait()).await.is_err() {
+        if tokio::time::timeout(LAST_WORDS, self.tasks.wait()).await.is_err() {
             tracing::warn!("the node closes before its backup is complete");
         }
         self.cancel.close();

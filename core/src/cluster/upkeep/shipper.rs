@@ -28,6 +28,8 @@ const SEGMENT: usize = 4 << 20;
 const LOOK: Duration = Duration::from_millis(250);
 /// Surveys without a reason are no closer than this. They notice what somebody has taken out of the store.
 const SURVEYS: Duration = Duration::from_secs(60);
+/// The base is looked for as often, or once in the time of so many segments where that is sooner.
+const SEGMENTS_UNSEEN: u32 = 60;
 /// How long a base waits for a moment without open transactions, which it would end; the log goes on meanwhile.
 const SPARED: Duration = Duration::from_secs(60);
 /// How long it may take to make sure that this node leads.
@@ -116,6 +118,7 @@ impl Shipper {
         let (surveyed, mut shipped) = (Instant::now(), None::<Instant>);
         let (mut looked, mut due) = (surveyed, None::<Instant>);
         let pause = if options.is_continuous() { options.continuous } else { LOOK };
+        let unseen = if options.is_continuous() { pause * SEGMENTS_UNSEEN } else { SURVEYS };
         let pause = pause.min(options.interval).min(LOOK);
         while self.turn.lasts() {
             let is_last = core.backing.closing.ended();
@@ -149,7 +152,7 @@ impl Shipper {
             }
             // Without its base the log restores nothing.
             if let Some(base) = self.base.as_ref().filter(|_| self.upload.is_none())
-                && looked.elapsed() >= SURVEYS
+                && looked.elapsed() >= unseen.min(SURVEYS)
             {
                 looked = Instant::now();
                 if !self.turn.archive.has(base).await {

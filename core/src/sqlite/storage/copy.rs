@@ -16,6 +16,7 @@ use crate::cancel::Cancel;
 use crate::disk::{backup_failed, check_room};
 use crate::error::{Error, ErrorKind, Result};
 use crate::host::files::{self, File};
+use crate::host::write_back::WriteBack;
 use crate::sqlite::apply::meta::Applied;
 use crate::sqlite::connection::vfs_of;
 use crate::sqlite::database::{Database, Files};
@@ -86,13 +87,14 @@ impl Database {
         remove(&beside(copy, "-wal"))?;
         let mut file = create(copy)?;
         leave_room(&file, image.len()).map_err(|e| backup_failed("write", copy, e))?;
-        let mut offset = 0;
+        let (mut offset, mut disk) = (0, WriteBack::default());
         while offset < image.len() {
             go_on(cancel)?;
             let bytes = image.read(offset, CHUNK)?;
             let has_room = leave_room(&file, bytes.len() as u64);
             has_room
                 .and_then(|()| file.write_all(&bytes))
+                .and_then(|()| disk.wrote(&file, bytes.len(), self.applied_index() > wanted))
                 .map_err(|e| backup_failed("write", copy, e))?;
             offset += bytes.len() as u64;
             tell(offset, image.len());

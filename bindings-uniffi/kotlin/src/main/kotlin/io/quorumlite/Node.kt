@@ -3,6 +3,8 @@ package io.quorumlite
 import io.quorumlite.ffi.NativeNode
 import io.quorumlite.ffi.SessionOptions
 import io.quorumlite.ffi.TransactionOptions
+import java.io.InputStream
+import java.io.OutputStream
 import java.util.concurrent.atomic.AtomicBoolean
 import kotlin.time.Duration
 import kotlinx.coroutines.flow.Flow
@@ -347,6 +349,8 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      *   (`CONFIG_BACKUP_EXISTS`).
      * @param vacuum whether free pages are left out, for which it is written once more.
      * @param compress whether it is compressed with gzip; [load], [Config.boot] and [executeScriptFile] take it as it is.
+     * @param after it has at least all up to this log index, such as that of a write on another node.
+     * @param progress is told now and then how far it is. What it throws ends the backup.
      */
     public suspend fun backup(
         path: String,
@@ -354,19 +358,27 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         overwrite: Boolean = false,
         vacuum: Boolean = false,
         compress: Boolean = false,
+        after: Long = 0,
+        progress: (BackupProgress) -> Unit = {},
     ): BackupSummary {
-        val checked = path(path, "path")
-        val kind =
-            when (format) {
-                BackupFormat.SQLITE -> io.quorumlite.ffi.BackupFormat.SQLITE
-                BackupFormat.SQL -> io.quorumlite.ffi.BackupFormat.SQL
-            }
-        val native = open()
-        return endable {
-            native.backup(checked, kind, overwrite, vacuum, compress, it)?.let { made ->
-                BackupSummary(made.index.toLong(), made.bytes.toLong())
-            }
-        }
+        val (checked, options) = path(path, "path") to backupOptions(format, overwrite, vacuum, compress, after)
+        return follow(open().beginBackup(checked, options), null, progress)
+    }
+
+    /**
+     * Writes such a backup to a stream, which may block, and is flushed and left open. It gets its first byte when all
+     * are checked, in the data directory; only the return of this call says that it has got them all.
+     */
+    public suspend fun backup(
+        to: OutputStream,
+        format: BackupFormat = BackupFormat.SQLITE,
+        vacuum: Boolean = false,
+        compress: Boolean = false,
+        after: Long = 0,
+        progress: (BackupProgress) -> Unit = {},
+    ): BackupSummary {
+        val options = backupOptions(format, false, vacuum, compress, after)
+        return follow(open().beginBackup(null, options), to, progress)
     }
 
     /**
@@ -377,12 +389,14 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     public suspend fun load(path: String): BackupSummary {
         val checked = path(path, "path")
         val native = open()
-        return endable {
-            native.load(checked, it)?.let { loaded ->
-                BackupSummary(loaded.index.toLong(), loaded.bytes.toLong())
-            }
-        }
+        return summary(endable { native.load(checked, it) })
     }
+
+    /**
+     * Loads such a file from a stream, which may block, and is left open. It is read to its end first, into the data
+     * directory: a stream that breaks changes nothing.
+     */
+    public suspend fun load(from: InputStream): BackupSummary = fill(open().beginLoad(), from)
 
     /** Tells what this node knows about itself and its cluster; never waits. */
     public fun status(): Status {

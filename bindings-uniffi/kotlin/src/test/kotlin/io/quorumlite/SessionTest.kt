@@ -1,12 +1,17 @@
 package io.quorumlite
 
+import java.io.ByteArrayOutputStream
 import java.io.File
+import java.io.IOException
+import java.io.InputStream
+import java.io.SequenceInputStream
 import java.nio.file.Path
 import kotlin.io.path.writeText
 import kotlin.time.Duration.Companion.seconds
 import kotlinx.coroutines.CompletableDeferred
 import kotlinx.coroutines.CoroutineScope
 import kotlinx.coroutines.Dispatchers
+import kotlinx.coroutines.async
 import kotlinx.coroutines.awaitCancellation
 import kotlinx.coroutines.cancelAndJoin
 import kotlinx.coroutines.launch
@@ -141,6 +146,31 @@ internal class SessionTest {
         node.execute("DELETE FROM t")
         assertEquals(node.load(path).index, node.status().appliedIndex)
         assertEquals(1L, count(node))
+    }
+
+    @Test
+    fun `a backup goes to a stream and comes back from one`() = withTable { node ->
+        val index = node.execute("INSERT INTO t(v) VALUES (randomblob(1500000))").index
+        val (out, told) = ByteArrayOutputStream() to mutableListOf<BackupProgress>()
+        val backup = CoroutineScope(Dispatchers.Default).async { node.backup(out, after = index + 2) { told += it } }
+        repeat(2) { node.execute("INSERT INTO t(v) VALUES (1)") }
+        val made = backup.await()
+        assertEquals(BackupSummary(index + 2, out.size().toLong()), made)
+        assertEquals(BackupProgress("check", out.size().toLong(), out.size().toLong()), told.last())
+
+        node.execute("DELETE FROM t")
+        val broken =
+            object : InputStream() {
+                override fun read(): Int = throw IOException("mine")
+            }
+        thrown<IOException> { node.load(SequenceInputStream(out.toByteArray().inputStream(), broken)) }
+        assertEquals(0L, count(node))
+        node.load(out.toByteArray().inputStream())
+        assertEquals(3L, count(node))
+        thrown<NoSuchElementException> { node.backup(out) { throw NoSuchElementException("mine") } }
+
+        val waiting = CoroutineScope(Dispatchers.Unconfined).launch { node.backup(out, after = Long.MAX_VALUE) }
+        waiting.cancelAndJoin()
     }
 
     @Test

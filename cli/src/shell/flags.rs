@@ -1,0 +1,38 @@
+//! Options as `sqlite3` has them: words behind one dash, and one for each mode.
+
+use std::ffi::OsString;
+
+use super::format::Mode;
+
+/// The command line with those of `quorumlite shell` in our words. Otherwise `-header` would be `-h` and five more letters.
+pub fn as_ours(arguments: Vec<OsString>) -> Vec<OsString> {
+    let command = arguments.iter().skip(1).find(|argument| *argument != "--json");
+    if command.is_none_or(|command| command != "shell") {
+        return arguments;
+    }
+    let (mut ours, mut are_over) = (Vec::new(), false);
+    for argument in arguments {
+        are_over |= argument == "--";
+        let is_value =
+            ours.last().is_some_and(|last| TAKE_ANY_TEXT.iter().any(|name| last == name));
+        match argument.to_str().filter(|_| !are_over && !is_value).and_then(word) {
+            None => ours.push(argument),
+            // There it ends its rows as lines end, unlike `.mode csv`.
+            Some("csv") => ours.extend(["--mode=csv".into(), "--newline=\n".into()]),
+            Some("headers") => ours.push("--header".into()),
+            Some(mode) if Mode::is_name(mode) => ours.push(format!("--mode={mode}").into()),
+            Some(other) => ours.push(format!("--{other}").into()),
+        }
+    }
+    ours
+}
+
+const TAKE_ANY_TEXT: [&str; 3] = ["--newline", "--nullvalue", "--separator"];
+
+/// The name of an option that is a word.
+fn word(argument: &str) -> Option<&str> {
+    let word = argument.strip_prefix("--").or(argument.strip_prefix('-'))?;
+    let is_word = word.len() > 1 && word.bytes().all(|b| b.is_ascii_lowercase());
+    // That is more than a mode.
+    (is_word && argument != "--json").then_some(word)
+}

@@ -1,0 +1,40 @@
+//! Reading a store that is a folder. The library gives a listing up at the first name that it would not have chosen, or link
+//! that it cannot follow, anywhere below; but a folder is shared with people and their programs.
+
+use std::fs::{self, File};
+use std::io::{self, Read, Seek, SeekFrom};
+use std::ops::Range;
+use std::path::Path;
+
+/// The names in `folder` that are text and `wanted`, with what they lead to. None where it is not there.
+pub(super) fn entries(
+    folder: &Path,
+    wanted: impl Fn(&str) -> bool,
+) -> io::Result<Vec<(String, fs::Metadata)>> {
+    let entries = match fs::read_dir(folder) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let mut found = Vec::new();
+    for entry in entries {
+        let entry = entry?;
+        let Some(name) = entry.file_name().into_string().ok().filter(|name| wanted(name)) else {
+            continue;
+        };
+        match fs::metadata(entry.path()) {
+            Ok(metadata) => found.push((name, metadata)),
+            // It was removed meanwhile. Any other failure may hide a backup.
+            Err(e) if e.kind() == io::ErrorKind::NotFound => {}
+            Err(e) => return Err(e),
+        }
+    }
+    Ok(found)
+}
+
+/// Those bytes of `file`, as far as it has them.
+pub(super) fn read(file: &Path, range: Range<u64>) -> io::Result<Vec<u8>> {
+    let (mut file, mut bytes) = (File::open(file)?, Vec::new());
+    file.seek(SeekFrom::Start(range.start))?;
+    file.take(range.end - range.start).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
