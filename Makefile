@@ -14,12 +14,14 @@
 # make failover           how long others wait when the leader is killed, closed or suspended, often
 # make upgrade-test       three processes upgraded under load from the last commit, and back, in every
 #                         order; REV=... for another revision
+# make check-minimal      the core compiles without its optional features
 # make bench-apply        what applying costs against plain SQLite
 # make kotlin-flat        10,000 opens and 100,000 calls from Kotlin, with memory and descriptors
 # make bench              Quorumlite beside plain SQLite, hiqlite and rqlite, and the figures of
 #                         docs/performance.md (make bench-report); BENCH_FLAGS=--help for options
 # make bench-python       calls from Python beside sqlite3 and aiosqlite
 # make bench-backups      what a backup of 1 GB costs 64 writers, and its time; MEGABYTES=100 for less
+# make bench-load         what loading a file of 1 GB costs three nodes; MEGABYTES=100 for less
 # make bench-restore      how much a restore lacks of what a killed node had acknowledged
 # make bench-node         calls from Node.js beside better-sqlite3
 # make bench-lint         the lints of benchmarks/, which needs hiqlite to be built
@@ -199,6 +201,11 @@ rust-lint: $(STAMPS)/venv
 	cargo fmt --manifest-path benchmarks/hiqlite/Cargo.toml --check
 	cargo clippy $(CARGO_FLAGS) --workspace --all-targets -- -D warnings
 
+# The core as it is without object stores and multicast DNS.
+.PHONY: check-minimal
+check-minimal:
+	cargo clippy $(CARGO_FLAGS) -p quorumlite --no-default-features -- -D warnings
+
 rust-test: $(STAMPS)/venv
 	@echo "== rust: tests"
 	cargo test $(CARGO_FLAGS) --workspace
@@ -286,6 +293,10 @@ bench-python: $(STAMPS)/package
 MEGABYTES ?= 1024
 bench-backups: $(STAMPS)/package
 	$(BIN)/python benchmarks/backups.py --megabytes $(MEGABYTES) --dir $(BENCH_TARGET)
+
+.PHONY: bench-load
+bench-load: $(STAMPS)/package
+	$(BIN)/python benchmarks/loading.py --megabytes $(MEGABYTES) --dir $(BENCH_TARGET)
 
 .PHONY: bench-restore
 bench-restore: $(STAMPS)/package

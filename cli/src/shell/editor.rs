@@ -42,11 +42,7 @@ impl Editor {
     /// # Errors
     /// Where the terminal cannot be used.
     pub fn new(node: Client, threads: &'static Runtime) -> Result<Editor, Failure> {
-        let config = Config::builder()
-            .completion_type(CompletionType::List)
-            .history_ignore_space(true)
-            .build();
-        let mut lines = rustyline::Editor::with_config(config).map_err(unusable)?;
+        let mut lines = rustyline::Editor::with_config(config()).map_err(unusable)?;
         lines.set_helper(Some(Completion { node, threads, files: FilenameCompleter::new() }));
         let history = match std::env::var_os(HISTORY) {
             Some(file) => Some(PathBuf::from(file)).filter(|file| !file.as_os_str().is_empty()),
@@ -86,6 +82,11 @@ impl Editor {
     /// Leaves out what came with the last line.
     pub fn forget(&mut self) {
         self.rest.clear();
+        // Only another one has nothing that was typed ahead.
+        let Ok(mut lines) = rustyline::Editor::with_config(config()) else { return };
+        lines.set_helper(self.lines.helper().map(Completion::again));
+        std::mem::swap(lines.history_mut(), self.lines.history_mut());
+        self.lines = lines;
     }
 
     /// At once, since the process may be killed. A history that cannot be written is none.
@@ -95,6 +96,10 @@ impl Editor {
             _ = self.lines.append_history(file);
         }
     }
+}
+
+fn config() -> Config {
+    Config::builder().completion_type(CompletionType::List).history_ignore_space(true).build()
 }
 
 fn unusable(error: ReadlineError) -> Failure {
@@ -146,6 +151,14 @@ impl Completer for Completion {
 }
 
 impl Completion {
+    fn again(&self) -> Completion {
+        Completion {
+            node: self.node.clone(),
+            threads: self.threads,
+            files: FilenameCompleter::new(),
+        }
+    }
+
     /// Those of tables, indexes and columns. Not by the session: its transaction would rely on them.
     fn names(&self) -> Vec<String> {
         const NAMES: &str = "SELECT name FROM sqlite_schema UNION SELECT c.name \

@@ -113,13 +113,19 @@ fn a_session_at_a_terminal() {
     shell.enter(".mode list", "\n");
     let endless =
         "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT x FROM c;";
-    shell.press(&format!("{endless}\r"));
+    shell.press(&format!("{endless}\rDROP TABLE person;\r"));
     shell.wait_for("\n5000\r");
     shell.press("\x03");
     shell.wait_for("Error: interrupted");
     shell.wait_for(READY);
 
-    // Also that of a file with many of them.
+    // What was typed ahead has gone with it; otherwise each such line is run.
+    shell.press("SELECT name FROM person;\rSELECT\r'a' || 'head';\r");
+    for answer in ["\nann\r", "\nahead\r", READY] {
+        shell.wait_for(answer);
+    }
+
+    // Ctrl-C also ends the statements of a file that has many.
     let file = home.path().join("many.sql");
     std::fs::write(&file, "SELECT 'short';\n".repeat(100_000)).expect("a file");
     shell.press(&format!(".read {}\r", file.display()));

@@ -16,6 +16,7 @@ use rusqlite::{Connection, params, params_from_iter};
 use crate::cancel::Cancel;
 use crate::error::{Error, ErrorKind, Result};
 use crate::host::files::File;
+use crate::host::write_back::WriteBack;
 use crate::sqlite::apply::brake::RolledBack;
 use crate::sqlite::apply::command::CommandResult;
 use crate::sqlite::apply::meta::{self, Applied, Position};
@@ -266,9 +267,11 @@ fn assemble(conn: &Connection, path: &Path, pieces: u64, cancel: &Cancel) -> Res
     remove_with_journals(path)?;
     let failed = |e| disk_error("write", path, e);
     let mut file = File::create(path).map_err(failed)?;
+    // Writes wait until it is synced: the disk begins at once.
+    let mut disk = WriteBack::default();
     each_piece(conn, pieces, |piece| {
         go_on(cancel)?;
-        file.write_all(piece).map_err(failed)
+        file.write_all(piece).and_then(|()| disk.wrote(&file, piece.len(), false)).map_err(failed)
     })
 }
 
