@@ -13,6 +13,7 @@ import tempfile
 import threading
 import time
 from pathlib import Path
+from statistics import median
 
 import quorumlite
 
@@ -94,9 +95,7 @@ def measure(home, megabytes, stack):
     hashes = {ask(pipe, "content_hash") for pipe in pipes}
     logs, left = (max(megabytes_in(folder / part) for folder in folders) for part in ["log", ""])
     print(f"{file.stat().st_size >> 20} MB into three nodes: {took:.1f} s")
-    print(
-        f"writes meanwhile: median {sorted(waits)[len(waits) // 2]:.3f} s, longest {max(waits):.1f} s"
-    )
+    print(f"writes meanwhile: median {median(waits):.3f} s, longest {max(waits):.1f} s")
     print(f"most memory of a node: {memory} MB; most disk: {disk} MB")
     print(f"afterwards: {left} MB on disk, {logs} MB of it log")
     if counts - {0} != {rows} or len(hashes) != 1:

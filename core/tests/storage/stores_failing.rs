@@ -63,21 +63,26 @@ async fn a_base_that_is_lost_is_missed_and_made_again() {
     assert_eq!(restored(Restore::new(url(dir))).await.unwrap(), content);
 }
 
+#[cfg(unix)]
 #[tokio::test(flavor = "multi_thread")]
 async fn closing_tries_once_more_where_the_store_has_failed() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
+    // In one step: a store that is not there would be made anew.
+    let lead_to = |place: &str| {
+        std::os::unix::fs::symlink(place, dir.join("link")).unwrap();
+        std::fs::rename(dir.join("link"), dir.join("store")).unwrap();
+    };
+    std::fs::create_dir(dir.join("folder")).unwrap();
+    lead_to("folder");
     let node = open(dir, quick(dir)).await;
     backed_up(&node).await;
-    let (store, away) = (dir.join("store"), dir.join("away"));
-    std::fs::rename(&store, &away).unwrap();
-    std::fs::write(&store, "no folder").unwrap();
+    lead_to("/dev/null");
     run(&node, "CREATE TABLE t(a)").await;
     let content = node.content_hash().await.unwrap();
     failure(&node).await;
     // Within the pause.
-    std::fs::remove_file(&store).unwrap();
-    std::fs::rename(&away, &store).unwrap();
+    lead_to("folder");
     node.close().await.unwrap();
     assert_eq!(restored(Restore::new(url(dir))).await.unwrap(), content);
 }
