@@ -12,6 +12,7 @@ pub(crate) mod fork;
 mod logging;
 pub(crate) mod memory_file;
 pub(crate) mod memory_folder;
+pub(crate) mod write_back;
 
 /// `path`, from the root on: the process may change its working directory before the path is used.
 #[doc(hidden)]
