@@ -326,10 +326,10 @@ python-suites: $(STAMPS)/tools
 	$(BIN)/python bindings-python/suites/run.py $(SUITES)
 
 # The tests of better-sqlite3 and of the libraries that sit on it, on ours; what fails is listed beside them.
-# SUITES="knex --verbose" runs a part; `npx -p node@24 -- make node-suites` on another Node.js.
+# SUITES="knex --verbose" runs a part; SUITES_NODE=24 runs them on that Node.js, from npm's package `node`.
 .PHONY: node-suites
 node-suites: $(NODE_STAMPS)/package
-	node bindings-node/suites/run.mjs $(SUITES)
+	$(if $(SUITES_NODE),npx --yes --package node@$(SUITES_NODE) --) node bindings-node/suites/run.mjs $(SUITES)
 
 # Without a GIL, on an interpreter that `make test` does not ask for: its package is another one (not
 # abi3). The type checks are the same on every interpreter, and mypy may not be there for this one.

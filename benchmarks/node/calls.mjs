@@ -13,7 +13,7 @@ import { open } from "quorumlite";
 import Ours from "quorumlite/compat";
 
 const SHARE = Number(process.argv[2] ?? 1);
-const ROUNDS = 5;
+const ROUNDS = 25;
 const ROWS = 10_000;
 const ONE = "SELECT * FROM person WHERE id = ?";
 const ALL = "SELECT * FROM person";
@@ -41,18 +41,31 @@ async function time(calls, call) {
   return ((performance.now() - begin) * 1000) / calls;
 }
 
-/** Each of the two makes a call of a database; they must give the same. */
+/** Each of the two makes `calls` calls of a database, over all rounds; they must give the same. */
 async function compare(what, calls, make, makeOurs = make) {
   const both = [make(theirs), makeOurs(ours)];
   assert.deepEqual(await both[1](0), both[0](0));
   const best = [Infinity, Infinity];
   for (let round = 0; round < ROUNDS; round++) {
     for (const [side, call] of both.entries()) {
-      best[side] = Math.min(best[side], await time(Math.ceil(calls * SHARE), call));
+      best[side] = Math.min(best[side], await time(Math.ceil((calls * SHARE) / ROUNDS), call));
     }
   }
   const [a, b] = best.map((us) => `${us.toFixed(1)} µs`.padStart(14));
   console.log(`${what.padEnd(40)}${b}${a}${(best[1] / best[0]).toFixed(2).padStart(8)}`);
+}
+
+/** The most milliseconds between two turns of the event loop while `work` goes on. */
+async function longestPause(work) {
+  let [last, longest] = [performance.now(), 0];
+  const look = () => {
+    longest = Math.max(longest, performance.now() - last);
+    last = performance.now();
+  };
+  const timer = setInterval(look, 1);
+  await work().finally(() => clearInterval(timer));
+  look();
+  return longest;
 }
 
 /** A call of the statement `sql`, which is prepared once. */
@@ -68,41 +81,53 @@ try {
   [theirs, ours].forEach(fill);
   console.log(`Node.js ${process.versions.node}; ours, better-sqlite3, the ratio`);
   const one = prepared(ONE, (s, i) => s.get(id(i)));
-  await compare("one row", 100_000, one);
-  await compare("one row, prepared each time", 20_000, (db) => (i) => db.prepare(ONE).get(id(i)));
-  await compare("one row by await node.query", 20_000, one, () => async (i) => {
+  await compare("one row", 500_000, one);
+  await compare("one row, prepared each time", 100_000, (db) => (i) => db.prepare(ONE).get(id(i)));
+  await compare("one row by await node.query", 100_000, one, () => async (i) => {
     return (await node.query(ONE, [id(i)]))[0];
   });
   await compare(
+    "one row by node.queryNow",
+    100_000,
+    one,
+    () => (i) => node.queryNow(ONE, [id(i)])[0],
+  );
+  await compare(
     "10,000 rows",
-    50,
+    250,
     prepared(ALL, (s) => s.all()),
   );
   await compare(
     "10,000 rows as arrays",
-    50,
+    250,
     prepared(ALL, (s) => s.raw().all()),
   );
   await compare(
     "10,000 rows by iterate",
-    50,
+    250,
     prepared(ALL, (s) => [...s.iterate()]),
   );
   await compare(
     "one insert",
-    500,
+    2500,
     prepared(INSERT, (s) => s.run("x")),
   );
   const thousand = (s) => Array.from({ length: 1000 }, () => s.run("x")).length;
   await compare(
     "1,000 inserts in a transaction",
-    20,
+    100,
     prepared(INSERT, (s, _, db) => db.transaction(thousand)(s)),
+  );
+  const hundredThousand = () => node.query(`SELECT a.* FROM person AS a, (${ALL} LIMIT 10)`);
+  const pauses = [];
+  for (let round = 0; round < 5; round++) pauses.push(await longestPause(hundredThousand));
+  console.log(
+    `100,000 rows by await node.query hold the event loop for ${Math.min(...pauses).toFixed(1)} ms at most`,
   );
   for (const db of [theirs, ours]) db.function("twice", (n) => 2 * n);
   await compare(
     "10,000 calls of a function",
-    10,
+    25,
     prepared("SELECT sum(twice(id)) FROM person", (s) => s.get()),
   );
 } finally {

@@ -63,3 +63,9 @@ pub fn split_script(script: String) -> Vec<String> {
     };
     [";", "\n;", "*/;"].into_iter().find_map(ended_by).unwrap_or_else(|| vec![script])
 }
+
+/// The text that gives only the first row of a SELECT; null where that is not known.
+#[napi]
+pub fn first_row_only(sql: String) -> Option<String> {
+    quorumlite::first_row_only(&sql)
+}

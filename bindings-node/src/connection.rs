@@ -4,11 +4,10 @@
 //! only when the event loop turns, which a synchronous program may not let it do for millions of statements.
 
 use std::cell::{Cell, RefCell};
-use std::ptr;
 use std::sync::mpsc::{Receiver, SyncSender};
 
-use napi::bindgen_prelude::{BigInt64Array, Either, Null, Object, ToNapiValue, Unknown};
-use napi::{Env, JsValue, Result, check_status, sys};
+use napi::bindgen_prelude::{BigInt64Array, Either, FromNapiValue, Null, Object, Unknown};
+use napi::{Env, Result, ValueType};
 use napi_derive::napi;
 use quorumlite::{Cancel, Rows, Session, Statement, TransactionResult, Value};
 
@@ -16,10 +15,8 @@ use crate::convert::{Plain, plain_statement};
 use crate::operation::{Blocked, block, ended, guarded, wait};
 use crate::outcome::{Integer, Shown, Success, given};
 use crate::relay::{self, Definition, Message, Relay};
+use crate::rows::add_rows;
 use crate::stream::NativeStream;
-
-/// So many rows share the handles of one scope.
-const ROWS_OF_A_SCOPE: usize = 64;
 
 /// Nothing where the statement has succeeded; `{ failure }`; or `{ call }`, which has to be answered.
 type Step<'e> = Result<Option<Object<'e>>>;
@@ -28,6 +25,14 @@ type Step<'e> = Result<Option<Object<'e>>>;
 enum Held {
     Result(TransactionResult),
     Batch(Rows),
+}
+
+/// A read without its values (`ts/blocking/places.ts`).
+#[derive(Default)]
+struct Kept {
+    sql: String,
+    names: Option<Vec<String>>,
+    expected: String,
 }
 
 /// A statement that waits for the answer of a function.
@@ -46,6 +51,7 @@ pub struct NativeConnection {
     relay: RefCell<Option<Relay>>,
     waiting: Cell<Option<Waiting>>,
     held: Cell<Option<Held>>,
+    kept: RefCell<Vec<Kept>>,
     /// What was started as a write since the last time that no transaction was open.
     written: RefCell<Vec<TransactionResult>>,
     /// The last rowid before these.
@@ -60,6 +66,7 @@ impl NativeConnection {
             relay: RefCell::default(),
             waiting: Cell::default(),
             held: Cell::default(),
+            kept: RefCell::default(),
             written: RefCell::default(),
             rowid_before: Cell::default(),
         }
@@ -129,6 +136,50 @@ impl NativeConnection {
         self.execute(env, statement, writes)
     }
 
+    /// Keeps a read at `place`, for `read`; `expected` as for `rows`.
+    #[napi]
+    pub fn keep(&self, place: u8, sql: String, names: Option<Vec<String>>, expected: String) {
+        let (mut kept, place) = (self.kept.borrow_mut(), usize::from(place));
+        if kept.len() <= place {
+            kept.resize_with(place + 1, Kept::default);
+        }
+        kept[place] = Kept { sql, names, expected };
+    }
+
+    /// Does in one call what `start` and `rows` do, for a read that is kept, ends at once, and has the columns that are expected.
+    /// Where it says false, nothing was added. In the place of `values` may stand the only one, unless that is an object.
+    #[napi]
+    #[allow(clippy::too_many_arguments, reason = "a call costs as much as a tenth of such a read")]
+    pub fn read(
+        &self,
+        env: &Env,
+        place: u8,
+        values: Unknown<'_>,
+        add: Unknown<'_>,
+        into: Unknown<'_>,
+        most: u32,
+        bigint: bool,
+    ) -> Result<bool> {
+        let values = match values.get_type()? {
+            ValueType::Object => Vec::from_unknown(values)?,
+            _ => vec![Plain::from_unknown(values)?],
+        };
+        let mut all = self.kept.borrow_mut();
+        let Some(kept) = all.get_mut(usize::from(place)) else { return Ok(false) };
+        let statement = plain_statement(std::mem::take(&mut kept.sql), kept.names.clone(), values);
+        let answer = guarded(|| self.session.query_at_once(&statement));
+        kept.sql = statement.sql;
+        match &answer {
+            Ok(Some(result)) if has_columns(result.rows(), &kept.expected) => {
+                drop(all);
+                let rows = result.rows().values();
+                add_rows(env, &add, &into, &rows[..rows.len().min(most as usize)], bigint)?;
+                Ok(true)
+            }
+            _ => Ok(false),
+        }
+    }
+
     /// Answers the call of a function; with `failed`, its statement fails.
     #[napi]
     pub fn answer<'e>(&self, env: &'e Env, value: Plain, failed: bool) -> Step<'e> {
@@ -162,18 +213,13 @@ impl NativeConnection {
             Some(Held::Result(result)) => result.rows(),
             Some(Held::Batch(rows)) => rows,
         };
-        if !rows.is_empty() && !expected.split_terminator('\0').eq(rows.columns().iter()) {
+        if !rows.is_empty() && !has_columns(rows, &expected) {
             let columns = rows.columns().to_vec();
             self.held.set(held);
             return Ok(Either::B(columns));
         }
         let wanted = &rows.values()[..rows.len().min(most as usize)];
-        let mut arguments = Vec::with_capacity(rows.columns().len());
-        for some in wanted.chunks(ROWS_OF_A_SCOPE) {
-            env.run_in_scope(|| {
-                some.iter().try_for_each(|row| call(env, &add, &into, row, bigint, &mut arguments))
-            })?;
-        }
+        add_rows(env, &add, &into, wanted, bigint)?;
         Ok(Either::A(rows.len() as f64))
     }
 
@@ -268,24 +314,10 @@ impl NativeConnection {
     }
 }
 
-/// Calls `function` on `this` with the values of a row: one call makes an object faster than one for each property.
-fn call(
-    env: &Env,
-    function: &Unknown<'_>,
-    this: &Unknown<'_>,
-    row: &[Value],
-    bigint: bool,
-    arguments: &mut Vec<sys::napi_value>,
-) -> Result<()> {
-    arguments.clear();
-    for value in row {
-        // SAFETY: `env` is the current environment.
-        arguments.push(unsafe { Shown::to_napi_value(env.raw(), Shown(value, bigint))? });
-    }
-    let (count, first, mut result) = (arguments.len(), arguments.as_ptr(), ptr::null_mut());
-    // SAFETY: all are live values of this environment, and `first` points to `count` of them. What is no function is an error.
-    let status = unsafe {
-        sys::napi_call_function(env.raw(), this.raw(), function.raw(), count, first, &mut result)
-    };
-    check_status!(status)
+fn has_columns(rows: &Rows, expected: &str) -> bool {
+    let rest = rows
+        .columns()
+        .iter()
+        .try_fold(expected, |rest, name| rest.strip_prefix(name.as_str())?.strip_prefix('\0'));
+    rest == Some("")
 }

@@ -18,6 +18,7 @@ mod operation;
 mod outcome;
 mod queue;
 mod relay;
+mod rows;
 mod runtime;
 mod session;
 mod stores;

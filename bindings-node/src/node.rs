@@ -10,7 +10,7 @@ use crate::backup::{NativeBackup, NativeUpload};
 use crate::config::{OpenOptions, seconds, voter_policy};
 use crate::convert::{Parameters, statement};
 use crate::events::NativeEvents;
-use crate::operation::{Cancel, OnCancel, ended, start};
+use crate::operation::{Cancel, OnCancel, block, ended, guarded, outcome, start};
 use crate::outcome::{Success, given, status};
 use crate::runtime::{forget, remember, runtime};
 use crate::session::{NativeSession, SessionOptions};
@@ -185,16 +185,42 @@ impl NativeNode {
         env: &'e Env,
         sql: String,
         params: Parameters,
-        options: QueryOptions,
+        options: Option<QueryOptions>,
+        at_once: bool,
         cancel: Cancel<'_>,
     ) -> Result<Object<'e>> {
-        let (node, statement) = (self.node.clone(), statement(sql, params));
-        match read_options(options) {
-            Ok(options) => self.start_read(env, cancel, async move {
-                node.query_with(statement, options).await.map(Success::Rows)
-            }),
-            Err(e) => ended(env, e),
+        let statement = statement(sql, params);
+        let options = match options.map(read_options).transpose() {
+            Ok(options) => options.unwrap_or_default(),
+            Err(e) => return ended(env, e),
+        };
+        if at_once && let Ok(Some(rows)) = guarded(|| self.node.query_at_once(&statement, &options))
+        {
+            return outcome(env, self.bigint, Ok(Success::Rows(rows)));
         }
+        let node = self.node.clone();
+        self.start_read(env, cancel, async move {
+            node.query_with(statement, options).await.map(Success::Rows)
+        })
+    }
+
+    /// `{ value }` or `{ failure }`, not a promise.
+    #[napi]
+    pub fn query_now<'e>(
+        &self,
+        env: &'e Env,
+        sql: String,
+        params: Parameters,
+        options: Option<QueryOptions>,
+    ) -> Result<Object<'e>> {
+        let statement = statement(sql, params);
+        let options = match options.map(read_options).transpose() {
+            Ok(options) => options.unwrap_or_default(),
+            Err(e) => return ended(env, e),
+        };
+        let now = guarded(|| self.node.query_now(&statement, &options)).transpose();
+        let rows = now.unwrap_or_else(|| block(self.node.query_with(statement, options)));
+        outcome(env, self.bigint, rows.map(Success::Rows))
     }
 
     #[napi]

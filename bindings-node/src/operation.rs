@@ -110,8 +110,13 @@ pub(crate) fn wait<'e>(
     env: &'e Env,
     work: impl Future<Output = quorumlite::Result<Success>>,
 ) -> Result<Object<'e>> {
-    let ending = block(work).map_or_else(Ending::Failure, |s| Ending::Success(Box::new(s)));
-    Outcome { ending, bigint: false }.into_object(env)
+    outcome(env, false, block(work))
+}
+
+/// The outcome of a call that has ended on this thread.
+pub(crate) fn outcome(env: &Env, bigint: bool, result: Blocked<Success>) -> Result<Object<'_>> {
+    let ending = result.map_or_else(Ending::Failure, |s| Ending::Success(Box::new(s)));
+    Outcome { ending, bigint }.into_object(env)
 }
 
 /// An outcome that needs no waiting.

@@ -13,6 +13,7 @@ use quorumlite::{
 use crate::lock::{NativeLock, set_holder};
 use crate::node::NativeNode;
 use crate::queue::NativeQueuedWrite;
+use crate::rows::rows;
 use crate::stream::NativeStream;
 use crate::transaction::NativeTransactionResult;
 
@@ -121,32 +122,12 @@ impl ToNapiValue for Integer {
     }
 }
 
-/// `{ columns, declaredTypes, rows }`, a row being an array of values.
-pub(crate) fn rows<'e>(env: &'e Env, rows: &Rows, bigint: bool) -> Result<Object<'e>> {
-    let mut array = env.create_array(u32::try_from(rows.len()).unwrap_or(u32::MAX))?;
-    for (i, values) in (0..u32::MAX).zip(rows.values()) {
-        // The handles of a row go with it, so that a large answer does not keep millions.
-        env.run_in_scope(|| {
-            let mut row = env.create_array(u32::try_from(values.len()).unwrap_or(u32::MAX))?;
-            for (j, v) in (0..u32::MAX).zip(values) {
-                row.set(j, Shown(v, bigint))?;
-            }
-            array.set(i, row)
-        })?;
-    }
-    let mut o = Object::new(env)?;
-    o.set("columns", rows.columns().to_vec())?;
-    o.set("declaredTypes", rows.declared_types().collect::<Vec<_>>())?;
-    o.set("rows", array)?;
-    Ok(o)
-}
-
-fn executed<'e>(env: &'e Env, r: &ExecuteResult, bigint: bool) -> Result<Object<'e>> {
+fn executed<'e>(env: &'e Env, r: ExecuteResult, bigint: bool) -> Result<Object<'e>> {
     let mut o = Object::new(env)?;
     o.set("rowsAffected", r.rows_affected as f64)?;
     o.set("lastInsertRowid", Integer(r.last_insert_rowid, bigint))?;
     o.set("index", r.index as f64)?;
-    o.set("rows", rows(env, &r.rows, bigint)?)?;
+    o.set("rows", rows(env, r.rows, bigint)?)?;
     Ok(o)
 }
 
@@ -335,15 +316,15 @@ fn success<'e>(env: &'e Env, s: Success, bigint: bool) -> Result<Object<'e>> {
     match s {
         Success::Done => o.set(value, Null)?,
         Success::Opened(node) => o.set(value, NativeNode::new(*env, node, bigint)?)?,
-        Success::Executed(r) => o.set(value, executed(env, &r, bigint)?)?,
+        Success::Executed(r) => o.set(value, executed(env, r, bigint)?)?,
         Success::Batch(results) => {
             let mut array = env.create_array(0)?;
-            for r in &results {
+            for r in results {
                 array.insert(executed(env, r, bigint)?)?;
             }
             o.set(value, array)?
         }
-        Success::Rows(r) => o.set(value, rows(env, &r, bigint)?)?,
+        Success::Rows(r) => o.set(value, rows(env, r, bigint)?)?,
         Success::Stream(rows) => o.set(value, NativeStream::new(rows, bigint))?,
         Success::Queued(write) => o.set(value, NativeQueuedWrite::new(write, bigint))?,
         Success::Tried(r) => o.set(value, NativeTransactionResult::new(r, bigint))?,
@@ -376,7 +357,7 @@ fn success<'e>(env: &'e Env, s: Success, bigint: bool) -> Result<Object<'e>> {
             o.set(value, s)?
         }
         Success::Next(None) => o.set(value, Null)?,
-        Success::Next(Some(r)) => o.set(value, rows(env, &r, bigint)?)?,
+        Success::Next(Some(r)) => o.set(value, rows(env, r, bigint)?)?,
         Success::Members(m) => o.set(value, members(env, &m)?)?,
         Success::Text(text) => o.set(value, text)?,
         Success::Hash(h) => {

@@ -7,7 +7,7 @@ use quorumlite::Session;
 
 use crate::config::seconds;
 use crate::convert::{Parameters, statement};
-use crate::operation::{Cancel, OnCancel, start};
+use crate::operation::{Cancel, OnCancel, guarded, outcome, start};
 use crate::outcome::{Integer, Success};
 
 /// The options of `session`, described in `ts/types.ts`.
@@ -18,6 +18,7 @@ pub struct SessionOptions {
     pub idle_timeout: Option<f64>,
     pub total_timeout: Option<f64>,
     pub after: Option<f64>,
+    pub lossy_text: Option<bool>,
 }
 
 impl TryFrom<SessionOptions> for quorumlite::SessionOptions {
@@ -32,6 +33,7 @@ impl TryFrom<SessionOptions> for quorumlite::SessionOptions {
             total_timeout: seconds("totalTimeout", o.total_timeout)?
                 .unwrap_or(default.total_timeout),
             after: o.after.map_or(default.after, |index| index as u64),
+            lossy_text: o.lossy_text.unwrap_or(default.lossy_text),
         })
     }
 }
@@ -67,9 +69,13 @@ impl NativeSession {
         env: &'e Env,
         sql: String,
         params: Parameters,
+        at_once: bool,
         cancel: Cancel<'_>,
     ) -> Result<Object<'e>> {
         let (session, statement) = (self.session.clone(), statement(sql, params));
+        if at_once && let Ok(Some(result)) = guarded(|| session.query_at_once(&statement)) {
+            return outcome(env, self.bigint, Ok(Success::Tried(result)));
+        }
         self.run(env, cancel, async move {
             session.execute(statement.sql, statement.params).await.map(Success::Tried)
         })

@@ -11,7 +11,8 @@ use quorumlite::{Attempts, Transaction, TransactionResult};
 use crate::config::seconds;
 use crate::convert::{Parameters, statement};
 use crate::operation::{Cancel, OnCancel, ended, start};
-use crate::outcome::{Integer, Success, given, rows};
+use crate::outcome::{Integer, Success, given};
+use crate::rows::rows;
 
 /// The options of `transaction`, described in `ts/types.ts`.
 #[napi(object, object_to_js = false)]
@@ -241,9 +242,9 @@ impl NativeTransactionResult {
         Integer(self.result.last_insert_rowid(), self.bigint)
     }
 
-    /// The rows of a RETURNING clause.
+    /// The rows of a RETURNING clause, once: the collector does not know how much memory they would keep here.
     #[napi]
-    pub fn rows<'e>(&self, env: &'e Env) -> Result<Object<'e>> {
-        rows(env, self.result.rows(), self.bigint)
+    pub fn rows<'e>(&mut self, env: &'e Env) -> Result<Object<'e>> {
+        rows(env, self.result.take_rows(), self.bigint)
     }
 }

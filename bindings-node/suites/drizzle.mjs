@@ -1,34 +1,31 @@
-// Drizzle's tests of its driver for better-sqlite3, on `quorumlite/compat`.
+// Drizzle's common, cache and batch tests for SQLite, with `quorumlite/drizzle` in the place of its driver for libSQL.
 
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { project, report, sources, standIn, write } from "./support.mjs";
+import { prepared } from "./drizzle-compat.mjs";
+import { vitest, write } from "./support.mjs";
 
-const VERSION = "0.45.2";
-const TESTS = "integration-tests/tests";
+const FILES = ["libsql.test.ts", "libsql-batch.test.ts"];
+const CLIENT = `
+  import { open } from "quorumlite";
+  export const createClient = () => open(":memory:", { timeoutMs: 120_000 });
+`;
 
 export default function () {
-  const dir = project(
-    "drizzle",
-    { "drizzle-orm": VERSION, vitest: "3", vite: "6" },
-    { type: "module" },
+  const root = prepared("sqlite-common-cache.ts", ...FILES);
+  const files = FILES.map((name) => join(root, "tests", "sqlite", name));
+  for (const file of files) {
+    // What libSQL cannot do is tested, too.
+    const source = readFileSync(file, "utf8").replace(/^skipTests\([^]*?\);/m, "");
+    write(file, source.replace(/drizzle-orm\/libsql(\/migrator)?/g, "quorumlite/drizzle"));
+  }
+  // "join view as subquery" does not wait for its insert, and counts on a driver with one connection.
+  const common = join(root, "tests", "sqlite", "sqlite-common.ts");
+  write(
+    common,
+    readFileSync(common, "utf8").replace(/^\t+(?=db\.insert\(users\)\.values\(\[)/gm, "await "),
   );
-  standIn(dir);
-  const files = [
-    "common.ts",
-    "utils.ts",
-    "sqlite/sqlite-common.ts",
-    "sqlite/better-sqlite.test.ts",
-  ];
-  const paths = [...files.map((file) => `${TESTS}/${file}`), "integration-tests/drizzle2/sqlite"];
-  sources("drizzle-team/drizzle-orm", VERSION, paths, dir);
-  const root = join(dir, "integration-tests");
-  const test = { testTimeout: 120_000, hookTimeout: 120_000 };
-  const config = { resolve: { alias: { "~": join(dir, TESTS) } }, test };
-  write(join(root, "vitest.config.js"), `export default ${JSON.stringify(config)};\n`);
-  const vitest = ["../node_modules/vitest/vitest.mjs", "run"];
-  const { testResults } = report(root, [...vitest, "--reporter=json", "--outputFile=report.json"]);
-  return testResults
-    .flatMap((file) => file.assertionResults)
-    .filter(({ status }) => status === "passed" || status === "failed")
-    .map((result) => ({ title: result.fullName.trim(), error: result.failureMessages[0] }));
+  write(join(root, "client.js"), CLIENT);
+  const alias = { "~": join(root, "tests"), "@libsql/client": join(root, "client.js") };
+  return vitest(root, files, alias, { LIBSQL_URL: "unused" });
 }

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
 import { PrismaQuorumlite } from "quorumlite/prisma";
 import { Prisma, PrismaClient } from "./client/index.js";
 
@@ -131,4 +132,24 @@ it("a migration that rebuilds a table keeps the rows that refer to it", async ()
   await prisma.person.create(withPosts("ann"));
   await direct.executeScript(REBUILD);
   assert.equal(await prisma.post.count({ where: { author: { email: "ann" } } }), 2);
+});
+
+it("a burst of transactions on one row goes through, as with one connection", async () => {
+  const where = { id: (await prisma.person.create({ data: { email: "ann" } })).id };
+  const raise = async (tx) => {
+    const { balance } = await tx.person.findUniqueOrThrow({ where });
+    await sleep(20);
+    await tx.person.update({ where, data: { balance: balance + 1 } });
+  };
+  await Promise.all(Array.from({ length: 100 }, () => prisma.$transaction(raise)));
+  assert.equal((await prisma.person.findUnique({ where })).balance, 100);
+});
+
+it("a unique index on an expression is P2002 too", async () => {
+  await direct.executeScript("CREATE UNIQUE INDEX lowered ON Person(lower(email))");
+  await prisma.person.create({ data: { email: "ann" } });
+  await assert.rejects(prisma.person.create({ data: { email: "Ann" } }), {
+    code: "P2002",
+    message: /lowered/,
+  });
 });

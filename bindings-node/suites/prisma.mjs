@@ -1,5 +1,5 @@
-// Prisma's client on `quorumlite/prisma`. Their adapters for SQLite have no tests that another one could run, and those of
-// their client need their workspace built: so this is a scenario of ours, prisma-scenario.mjs.
+// Prisma's client on `quorumlite/prisma`. The tests of that client need their workspace built, and an engine that is downloaded:
+// so this is a scenario of ours, prisma-scenario.mjs.
 
 import { execFileSync } from "node:child_process";
 import { copyFileSync } from "node:fs";

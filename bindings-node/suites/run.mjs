@@ -18,18 +18,22 @@ const SUITES = [
   "kysely",
   "kysely-compat",
   "drizzle",
+  "drizzle-compat",
+  "drizzle-kit",
   "knex",
   "typeorm",
+  "prisma-adapter",
   "prisma",
   "next",
   "runtimes",
+  "tarball",
 ];
 /** Begins the part of a list whose tests are about what is not there at all: they do not count. */
 const OUT = "## Does not apply";
 
 /** The lines of a suite's list. */
 function known(name) {
-  const path = join(HERE, `${name.replace(/-compat$/, "")}.txt`);
+  const path = join(HERE, `${name === "kysely-compat" ? "kysely" : name}.txt`);
   const lines = existsSync(path) ? readFileSync(path, "utf8").split("\n") : [];
   const out = lines.includes(OUT) ? lines.indexOf(OUT) : lines.length;
   return lines

@@ -1,4 +1,4 @@
-// One small program in Bun, in Deno, and from a bundle of esbuild.
+// One small program in Bun, in Deno, and from a bundle of esbuild; and tests in Jest, each file in a realm of its own.
 
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";
@@ -23,13 +23,36 @@ const PROGRAM = `
 `;
 const PRINTED = /^2,4,7,1,2\n$/;
 
+const IN_JEST = `
+  const { open } = require("quorumlite");
+  const Database = require("quorumlite/compat");
+  const { DatabaseSync } = require("quorumlite/sqlite");
+
+  test("errors, rows and bytes are of this realm", async () => {
+    const db = new Database(":memory:");
+    expect(() => db.exec("nonsense")).toThrow(Database.SqliteError);
+    db.exec("CREATE TABLE t(a)").prepare("INSERT INTO t VALUES (?)").run(Buffer.of(7));
+    const copy = new Database(db.serialize());
+    expect(copy.prepare("SELECT a FROM t").all()).toStrictEqual([{ a: Buffer.of(7) }]);
+    expect(new DatabaseSync(":memory:").prepare("SELECT ? AS a").get(Buffer.of(7)).a).toStrictEqual(Uint8Array.of(7));
+    const node = await open(":memory:");
+    await expect(node.query("nonsense")).rejects.toBeInstanceOf(Error);
+    jest.useFakeTimers();
+    const many = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 50000) SELECT i FROM n";
+    expect(await node.query(many)).toHaveLength(50000);
+    expect((await node.query("SELECT 1 AS a"))[0]).toStrictEqual({ a: 1 });
+    await node.close();
+  });
+`;
+
 export default function () {
   // The packages `bun` and `deno` pick one of these in an install script.
   const { platform, arch } = process;
   const bun = `@oven/bun-${platform}-${arch === "arm64" ? "aarch64" : arch}`;
   const deno = `@deno/${platform}-${arch}${platform === "linux" ? "-glibc" : ""}`;
-  const dir = project("runtimes", { [bun]: "1", [deno]: "2", esbuild: "0.28" });
+  const dir = project("runtimes", { [bun]: "1", [deno]: "2", esbuild: "0.28", jest: "30" });
   write(join(dir, "app.mjs"), PROGRAM);
+  for (const name of ["a", "b"]) write(join(dir, `${name}.test.js`), IN_JEST);
   const installed = (...path) => join(dir, "node_modules", ...path);
 
   const run = (title, expected, command, ...args) => {
@@ -44,6 +67,13 @@ export default function () {
   };
   return [
     run("Bun", PRINTED, installed(bun, "bin", "bun"), "app.mjs"),
+    run(
+      "Jest",
+      /Tests: +2 passed, 2 total/,
+      process.execPath,
+      installed("jest", "bin", "jest.js"),
+      "--runInBand",
+    ),
     run("Deno", PRINTED, installed(deno, "deno"), "run", "--allow-all", "app.mjs"),
     bundled("esbuild, with the package outside", PRINTED, "--external:quorumlite"),
     bundled("esbuild, with the package inside", /Error: quorumlite .* cannot be bundled/),

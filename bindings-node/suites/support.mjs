@@ -3,12 +3,13 @@
 import { execFileSync, spawnSync } from "node:child_process";
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync } from "node:fs";
 import { cpSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 
 export const HERE = dirname(fileURLToPath(import.meta.url));
-const ROOT = process.env.SUITE_DIR ?? join(tmpdir(), "quorumlite-node-suites");
+export const ROOT = process.env.SUITE_DIR ?? join(tmpdir(), "quorumlite-node-suites");
 
 export function write(path, text) {
   mkdirSync(dirname(path), { recursive: true });
@@ -90,4 +91,28 @@ export function mocha(dir, args, env) {
     ...passes.map((test) => ({ title: title(test) })),
     ...failures.map((test) => ({ title: title(test), error: String(test.err.message) })),
   ];
+}
+
+/** Runs these files with vitest. `alias`: what is imported in the place of a name. */
+export function vitest(dir, files, alias = {}, env = {}) {
+  const config = { resolve: { alias }, test: { testTimeout: 120_000, hookTimeout: 120_000 } };
+  write(join(dir, "vitest.config.js"), `export default ${JSON.stringify(config)};\n`);
+  const manifest = createRequire(join(dir, "index.js")).resolve("vitest/package.json");
+  const program = [
+    join(dirname(manifest), "vitest.mjs"),
+    "run",
+    "--reporter=json",
+    "--outputFile=report.json",
+  ];
+  return report(dir, [...program, ...files], env).testResults.flatMap((file) => {
+    const ran = file.assertionResults.filter(
+      ({ status }) => status === "passed" || status === "failed",
+    );
+    if (ran.length === 0)
+      return [{ title: file.name, error: file.message || "none of its tests ran" }];
+    return ran.map((result) => ({
+      title: result.fullName.trim(),
+      error: result.failureMessages[0],
+    }));
+  });
 }

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
+import { cpus } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { inspect } from "node:util";
@@ -205,4 +206,89 @@ test("a node that was open stays so, and one that is closed is told", async (t) 
   assert.deepEqual(select.get(), { 1: 1 });
   await node.close();
   assert.throws(() => select.get(), { name: "TypeError", message: /not open/ });
+});
+
+test("get() ends after the first row", (t) => {
+  const db = database(t);
+  let calls = 0;
+  db.function("counted", (i) => (calls += 1) && i);
+  const endless = db.prepare(`${numbers("1e18")} SELECT counted(i) AS i FROM n; -- for ever`);
+  assert.deepEqual(
+    [endless.get(), db.transaction(() => endless.get())(), calls],
+    [{ i: 1 }, { i: 1 }, 2],
+  );
+  assert.equal(db.prepare("SELECT 1 UNION SELECT 2 ORDER BY 1 DESC").pluck().get(), 2);
+  assert.equal(db.prepare("SELECT 1 LIMIT 0").get(), undefined);
+  assert.equal(db.prepare("VALUES (3), (4)").pluck().get(), 3);
+});
+
+test("more statements than a connection keeps give their own rows, also after the schema has changed", (t) => {
+  const db = database(t).exec("CREATE TABLE t(a); INSERT INTO t VALUES (0)");
+  const all = Array.from({ length: 300 }, (_, i) => db.prepare(`SELECT *, ${i} + ? AS n FROM t`));
+  const check = (row) =>
+    all.forEach((statement, i) => {
+      for (const given of [1, 2n, null]) {
+        assert.deepEqual(statement.get(given), { ...row, n: given && i + Number(given) });
+      }
+    });
+  check({ a: 0 });
+  check({ a: 0 });
+  db.exec("ALTER TABLE t RENAME a TO b");
+  check({ b: 0 });
+});
+
+test("any number of iterators may be open", (t) => {
+  const db = database(t);
+  const all = Array.from({ length: 8 + 4 * Math.max(4, cpus().length) }, () =>
+    db
+      .prepare(`${numbers(5000)} SELECT i FROM n`)
+      .pluck()
+      .iterate(),
+  );
+  for (const iterator of all) assert.equal(iterator.next().value, 1);
+  for (const iterator of all) assert.equal([...iterator].length, 4999);
+});
+
+test("booleans and dates are refused, or stored as an option says", (t) => {
+  const stored = (options, value) =>
+    database(t, ":memory:", { ...PATIENT, ...options })
+      .prepare("SELECT ?, typeof(:v)")
+      .raw()
+      .get(value, { v: value });
+  const date = new Date(1500);
+  assert.throws(() => stored({}, true), { name: "TypeError", message: /booleans: true/ });
+  assert.throws(() => stored({}, date), { name: "TypeError", message: /option dates/ });
+  assert.deepEqual(stored({ booleans: true }, false), [0, "integer"]);
+  assert.deepEqual(stored({ dates: "iso" }, date), ["1970-01-01T00:00:01.500Z", "text"]);
+  assert.deepEqual(stored({ dates: "seconds" }, date), [1, "integer"]);
+  assert.throws(() => stored({ dates: "ms" }, new Date(NaN)), RangeError);
+});
+
+test("no bytes are a BLOB, also those of a buffer that was transferred", (t) => {
+  const gone = new Float32Array(2);
+  structuredClone(gone.buffer, { transfer: [gone.buffer] });
+  const type = database(t).prepare("SELECT typeof(?)").pluck();
+  assert.deepEqual(
+    [type.get(Buffer.alloc(0)), type.get(gone), ...type.iterate(gone)],
+    ["blob", "blob", "blob"],
+  );
+});
+
+test("a getter that closes the database ends no process", (t) => {
+  const db = database(t);
+  const closing = {
+    get a() {
+      return db.close().name;
+    },
+  };
+  assert.throws(() => db.prepare("SELECT :a").get(closing), /not open/);
+});
+
+test("a text that is not UTF-8 is read, and UPDATE takes a LIMIT", (t) => {
+  const db = database(t).exec(
+    "CREATE TABLE t(a); INSERT INTO t VALUES (CAST(x'61ff' AS TEXT)), ('b')",
+  );
+  const update = db.prepare("UPDATE t SET a = ? RETURNING a, :tag AS tag ORDER BY a DESC LIMIT ?");
+  assert.deepEqual(update.all("c", 1, { tag: "x" }), [{ a: "c", tag: "x" }]);
+  assert.deepEqual(db.prepare("SELECT a FROM t").pluck().all(), ["a\ufffd", "c"]);
 });

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { open, real, sql } from "quorumlite";
-import { PACKAGE, directory, run, standalone } from "./support.mjs";
+import { PACKAGE, directory, program, run, standalone } from "./support.mjs";
 
 /** An empty project, as `npm init -y` leaves it, in which this package is installed. */
 function project(t) {
@@ -70,6 +70,18 @@ test("code that was moved into a bundle says so", async (t) => {
   assert.match((await run(process.execPath, [bundle])).stderr, /--external:quorumlite/);
 });
 
+test("to load the package asks no DNS, and leaves the settings of reports alone", async () => {
+  const { stdout, stderr } = await program(`
+    const { getReport } = process.report;
+    process.report.getReport = () => (console.log(process.report.excludeNetwork), getReport());
+    await import("quorumlite");
+    console.log(Boolean(process.report.excludeNetwork));`);
+  assert.deepEqual(
+    [stderr, stdout],
+    ["", process.platform === "linux" ? "true\nfalse\n" : "false\n"],
+  );
+});
+
 test("the types need none of Node.js, and no settings", async (t) => {
   const dir = project(t);
   writeFileSync(
@@ -106,3 +118,30 @@ for (const [page, printed] of [
     assert.deepEqual([stderr, stdout], ["", printed]);
   });
 }
+
+test("a Date is stored as the option dates says, by every call that takes parameters", async (t) => {
+  const date = new Date(-1500);
+  await assert.rejects((await standalone(t)).query("SELECT ?", [date]), /option dates/);
+  await assert.rejects(open(":memory:", { dates: true }), TypeError);
+  for (const [dates, v] of [
+    ["iso", "1969-12-31T23:59:58.500Z"],
+    ["ms", -1500],
+    ["seconds", -2],
+  ]) {
+    const node = await standalone(t, { dates });
+    const select = sql`SELECT ${date} AS v`;
+    let migrated;
+    await node.migrate([
+      { version: 1, name: "a", run: async (tx) => (migrated = await tx.query(select)) },
+    ]);
+    for (const rows of [
+      migrated,
+      node.queryNow("SELECT :date AS v", { date }),
+      (await node.executeBatch([select]))[0].rows,
+      (await node.session().execute(select)).rows,
+      await node.transaction((tx) => tx.query(select)),
+    ]) {
+      assert.deepEqual(rows, [{ v }]);
+    }
+  }
+});

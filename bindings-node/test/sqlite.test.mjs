@@ -26,6 +26,14 @@ for (const [name, { DatabaseSync, StatementSync, backup }] of Object.entries(mod
   }
 
   describe(name, () => {
+    test("a text without a statement is refused, and no bytes are a BLOB", (t) => {
+      const db = database(t);
+      assert.throws(() => db.prepare("-- nothing").run(), { code: "ERR_INVALID_ARG_VALUE" });
+      const gone = new Uint8Array(2);
+      structuredClone(gone.buffer, { transfer: [gone.buffer] });
+      assert.equal(db.prepare("SELECT typeof(?) AS type").get(gone).type, "blob");
+    });
+
     test("it is opened and closed once at a time", (t) => {
       const path = join(directory(t), "db");
       const missing = () => new DatabaseSync(path, { readOnly: true });

@@ -5,7 +5,9 @@
 
 import { types } from "node:util";
 import { fileURLToPath } from "node:url";
+import { datesOption, storedDate } from "./dates.js";
 import type { NativeOpenOptions, NativeParams } from "./native.js";
+import type { Dates } from "./types.js";
 
 /** The longest accepted duration: a day, as in the core. */
 const MAX_MS = 86_400_000;
@@ -62,7 +64,7 @@ export function text(v: unknown, place: string): string {
   return v;
 }
 
-function value(v: unknown, place: string): NativeParams[1][number] {
+function value(v: unknown, dates: Dates | undefined, place: string): NativeParams[1][number] {
   switch (typeof v) {
     case "number":
     case "boolean":
@@ -81,20 +83,22 @@ function value(v: unknown, place: string): NativeParams[1][number] {
       if (v === null || types.isUint8Array(v)) return v;
       if (RealNumber.is(v)) return Float64Array.of(v.value);
   }
+  const date = storedDate(v, dates, place);
+  if (date !== undefined) return date;
   throw new TypeError(
     `${place}: a value of this kind cannot be stored: ${describe(v)}; convert it to null, a ` +
-      "number, bigint, string or Uint8Array first (for example date.toISOString(), " +
+      "number, bigint, string or Uint8Array first (for example " +
       "JSON.stringify(object), or null for undefined)",
   );
 }
 
 /** Parameters of one statement; `place` is empty or names the statement. */
-export function params(v: unknown, place = ""): NativeParams {
+export function params(v: unknown, dates: Dates | undefined, place = ""): NativeParams {
   if (v === undefined || v === null) return [null, []];
   if (Array.isArray(v)) {
     const values: NativeParams[1] = [];
     for (let i = 0; i < v.length; i++) {
-      values.push(value(v[i], `${place}parameter ${i + 1}`));
+      values.push(value(v[i], dates, `${place}parameter ${i + 1}`));
     }
     return [null, values];
   }
@@ -118,7 +122,7 @@ export function params(v: unknown, place = ""): NativeParams {
   const values: NativeParams[1] = [];
   for (const [name, member] of Object.entries(v as object)) {
     names.push(text(name, `${place}the name of a parameter`));
-    values.push(value(member, `${place}parameter '${name}'`));
+    values.push(value(member, dates, `${place}parameter '${name}'`));
   }
   return [names, values];
 }
@@ -130,18 +134,25 @@ function isWhole(v: unknown): v is { sql: unknown; params?: unknown } {
 }
 
 /** The first two arguments of a call: a text and its parameters, or both in one. */
-export function statement(sql: unknown, given: unknown): [sql: string, params: NativeParams] {
-  if (!isWhole(sql)) return [text(sql, "sql"), params(given)];
+export function statement(
+  sql: unknown,
+  given: unknown,
+  dates: Dates | undefined,
+): [sql: string, params: NativeParams] {
+  if (!isWhole(sql)) return [text(sql, "sql"), params(given, dates)];
   if (given !== undefined && given !== null) {
     throw new TypeError(
       "this statement has its parameters: give null in their place, then options",
     );
   }
-  return [text(sql.sql, "sql"), params(sql.params)];
+  return [text(sql.sql, "sql"), params(sql.params, dates)];
 }
 
 /** The statements of a batch. */
-export function statements(list: unknown): { sqls: string[]; params: NativeParams[] } {
+export function statements(
+  list: unknown,
+  dates: Dates | undefined,
+): { sqls: string[]; params: NativeParams[] } {
   const shape =
     'executeBatch takes an array, or another iterable, whose items are "sql" or ["sql", params] or { sql, params }';
   if (typeof list !== "object" || list === null || !(Symbol.iterator in list)) {
@@ -157,10 +168,10 @@ export function statements(list: unknown): { sqls: string[]; params: NativeParam
       result.params.push([null, []]);
     } else if (Array.isArray(item) && (item.length === 1 || item.length === 2)) {
       result.sqls.push(text(item[0], `${place}: sql`));
-      result.params.push(params(item[1], `${place}, `));
+      result.params.push(params(item[1], dates, `${place}, `));
     } else if (isWhole(item)) {
       result.sqls.push(text(item.sql, `${place}: sql`));
-      result.params.push(params(item.params, `${place}, `));
+      result.params.push(params(item.params, dates, `${place}, `));
     } else {
       throw new TypeError(`${shape}; item ${i + 1} is ${describe(item)}`);
     }
@@ -375,6 +386,7 @@ const OPEN_OPTIONS = [
   "backups",
   "restore",
   "bigint",
+  "dates",
   "signal",
 ] as const;
 
@@ -387,7 +399,7 @@ export function directory(dir: unknown): string {
 export function openOptions(
   dir: unknown,
   v: unknown,
-): { native: NativeOpenOptions; signal: AbortSignal | undefined } {
+): { native: NativeOpenOptions; dates: Dates | undefined; signal: AbortSignal | undefined } {
   const o = options(v, "open", OPEN_OPTIONS);
   const given = {
     dir: path(dir, "dir"),
@@ -418,6 +430,7 @@ export function openOptions(
   const present = Object.entries(given).filter(([, option]) => option !== undefined);
   return {
     native: Object.fromEntries(present) as unknown as NativeOpenOptions,
+    dates: datesOption(o.dates),
     signal: signal(o.signal),
   };
 }

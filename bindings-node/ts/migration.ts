@@ -5,7 +5,7 @@ import { QuorumliteError } from "./errors.js";
 import { type NativeMigration, type NativeNode, native } from "./native.js";
 import { call, unwrap } from "./outcome.js";
 import { type Transaction, lend } from "./transaction.js";
-import type { SignalOptions } from "./types.js";
+import type { Dates, SignalOptions } from "./types.js";
 
 type Run = (tx: Transaction) => unknown;
 
@@ -58,6 +58,7 @@ function checked(migration: unknown, functions: Map<number, Run>): NativeMigrati
 /** Does what `node.migrate` says. */
 export async function migrate(
   node: NativeNode,
+  dates: Dates | undefined,
   migrations: unknown,
   options: unknown,
 ): Promise<MigrationReport> {
@@ -74,7 +75,7 @@ export async function migrate(
       const step = await call(signal, (cancel) => migrator.next(cancel));
       if (!("transaction" in step)) return step;
       try {
-        await lend(step.transaction, functions.get(step.version) as Run, signal);
+        await lend(step.transaction, functions.get(step.version) as Run, dates, signal);
       } catch (e) {
         const conflict = e instanceof QuorumliteError && e.kind === "Conflict";
         if (!conflict || !(await call(undefined, () => migrator.again()))) throw e;

@@ -40,6 +40,8 @@ export interface NativeRows {
   columns: string[];
   declaredTypes: (string | null)[];
   rows: Value[][];
+  /** Where they are many: `take` adds the next ones, and tells whether there are more. */
+  pieces?: { take(add: AddRow, into: unknown[]): boolean };
 }
 
 export interface NativeResult {
@@ -89,7 +91,7 @@ export interface NativeStream {
   close(): void;
 }
 
-/** Each call of it has looked at that part of the result. */
+/** To call for a number is to have looked at it. The rows are given once. */
 export interface NativeTransactionResult {
   rowsAffected(): number;
   lastInsertRowid(): number | bigint;
@@ -156,7 +158,12 @@ export interface NativeMigrator {
 }
 
 export interface NativeSession {
-  execute(sql: string, params: NativeParams, cancel: Cancel): Pending<NativeTransactionResult>;
+  execute(
+    sql: string,
+    params: NativeParams,
+    atOnce: boolean,
+    cancel: Cancel,
+  ): Pending<NativeTransactionResult>;
   executeBatch(
     sqls: string[],
     params: NativeParams[],
@@ -177,6 +184,7 @@ export interface NativeSessionOptions {
   idleTimeout: Seconds;
   totalTimeout: Seconds;
   after: number | undefined;
+  lossyText: boolean | undefined;
 }
 
 export interface NativeBackup {
@@ -231,9 +239,15 @@ export interface NativeNode {
   query(
     sql: string,
     params: NativeParams,
-    options: NativeReadOptions,
+    options: NativeReadOptions | undefined,
+    atOnce: boolean,
     cancel: Cancel,
   ): Pending<NativeRows>;
+  queryNow(
+    sql: string,
+    params: NativeParams,
+    options: NativeReadOptions | undefined,
+  ): Outcome<NativeRows>;
   queryStream(
     sql: string,
     params: NativeParams,
@@ -307,6 +321,15 @@ export type AddRow = (this: unknown[], ...values: Value[]) => void;
 /** Described in `src/connection.rs`. */
 export interface NativeConnection {
   start(sql: string, names: string[] | null, values: Plain[], writes: boolean): Step;
+  keep(place: number, sql: string, names: string[] | null, expected: string): void;
+  read(
+    place: number,
+    values: Plain | Plain[],
+    add: AddRow,
+    into: unknown[],
+    most: number,
+    bigint: boolean,
+  ): boolean;
   answer(value: Plain, failed: boolean): Step;
   rows(
     expected: string,
@@ -333,6 +356,7 @@ interface Native {
   backupBlocking(node: NativeNode, path: string): Outcome<BackupSummary>;
   loadBlocking(node: NativeNode, path: string): Outcome<BackupSummary>;
   connect(node: NativeNode, options: Partial<NativeSessionOptions>): Outcome<NativeConnection>;
+  firstRowOnly(sql: string): string | null;
   splitScript(script: string): string[];
   open(options: NativeOpenOptions, cancel: Cancel): Pending<NativeNode>;
   takeLock(
@@ -369,7 +393,12 @@ interface Native {
 function platform(): string {
   const parts: string[] = [process.platform, process.arch];
   if (process.platform === "linux") {
-    const report = process.report.getReport() as { header: { glibcVersionRuntime?: string } };
+    // A report would ask the DNS for the name of each open socket, which may take seconds.
+    const reports = process.report as typeof process.report & { excludeNetwork: boolean };
+    const { excludeNetwork } = reports;
+    reports.excludeNetwork = true;
+    const report = reports.getReport() as { header: { glibcVersionRuntime?: string } };
+    reports.excludeNetwork = excludeNetwork;
     parts.push(report.header.glibcVersionRuntime === undefined ? "musl" : "gnu");
   }
   return parts.join("-");

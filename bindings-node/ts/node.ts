@@ -2,6 +2,7 @@
 
 import { type InspectOptions, inspect } from "node:util";
 import * as check from "./arguments.js";
+import { perhapsAtOnce } from "./at-once.js";
 import { backup, upload } from "./backup.js";
 import { type EventStream, toEvents } from "./events.js";
 import * as locks from "./lock.js";
@@ -10,7 +11,7 @@ import { type MigrateOptions, type Migration, type MigrationReport, migrate } fr
 import { type NativeNode, native } from "./native.js";
 import { call, unwrap } from "./outcome.js";
 import { type QueuedWrite, toQueuedWrite } from "./queue.js";
-import { toResult, toRows } from "./rows.js";
+import { toResult, toRows, toRowsNow } from "./rows.js";
 import { type Session, toSession } from "./session.js";
 import { type RowStream, toStream } from "./stream.js";
 import { type Transaction, runTransaction } from "./transaction.js";
@@ -19,6 +20,7 @@ import type {
   BackupSummary,
   BackupTarget,
   Bindable,
+  Dates,
   CallOptions,
   ContentHash,
   ExecuteResult,
@@ -43,7 +45,7 @@ import type {
 
 // Only this module can make a Node.
 const MADE_BY_OPEN = Symbol("made by open");
-let make: (opened: NativeNode) => Node;
+let make: (opened: NativeNode, dates: Dates | undefined) => Node;
 
 /** The native half, for the synchronous drivers. */
 export let nativeOf: (node: Node) => NativeNode;
@@ -108,13 +110,13 @@ function signalOption(options: unknown, name: string) {
  * An open node does not keep the process alive; a call that is waited for does, until its timeout.
  */
 export async function open(dir: string | URL, options?: OpenOptions): Promise<Node> {
-  const { native: checked, signal } = check.openOptions(dir, options);
+  const { native: checked, dates, signal } = check.openOptions(dir, options);
   const opened = await call(
     signal,
     (cancel) => native.open(checked, cancel),
     (late) => void late.close(),
   );
-  return make(opened);
+  return make(opened, dates);
 }
 
 /**
@@ -125,18 +127,20 @@ export async function open(dir: string | URL, options?: OpenOptions): Promise<No
  */
 export class Node {
   readonly #native: NativeNode;
+  readonly #dates: Dates | undefined;
   #closing: Promise<void> | undefined;
 
   static {
-    make = (opened) => new Node(MADE_BY_OPEN, opened);
+    make = (opened, dates) => new Node(MADE_BY_OPEN, opened, dates);
     nativeOf = (node) => node.#native;
   }
 
-  private constructor(token: symbol, opened: NativeNode) {
+  private constructor(token: symbol, opened: NativeNode, dates: Dates | undefined) {
     if (token !== MADE_BY_OPEN) {
       throw new TypeError("a Node is made by open(dir, options)");
     }
     this.#native = opened;
+    this.#dates = dates;
   }
 
   /**
@@ -148,7 +152,7 @@ export class Node {
     params?: Bindable<P> | null,
     options?: WriteOptions,
   ): Promise<ExecuteResult<R>> {
-    const [statement, bound] = check.statement(sql, params);
+    const [statement, bound] = check.statement(sql, params, this.#dates);
     const { timeout, key, signal } = writeOptions(options, "execute");
     return toResult<R>(
       await call(signal, (cancel) => this.#native.execute(statement, bound, timeout, key, cancel)),
@@ -160,12 +164,12 @@ export class Node {
     statements: Iterable<Statement> & object,
     options?: WriteOptions,
   ): Promise<ExecuteResult[]> {
-    const { sqls, params } = check.statements(statements);
+    const { sqls, params } = check.statements(statements, this.#dates);
     const { timeout, key, signal } = writeOptions(options, "executeBatch");
     const results = await call(signal, (cancel) =>
       this.#native.executeBatch(sqls, params, timeout, key, cancel),
     );
-    return results.map((r) => toResult<Row>(r));
+    return Promise.all(results.map((r) => toResult<Row>(r)));
   }
 
   /**
@@ -182,7 +186,7 @@ export class Node {
     params?: Bindable<P> | null,
     options?: WriteOptions,
   ): Promise<QueuedWrite> {
-    const [statement, bound] = check.statement(sql, params);
+    const [statement, bound] = check.statement(sql, params, this.#dates);
     const { timeout, key, signal } = writeOptions(options, "enqueue");
     return toQueuedWrite(
       await call(signal, (cancel) => this.#native.enqueue(statement, bound, timeout, key, cancel)),
@@ -195,19 +199,40 @@ export class Node {
     await call(signal, (cancel) => this.#native.flush(timeout, cancel));
   }
 
-  /** Reads. Aborted, the read ends at once, here or on the leader. */
+  /**
+   * Reads. Aborted, the read ends at once, here or on the leader. One that takes microseconds is answered on this thread,
+   * and the rows of a large result are made piece by piece: neither holds the event loop up for long.
+   */
   async query<R = Row, P extends object = object>(
     sql: string | Sql,
     params?: Bindable<P> | null,
     options?: QueryOptions,
   ): Promise<Rows<R>> {
-    const [statement, bound] = check.statement(sql, params);
+    const [statement, bound] = check.statement(sql, params, this.#dates);
     const o = check.options(options, "query", READ_OPTIONS);
-    const given = readOptions(o);
+    const given = options ? readOptions(o) : undefined;
     const rows = await call(check.signal(o.signal), (cancel) =>
-      this.#native.query(statement, bound, given, cancel),
+      perhapsAtOnce((may) =>
+        this.#native.query(statement, bound, given, may && !this.closed, cancel),
+      ),
     );
     return toRows<R>(rows);
+  }
+
+  /**
+   * Reads, and gives the rows themselves: the event loop stands still until then. That is microseconds for a small read of
+   * this node's copy, and up to `timeoutMs` for one that takes long or has to wait for other nodes.
+   */
+  queryNow<R = Row, P extends object = object>(
+    sql: string | Sql,
+    params?: Bindable<P> | null,
+    options?: Omit<QueryOptions, "signal">,
+  ): Rows<R> {
+    const [statement, bound] = check.statement(sql, params, this.#dates);
+    const names = ["consistency", "maxStalenessMs", "timeoutMs"] as const;
+    const given =
+      options === undefined ? undefined : readOptions(check.options(options, "queryNow", names));
+    return toRowsNow<R>(unwrap(this.#native.queryNow(statement, bound, given)));
   }
 
   /**
@@ -219,7 +244,7 @@ export class Node {
     params?: Bindable<P> | null,
     options?: StreamOptions,
   ): Promise<RowStream<R>> {
-    const [statement, bound] = check.statement(sql, params);
+    const [statement, bound] = check.statement(sql, params, this.#dates);
     const o = check.options(options, "queryStream", [...READ_OPTIONS, "idleTimeoutMs"]);
     const given = {
       ...readOptions(o),
@@ -265,7 +290,12 @@ export class Node {
       totalTimeout: check.duration(o.totalTimeoutMs, "totalTimeoutMs"),
       key: check.optional(o.key, "key", check.text),
     };
-    return runTransaction(unwrap(this.#native.attempts(given)), work, check.signal(o.signal));
+    return runTransaction(
+      unwrap(this.#native.attempts(given)),
+      work,
+      this.#dates,
+      check.signal(o.signal),
+    );
   }
 
   /**
@@ -273,7 +303,14 @@ export class Node {
    * SQLite. There may be any number of them. In an application, `transaction` is simpler.
    */
   session(options?: SessionOptions): Session {
-    const names = ["consistency", "timeoutMs", "idleTimeoutMs", "totalTimeoutMs", "after"] as const;
+    const names = [
+      "consistency",
+      "timeoutMs",
+      "idleTimeoutMs",
+      "totalTimeoutMs",
+      "after",
+      "lossyText",
+    ] as const;
     const o = check.options(options, "session", names);
     const given = {
       consistency: check.optional(o.consistency, "consistency", check.text),
@@ -281,8 +318,9 @@ export class Node {
       idleTimeout: check.duration(o.idleTimeoutMs, "idleTimeoutMs"),
       totalTimeout: check.duration(o.totalTimeoutMs, "totalTimeoutMs"),
       after: check.optional(o.after, "after", check.logIndex),
+      lossyText: check.optional(o.lossyText, "lossyText", check.boolean),
     };
-    return toSession(unwrap(this.#native.session(given)));
+    return toSession(unwrap(this.#native.session(given)), this.#dates);
   }
 
   /**
@@ -389,7 +427,7 @@ export class Node {
     migrations: string | URL | readonly Migration[],
     options?: MigrateOptions,
   ): Promise<MigrationReport> {
-    return migrate(this.#native, migrations, options);
+    return migrate(this.#native, this.#dates, migrations, options);
   }
 
   /** Gives the figures of this node in Prometheus's text format; never waits. */

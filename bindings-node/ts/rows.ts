@@ -1,5 +1,6 @@
-/** From native rows, which are arrays, to objects. */
+/** From native rows, which are arrays, to objects. Those of a large result are made piece by piece. */
 
+import { setImmediate as turn } from "node:timers/promises";
 import type { NativeResult, NativeRows, NativeTransactionResult } from "./native.js";
 import type { ExecuteResult, Row, Rows, TransactionResult, Value } from "./types.js";
 
@@ -23,24 +24,54 @@ function toObject(columns: readonly string[], values: readonly Value[]): Row {
   return row;
 }
 
-/** The public form of rows. */
-export function toRows<R>(from: NativeRows): Rows<R> {
-  const rows = from.rows.map((values) => toObject(from.columns, values));
+function addArray(this: unknown[], ...values: Value[]): void {
+  this.push(values);
+}
+
+/** Makes `objects` of the next piece; tells whether there are more. */
+function takePiece({ columns, rows, pieces }: NativeRows, objects: Row[]): boolean {
+  const more = pieces?.take(addArray, rows) ?? false;
+  for (let i = objects.length; i < rows.length; i++) {
+    objects.push(toObject(columns, rows[i] as Value[]));
+  }
+  return more;
+}
+
+function finished<R>(from: NativeRows, objects: Row[]): Rows<R> {
   // Not enumerable, so that the array compares and prints like any other.
-  Object.defineProperty(rows, "columns", { value: from.columns });
-  Object.defineProperty(rows, "declaredTypes", { value: from.declaredTypes });
-  Object.defineProperty(rows, "arrays", { value: from.rows });
-  return rows as unknown as Rows<R>;
+  Object.defineProperty(objects, "columns", { value: from.columns });
+  Object.defineProperty(objects, "declaredTypes", { value: from.declaredTypes });
+  Object.defineProperty(objects, "arrays", { value: from.rows });
+  return objects as unknown as Rows<R>;
+}
+
+/** The public form of rows, made in one go. */
+export function toRowsNow<R>(from: NativeRows): Rows<R> {
+  const objects: Row[] = [];
+  while (takePiece(from, objects));
+  return finished(from, objects);
+}
+
+/** The same; between two pieces the event loop turns. */
+export function toRows<R>(from: NativeRows): Rows<R> | Promise<Rows<R>> {
+  return from.pieces === undefined ? toRowsNow(from) : inPieces(from);
+}
+
+async function inPieces<R>(from: NativeRows): Promise<Rows<R>> {
+  const objects: Row[] = [];
+  while (takePiece(from, objects)) await turn();
+  return finished(from, objects);
 }
 
 /** The public form of a write's result. */
-export function toResult<R>(from: NativeResult): ExecuteResult<R> {
-  return { ...from, rows: toRows<R>(from.rows) };
+export async function toResult<R>(from: NativeResult): Promise<ExecuteResult<R>> {
+  return { ...from, rows: await toRows<R>(from.rows) };
 }
 
-/** The public form of the result of a write in a transaction: nothing of it is looked at before it is read. */
-export function toTransactionResult<R>(from: NativeTransactionResult): TransactionResult<R> {
-  let rows: Rows<R> | undefined;
+/** The public form of the result of a write in a transaction: neither of its numbers is looked at before it is read. */
+export async function toTransactionResult<R>(
+  from: NativeTransactionResult,
+): Promise<TransactionResult<R>> {
   return {
     get rowsAffected() {
       return from.rowsAffected();
@@ -48,8 +79,6 @@ export function toTransactionResult<R>(from: NativeTransactionResult): Transacti
     get lastInsertRowid() {
       return from.lastInsertRowid();
     },
-    get rows() {
-      return (rows ??= toRows<R>(from.rows()));
-    },
+    rows: await toRows<R>(from.rows()),
   };
 }

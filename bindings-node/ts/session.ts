@@ -1,12 +1,14 @@
 /** `Session`: what a tool that was written for SQLite takes for its connection. */
 
 import * as check from "./arguments.js";
+import { perhapsAtOnce } from "./at-once.js";
 import type { NativeSession } from "./native.js";
 import { inOrder } from "./order.js";
 import { call, unwrap } from "./outcome.js";
 import { toTransactionResult } from "./rows.js";
 import type {
   Bindable,
+  Dates,
   Row,
   SignalOptions,
   Sql,
@@ -19,7 +21,7 @@ import type {
 const MADE_BY_NODE = Symbol("made by session");
 
 /** Makes the public form of a session. */
-export let toSession: (from: NativeSession) => Session;
+export let toSession: (from: NativeSession, dates: Dates | undefined) => Session;
 
 function signalOption(options: unknown, name: string) {
   return check.signal(check.options(options, name, ["signal"]).signal);
@@ -37,18 +39,20 @@ function signalOption(options: unknown, name: string) {
  */
 export class Session {
   readonly #native: NativeSession;
+  readonly #dates: Dates | undefined;
   readonly #inOrder = inOrder();
   #closing: Promise<void> | undefined;
 
   static {
-    toSession = (from) => new Session(MADE_BY_NODE, from);
+    toSession = (from, dates) => new Session(MADE_BY_NODE, from, dates);
   }
 
-  private constructor(token: symbol, from: NativeSession) {
+  private constructor(token: symbol, from: NativeSession, dates: Dates | undefined) {
     if (token !== MADE_BY_NODE) {
       throw new TypeError("a Session is made by: node.session()");
     }
     this.#native = from;
+    this.#dates = dates;
   }
 
   /**
@@ -60,10 +64,12 @@ export class Session {
     params?: Bindable<P> | null,
     options?: SignalOptions,
   ): Promise<TransactionResult<R>> {
-    const [statement, bound] = check.statement(sql, params);
+    const [statement, bound] = check.statement(sql, params, this.#dates);
     const signal = signalOption(options, "execute");
     const result = await this.#inOrder(() =>
-      call(signal, (cancel) => this.#native.execute(statement, bound, cancel)),
+      call(signal, (cancel) =>
+        perhapsAtOnce((may) => this.#native.execute(statement, bound, may, cancel)),
+      ),
     );
     return toTransactionResult<R>(result);
   }
@@ -73,12 +79,12 @@ export class Session {
     statements: Iterable<Statement> & object,
     options?: SignalOptions,
   ): Promise<TransactionResult[]> {
-    const { sqls, params } = check.statements(statements);
+    const { sqls, params } = check.statements(statements, this.#dates);
     const signal = signalOption(options, "executeBatch");
     const results = await this.#inOrder(() =>
       call(signal, (cancel) => this.#native.executeBatch(sqls, params, cancel)),
     );
-    return results.map((result) => toTransactionResult<Row>(result));
+    return Promise.all(results.map((result) => toTransactionResult<Row>(result)));
   }
 
   /** Tells what a statement takes and gives, without running it. */

@@ -2,7 +2,7 @@
 
 import type { NativeStream } from "./native.js";
 import { call, onAbort } from "./outcome.js";
-import { toRows } from "./rows.js";
+import { toRowsNow } from "./rows.js";
 import type { Row } from "./types.js";
 
 /** As many rows as are fetched together. */
@@ -76,7 +76,7 @@ export class RowStream<R = Row> implements AsyncIterableIterator<R, undefined, u
         this.close();
       } else {
         this.#next = 0;
-        this.#rows = toRows<R>(rows);
+        this.#rows = toRowsNow<R>(rows);
       }
     } catch (e) {
       // Whoever closed it has no more use for it, and no error.

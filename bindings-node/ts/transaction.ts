@@ -7,13 +7,14 @@ import { type InOrder, inOrder } from "./order.js";
 import { call, unwrap } from "./outcome.js";
 import { toRows, toTransactionResult } from "./rows.js";
 import { type RowStream, toStream } from "./stream.js";
-import type { Bindable, Row, Rows, Sql, Statement, TransactionResult } from "./types.js";
+import type { Bindable, Dates, Row, Rows, Sql, Statement, TransactionResult } from "./types.js";
 
 // Only this module can make a Transaction.
 const MADE_BY_NODE = Symbol("made by transaction");
 let make: (
   native: NativeTransaction,
   inOrder: InOrder,
+  dates: Dates | undefined,
   signal: AbortSignal | undefined,
 ) => Transaction;
 
@@ -26,17 +27,20 @@ let make: (
  */
 export class Transaction {
   readonly #native: NativeTransaction;
+  readonly #dates: Dates | undefined;
   readonly #inOrder: InOrder;
   readonly #signal: AbortSignal | undefined;
 
   static {
-    make = (native, inOrder, signal) => new Transaction(MADE_BY_NODE, native, inOrder, signal);
+    make = (native, inOrder, dates, signal) =>
+      new Transaction(MADE_BY_NODE, native, inOrder, dates, signal);
   }
 
   private constructor(
     token: symbol,
     native: NativeTransaction,
     inOrder: InOrder,
+    dates: Dates | undefined,
     signal: AbortSignal | undefined,
   ) {
     if (token !== MADE_BY_NODE) {
@@ -45,6 +49,7 @@ export class Transaction {
       );
     }
     this.#native = native;
+    this.#dates = dates;
     this.#inOrder = inOrder;
     this.#signal = signal;
   }
@@ -54,7 +59,7 @@ export class Transaction {
     sql: string | Sql,
     params?: Bindable<P> | null,
   ): Promise<Rows<R>> {
-    const [statement, bound] = check.statement(sql, params);
+    const [statement, bound] = check.statement(sql, params, this.#dates);
     const rows = await this.#inOrder(() =>
       call(this.#signal, (cancel) => this.#native.query(statement, bound, cancel)),
     );
@@ -69,7 +74,7 @@ export class Transaction {
     sql: string | Sql,
     params?: Bindable<P> | null,
   ): Promise<RowStream<R>> {
-    const [statement, bound] = check.statement(sql, params);
+    const [statement, bound] = check.statement(sql, params, this.#dates);
     const opened = await this.#inOrder(() =>
       call(
         this.#signal,
@@ -85,7 +90,7 @@ export class Transaction {
     sql: string | Sql,
     params?: Bindable<P> | null,
   ): Promise<TransactionResult<R>> {
-    const [statement, bound] = check.statement(sql, params);
+    const [statement, bound] = check.statement(sql, params, this.#dates);
     const result = await this.#inOrder(() =>
       call(this.#signal, (cancel) => this.#native.execute(statement, bound, cancel)),
     );
@@ -94,11 +99,11 @@ export class Transaction {
 
   /** Writes with several statements, all or none of them, with a result for each. */
   async executeBatch(statements: Iterable<Statement> & object): Promise<TransactionResult[]> {
-    const { sqls, params } = check.statements(statements);
+    const { sqls, params } = check.statements(statements, this.#dates);
     const results = await this.#inOrder(() =>
       call(this.#signal, (cancel) => this.#native.executeBatch(sqls, params, cancel)),
     );
-    return results.map((result) => toTransactionResult<Row>(result));
+    return Promise.all(results.map((result) => toTransactionResult<Row>(result)));
   }
 
   /**
@@ -139,11 +144,12 @@ export class Transaction {
 export async function lend(
   native: NativeTransaction,
   work: (tx: Transaction) => unknown,
+  dates: Dates | undefined,
   signal: AbortSignal | undefined,
 ): Promise<void> {
   const next = inOrder();
   try {
-    await work(make(native, next, signal));
+    await work(make(native, next, dates, signal));
   } finally {
     await next(() => Promise.resolve());
   }
@@ -153,13 +159,14 @@ export async function lend(
 export async function runTransaction<T>(
   attempts: NativeAttempts,
   work: (tx: Transaction) => T | PromiseLike<T>,
+  dates: Dates | undefined,
   signal: AbortSignal | undefined,
 ): Promise<T> {
   for (;;) {
     const native = unwrap(attempts.begin());
     const next = inOrder();
     try {
-      const result = await work(make(native, next, signal));
+      const result = await work(make(native, next, dates, signal));
       await next(() => call(signal, (cancel) => native.commit(cancel)));
       return result;
     } catch (e) {

@@ -26,9 +26,13 @@ export type Bytes = typeof globalThis extends {
 /**
  * A value that can be bound. A boolean is 0 or 1. A safe integer (`Number.isSafeInteger`, but not
  * -0) binds as INTEGER, every other number as REAL; `NaN` becomes NULL. JavaScript does not tell
- * 1.0 from 1: say `real(1)` where it must be a REAL. A `bigint` must fit in 64 bits.
+ * 1.0 from 1: say `real(1)` where it must be a REAL. A `bigint` must fit in 64 bits. A `Date` needs the
+ * option `dates`.
  */
-export type Param = null | boolean | number | bigint | string | Uint8Array | Real;
+export type Param = null | boolean | number | bigint | string | Uint8Array | Real | Date;
+
+/** How a `Date` is stored: as the text of `toISOString()`, or as an INTEGER of milliseconds or seconds since 1970. */
+export type Dates = "iso" | "ms" | "seconds";
 
 /** A number that binds as REAL even if it is an integer; made by `real()`. */
 export interface Real {
@@ -476,12 +480,14 @@ export interface OpenOptions {
   restore?: Restore | undefined;
   /** Give every INTEGER as a `bigint`, also one that a `number` could hold. */
   bigint?: boolean | undefined;
+  /** Take a `Date` as a parameter, and store it so. It comes back as what is stored. */
+  dates?: Dates | undefined;
   /** Gives up opening; what was begun is closed again. */
   signal?: AbortSignal | undefined;
 }
 
 /** Those of them that the synchronous drivers take. */
-export type NodeOptions = Omit<OpenOptions, "bigint" | "signal">;
+export type NodeOptions = Omit<OpenOptions, "bigint" | "dates" | "signal">;
 
 /** Options of every call. */
 export interface CallOptions {
@@ -541,6 +547,8 @@ export interface SessionOptions {
   totalTimeoutMs?: number | undefined;
   /** It sees at least this log index: the `index` of another session, on any node. */
   after?: number | undefined;
+  /** A TEXT that is not UTF-8 comes with U+FFFD in it, and not as an error: in reads outside of a transaction. */
+  lossyText?: boolean | undefined;
 }
 
 /** Options of `removeMember`, `demote` and `leave`. */

@@ -43,6 +43,7 @@ impl TryFrom<SessionOptions> for quorumlite::SessionOptions {
             total_timeout: seconds("total_timeout", o.total_timeout)?
                 .unwrap_or(default.total_timeout),
             after: o.after,
+            ..default
         })
     }
 }

@@ -132,7 +132,7 @@ pub use node::{Node, ReadOptions, WriteOptions};
 pub use recover::{Recovery, recover_lost_quorum};
 pub use row_stream::RowStream;
 pub use script::ScriptSummary;
-pub use session::{Session, SessionOptions};
+pub use session::{Session, SessionOptions, first_row_only};
 pub use sqlite::{ColumnInfo, StatementInfo, complete_statements, version as sqlite_version};
 pub use statement::{ExecuteResult, Params, Row, Rows, Statement};
 pub use status::{ContentHash, Halted, Member, SnapshotProgress, Status};

@@ -492,6 +492,29 @@ impl Node {
     /// # Errors
     /// As [`Node::query`].
     pub fn query_now(&self, statement: &Statement, options: &ReadOptions) -> Result<Option<Rows>> {
+        self.query_here(statement, options, true)
+    }
+
+    /// As [`Node::query_now`], for a thread that has other things to do, such as that of an event loop: only a read whose
+    /// text ended at once the last time is begun, and it is given up after half a millisecond. `None` also for one that
+    /// fails.
+    ///
+    /// # Errors
+    /// Those of [`Node::query`] that are not about the statement.
+    pub fn query_at_once(
+        &self,
+        statement: &Statement,
+        options: &ReadOptions,
+    ) -> Result<Option<Rows>> {
+        self.query_here(statement, options, false)
+    }
+
+    pub(crate) fn query_here(
+        &self,
+        statement: &Statement,
+        options: &ReadOptions,
+        may_take_long: bool,
+    ) -> Result<Option<Rows>> {
         let core = self.core()?;
         if let Some(e) = core.stopped() {
             return Err(e);
@@ -506,6 +529,7 @@ impl Node {
         let cancel = options.cancel.as_ref().unwrap_or(&self.handle.closing);
         let answer = match readers.read_quickly(statement, self.timeout(options.timeout), cancel) {
             Some(answer) => Ok(answer),
+            None if !may_take_long => return Ok(None),
             None => {
                 let Some(place) = readers.try_place() else { return Ok(None) };
                 let (read, _standard) = (self.begin_read(options), StandardFloats::new());

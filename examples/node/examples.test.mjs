@@ -7,7 +7,8 @@ import { createInterface } from "node:readline";
 import { test } from "node:test";
 import { directory, freeAddresses, run } from "../../bindings-node/test/support.mjs";
 
-const cwd = new URL(".", import.meta.url);
+// Or a copy of them, in a project that has the package from its tarball.
+const cwd = process.env.EXAMPLES ?? new URL(".", import.meta.url);
 
 test("the queue", async () => {
   const { stdout, stderr } = await run(process.execPath, ["queue.mjs"], { cwd });

@@ -119,10 +119,11 @@ const options: OpenOptions = {
     })(),
   );
   await node.query(sql`SELECT ${1} FROM ${sql.identifier("t")}`, null, { timeoutMs: 1 });
+  node.queryNow<{ n: number }>("SELECT ?", [new Date()], { consistency: "none" })[0]?.n.toFixed();
   // @ts-expect-error not a value
-  await node.execute("x", { ...ann, born: new Date() });
+  await node.execute("x", { ...ann, born: new Map() });
   // @ts-expect-error not a value
-  sql`SELECT ${new Date()}`;
+  sql`SELECT ${new Map()}`;
 
   const left = await node.transaction(
     async (tx) => {
@@ -206,7 +207,7 @@ const options: OpenOptions = {
   // @ts-expect-error params are a list or an object
   await node.query("SELECT ?", 1);
   // @ts-expect-error not a value
-  await node.query("SELECT ?", [new Date()]);
+  await node.query("SELECT ?", [new Map()]);
   // @ts-expect-error not a value
   await node.query("SELECT ?", [undefined]);
   // @ts-expect-error no such level

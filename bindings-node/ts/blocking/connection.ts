@@ -18,6 +18,7 @@ import { type Node, nativeOf } from "../node.js";
 import type { StatementInfo } from "../types.js";
 import { Functions, type UserFunction } from "./functions.js";
 import { Ledger, type RunResult } from "./ledger.js";
+import { Places } from "./places.js";
 
 /** Makes the error that the users of a driver expect. */
 export type Translate = (error: QuorumliteError) => Error;
@@ -41,6 +42,7 @@ export function cannotOpen(why: string): QuorumliteError {
 export class Connection {
   readonly node: NativeNode;
   readonly native: NativeConnection;
+  readonly places: Places;
   readonly translate: Translate;
   isOpen = true;
   /** Code of the application runs on behalf of a statement: nothing else may be started. */
@@ -62,7 +64,8 @@ export class Connection {
       throw new TypeError("the node is open already: leave the option 'node' out");
     }
     this.node = typeof source === "string" ? this.#open(source, options) : nativeOf(source);
-    this.native = this.unwrap(native.connect(this.node, {}));
+    this.native = this.unwrap(native.connect(this.node, { lossyText: true }));
+    this.places = new Places(this.native);
   }
 
   #open(dir: string, options: unknown): NativeNode {
@@ -75,9 +78,9 @@ export class Connection {
       );
     }
     const checked = check.openOptions(dir, options);
-    if (checked.signal !== undefined || checked.native.bigint !== undefined) {
+    if ((checked.signal ?? checked.dates ?? checked.native.bigint) !== undefined) {
       throw new TypeError(
-        "'signal' and 'bigint' are options of open(), not of a synchronous driver",
+        "'signal', 'dates' and 'bigint' are options of open(), not of a synchronous driver",
       );
     }
     return this.unwrap(native.openBlocking(checked.native));

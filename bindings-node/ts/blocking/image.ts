@@ -68,7 +68,7 @@ export async function backup(
   const { node } = connection;
   if (progress !== undefined) {
     const local = { consistency: "session", maxStaleness: undefined, timeout: undefined };
-    const counted = await node.query("PRAGMA page_count", [null, []], local, undefined);
+    const counted = await node.query("PRAGMA page_count", [null, []], local, false, undefined);
     progress(Number(connection.unwrap(counted).rows[0]?.[0]));
   }
   const steps = connection.unwrap(node.backup(path, "sqlite", true, false, false, 0));

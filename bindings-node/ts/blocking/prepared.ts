@@ -1,16 +1,20 @@
 /** `Prepared`: a statement of a connection. The compiled one is the core's; this knows its parameters and columns. */
 
 import { QuorumliteError } from "../errors.js";
-import type { AddRow, NativeStream, Plain } from "../native.js";
+import { type AddRow, type NativeStream, type Plain, native } from "../native.js";
 import type { StatementInfo } from "../types.js";
 import type { Connection, Count } from "./connection.js";
 import type { Column, Form } from "./forms.js";
 import type { RunResult } from "./ledger.js";
+import type { Kept } from "./places.js";
 import { literal, withParameters } from "./text.js";
 
 const ALL = 0xffff_ffff;
-/** A stream reads two batches ahead: only of more rows than these it gives the first one sooner than a whole read does. */
-const MANY = 2000;
+/**
+ * A node has places for 16 streams or more. With so many reads under way an iterator takes none: it might wait for one
+ * that only this thread could give back, or only the collector.
+ */
+const CROWDED = 8;
 
 /** A column as both drivers describe it; an expression has only a name. */
 export interface ColumnDefinition {
@@ -43,7 +47,9 @@ export class Prepared {
   #expected: string;
   #columns: Column[];
   #adder: { form: Form; add: AddRow } | undefined;
-  #hasMany = false;
+  /** What is sent where only the first row is wanted. */
+  #first: Kept | undefined;
+  #whole: Kept | undefined;
 
   constructor(connection: Connection, source: string) {
     this.#connection = connection;
@@ -83,14 +89,10 @@ export class Prepared {
 
   /** The first row; undefined where there is none. */
   first(values: Plain[], form: Form): unknown {
-    const stream = this.#hasMany ? this.#stream(values) : null;
-    const cursor = stream ? this.#streamed(stream, form) : this.#execute(values, form);
-    if (cursor === undefined) {
-      const rows: unknown[] = [];
-      this.#hasMany = this.#take(form, rows, 1) > MANY;
-      return rows[0];
-    }
-    this.#hasMany = true;
+    this.#first ??= this.#kept(native.firstRowOnly(this.#text) ?? this.#text);
+    const rows: unknown[] = [];
+    const cursor = this.#read(this.#first, values, form, rows, 1);
+    if (cursor === undefined) return rows[0];
     try {
       return cursor.next();
     } finally {
@@ -100,11 +102,8 @@ export class Prepared {
 
   all(values: Plain[], form: Form): unknown[] {
     const rows: unknown[] = [];
-    const cursor = this.#execute(values, form);
-    if (cursor === undefined) {
-      this.#take(form, rows, ALL);
-      return rows;
-    }
+    const cursor = this.#read((this.#whole ??= this.#kept(this.#text)), values, form, rows, ALL);
+    if (cursor === undefined) return rows;
     try {
       for (let row; (row = cursor.next()) !== undefined;) rows.push(row);
       return rows;
@@ -115,17 +114,31 @@ export class Prepared {
 
   /** In bounded memory, where the session streams; otherwise all rows are read now. */
   cursor(values: Plain[], form: Form): Cursor {
-    const stream = this.#stream(values);
+    const running = this.#connection.node.status().value?.runningReads ?? 0;
+    const stream = running < CROWDED ? this.#stream(values) : null;
     if (stream !== null) return this.#streamed(stream, form);
     const rows = this.all(values, form).values();
     return { next: () => rows.next().value, close() {} };
   }
 
-  /** Leaves the rows with the native half; gives a cursor instead where they are too many for one result. */
-  #execute(values: Plain[], form: Form): Cursor | undefined {
+  /** Adds `most` of the rows; gives a cursor instead where they are too many for one result. */
+  #read(
+    read: Kept,
+    values: Plain[],
+    form: Form,
+    into: unknown[],
+    most: number,
+  ): Cursor | undefined {
+    const connection = this.#connection;
+    const { readOnly } = this.info;
+    if (readOnly && connection.places.keep(read)) {
+      const given =
+        values.length === 1 && typeof values[0] !== "object" ? (values[0] as Plain) : values;
+      if (connection.native.read(read.place, given, this.#add(form), into, most, form.bigint))
+        return undefined;
+    }
     try {
-      this.#connection.execute(this.#text, this.#names, values, !this.info.readOnly);
-      return undefined;
+      connection.execute(read.text, this.#names, values, !readOnly);
     } catch (e) {
       const cause = e instanceof Error ? e.cause : undefined;
       const isLarge = cause instanceof QuorumliteError && cause.code === "BUSY_RESULT_TOO_LARGE";
@@ -133,6 +146,8 @@ export class Prepared {
       if (stream === null) throw e;
       return this.#streamed(stream, form);
     }
+    this.#take(form, into, most);
+    return undefined;
   }
 
   #stream(values: Plain[]): NativeStream | null {
@@ -154,13 +169,26 @@ export class Prepared {
     return { next, close: () => stream.close() };
   }
 
-  /** Adds `most` of the rows that the native half holds, and tells how many it had. */
-  #take(form: Form, into: unknown[], most: number): number {
+  #kept(text: string): Kept {
+    return { text, names: this.#names, expected: this.#expected, place: 0 };
+  }
+
+  #add(form: Form): AddRow {
+    if (this.#adder?.form !== form) this.#adder = { form, add: form.adder(this.#columns) };
+    return this.#adder.add;
+  }
+
+  /** Adds `most` of the rows that the native half holds. */
+  #take(form: Form, into: unknown[], most: number): void {
     for (;;) {
-      if (this.#adder?.form !== form) this.#adder = { form, add: form.adder(this.#columns) };
-      const { native } = this.#connection;
-      const taken = native.rows(this.#expected, this.#adder.add, into, most, form.bigint);
-      if (typeof taken === "number") return taken;
+      const taken = this.#connection.native.rows(
+        this.#expected,
+        this.#add(form),
+        into,
+        most,
+        form.bigint,
+      );
+      if (typeof taken === "number") return;
       this.#learn(taken);
     }
   }
@@ -174,6 +202,6 @@ export class Prepared {
       return [column && this.#text !== this.sql ? column.name : name, column?.table ?? "$"];
     });
     this.#expected = names.map((name) => `${name}\0`).join("");
-    this.#adder = undefined;
+    this.#adder = this.#first = this.#whole = undefined;
   }
 }

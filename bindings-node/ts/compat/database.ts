@@ -5,6 +5,7 @@ import { dirname } from "node:path";
 import { describe } from "../arguments.js";
 import { Connection, cannotOpen } from "../blocking/connection.js";
 import { backup, deserialize, serialize } from "../blocking/image.js";
+import { datesOption } from "../dates.js";
 import { Node } from "../node.js";
 import type { Bytes } from "../types.js";
 import { SqliteError, translate } from "./error.js";
@@ -74,6 +75,7 @@ export class Database {
     this.readonly = check.flag(o, "readonly");
     const mustExist = check.flag(o, "fileMustExist") || this.readonly;
     const timeout = busyTimeout(o);
+    const mapped = { booleans: check.flag(o, "booleans"), dates: datesOption(o.dates) };
     const verbose = o.verbose ?? undefined;
     if (verbose !== undefined && typeof verbose !== "function") {
       throw new TypeError(`the option verbose must be a function, not ${describe(verbose)}`);
@@ -98,7 +100,7 @@ export class Database {
       connection.close();
       throw e;
     }
-    this.#state = new State(connection, verbose as ((sql: string) => unknown) | undefined);
+    this.#state = new State(connection, mapped, verbose as ((sql: string) => unknown) | undefined);
   }
 
   get open(): boolean {

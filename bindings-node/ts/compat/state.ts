@@ -2,10 +2,12 @@
 
 import type { Connection } from "../blocking/connection.js";
 import { BUSY, NOT_OPEN } from "./error.js";
+import type { Mapped } from "./values.js";
 
 /** See the module's documentation. */
 export class State {
   readonly connection: Connection;
+  readonly mapped: Mapped;
   /** How many iterators are open. */
   iterators = 0;
   unsafe = false;
@@ -13,8 +15,13 @@ export class State {
   /** Tells `verbose` of a statement; undefined without that option. */
   readonly log: ((sql: string) => void) | undefined;
 
-  constructor(connection: Connection, verbose: ((sql: string) => unknown) | undefined) {
+  constructor(
+    connection: Connection,
+    mapped: Mapped,
+    verbose: ((sql: string) => unknown) | undefined,
+  ) {
     this.connection = connection;
+    this.mapped = mapped;
     if (verbose === undefined) return;
     this.log = (sql) => {
       connection.isBusy = true;

@@ -78,7 +78,7 @@ export class Statement<Parameters extends unknown[] = unknown[], Result = unknow
     return this.#prepared.run(values, Number, this.#safeIntegers ? BigInt : Number) as RunResult;
   }
 
-  /** The first row, or undefined. The others may be read too: say `LIMIT 1` where they are many. */
+  /** The first row, or undefined. A SELECT ends there, unless it has a LIMIT of its own. */
   get(...params: Parameters): Result | undefined {
     this.#checkReader("get");
     const values = this.#values(params);
@@ -162,7 +162,7 @@ export class Statement<Parameters extends unknown[] = unknown[], Result = unknow
     if (this.#bound !== undefined) throw new TypeError("bind() can be called only once");
     this.#state.checkOpen();
     this.#checkIdle();
-    this.#bound = copied(bound(this.#prepared.info.parameters, params));
+    this.#bound = copied(bound(this.#prepared.info.parameters, params, this.#state.mapped));
     return this;
   }
 
@@ -206,7 +206,8 @@ export class Statement<Parameters extends unknown[] = unknown[], Result = unknow
     if (this.readonly) this.#state.checkOpen();
     else this.#state.checkMayWrite();
     this.#checkIdle();
-    if (this.#bound === undefined) return bound(this.#prepared.info.parameters, params);
+    if (this.#bound === undefined)
+      return bound(this.#prepared.info.parameters, params, this.#state.mapped);
     if (params.length > 0) throw new TypeError("This statement already has bound parameters");
     return this.#bound;
   }

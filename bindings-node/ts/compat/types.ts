@@ -1,6 +1,6 @@
 /** The options and results of `quorumlite/compat`: no code. */
 
-import type { NodeOptions } from "../types.js";
+import type { Dates, NodeOptions } from "../types.js";
 
 /** The options of `new Database`. */
 export interface Options {
@@ -12,6 +12,10 @@ export interface Options {
   timeout?: number;
   /** Is told of each statement before it runs. */
   verbose?: ((sql: string) => unknown) | null | undefined;
+  /** Take `true` and `false` as parameters, for 1 and 0. */
+  booleans?: boolean;
+  /** Take a `Date` as a parameter, and store it so. */
+  dates?: Dates;
   /** Has no effect. */
   nativeBinding?: unknown;
   /** The options of `open`: what makes the database a member of a cluster. */

@@ -2,11 +2,12 @@
 
 import { describe } from "../arguments.js";
 import { Form, type Layout } from "../blocking/forms.js";
+import { storedDate } from "../dates.js";
 import type { Plain } from "../native.js";
-import type { Value } from "../types.js";
+import type { Dates, Value } from "../types.js";
 
 /** Without `safeIntegers`: an integer that no number holds comes as the nearest one. */
-export const rounded = (value: Value) => (typeof value === "bigint" ? Number(value) : value);
+export const rounded = (value: Value): Value => (typeof value === "bigint" ? Number(value) : value);
 export const exact = (value: Value) => value;
 
 function forms(layout: Layout): readonly [rounded: Form, exact: Form] {
@@ -34,6 +35,8 @@ export function plain(value: unknown, what = "a parameter"): Plain {
     case "object":
       if (value === null) return null;
       if (ArrayBuffer.isView(value)) {
+        // Also one whose buffer was transferred, of which no view can be made.
+        if (value.byteLength === 0) return new Uint8Array();
         return value instanceof Uint8Array
           ? value
           : new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
@@ -44,32 +47,54 @@ export function plain(value: unknown, what = "a parameter"): Plain {
   );
 }
 
+/** What is taken as a parameter though better-sqlite3 refuses it. */
+export interface Mapped {
+  booleans: boolean;
+  dates: Dates | undefined;
+}
+
+function parameter(value: unknown, { booleans, dates }: Mapped): Plain {
+  if (typeof value === "object") return storedDate(value, dates, "a parameter") ?? plain(value);
+  if (typeof value !== "boolean") return plain(value);
+  if (booleans) return BigInt(value);
+  throw new TypeError(
+    "a parameter cannot be a boolean: pass 1 or 0, or open the database with the option booleans: true",
+  );
+}
+
 /** Also one of another realm, whose `Object.prototype` is another one. */
 function isPlainObject(value: object): value is Record<string, unknown> {
   const prototype: unknown = Object.getPrototypeOf(value);
   return prototype === null || Object.getPrototypeOf(prototype) === null;
 }
 
+const isUnnamed = (name: string | null) => name === null;
+
 /**
  * One value for each of the parameters `names`. Those without a name take the arguments in turn, and the items of arrays
  * among them; the others take the members of one object.
  */
-export function bound(names: readonly (string | null)[], args: readonly unknown[]): Plain[] {
+export function bound(
+  names: readonly (string | null)[],
+  args: readonly unknown[],
+  mapped: Mapped,
+): Plain[] {
   const unnamed: Plain[] = [];
   let named: Record<string, unknown> | undefined;
   for (const arg of args) {
     if (typeof arg !== "object" || arg === null) {
-      unnamed.push(plain(arg));
+      unnamed.push(parameter(arg, mapped));
     } else if (Array.isArray(arg)) {
-      for (let i = 0; i < arg.length; i++) unnamed.push(plain(arg[i]));
+      for (let i = 0; i < arg.length; i++) unnamed.push(parameter(arg[i], mapped));
     } else if (!isPlainObject(arg)) {
-      unnamed.push(plain(arg));
+      unnamed.push(parameter(arg, mapped));
     } else if (named === undefined) {
       named = arg;
     } else {
       throw new TypeError("named parameters must all be in one object");
     }
   }
+  if (unnamed.length === names.length && names.every(isUnnamed)) return unnamed;
   let taken = 0;
   const values = names.map((name) => {
     if (name === null) {
@@ -77,13 +102,12 @@ export function bound(names: readonly (string | null)[], args: readonly unknown[
       return unnamed[taken++] as Plain;
     }
     if (named === undefined) {
-      const Class =
-        unnamed.length > names.filter((n) => n === null).length ? RangeError : TypeError;
+      const Class = unnamed.length > names.filter(isUnnamed).length ? RangeError : TypeError;
       throw new Class(`Missing named parameters: give an object with a value for ${name}`);
     }
     const key = name.slice(1);
     if (!Object.hasOwn(named, key)) throw new RangeError(`Missing named parameter "${key}"`);
-    return plain(named[key]);
+    return parameter(named[key], mapped);
   });
   if (taken < unnamed.length) throw new RangeError("Too many parameter values were provided");
   return values;

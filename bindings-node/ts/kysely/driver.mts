@@ -7,6 +7,7 @@ import {
   type QueryResult,
   type TransactionSettings,
 } from "kysely";
+import { checkInTransaction, waitInLine } from "../driven.js";
 import { QuorumliteError } from "../errors.js";
 import type { Node } from "../node.js";
 import type { Session } from "../session.js";
@@ -33,19 +34,39 @@ export function quoted(name: string): string {
 
 class Connection implements DatabaseConnection {
   readonly session: Session;
+  /** While Kysely takes it to be in a transaction: what ends that for those who wait. */
+  #leave: (() => void) | undefined;
   readonly #node: Node;
   readonly #options: SessionOptions | undefined;
 
   constructor(node: Node, options: SessionOptions | undefined) {
-    this.session = node.session(options);
+    this.session = node.session({ lossyText: true, ...options });
     this.#node = node;
     this.#options = options;
+  }
+
+  async begin(waits: boolean): Promise<void> {
+    const leave = waits ? await waitInLine(this.#node) : () => {};
+    try {
+      await send(this, waits ? "begin immediate" : "begin");
+    } catch (e) {
+      leave();
+      throw e;
+    }
+    this.#leave = leave;
+  }
+
+  /** Kysely knows that its transaction is over. */
+  ended(): void {
+    this.#leave?.();
+    this.#leave = undefined;
   }
 
   async executeQuery<R>(query: CompiledQuery, options?: SignalOptions): Promise<QueryResult<R>> {
     const { signal } = options ?? {};
     let result;
     try {
+      if (this.#leave !== undefined) checkInTransaction(this.session);
       result = await this.session.execute<R>(query.sql, query.parameters as Params, { signal });
     } catch (e) {
       // From here the chain of awaits leads to the application; from within the session's queue it does not.
@@ -67,7 +88,11 @@ class Connection implements DatabaseConnection {
     options?: SignalOptions,
   ): AsyncIterableIterator<QueryResult<R>> {
     // Neither what a transaction has written nor the rows of a write come as a stream.
-    if (this.session.inTransaction || query.query.kind !== "SelectQueryNode") {
+    if (
+      this.#leave !== undefined ||
+      this.session.inTransaction ||
+      query.query.kind !== "SelectQueryNode"
+    ) {
       yield await this.executeQuery<R>(query, options);
       return;
     }
@@ -121,16 +146,18 @@ export class QuorumliteDriver implements Driver {
   beginTransaction(connection: DatabaseConnection, settings: TransactionSettings): Promise<void> {
     const waits =
       this.#config.transactionMode !== "optimistic" && settings.accessMode !== "read only";
-    return send(connection, waits ? "begin immediate" : "begin");
+    return (connection as Connection).begin(waits);
   }
 
-  commitTransaction(connection: DatabaseConnection): Promise<void> {
-    return send(connection, "commit");
+  async commitTransaction(connection: DatabaseConnection): Promise<void> {
+    await send(connection, "commit");
+    (connection as Connection).ended();
   }
 
   async rollbackTransaction(connection: DatabaseConnection): Promise<void> {
     // An error that has ended the transaction, as a conflict does, must not be hidden by that of this statement.
     if ((connection as Connection).session.inTransaction) await send(connection, "rollback");
+    (connection as Connection).ended();
   }
 
   savepoint(connection: DatabaseConnection, name: string): Promise<void> {
@@ -147,6 +174,7 @@ export class QuorumliteDriver implements Driver {
 
   async releaseConnection(released: DatabaseConnection): Promise<void> {
     const connection = released as Connection;
+    connection.ended();
     if (!connection.session.inTransaction) return void this.#idle.push(connection);
     // The next one's writes must not end up in a transaction that nobody commits.
     this.#all.delete(connection);

@@ -11,7 +11,8 @@ export function adapterError(message: string, cause: object): Error {
 /** What `UNIQUE constraint failed: t.a, t.b` and its like name. */
 function violated(message: string): object {
   const named = [...message.matchAll(/(?:failed:|,) ([^,]+)\.([^,.]+)/g)];
-  if (named.length === 0) return {};
+  // An index on an expression is named itself.
+  if (named.length === 0) return { constraint: { fields: message.split("failed: ").slice(1) } };
   return { table: named[0]?.[1], constraint: { fields: named.map((match) => match[2]) } };
 }
 
@@ -27,6 +28,8 @@ function meaning(error: QuorumliteError): object {
   if (kind === "Constraint" && message.startsWith("FOREIGN KEY")) {
     return { kind: "ForeignKeyConstraintViolation", constraint: { foreignKey: {} } };
   }
+  if (code === "CONFIG_TRANSACTION_OVER")
+    return { kind: "TransactionAlreadyClosed", cause: message };
   if (kind === "Conflict") return { kind: "TransactionWriteConflict" };
   if (kind === "Closed") return { kind: "ConnectionClosed" };
   if (kind === "Timeout") return { kind: "SocketTimeout" };

@@ -1,8 +1,10 @@
 /** `quorumlite/prisma`: a driver adapter for Prisma 7, whose calls leave the event loop free. */
 
 import * as check from "../arguments.js";
+import { checkInTransaction, waitInLine } from "../driven.js";
 import { native } from "../native.js";
 import { type Node, open } from "../node.js";
+import { inOrder } from "../order.js";
 import type { Session } from "../session.js";
 import type { NodeOptions } from "../types.js";
 import { adapterError, rethrow } from "./errors.js";
@@ -36,22 +38,26 @@ function queryable(within: Within, timesAsNumbers: boolean): Queryable {
 
 async function transaction(node: Node, timesAsNumbers: boolean): Promise<AdapterTransaction> {
   const session = node.session();
-  const send = (sql: string) => session.execute(sql).then(() => {}, rethrow);
-  // Prisma does not run a transaction again, and makes one of every nested write: so each waits for a turn.
-  await send("BEGIN IMMEDIATE");
-  const within: Within = async (work) => {
-    // An error has taken it along. What follows must not be written by itself.
-    if (session.inTransaction) return work(session);
-    const cause = "an earlier error has rolled the transaction back";
-    throw adapterError(cause, { kind: "TransactionAlreadyClosed", cause });
-  };
-  const inside = (sql: string) => within(() => send(sql));
+  // Prisma makes one of every nested write.
+  const leave = await waitInLine(node);
+  const close = () => session.close().finally(leave);
+  await session.execute("BEGIN IMMEDIATE").catch(async (e: unknown) => {
+    await close();
+    throw e;
+  });
+  const next = inOrder();
+  const within: Within = (work) =>
+    next(() => {
+      checkInTransaction(session);
+      return work(session);
+    });
+  const inside = (sql: string) => within(() => session.execute(sql)).then(() => {}, rethrow);
   return {
     ...queryable(within, timesAsNumbers),
     // COMMIT and ROLLBACK are sent here, not by Prisma.
     options: { usePhantomQuery: true },
-    commit: () => inside("COMMIT").finally(() => session.close()),
-    rollback: () => session.close(),
+    commit: () => inside("COMMIT").finally(close),
+    rollback: close,
     createSavepoint: (name) => inside(`SAVEPOINT ${name}`),
     rollbackToSavepoint: (name) => inside(`ROLLBACK TO ${name}`),
     releaseSavepoint: (name) => inside(`RELEASE ${name}`),
@@ -61,8 +67,13 @@ async function transaction(node: Node, timesAsNumbers: boolean): Promise<Adapter
 function adapter(node: Node, timesAsNumbers: boolean): Adapter {
   // A session for each call: they do not wait for each other.
   const within: Within = async (work) => {
-    const session = node.session();
-    return work(session).finally(() => session.close());
+    const session = node.session({ lossyText: true });
+    try {
+      return await work(session);
+    } finally {
+      // Otherwise it holds nothing, and to close it would take longer than a read.
+      if (session.inTransaction) await session.close();
+    }
   };
   return {
     ...queryable(within, timesAsNumbers),

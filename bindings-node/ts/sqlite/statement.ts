@@ -2,6 +2,7 @@
 
 import type { Connection } from "../blocking/connection.js";
 import { type ColumnDefinition, type Cursor, Prepared } from "../blocking/prepared.js";
+import { isBlank } from "../blocking/text.js";
 import type { Plain } from "../native.js";
 import { coded, invalidState } from "./errors.js";
 import type { SQLOutputValue, SQLParameters, StatementResultingChanges } from "./types.js";
@@ -45,6 +46,9 @@ export class StatementSync {
       const message = "Illegal constructor: a StatementSync is made by database.prepare(sql)";
       throw coded(new TypeError(message), "ERR_ILLEGAL_CONSTRUCTOR");
     }
+    if (isBlank(sql)) {
+      throw coded(new TypeError("The SQL text has no statement in it"), "ERR_INVALID_ARG_VALUE");
+    }
     this.#connection = connection;
     this.#prepared = new Prepared(connection, sql);
     this.#habits = habits;
@@ -71,7 +75,7 @@ export class StatementSync {
     return this.#prepared.run(this.#begin(params), count, count);
   }
 
-  /** The first row, or undefined. The others may be read too: say `LIMIT 1` where they are many. */
+  /** The first row, or undefined. A SELECT ends there, unless it has a LIMIT of its own. */
   get(...params: SQLParameters): Row | undefined {
     return this.#prepared.first(this.#begin(params), form(this.#habits)) as Row | undefined;
   }

@@ -57,6 +57,8 @@ export function plain(value: unknown): Plain | undefined {
     throw coded(new TypeError("BigInt value is too large to bind."), "ERR_INVALID_ARG_VALUE");
   }
   if (!ArrayBuffer.isView(value)) return undefined;
+  // Also one whose buffer was transferred, of which no view can be made.
+  if (value.byteLength === 0) return new Uint8Array();
   // A copy: `expandedSQL` and an iterator come back to it.
   return new Uint8Array(new Uint8Array(value.buffer, value.byteOffset, value.byteLength));
 }

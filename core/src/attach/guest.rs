@@ -231,6 +231,7 @@ fn session_options(start: SessionStart, timeout: Option<Duration>) -> Result<Ses
         idle_timeout: time(start.idle_timeout_us),
         total_timeout: time(start.total_timeout_us),
         after: start.after,
+        ..SessionOptions::default()
     })
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::authorize::is_ignored;
 use super::control::{Control, control, failed};
 use super::counters::{Counters, Replaced};
+use super::limited::{COLUMNS, Limited, numbered};
 use super::open::{Open, no_savepoint};
 use super::options::SessionOptions;
 use super::pragmas::{Answer, CONTENT_FOREIGN_KEYS, Settings, pragma};
@@ -122,6 +123,23 @@ impl Session {
         statement: &Statement,
         cancel: Cancel,
     ) -> Result<Option<TransactionResult>> {
+        self.query_here(statement, Cancel::child([&cancel, &self.inner.closing]), true)
+    }
+
+    /// As [`Session::query_now`], within the bounds of [`Node::query_at_once`].
+    ///
+    /// # Errors
+    /// As [`Node::query_at_once`].
+    pub fn query_at_once(&self, statement: &Statement) -> Result<Option<TransactionResult>> {
+        self.query_here(statement, self.inner.closing.clone(), false)
+    }
+
+    fn query_here(
+        &self,
+        statement: &Statement,
+        cancel: Cancel,
+        may_take_long: bool,
+    ) -> Result<Option<TransactionResult>> {
         let Ok(state) = self.inner.state.try_lock() else { return Ok(None) };
         let callbacks = self.callbacks();
         if !self.is_for_node(&state, &statement.sql) || callbacks.watches() || self.is_behind()? {
@@ -129,9 +147,10 @@ impl Session {
         }
         // The read needs nothing more of the session, and what `cancel` asks on this thread may use that.
         drop(state);
-        let read = self.read_options(Cancel::child([&cancel, &self.inner.closing]));
-        match self.inner.node.query_now(statement, &read) {
-            Err(error) if callbacks.missed_by(&error).is_some() => Ok(None),
+        match self.inner.node.query_here(statement, &self.read_options(cancel), may_take_long) {
+            Err(error) if callbacks.missed_by(&error).is_some() || self.is_for_lossy(&error) => {
+                Ok(None)
+            }
             rows => Ok(rows?.map(TransactionResult::of_rows)),
         }
     }
@@ -172,6 +191,11 @@ impl Session {
             && state.open.is_none()
             && !state.closed
             && self.inner.counters.lock().named_in(sql) == Counted::default()
+    }
+
+    /// Whether the read that has failed so is one for [`SessionOptions::lossy_text`].
+    fn is_for_lossy(&self, error: &Error) -> bool {
+        self.inner.options.lossy_text && error.code() == "SQL_INVALID_UTF8"
     }
 
     fn read_options(&self, cancel: Cancel) -> ReadOptions {
@@ -268,12 +292,35 @@ impl Session {
                 }
             }
         }
-        match &turn.state.open {
+        let moves = Limited::of(&sql).is_some_and(|limited| limited.moves_parameters());
+        let parameters = moves.then(|| numbered(&sql)).flatten().map(|(_, names)| names);
+        let sql = self.without_limit(&turn.state, &sql, false).await?.unwrap_or(sql);
+        let info = match &turn.state.open {
             Some(open) if open.begun && !beside => {
-                open.transaction.describe(sql, self.callbacks()).await
+                open.transaction.describe(sql, self.callbacks()).await?
             }
-            _ => self.inner.node.describe(sql, self.callbacks()).await,
+            _ => self.inner.node.describe(sql, self.callbacks()).await?,
+        };
+        Ok(StatementInfo { parameters: parameters.unwrap_or(info.parameters), ..info })
+    }
+
+    /// What is sent in the place of a [`Limited`]. `by_place`: so its values are given.
+    async fn without_limit(
+        &self,
+        state: &State,
+        sql: &str,
+        by_place: bool,
+    ) -> Result<Option<String>> {
+        let Some(limited) = Limited::of(sql) else { return Ok(None) };
+        let Some((table, _)) = limited.table() else { return Ok(None) };
+        let columns = match &state.open {
+            Some(open) if open.begun => open.transaction.query(COLUMNS, [table.into()]).await?,
+            _ => self.read(&Statement::new(COLUMNS, [table.into()])).await?,
+        };
+        if by_place && limited.moves_parameters() {
+            return Ok(numbered(sql).and_then(|(sql, _)| Limited::of(&sql)?.rewritten(&columns)));
         }
+        Ok(limited.rewritten(&columns))
     }
 
     /// Rolls back what is open, and ends the statement that is under way, unless that is a write of its own; later calls
@@ -380,9 +427,13 @@ impl Session {
         let read = self.read_options(closing.clone());
         let callbacks = self.callbacks();
         if counted == Counted::default() && callbacks.is_empty() {
-            return node.query_with(statement.clone(), read).await;
+            match node.query_with(statement.clone(), read.clone()).await {
+                Err(error) if self.is_for_lossy(&error) => {}
+                rows => return rows,
+            }
         }
-        node.query_for_session(statement.clone(), counted, callbacks, read).await
+        let lossy = self.inner.options.lossy_text;
+        node.query_for_session(statement.clone(), counted, callbacks, lossy, read).await
     }
 
     /// Writes, in the open transaction or at once. There a statement may read as well.
@@ -397,6 +448,12 @@ impl Session {
             let writes = |s: &Statement| Verb::of(&s.sql) != Verb::Read;
             if state.settings.get("query_only") != 0 && statements.iter().any(writes) {
                 return Err(read_only());
+            }
+            for statement in &mut statements {
+                let by_place = matches!(statement.params, Params::Positional(_));
+                if let Some(sql) = self.without_limit(state, &statement.sql, by_place).await? {
+                    statement.sql = sql;
+                }
             }
             let counts: Vec<bool> =
                 statements.iter().map(|s| Verb::of(&s.sql) == Verb::Change).collect();

@@ -6,15 +6,18 @@
 //! up to [`Node`](crate::Node) and [`Transaction`](crate::Transaction).
 
 mod authorize;
+mod clauses;
 mod control;
 mod counters;
 mod handle;
+mod limited;
 mod open;
 mod options;
 mod pragmas;
 mod reads;
 mod verb;
 
+pub use clauses::first_row_only;
 pub(crate) use control::{Control, control};
 pub use handle::Session;
 pub(crate) use open::{REFERRING, too_late};

@@ -21,6 +21,9 @@ pub struct SessionOptions {
     /// Everything that it reads includes this log index: that of another session, see
     /// [`Session::index`](crate::Session::index).
     pub after: u64,
+    /// A TEXT that is not UTF-8 comes with U+FFFD in it, and not as the error `SQL_INVALID_UTF8`: in reads outside of a
+    /// transaction that are no streams.
+    pub lossy_text: bool,
 }
 
 impl Default for SessionOptions {
@@ -31,6 +34,7 @@ impl Default for SessionOptions {
             idle_timeout: Duration::from_secs(60),
             total_timeout: Duration::from_secs(300),
             after: 0,
+            lossy_text: false,
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::boxed::{Boxed, boxed};
 use crate::callbacks::Callbacks;
 use crate::error::Result;
 use crate::node::{Node, ReadOptions};
-use crate::sqlite::{Counted, StatementInfo};
+use crate::sqlite::{Counted, Lossy, StatementInfo};
 use crate::statement::{Rows, Statement};
 
 impl Node {
@@ -16,6 +16,7 @@ impl Node {
         statement: Statement,
         counted: Counted,
         callbacks: Callbacks,
+        lossy: bool,
         options: ReadOptions,
     ) -> Result<Rows> {
         let core = self.core()?;
@@ -30,6 +31,7 @@ impl Node {
         let work = self.read_as_new(core, &read, &options, || {
             let (statement, callbacks) = (statement.clone(), callbacks.clone());
             core.on_reader(deadline, &read.cancel, kept.clone(), move |readers, cancel, place| {
+                let _lossy = lossy.then(Lossy::begin);
                 readers.read_for_session(&statement, counted, &callbacks, deadline, cancel, place)
             })
         });

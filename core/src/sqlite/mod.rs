@@ -59,6 +59,7 @@ pub(crate) use read::catalog::journal_mode;
 pub(crate) use read::counted::Counted;
 pub(crate) use read::describe::first_statement;
 pub use read::describe::{ColumnInfo, StatementInfo};
+pub(crate) use read::lossy::Lossy;
 pub(crate) use read::queue::Place;
 pub(crate) use read::readers::Readers;
 pub(crate) use read::running::Running;

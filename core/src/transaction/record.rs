@@ -70,6 +70,11 @@ impl TransactionResult {
     pub fn rows(&self) -> &Rows {
         &self.rows
     }
+
+    /// Gives those rows away; none are left here.
+    pub fn take_rows(&mut self) -> Rows {
+        std::mem::take(&mut self.rows)
+    }
 }
 
 impl fmt::Debug for TransactionResult {

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use quorumlite::{Cancel, Config, ErrorKind, Node, Session, SessionOptions, Value, params};
+use quorumlite::{
+    Cancel, Config, ErrorKind, Node, Session, SessionOptions, Value, first_row_only, params,
+};
 
 use crate::support::{Cluster, equal_content};
 
@@ -530,5 +532,86 @@ async fn closing_a_session_does_not_wait_for_what_it_reads() {
         let both = futures_util::future::join(reads, session.close());
         let (read, ()) = tokio::time::timeout(Duration::from_secs(5), both).await.expect("closed");
         assert_eq!(read.unwrap_err().code(), "CANCELLED");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn updates_and_deletes_take_a_limit() {
+    let (_dir, node) = alone().await;
+    let session = node.session(SessionOptions::default()).expect("a session");
+    for (columns, write, left) in [
+        ("(a, v)", "DELETE FROM t ORDER BY v DESC LIMIT 1", "1 2"),
+        ("(a, v)", "delete from main.t where v > 1 limit 1 offset 1; -- one", "1 2"),
+        ("(a, v)", "WITH t AS (SELECT 1) DELETE FROM t LIMIT 1", "2 3"),
+        (
+            "(a, v)",
+            "UPDATE OR IGNORE t AS x NOT INDEXED SET v = -x.v WHERE v IS DISTINCT FROM 1 LIMIT 1",
+            "1 -2 3",
+        ),
+        ("(_rowid_, v)", "DELETE FROM t LIMIT 1", "2 3"),
+        (
+            "(a, v, PRIMARY KEY(a, v)) WITHOUT ROWID",
+            "DELETE FROM \"t\" ORDER BY v DESC LIMIT 2",
+            "1",
+        ),
+    ] {
+        let create = format!("CREATE TABLE t{columns}");
+        for (begin, end) in [("SELECT 1", "DROP TABLE t"), ("BEGIN", "ROLLBACK")] {
+            run(&session, &[begin, &create, "INSERT INTO t VALUES (7, 1), (7, 2), (7, 3)", write])
+                .await;
+            assert_eq!(
+                one(&session, "SELECT group_concat(v, ' ') FROM t").await,
+                left.into(),
+                "{write}"
+            );
+            run(&session, &[end]).await;
+        }
+    }
+
+    run(&session, &["CREATE TABLE t(v)", "INSERT INTO t VALUES (1), (2), (3)"]).await;
+    let sql = "DELETE FROM t WHERE v > ? RETURNING v, :tag ORDER BY v LIMIT ?";
+    let described = session.describe(sql).await.expect(sql);
+    assert_eq!(described.parameters, [None, Some(":tag".to_owned()), None]);
+    let result = session.execute(sql, params![1, "gone", 1]).await.expect(sql);
+    assert_eq!(result.rows().values(), [vec![2.into(), Value::from("gone")]]);
+    for sql in [
+        "DELETE FROM t ORDER BY v",
+        "DELETE FROM t LIMIT 1 WHERE v = 1",
+        "DELETE FROM t WHERE 0) OR (1 LIMIT 1",
+        "DELETE FROM t WHERE 0 UNION SELECT 1 LIMIT 1",
+        "DELETE FROM t LIMIT 1; SELECT 1",
+        "DELETE LIMIT",
+    ] {
+        assert_eq!(session.execute(sql, ()).await.expect_err(sql).kind(), ErrorKind::Sql, "{sql}");
+    }
+    assert_eq!(all(&session, "SELECT v FROM t").await, [1.into(), 3.into()]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_text_that_is_not_utf8_is_read_where_a_session_says_so() {
+    const SQL: &str = "SELECT CAST(x'61ff' AS TEXT)";
+    let (_dir, node) = alone().await;
+    let lossy = SessionOptions { lossy_text: true, ..SessionOptions::default() };
+    let session = node.session(lossy).expect("a session");
+    assert!(session.query_now(&SQL.into(), Cancel::new()).expect(SQL).is_none());
+    assert_eq!(one(&session, SQL).await, "a\u{fffd}".into());
+    assert_eq!(node.query(SQL, ()).await.expect_err(SQL).code(), "SQL_INVALID_UTF8");
+}
+
+#[test]
+fn only_a_select_without_a_limit_gets_one() {
+    for sql in ["select 'limit' -- ;", "WITH a AS (VALUES (1)) SELECT (SELECT 1 LIMIT 1) FROM a"] {
+        assert_eq!(first_row_only(sql), Some(format!("{sql}\nLIMIT 1")));
+    }
+    assert_eq!(first_row_only("SELECT 1; -- a").as_deref(), Some("SELECT 1\nLIMIT 1"));
+    for sql in [
+        "SELECT 1 limit 0",
+        "SELECT 1 UNION VALUES (2)",
+        "WITH a AS (SELECT 1) DELETE FROM t RETURNING *",
+        "INSERT INTO t SELECT 1",
+        "EXPLAIN SELECT 1",
+        "SELECT (",
+    ] {
+        assert_eq!(first_row_only(sql), None, "{sql}");
     }
 }

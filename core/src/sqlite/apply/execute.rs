@@ -28,6 +28,7 @@ use crate::sqlite::determinism::{
 pub(crate) use crate::sqlite::error::Failure;
 use crate::sqlite::memory::{self, Allowance};
 use crate::sqlite::read::catalog;
+use crate::sqlite::read::lossy::Lossy;
 use crate::sqlite::storage::disk_full;
 #[cfg(unix)]
 use crate::sqlite::storage::temporary::TemporaryFiles;
@@ -419,6 +420,7 @@ fn value(value: ValueRef<'_>, column: usize) -> Result<Value, Failure> {
         ValueRef::Blob(v) => Value::Blob(v.to_vec()),
         ValueRef::Text(v) => match std::str::from_utf8(v) {
             Ok(text) => Value::Text(text.to_string()),
+            Err(_) if Lossy::is_active() => Value::Text(String::from_utf8_lossy(v).into_owned()),
             Err(_) => {
                 return Err(Failure::Statement(Error::new(
                     ErrorKind::Sql,

@@ -6,6 +6,7 @@ pub(super) mod counted;
 pub(super) mod describe;
 pub(super) mod gate;
 mod lease;
+pub(super) mod lossy;
 mod pool;
 pub(super) mod queue;
 pub(super) mod quick;

@@ -1,0 +1,91 @@
+// The packed tarball in a new project, and there what the documents and the examples say, word for word. The library is that
+// of this checkout, as a prebuilt package: that the tarball builds one by itself is in test/fresh.test.mjs.
+
+import assert from "node:assert/strict";
+import { execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
+import { cpSync, mkdirSync, readFileSync, rmSync } from "node:fs";
+import { basename, dirname, join } from "node:path";
+import { createInterface } from "node:readline";
+import { nativePath, platform } from "../scripts/platform.mjs";
+import { HERE, ROOT, write } from "./support.mjs";
+
+const PACKAGE = dirname(HERE);
+const EXAMPLES = join(PACKAGE, "..", "examples");
+const cwd = join(ROOT, "tarball");
+
+const npm = (...args) =>
+  execFileSync("npm", ["--loglevel=error", ...args], { cwd, encoding: "utf8" });
+const node = (args, env) =>
+  execFileSync(process.execPath, args, { cwd, env: { ...process.env, ...env }, encoding: "utf8" });
+
+function install() {
+  rmSync(cwd, { recursive: true, force: true });
+  mkdirSync(cwd, { recursive: true });
+  npm("init", "-y");
+  const tarball = npm("pack", PACKAGE).trim().split("\n").at(-1);
+  cpSync(join(PACKAGE, "npm", platform()), join(cwd, "prebuilt"), { recursive: true });
+  cpSync(nativePath(), join(cwd, "prebuilt", basename(nativePath())));
+  npm("install", "--no-audit", "./prebuilt", "fastify@5", "kysely@0.28", "drizzle-orm@0.45");
+  npm("install", "--no-audit", `./${tarball}`);
+  for (const page of ["getting-started-node.md", "node.md"]) {
+    const text = readFileSync(join(PACKAGE, "..", "docs", page), "utf8");
+    for (const [, name, program] of text.matchAll(/Save this as `(.+?)`[^]*?```js\n([^]*?)```/g)) {
+      write(join(cwd, name), program);
+    }
+  }
+  cpSync(join(EXAMPLES, "node"), join(cwd, "examples"), {
+    recursive: true,
+    filter: (path) => !["node_modules", "package.json"].includes(basename(path)),
+  });
+}
+
+async function members() {
+  const stdio = ["ignore", "pipe", "inherit"];
+  const all = ["1", "2", "3"].map((i) =>
+    spawn(process.execPath, ["member.mjs", i], { cwd, stdio }),
+  );
+  const ended = all.map((child) => once(child, "exit"));
+  async function writes(child) {
+    for await (const line of createInterface(child.stdout))
+      if (/^\d+ rows; n\d leads$/.test(line)) return;
+    assert.fail("a member has ended");
+  }
+  try {
+    await Promise.all(all.map(writes));
+  } finally {
+    for (const child of all) child.kill("SIGKILL");
+    await Promise.all(ended);
+  }
+}
+
+const prints = (file, expected) => () => assert.equal(node([file]), expected);
+
+const TESTS = {
+  "a node in ten lines": prints("hello.mjs", "1 ann\n"),
+  "a cluster in twenty": members,
+  "from better-sqlite3": prints("app.mjs", "[ { id: 1, name: 'ann' }, { id: 2, name: 'bob' } ]\n"),
+  Kysely: prints("with-kysely.mjs", "[ { id: 1, name: 'ann' } ]\n"),
+  Drizzle: prints("with-drizzle.mjs", "[ { id: 1, name: 'ann' }, { id: 2, name: 'bob' } ]\n"),
+  "examples/node/hello.mjs": prints(
+    "examples/hello.mjs",
+    readFileSync(join(EXAMPLES, "hello.expected"), "utf8"),
+  ),
+  "the queue, and three servers": () =>
+    node(["--test", join(EXAMPLES, "node", "examples.test.mjs")], {
+      EXAMPLES: join(cwd, "examples"),
+    }),
+};
+
+export default async function () {
+  install();
+  const results = [];
+  for (const [title, test] of Object.entries(TESTS)) {
+    rmSync(join(cwd, "data"), { recursive: true, force: true });
+    const error = await Promise.resolve()
+      .then(test)
+      .then(() => undefined, String);
+    results.push({ title, error });
+  }
+  return results;
+}

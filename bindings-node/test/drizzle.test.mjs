@@ -1,0 +1,103 @@
+// quorumlite/drizzle: what a cluster asks of it. Drizzle's own tests run with make node-suites.
+
+import assert from "node:assert/strict";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { eq, sql } from "drizzle-orm";
+import { integer, sqliteTable, text } from "drizzle-orm/sqlite-core";
+import { drizzle, migrate } from "quorumlite/drizzle";
+import { cluster, directory, standalone } from "./support.mjs";
+
+const person = sqliteTable("person", { id: integer().primaryKey(), name: text() });
+const post = sqliteTable("post", { id: integer().primaryKey(), author: integer() });
+
+const TABLES = `
+  CREATE TABLE person(id integer PRIMARY KEY, name text);
+  CREATE TABLE post(id integer PRIMARY KEY, author integer REFERENCES person ON DELETE CASCADE);
+  INSERT INTO person VALUES (1, 'ann'); INSERT INTO post VALUES (7, 1);`;
+const REBUILD = `
+  PRAGMA foreign_keys=OFF;--> statement-breakpoint
+  CREATE TABLE __new_person(id integer PRIMARY KEY, name text NOT NULL);--> statement-breakpoint
+  INSERT INTO __new_person SELECT * FROM person;--> statement-breakpoint
+  DROP TABLE person;--> statement-breakpoint
+  ALTER TABLE __new_person RENAME TO person;--> statement-breakpoint
+  PRAGMA foreign_keys=ON;--> statement-breakpoint`;
+
+/** A folder as drizzle-kit writes it. */
+function migrations(t, ...texts) {
+  const migrationsFolder = directory(t);
+  const entries = texts.map((text, i) => {
+    writeFileSync(join(migrationsFolder, `${i}.sql`), text);
+    return { tag: String(i), when: 1000 + i, breakpoints: true };
+  });
+  mkdirSync(join(migrationsFolder, "meta"));
+  writeFileSync(join(migrationsFolder, "meta", "_journal.json"), JSON.stringify({ entries }));
+  return { migrationsFolder };
+}
+
+async function database(t) {
+  const node = await standalone(t);
+  await node.executeScript(TABLES);
+  return drizzle(node);
+}
+
+test("all members migrate at once, and a rebuild keeps the rows that refer to its table", async (t) => {
+  const all = [...(await cluster(t)).values()].map((node) => drizzle(node));
+  const config = migrations(t, TABLES, "-- nothing yet", REBUILD);
+  await Promise.all(all.map((db) => migrate(db, config)));
+  for (const db of all) {
+    assert.deepEqual(await db.select().from(post), [{ id: 7, author: 1 }]);
+    assert.deepEqual(await db.values(sql`SELECT created_at FROM __drizzle_migrations`), [
+      [1000],
+      [1001],
+      [1002],
+    ]);
+  }
+});
+
+test("a migration that fails, or leaves a reference to nothing, is not applied", async (t) => {
+  const db = drizzle(await standalone(t));
+  await migrate(db, migrations(t, TABLES));
+  await assert.rejects(migrate(db, migrations(t, TABLES, "DELETE FROM person")), /rows of post/);
+  await assert.rejects(
+    migrate(db, migrations(t, TABLES, "DELETE FROM post", "nonsense")),
+    /syntax/,
+  );
+  assert.deepEqual([await db.$count(person), await db.$count(post)], [1, 1]);
+});
+
+test("a batch is all or nothing, and keeps columns of one name apart", async (t) => {
+  const db = await database(t);
+  const add = (id) => db.insert(person).values({ id });
+  await assert.rejects(db.batch([add(2), add(1)]), { code: "SQLITE_CONSTRAINT_PRIMARYKEY" });
+  const joined = db.select().from(person).innerJoin(post, eq(post.author, person.id));
+  const [added, rows, none] = await db.batch([add(2), joined, db.get(sql`SELECT 1 WHERE 0`)]);
+  assert.deepEqual([added.rowsAffected, added.lastInsertRowid, none], [1, 2n, undefined]);
+  assert.deepEqual(rows, [{ person: { id: 1, name: "ann" }, post: { id: 7, author: 1 } }]);
+  assert.deepEqual(await joined, rows);
+});
+
+test("nested transactions side by side take back only their own", async (t) => {
+  const db = await database(t);
+  await db.transaction((tx) =>
+    Promise.allSettled(
+      [2, 3, 4].map((id) =>
+        tx.transaction(async (inner) => {
+          await inner.insert(person).values({ id });
+          if (id === 3) inner.rollback();
+        }),
+      ),
+    ),
+  );
+  assert.deepEqual(await db.values(sql`SELECT id FROM person`), [[1], [2], [4]]);
+});
+
+test("a transaction is begun by transaction(), and takes no statement afterwards", async (t) => {
+  const db = await database(t);
+  const because = (pattern) => (e) => pattern.test(e.cause.message);
+  await assert.rejects(db.run(sql`BEGIN`), because(/use db.transaction/));
+  const kept = await db.transaction(async (tx) => tx);
+  await assert.rejects(kept.delete(post), because(/it has ended/));
+  assert.equal(await db.$count(post), 1);
+});

@@ -1,0 +1,30 @@
+/** How a `Date` is bound, where an option says so: SQLite has no such type. */
+
+import { types } from "node:util";
+import type { Dates } from "./types.js";
+
+/** The value of the option `dates`; undefined and null stay undefined. */
+export function datesOption(v: unknown): Dates | undefined {
+  if (v === undefined || v === null) return undefined;
+  if (v === "iso" || v === "ms" || v === "seconds") return v;
+  throw new TypeError('the option dates must be "iso", "ms" or "seconds"');
+}
+
+/** What is stored for `v`; undefined where it is no `Date`. A number is a bigint, which every driver binds as an INTEGER. */
+export function storedDate(
+  v: unknown,
+  dates: Dates | undefined,
+  place: string,
+): string | bigint | undefined {
+  if (!types.isDate(v)) return undefined;
+  if (dates === undefined) {
+    throw new TypeError(
+      `${place}: a value of this kind cannot be stored: an object (Date); pass date.toISOString(), ` +
+        'or open the database with the option dates: "iso", "ms" or "seconds"',
+    );
+  }
+  const ms = Date.prototype.getTime.call(v);
+  if (Number.isNaN(ms)) throw new RangeError(`${place}: the Date is invalid`);
+  if (dates === "iso") return new Date(ms).toISOString();
+  return BigInt(dates === "ms" ? ms : Math.floor(ms / 1000));
+}

@@ -1,0 +1,88 @@
+/** `Connection`: where the statements of Drizzle go. Outside of a transaction each has a session, so none waits for another. */
+
+import { checkInTransaction, waitInLine } from "../driven.js";
+import type { Node } from "../node.js";
+import { inOrder } from "../order.js";
+import type { Session } from "../session.js";
+import type { Param, SessionOptions, Sql, TransactionResult } from "../types.js";
+
+export type Executed = TransactionResult;
+
+/** See the module's documentation. */
+export class Connection {
+  readonly #node: Node;
+  readonly #options: SessionOptions;
+  /** That of its transaction. */
+  readonly #session: Session | undefined;
+  readonly #inOrder = inOrder();
+
+  constructor(node: Node, options: SessionOptions, session?: Session) {
+    this.#node = node;
+    this.#options = options;
+    this.#session = session;
+  }
+
+  execute(sql: string, params?: readonly Param[]): Promise<Executed> {
+    return this.#within((session) => session.execute(sql, params));
+  }
+
+  /** As one write. */
+  async batch(statements: Sql[]): Promise<Executed[]> {
+    if (statements.length === 0) return [];
+    const results = await this.#within((session) => session.executeBatch(statements));
+    let last: number | bigint = 0;
+    return results.map(({ rows, rowsAffected, lastInsertRowid }) => {
+      last = Number(lastInsertRowid) === 0 ? last : lastInsertRowid;
+      return { rows, rowsAffected, lastInsertRowid: last };
+    });
+  }
+
+  /** Commits when `work` has ended, unless it throws. `waits`: for a turn. */
+  async transaction<T>(waits: boolean, work: (connection: Connection) => Promise<T>): Promise<T> {
+    const session = this.#node.session(this.#options);
+    const inside = new Connection(this.#node, this.#options, session);
+    const leave = waits ? await waitInLine(this.#node) : undefined;
+    try {
+      await session.execute(waits ? "begin immediate" : "begin");
+      const result = await work(inside);
+      await inside.execute("commit");
+      return result;
+    } finally {
+      await session.close().finally(leave);
+    }
+  }
+
+  /** Takes back what `work` has written, where it throws. */
+  async savepoint<T>(name: string, work: () => Promise<T>): Promise<T> {
+    await this.execute(`savepoint ${name}`);
+    try {
+      const result = await work();
+      await this.execute(`release ${name}`);
+      return result;
+    } catch (e) {
+      // Some errors have taken the transaction along.
+      if (this.#session?.inTransaction) {
+        await this.execute(`rollback to ${name}`);
+        await this.execute(`release ${name}`);
+      }
+      throw e;
+    }
+  }
+
+  async #within<T>(work: (session: Session) => Promise<T>): Promise<T> {
+    const own = this.#session;
+    if (own !== undefined) {
+      return this.#inOrder(() => {
+        checkInTransaction(own);
+        return work(own);
+      });
+    }
+    const session = this.#node.session(this.#options);
+    const result = await work(session);
+    if (!session.inTransaction) return result;
+    await session.close();
+    throw new TypeError(
+      "the next statement would not be in this transaction: use db.transaction()",
+    );
+  }
+}

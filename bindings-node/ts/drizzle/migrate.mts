@@ -1,0 +1,58 @@
+/** `migrate`: the migrations that drizzle-kit has written, recorded as Drizzle records them. */
+
+import { type MigrationConfig, readMigrationFiles } from "drizzle-orm/migrator";
+import { native } from "../native.js";
+import type { Node } from "../node.js";
+import type { Session } from "../session.js";
+import { sql } from "../sql.js";
+
+/** What goes beyond it is a process that hangs, or a migration that is better not run at the start. */
+const WAIT_MS = 600_000;
+
+/** Of each table the number of rows that refer to nothing. */
+async function dangling(session: Session): Promise<Map<string, number>> {
+  const { rows } = await session.execute("PRAGMA foreign_key_check");
+  const counts = new Map<string, number>();
+  for (const { table } of rows) counts.set(String(table), (counts.get(String(table)) ?? 0) + 1);
+  return counts;
+}
+
+/**
+ * Applies those that are newer than the last one that was, all in one transaction; every process may call it when it starts.
+ *
+ * Foreign keys are off meanwhile, as the migrations that rebuild a table say in vain: with them on, the rows that refer to it
+ * would be deleted. They are checked at the end instead.
+ */
+export async function migrate(db: { $client: Node }, config: MigrationConfig): Promise<void> {
+  const node = db.$client;
+  const migrations = readMigrationFiles(config);
+  const history = sql.identifier(config.migrationsTable ?? "__drizzle_migrations");
+  await using _lock = await node.lock("drizzle migrations", { timeoutMs: WAIT_MS });
+  await using session = node.session({ consistency: "linearizable" });
+  await session.execute("PRAGMA foreign_keys = OFF");
+  await session.execute("BEGIN IMMEDIATE");
+  await session.execute(
+    sql`CREATE TABLE IF NOT EXISTS ${history} (id SERIAL PRIMARY KEY, hash text NOT NULL, created_at numeric)`,
+  );
+  // Should the lock be lost, this read is what lets only one of two commit.
+  const { rows } = await session.execute(sql`SELECT max(created_at) AS last FROM ${history}`);
+  const due = migrations.filter(({ folderMillis }) => folderMillis > Number(rows[0]?.last ?? -1));
+  if (due.length === 0) return;
+  const before = await dangling(session);
+  for (const { sql: parts, hash, folderMillis } of due) {
+    for (const statement of parts.flatMap((part) => native.splitScript(part))) {
+      await session.execute(statement);
+    }
+    await session.execute(
+      sql`INSERT INTO ${history} (hash, created_at) VALUES (${hash}, ${folderMillis})`,
+    );
+  }
+  for (const [table, count] of await dangling(session)) {
+    if (count <= (before.get(table) ?? 0)) continue;
+    throw new Error(
+      `the migrations would leave rows of ${table} that refer to nothing, and none is applied: foreign keys ` +
+        "are off while they run, so delete such rows there, too",
+    );
+  }
+  await session.execute("COMMIT");
+}

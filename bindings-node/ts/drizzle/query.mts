@@ -1,0 +1,137 @@
+/** `Query`: one of Drizzle's, and what it makes of a result, which comes alone or in a batch. */
+
+import * as orm from "drizzle-orm";
+import { type PreparedQueryConfig, SQLitePreparedQuery } from "drizzle-orm/sqlite-core";
+import type { SQLiteSession, SelectedFieldsOrdered } from "drizzle-orm/sqlite-core";
+import type { Cache } from "drizzle-orm/cache/core";
+import type { Param, Row, Rows } from "../types.js";
+import type { Connection, Executed } from "./connection.mjs";
+
+/** What a query without `returning()` gives, in the shape that Drizzle's users know from libSQL. */
+export interface RunResult {
+  readonly columns: readonly string[];
+  /** As CREATE TABLE has them; empty for an expression. */
+  readonly columnTypes: readonly string[];
+  readonly rows: Row[];
+  /** To read it within a transaction is to rely on it: if it is another number at the commit, that is a conflict. */
+  readonly rowsAffected: number;
+  /** That of the last row which was inserted by the statement, or before it in its batch; 0 without one. Likewise. */
+  readonly lastInsertRowid: bigint;
+}
+
+/** What Drizzle gives a session to prepare a query. */
+export type Recipe = Parameters<SQLiteSession<"async", RunResult, {}, {}>["prepareQuery"]>;
+
+/** What all queries of a database share. */
+export interface Habits {
+  logger: orm.Logger | undefined;
+  cache: Cache | undefined;
+}
+
+// Every driver of Drizzle's uses these, and its declarations leave them out.
+interface Undeclared {
+  joinsNotNullableMap: Record<string, boolean> | undefined;
+  queryWithCache<T>(sql: string, params: unknown[], run: () => Promise<T>): Promise<T>;
+}
+const { mapResultRow } = orm as unknown as {
+  mapResultRow(
+    fields: SelectedFieldsOrdered,
+    row: unknown[],
+    notNull: Undeclared["joinsNotNullableMap"],
+  ): unknown;
+};
+
+export function runResult(executed: Executed): RunResult {
+  const { rows } = executed;
+  return {
+    columns: rows.columns,
+    columnTypes: rows.declaredTypes.map((type) => type ?? ""),
+    rows,
+    get rowsAffected() {
+      return executed.rowsAffected;
+    },
+    get lastInsertRowid() {
+      return BigInt(executed.lastInsertRowid);
+    },
+  };
+}
+
+/** See the module's documentation. */
+export class Query extends SQLitePreparedQuery<PreparedQueryConfig & { type: "async" }> {
+  static override readonly [orm.entityKind]: string = "QuorumliteQuery";
+  readonly #connection: Connection;
+  readonly #logger: orm.Logger | undefined;
+  readonly #fields: Recipe[1];
+  readonly #isInArrayMode: boolean;
+  readonly #mapper: Recipe[4];
+
+  constructor(connection: Connection, { logger, cache }: Habits, recipe: Recipe) {
+    const [query, fields, method, isInArrayMode, mapper, metadata, cacheConfig] = recipe;
+    super("async", method, query, cache, metadata, cacheConfig);
+    this.#connection = connection;
+    this.#logger = logger;
+    this.#fields = fields;
+    this.#isInArrayMode = isInArrayMode;
+    this.#mapper = mapper;
+  }
+
+  run(values?: Record<string, unknown>): Promise<RunResult> {
+    return this.#execute(values, runResult);
+  }
+
+  async all(values?: Record<string, unknown>): Promise<unknown> {
+    return this.#all(await this.#execute(values, ({ rows }) => this.#plain(rows)));
+  }
+
+  async get(values?: Record<string, unknown>): Promise<unknown> {
+    return this.#first(await this.#execute(values, ({ rows }) => this.#plain(rows)));
+  }
+
+  values(values?: Record<string, unknown>): Promise<unknown> {
+    return this.#execute(values, ({ rows }) => rows.arrays);
+  }
+
+  override mapRunResult(executed: Executed): RunResult {
+    return runResult(executed);
+  }
+
+  override mapAllResult({ rows }: Executed): unknown {
+    return this.#all(this.#plain(rows));
+  }
+
+  override mapGetResult({ rows }: Executed): unknown {
+    return this.#first(this.#plain(rows));
+  }
+
+  isResponseInArrayMode(): boolean {
+    return this.#isInArrayMode;
+  }
+
+  /** What `kept` gives may come from the application's cache the next time. */
+  async #execute<T>(values: Record<string, unknown> = {}, kept: (from: Executed) => T): Promise<T> {
+    const { sql } = this.query;
+    const params = orm.fillPlaceholders(this.query.params, values);
+    this.#logger?.logQuery(sql, params);
+    const run = async () => kept(await this.#connection.execute(sql, params as Param[]));
+    return (this as unknown as Undeclared).queryWithCache(sql, params, run);
+  }
+
+  /** Arrays where Drizzle makes the objects: two tables of a join may have columns of one name. */
+  #plain(rows: Rows): readonly unknown[] {
+    return (this.#fields ?? this.#mapper) ? rows.arrays : rows;
+  }
+
+  #all(rows: readonly unknown[]): unknown {
+    return this.#mapper ? this.#mapper(rows as unknown[][]) : rows.map((row) => this.#row(row));
+  }
+
+  #first(rows: readonly unknown[]): unknown {
+    if (rows.length === 0) return undefined;
+    return this.#mapper ? this.#mapper(rows as unknown[][]) : this.#row(rows[0]);
+  }
+
+  #row(row: unknown): unknown {
+    const { joinsNotNullableMap } = this as unknown as Undeclared;
+    return this.#fields ? mapResultRow(this.#fields, row as unknown[], joinsNotNullableMap) : row;
+  }
+}

@@ -1,0 +1,114 @@
+/** The session and the transaction, as Drizzle's classes ask for them. */
+
+import { type RelationalSchemaConfig, type TablesRelationalConfig, entityKind } from "drizzle-orm";
+import type { BatchItem } from "drizzle-orm/batch";
+import { type SQLiteAsyncDialect, SQLiteSession, SQLiteTransaction } from "drizzle-orm/sqlite-core";
+import type { SQLiteTransactionConfig } from "drizzle-orm/sqlite-core";
+import { inOrder } from "../order.js";
+import type { Connection, Executed } from "./connection.mjs";
+import { type Habits, Query, type Recipe, type RunResult, runResult } from "./query.mjs";
+
+type Schema = Record<string, unknown>;
+
+/** What all sessions of a database share. */
+export interface Setting<T extends TablesRelationalConfig> extends Habits {
+  dialect: SQLiteAsyncDialect;
+  schema: RelationalSchemaConfig<T> | undefined;
+}
+
+/** What an item of a batch has, though its declaration leaves it out. */
+interface Preparable {
+  _prepare(): {
+    getQuery(): { sql: string; params: unknown[] };
+    mapResult(result: Executed, isFromBatch: true): unknown;
+  };
+}
+
+/** See the module's documentation. */
+export class QuorumliteSession<
+  S extends Schema,
+  T extends TablesRelationalConfig,
+> extends SQLiteSession<"async", RunResult, S, T> {
+  static override readonly [entityKind]: string = "QuorumliteSession";
+  readonly #connection: Connection;
+  readonly #setting: Setting<T>;
+
+  constructor(connection: Connection, setting: Setting<T>) {
+    super(setting.dialect);
+    this.#connection = connection;
+    this.#setting = setting;
+  }
+
+  prepareQuery(...recipe: Recipe): Query {
+    return new Query(this.#connection, this.#setting, recipe);
+  }
+
+  /** Drizzle does not run a transaction again: so it waits for a turn, unless `behavior` is `deferred`. */
+  transaction<R>(
+    work: (tx: QuorumliteTransaction<S, T>) => Promise<R>,
+    config?: SQLiteTransactionConfig,
+  ): Promise<R> {
+    return this.#connection.transaction(config?.behavior !== "deferred", (connection) =>
+      work(new QuorumliteTransaction(connection, this.#setting, 0)),
+    );
+  }
+
+  async batch(items: readonly BatchItem<"sqlite">[]): Promise<unknown[]> {
+    const prepared = items.map((item) => (item as unknown as Preparable)._prepare());
+    const statements = prepared.map((query) => {
+      const { sql, params } = query.getQuery();
+      this.#setting.logger?.logQuery(sql, params);
+      return { sql, params };
+    });
+    const results = await this.#connection.batch(statements);
+    return prepared.map((query, i) => query.mapResult(results[i] as Executed, true));
+  }
+
+  // What `db.run(sql)` and its like give in a batch.
+
+  extractRawRunValueFromBatchResult(executed: Executed): unknown {
+    return runResult(executed);
+  }
+
+  extractRawAllValueFromBatchResult({ rows }: Executed): unknown {
+    return rows;
+  }
+
+  extractRawGetValueFromBatchResult({ rows }: Executed): unknown {
+    return rows[0];
+  }
+
+  extractRawValuesValueFromBatchResult({ rows }: Executed): unknown {
+    return rows.arrays;
+  }
+}
+
+/** What the callback of `db.transaction` is given. */
+export class QuorumliteTransaction<
+  S extends Schema,
+  T extends TablesRelationalConfig,
+> extends SQLiteTransaction<"async", RunResult, S, T> {
+  static override readonly [entityKind]: string = "QuorumliteTransaction";
+  readonly #connection: Connection;
+  readonly #setting: Setting<T>;
+  readonly #inOrder = inOrder();
+
+  constructor(connection: Connection, setting: Setting<T>, depth: number) {
+    const session = new QuorumliteSession<S, T>(connection, setting);
+    super("async", setting.dialect, session, setting.schema, depth);
+    this.#connection = connection;
+    this.#setting = setting;
+  }
+
+  /** Between a savepoint and its release. Those that are begun side by side run one after the other. */
+  override transaction<R>(work: (tx: QuorumliteTransaction<S, T>) => Promise<R>): Promise<R> {
+    const inner = new QuorumliteTransaction<S, T>(
+      this.#connection,
+      this.#setting,
+      this.nestedIndex + 1,
+    );
+    return this.#inOrder(() =>
+      this.#connection.savepoint(`sp${this.nestedIndex}`, () => work(inner)),
+    );
+  }
+}

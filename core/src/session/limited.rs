@@ -1,0 +1,147 @@
+//! [`Limited`]: an UPDATE or DELETE with a LIMIT, which only some builds of SQLite parse, and ours does not.
+//!
+//! Those that do carry it out as `WHERE rowid IN (SELECT rowid FROM … WHERE … ORDER BY … LIMIT …)`. A session sends that text,
+//! so the log has nothing in it that an older member would not understand.
+
+use super::clauses::{outermost, place};
+use crate::sqlite::{identifier, mentions, split_first, tokens, verb};
+use crate::statement::Rows;
+
+/// The columns of the table `?1`, and before them, with a 1, those of its key if it has no rowid.
+pub(super) const COLUMNS: &str = "SELECT name, 1 FROM pragma_index_info(?1) UNION ALL SELECT name, 0 FROM pragma_table_xinfo(?1)";
+
+/// The largest number of a parameter.
+const MOST_PARAMETERS: usize = 32_766;
+
+/// The parts of the text, in their order; each with its keyword, and empty where it is not there.
+pub(super) struct Limited<'a> {
+    /// Up to the table.
+    head: &'a str,
+    /// With its schema and its alias.
+    table: &'a str,
+    indexed: &'a str,
+    set: &'a str,
+    condition: &'a str,
+    returning: &'a str,
+    /// ORDER BY and LIMIT.
+    limit: &'a str,
+    /// From the semicolon on.
+    tail: &'a str,
+}
+
+impl<'a> Limited<'a> {
+    /// None for all other statements, also for an UPDATE with a FROM; SQLite says what is wrong with them.
+    pub(super) fn of(text: &'a str) -> Option<Limited<'a>> {
+        let is = |token: &str, word: &str| token.eq_ignore_ascii_case(word);
+        let keyword = verb(text);
+        let updates = is(keyword, "UPDATE");
+        if !(updates || is(keyword, "DELETE")) || !mentions(text, "limit") {
+            return None;
+        }
+        let (sql, _) = split_first(text);
+        let mut words = outermost(sql)?;
+        words.retain(|word| place(text, word) > place(text, keyword));
+        let before_table = match *words.first()? {
+            first if updates => 2 * usize::from(is(first, "OR")),
+            first => is(first, "FROM").then_some(1)?,
+        };
+        let words = words.get(before_table..)?;
+        if words.windows(2).any(|pair| is(pair[1], "FROM") && !is(pair[0], "DISTINCT")) {
+            return None;
+        }
+        // These would be taken once they stand in a SELECT.
+        let of_select = ["UNION", "EXCEPT", "INTERSECT", "GROUP", "HAVING"];
+        if words.iter().any(|word| of_select.iter().any(|other| is(word, other))) {
+            return None;
+        }
+        let find = |word: &str| words.iter().find(|w| is(w, word)).map(|w| place(sql, w));
+        let limit = find("LIMIT")?;
+        let limit = find("ORDER").unwrap_or(limit);
+        let returning = find("RETURNING").unwrap_or(limit);
+        let condition = find("WHERE").unwrap_or(returning);
+        let set = find("SET").unwrap_or(condition);
+        let hint = words.windows(2).take_while(|pair| place(sql, pair[0]) < set).find(|pair| {
+            is(pair[0], "INDEXED") && is(pair[1], "BY")
+                || is(pair[0], "NOT") && is(pair[1], "INDEXED")
+        });
+        let indexed = hint.map_or(set, |pair| place(sql, pair[0]));
+        let table = place(sql, words.first()?);
+        // Clauses in another order make no ranges.
+        Some(Limited {
+            head: sql.get(..table)?,
+            table: sql.get(table..indexed)?,
+            indexed: sql.get(indexed..set)?,
+            set: sql.get(set..condition)?,
+            condition: sql.get(condition..returning)?,
+            returning: sql.get(returning..limit)?,
+            limit: sql.get(limit..)?,
+            tail: text.get(sql.len()..)?,
+        })
+    }
+
+    /// The name of the table, and whether its schema stands before it.
+    pub(super) fn table(&self) -> Option<(String, bool)> {
+        let words: Vec<&str> = tokens(self.table).take(3).collect();
+        match words[..] {
+            [_, ".", name] => Some((identifier(name)?, true)),
+            _ => Some((identifier(words.first()?)?, false)),
+        }
+    }
+
+    /// Whether parameters change their order: RETURNING comes to stand behind the LIMIT.
+    pub(super) fn moves_parameters(&self) -> bool {
+        tokens(self.returning).any(is_parameter)
+    }
+
+    /// What SQLite takes. `columns` answers [`COLUMNS`]; none where each name of the rowid is that of a column.
+    pub(super) fn rewritten(&self, columns: &Rows) -> Option<String> {
+        let named = |of_key: i64| {
+            let rows = columns.iter().filter(move |row| row[1] == of_key.into());
+            rows.filter_map(|row| row.values().first()?.as_str())
+        };
+        let key: Vec<_> = named(1).map(|name| format!("`{}`", name.replace('`', "``"))).collect();
+        let is_free = |name: &&str| !named(0).any(|column| column.eq_ignore_ascii_case(name));
+        let key = match key.is_empty() {
+            true => ["_rowid_", "rowid", "oid"].into_iter().find(is_free)?.to_owned(),
+            false => key.join(", "),
+        };
+        // A common table of that name has no rowid: the outer one would be taken, and with it all rows.
+        let schema = if self.table()?.1 { "" } else { "main." };
+        let Limited { head, table, indexed, set, condition, returning, limit, tail } = self;
+        Some(format!(
+            "{head}{table}{set} WHERE ({key}) IN (SELECT {key} FROM {schema}{table}{indexed} {condition} {limit}\n) \
+             {returning}{tail}"
+        ))
+    }
+}
+
+fn is_parameter(token: &str) -> bool {
+    token.starts_with(['?', ':', '@', '$'])
+}
+
+/// `sql` with a number for each parameter of its first statement, and the names that SQLite has for them before that. None
+/// where a number is out of range.
+pub(super) fn numbered(sql: &str) -> Option<(String, Vec<Option<String>>)> {
+    let (mut text, mut copied) = (String::new(), 0);
+    let mut names: Vec<Option<String>> = Vec::new();
+    for token in tokens(split_first(sql).0).filter(|token| is_parameter(token)) {
+        let at = place(sql, token);
+        let digits = sql[at + 1..].bytes().take_while(u8::is_ascii_digit).count();
+        let name = if token == "?" { &sql[at..=at + digits] } else { token };
+        let number = match (token, name) {
+            (_, "?") => names.len() + 1,
+            ("?", _) => name[1..].parse().ok()?,
+            _ => names.iter().position(|n| n.as_deref() == Some(name)).unwrap_or(names.len()) + 1,
+        };
+        if !(1..=MOST_PARAMETERS).contains(&number) {
+            return None;
+        }
+        names.resize(names.len().max(number), None);
+        if name != "?" {
+            names[number - 1].get_or_insert_with(|| name.to_owned());
+        }
+        text += &format!("{}?{number} ", &sql[copied..at]);
+        copied = at + name.len();
+    }
+    Some((text + &sql[copied..], names))
+}
