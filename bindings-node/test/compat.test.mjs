@@ -292,3 +292,15 @@ test("a text that is not UTF-8 is read, and UPDATE takes a LIMIT", (t) => {
   assert.deepEqual(update.all("c", 1, { tag: "x" }), [{ a: "c", tag: "x" }]);
   assert.deepEqual(db.prepare("SELECT a FROM t").pluck().all(), ["a\ufffd", "c"]);
 });
+
+test("a text that is prepared again is judged by the schema as it is then", async (t) => {
+  const [db, other] = await pair(t, "CREATE TABLE t(a)");
+  const prepare = () => db.prepare("SELECT a FROM t");
+  prepare();
+  db.exec("BEGIN; DROP TABLE t");
+  assert.throws(prepare, /no such table/);
+  db.exec("ROLLBACK");
+  prepare();
+  other.exec("ALTER TABLE t RENAME a TO b");
+  assert.throws(prepare, /no such column/);
+});

@@ -187,7 +187,7 @@ test("random arguments for the native half itself: an error, never a crash", asy
   const methods = Object.getOwnPropertyNames(Object.getPrototypeOf(node)).filter(
     (name) => !["constructor", "close"].includes(name),
   );
-  assert.equal(methods.length, 28);
+  assert.equal(methods.length, 29);
   const some = () => Array.from({ length: below(7) }, () => any());
   for (let i = 0; i < ROUNDS; i++) {
     try {

@@ -16,6 +16,7 @@ import {
 } from "../native.js";
 import { type Node, nativeOf } from "../node.js";
 import type { StatementInfo } from "../types.js";
+import { Descriptions } from "./descriptions.js";
 import { Functions, type UserFunction } from "./functions.js";
 import { Ledger, type RunResult } from "./ledger.js";
 import { Places } from "./places.js";
@@ -49,6 +50,7 @@ export class Connection {
   isBusy = false;
   readonly #ownsNode: boolean;
   readonly #functions = new Functions();
+  readonly #descriptions: Descriptions;
   #ledger: Ledger | undefined;
   /**
    * The last statement was a COMMIT that failed. SQLite would leave the transaction open, so libraries send a ROLLBACK, whose
@@ -65,6 +67,7 @@ export class Connection {
     }
     this.node = typeof source === "string" ? this.#open(source, options) : nativeOf(source);
     this.native = this.unwrap(native.connect(this.node, { lossyText: true }));
+    this.#descriptions = new Descriptions(this.node);
     this.places = new Places(this.native);
   }
 
@@ -102,6 +105,12 @@ export class Connection {
 
   describe(sql: string): StatementInfo {
     return this.unwrap(this.native.describe(sql));
+  }
+
+  /** The same for one that is prepared: what was said of its text before may do. */
+  recall(sql: string): StatementInfo {
+    const describe = () => this.describe(sql);
+    return this.inTransaction ? describe() : this.#descriptions.of(sql, describe);
   }
 
   /** Carries out a statement, whose rows the native half holds then. */

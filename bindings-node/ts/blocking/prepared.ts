@@ -53,7 +53,7 @@ export class Prepared {
 
   constructor(connection: Connection, source: string) {
     this.#connection = connection;
-    this.info = connection.describe(source);
+    this.info = connection.recall(source);
     const { parameters, columns, tail } = this.info;
     this.#text = this.sql = source.slice(0, source.length - tail.length);
     const named = parameters.filter((name): name is string => name !== null && name[0] !== "?");
