@@ -187,7 +187,7 @@ test("random arguments for the native half itself: an error, never a crash", asy
   const methods = Object.getOwnPropertyNames(Object.getPrototypeOf(node)).filter(
     (name) => !["constructor", "close"].includes(name),
   );
-  assert.equal(methods.length, 28);
+  assert.equal(methods.length, 29);
   const some = () => Array.from({ length: below(7) }, () => any());
   for (let i = 0; i < ROUNDS; i++) {
     try {
@@ -201,6 +201,6 @@ test("random arguments for the native half itself: an error, never a crash", asy
       assert.ok(e instanceof Error, String(e));
     }
   }
-  assert.deepEqual((await node.query("SELECT 1 AS a", [null, []], {})).value.rows, [[1]]);
+  assert.deepEqual((await node.query("SELECT 1 AS a", [null, []], {}, false)).value.rows, [[1]]);
   await node.close();
 });

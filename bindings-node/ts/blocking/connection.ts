@@ -16,8 +16,10 @@ import {
 } from "../native.js";
 import { type Node, nativeOf } from "../node.js";
 import type { StatementInfo } from "../types.js";
+import { Descriptions } from "./descriptions.js";
 import { Functions, type UserFunction } from "./functions.js";
 import { Ledger, type RunResult } from "./ledger.js";
+import { Places } from "./places.js";
 
 /** Makes the error that the users of a driver expect. */
 export type Translate = (error: QuorumliteError) => Error;
@@ -41,12 +43,14 @@ export function cannotOpen(why: string): QuorumliteError {
 export class Connection {
   readonly node: NativeNode;
   readonly native: NativeConnection;
+  readonly places: Places;
   readonly translate: Translate;
   isOpen = true;
   /** Code of the application runs on behalf of a statement: nothing else may be started. */
   isBusy = false;
   readonly #ownsNode: boolean;
   readonly #functions = new Functions();
+  readonly #descriptions: Descriptions;
   #ledger: Ledger | undefined;
   /**
    * The last statement was a COMMIT that failed. SQLite would leave the transaction open, so libraries send a ROLLBACK, whose
@@ -62,7 +66,9 @@ export class Connection {
       throw new TypeError("the node is open already: leave the option 'node' out");
     }
     this.node = typeof source === "string" ? this.#open(source, options) : nativeOf(source);
-    this.native = this.unwrap(native.connect(this.node, {}));
+    this.native = this.unwrap(native.connect(this.node, { lossyText: true }));
+    this.#descriptions = new Descriptions(this.node);
+    this.places = new Places(this.native);
   }
 
   #open(dir: string, options: unknown): NativeNode {
@@ -75,9 +81,9 @@ export class Connection {
       );
     }
     const checked = check.openOptions(dir, options);
-    if (checked.signal !== undefined || checked.native.bigint !== undefined) {
+    if ((checked.signal ?? checked.dates ?? checked.native.bigint) !== undefined) {
       throw new TypeError(
-        "'signal' and 'bigint' are options of open(), not of a synchronous driver",
+        "'signal', 'dates' and 'bigint' are options of open(), not of a synchronous driver",
       );
     }
     return this.unwrap(native.openBlocking(checked.native));
@@ -99,6 +105,12 @@ export class Connection {
 
   describe(sql: string): StatementInfo {
     return this.unwrap(this.native.describe(sql));
+  }
+
+  /** The same for one that is prepared: what was said of its text before may do. */
+  recall(sql: string): StatementInfo {
+    const describe = () => this.describe(sql);
+    return this.inTransaction ? describe() : this.#descriptions.of(sql, describe);
   }
 
   /** Carries out a statement, whose rows the native half holds then. */
