@@ -15,7 +15,9 @@ fn simulate(arguments: &str) -> (bool, String) {
 fn two_hundred_seeds_pass_and_get_everywhere() {
     let (passed, report) = simulate("run --seeds 200");
     assert!(passed, "{report}");
-    for reached in ["purges", "snapshots", "truncations", "changes-of-members", "empty-disks", "old-disks"] {
+    for reached in
+        ["purges", "snapshots", "truncations", "changes-of-members", "empty-disks", "old-disks"]
+    {
         assert!(report.contains(reached), "no seed has come to {reached}: {report}");
     }
 }
@@ -30,7 +32,11 @@ fn a_seed_gives_the_same_trace_each_time_and_another_seed_another() {
     });
     let [one, other] = traces.each_ref().map(|trace| trace.lines().last());
     assert_ne!(one, other);
-    assert_eq!(simulate("replay 1 --log info").1.lines().last(), one, "looking closer changes the run");
+    assert_eq!(
+        simulate("replay 1 --log info").1.lines().last(),
+        one,
+        "looking closer changes the run"
+    );
 }
 
 #[test]

@@ -26,6 +26,7 @@ use super::name::{ENDING, is_cluster};
 use super::options::{is_path, wrong_store};
 use super::secrets::Secrets;
 use super::upload::{PART, aside};
+use crate::env;
 use crate::error::{Error, ErrorKind, Result};
 
 /// A request is repeated a few times at once. Longer troubles are told, and waited out by the caller.
@@ -246,7 +247,7 @@ impl Store {
                 self.at_once.fetch_min(SMALLEST_READ.max(at_once / 4), Ordering::Relaxed);
             }
             tracing::warn!(error = error.message(), again, "a part of a backup was not fetched");
-            tokio::time::sleep(Duration::from_secs(again)).await;
+            env::sleep(Duration::from_secs(again)).await;
         }
         Ok(bytes.into())
     }

@@ -101,7 +101,7 @@ impl Backing {
     pub(in crate::cluster) async fn stop(&self) {
         self.closing.close();
         self.tasks.close();
-        if tokio::time::timeout(LAST_WORDS, self.tasks.wait()).await.is_err() {
+        if env::timeout(LAST_WORDS, self.tasks.wait()).await.is_err() {
             tracing::warn!("the node closes before its backup is complete");
         }
         self.cancel.close();

@@ -153,7 +153,7 @@ impl Shipper {
             }
             // Without its base the log restores nothing.
             if let Some(base) = self.base.as_ref().filter(|_| self.upload.is_none())
-                && looked.elapsed() >= unseen.min(SURVEYS)
+                && env::since(looked) >= unseen.min(SURVEYS)
             {
                 looked = env::now();
                 if !self.turn.archive.has(base).await {
