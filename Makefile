@@ -216,7 +216,8 @@ rust-test: $(STAMPS)/venv
 .PHONY: sim sim-replay sim-mistakes
 SEEDS ?= 2000
 FIRST ?= 0
-SIM = cargo run $(CARGO_FLAGS) --profile sim -p quorumlite-sim --
+SIM_PROFILE ?= sim
+SIM = cargo run $(CARGO_FLAGS) --profile $(SIM_PROFILE) -p quorumlite-sim --
 
 sim:
 	$(SIM) run --seeds $(SEEDS) --first $(FIRST) $(if $(TWICE),--twice) $(if $(MISTAKE),--mistake $(MISTAKE))

@@ -22,7 +22,8 @@ if (!process.argv.includes("--remove")) {
   for (const name of ["Cargo.toml", "build.rs", "src"]) {
     cpSync(join(PACKAGE, name), join(STAGE, "bindings-node", name), { recursive: true });
   }
-  for (const name of ["Cargo.toml", "src", "proto"]) {
+  // Cargo reads the manifest of sim/disk, which only tests depend on.
+  for (const name of ["Cargo.toml", "src", "proto", "sim/disk"]) {
     cpSync(join(ROOT, "core", name), join(STAGE, "core", name), { recursive: true });
   }
   for (const name of ["Cargo.toml", "src"]) {

@@ -196,7 +196,7 @@ impl Node {
         let number = queue.state.lock().next_number;
         let mut settled = queue.settled.subscribe();
         let all = settled.wait_for(|settled| *settled >= number);
-        match env::timeout_at(self.deadline(timeout).into(), all).await {
+        match env::timeout_at(self.deadline(timeout), all).await {
             Ok(_) => Ok(()),
             Err(_) => Err(Error::new(
                 ErrorKind::Timeout,

@@ -36,6 +36,8 @@ pub struct Machine {
     pub has_new_build: bool,
     /// Somebody has asked for that, and such a request may arrive at any time.
     pub may_be_removed: bool,
+    /// Its disk is that of a member which was replaced: its node is rightly refused.
+    pub has_replaced_disk: bool,
     pub clock_ahead_ms: i64,
     pub disk_stalls_until: Duration,
     pub next_command_takes: Option<Duration>,
@@ -71,6 +73,7 @@ impl Machine {
             has_opened: false,
             has_new_build: !plan.is_upgraded,
             may_be_removed: false,
+            has_replaced_disk: false,
             clock_ahead_ms: 0,
             disk_stalls_until: Duration::ZERO,
             next_command_takes: None,

@@ -68,7 +68,13 @@ fn suit_process(core: usize) {
         libc::CPU_SET(allowed[core % allowed.len()], &mut cores);
         libc::sched_setaffinity(0, size_of_val(&cores), &raw const cores);
         // A thread that is given the turn need not push the one aside that is about to wait.
-        libc::sched_setscheduler(0, libc::SCHED_BATCH, &libc::sched_param { sched_priority: 0 });
+        if libc::sched_getscheduler(0) == libc::SCHED_OTHER {
+            libc::sched_setscheduler(
+                0,
+                libc::SCHED_BATCH,
+                &libc::sched_param { sched_priority: 0 },
+            );
+        }
         // Killed processes keep their files.
         let mut files = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
         libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut files);

@@ -8,14 +8,13 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use tokio::net::UnixStream;
 use tokio::task::JoinSet;
 
 use super::{SOCKET, guest};
 use crate::cluster::ClusterCore;
 use crate::config::Config;
 use crate::env;
-use crate::env::local_socket::{Bell, Listener, remove_stale};
+use crate::env::local_socket::{Bell, Listener, Stream, remove_stale};
 use crate::error::{Error, ErrorKind};
 use crate::host::fork::Own;
 use crate::host::memory_folder::MemoryFolder;
@@ -125,7 +124,7 @@ impl Door {
         }
     }
 
-    fn admit(&mut self, mut stream: Own<UnixStream>) {
+    fn admit(&mut self, mut stream: Own<Stream>) {
         let me = rustix::process::geteuid().as_raw();
         // Who is root can read the files anyway.
         if !stream.peer_cred().is_ok_and(|peer| [me, 0].contains(&peer.uid())) {

@@ -10,7 +10,6 @@ use bytes::Bytes;
 use futures_util::{SinkExt, StreamExt};
 use prost::Message;
 use tokio::io::AsyncReadExt;
-use tokio::net::UnixStream;
 
 use super::status::Members;
 use super::wire::{
@@ -22,6 +21,7 @@ use crate::boxed::{Boxed, boxed};
 use crate::config::Consistency;
 use crate::consensus::codec::{encode, rows_to_proto, statement_from_proto};
 use crate::env;
+use crate::env::local_socket::Stream;
 use crate::error::{Error, Result};
 use crate::node::{Node, ReadOptions, WriteOptions};
 use crate::row_stream::RowStream;
@@ -33,7 +33,7 @@ use crate::status::VERSION;
 const SILENCE: Duration = Duration::from_secs(10);
 
 /// Says why a connection is not served. A new one has room for that.
-pub(super) fn refuse(stream: &UnixStream, why: &Error) {
+pub(super) fn refuse(stream: &Stream, why: &Error) {
     let reply = Reply { id: 0, say: Some(Say::Error(why.into())) }.encode_to_vec();
     let frame = [&(reply.len() as u32).to_be_bytes()[..], &reply].concat();
     let _ = socket2::SockRef::from(stream).send_with_flags(&frame, NO_SIGNAL);

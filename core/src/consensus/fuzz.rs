@@ -174,6 +174,7 @@ fn image() -> (Vec<u8>, proto::SnapshotBegin) {
         transfer: 1,
         page_size: image_page_size,
         level: 0,
+        directory: Vec::new(),
     };
     (bytes, begin)
 }

@@ -62,6 +62,7 @@ impl Source {
             transfer,
             page_size: image.page_size(),
             level: 0,
+            directory: Vec::new(),
         }
     }
 }

@@ -270,16 +270,15 @@ fn is_namesake(listed: &MemberInfo, directory: DirectoryId) -> bool {
 /// the only voter, and would elect itself. Elections begin switched off, so this cannot come too late.
 pub(super) async fn follow_membership(raft: Raft, directory: DirectoryId) {
     let mut metrics = raft.server_metrics();
-    let mut is_meant = false;
     loop {
-        let alone = {
+        let (alone, is_meant) = {
             let now = metrics.borrow_and_update();
             let membership = now.membership_config.membership();
             // One that is not listed any more may still have to see its removal committed.
-            if let Some(listed) = membership.get_node(&now.id) {
-                is_meant = !is_namesake(listed, directory);
-            }
-            now.state == ServerState::Leader && membership.nodes().count() == 1
+            let committed = || now.committed_membership_config.membership().get_node(&now.id);
+            let listed = membership.get_node(&now.id).or_else(committed);
+            let alone = now.state == ServerState::Leader && membership.nodes().count() == 1;
+            (alone, listed.is_some_and(|listed| !is_namesake(listed, directory)))
         };
         raft.runtime_config().tick(!alone);
         raft.runtime_config().elect(is_meant);

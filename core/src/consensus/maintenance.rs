@@ -78,7 +78,7 @@ impl MaintenanceTask {
         let mut metrics = self.raft.server_metrics();
         let mut checkpoints = CheckpointPolicy::default();
         let mut look = env::now();
-        let mut at_rest = false;
+        let (mut at_rest, mut asked) = (false, 0);
         loop {
             tokio::select! {
                 biased;
@@ -109,7 +109,7 @@ impl MaintenanceTask {
                     }
                     self.applied.mark_unchanged();
                     let due = checkpoints.checkpoint(&self.database).await;
-                    self.purge(keep_from.load(Ordering::Relaxed)).await;
+                    self.purge(keep_from.load(Ordering::Relaxed), &mut asked).await;
                     at_rest = checkpoints.nothing_left;
                     let due = if at_rest { REST } else { due };
                     look = env::now() + due;
@@ -130,7 +130,9 @@ impl MaintenanceTask {
 
     /// Purges the log once it is too large, or lacks a file: first the state machine makes what it has applied
     /// durable, then everything before that may go, except for what lagging followers may need.
-    async fn purge(&self, for_backups: u64) {
+    ///
+    /// `asked`: how far Raft was last asked to purge.
+    async fn purge(&self, for_backups: u64, asked: &mut u64) {
         // A later build may not know any more what entries of an earlier level mean.
         let mut upto = self.database.last_of_other_levels();
         if self.log.size_bytes() > self.max_log_bytes && !Mistake::NeverPurge.is_made() {
@@ -143,6 +145,11 @@ impl MaintenanceTask {
         upto = upto.max(self.log.last_lost().unwrap_or(0));
         if self.log.state().purged.map_or(0, |purged| purged.index) >= upto {
             return;
+        }
+        // A leader puts a purge off while it sends those entries. Where it then loses the leadership, openraft neither
+        // comes back to that, nor takes the same request again.
+        if upto <= *asked && !self.raft.server_metrics().borrow_watched().state.is_leader() {
+            upto = *asked + 1;
         }
         if let Some(index) = self.database.image_needs_log_after() {
             upto = upto.min(index);
@@ -158,7 +165,10 @@ impl MaintenanceTask {
         };
         let trigger = self.raft.trigger();
         let purge = match durable.min(upto) {
-            may_go if may_go > purged => trigger.purge_log(may_go).await,
+            may_go if may_go > purged => {
+                *asked = may_go;
+                trigger.purge_log(may_go).await
+            }
             _ => Ok(()),
         };
         let record = if durable < upto { trigger.snapshot().await } else { Ok(()) };

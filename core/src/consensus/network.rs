@@ -26,7 +26,7 @@ use super::member::directory_to_proto;
 use super::progress::Transfers;
 use super::runtime::PATIENCE;
 use super::snapshot::{self, SnapshotData};
-use super::types::{LogId, NodeId, SharedInfo, Snapshot, TypeConfig, Vote};
+use super::types::{LogId, NodeId, Payload, SharedInfo, Snapshot, TypeConfig, Vote};
 use crate::env::Mistake;
 use crate::env::simulation::{Observed, observe};
 use crate::proto::{self, Method};
@@ -267,6 +267,7 @@ where
                 .collect(),
             quorum_age_ms: Some(milliseconds(self.network.freshness.quorum_age())),
             prev_checksum,
+            directory: directory_to_proto(self.network.directory),
             earlier_levels_upto: match rpc.entries[..] {
                 [] => 0,
                 _ => self.network.database.last_of_earlier_levels(),
@@ -278,7 +279,9 @@ where
         let timeout = append_timeout(before + bytes);
         let call = self.network.post(self.network.lane, Method::Append, body, timeout);
         let mut answer: BoxFuture<'static, _> = Box::pin(call.await?.wait());
-        if Mistake::AnswerBeforeQuorum.is_made() && !rpc.entries.is_empty() {
+        let is_commands =
+            matches!(&rpc.entries[..], [e] if matches!(e.payload, Payload::Normal(_)));
+        if Mistake::AnswerBeforeQuorum.is_made() && is_commands && prev == rpc.leader_commit {
             answer = Box::pin(async { Ok(codec::encode(&proto::AppendResponse::default())) });
         }
         self.in_flight.push_back(InFlight { bytes, answer, prev, last });
@@ -397,7 +400,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let target = self.target.as_str();
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = snapshot::send(&self.client, &self.transfers, &address, target, &vote, snapshot) => {
+            sent = snapshot::send(&self.client, &self.transfers, &address, target, self.directory, &vote, snapshot) => {
                 sent.map(SnapshotResponse::new).map_err(|e| rpc_error(e).into())
             }
         }

@@ -386,7 +386,7 @@ impl Consensus {
 
     /// Answers a leader that sends entries.
     pub(crate) async fn append(&self, body: Bytes) -> Result<Bytes> {
-        self.service.append(body).await
+        self.service.append(body, self.directory_id).await
     }
 
     /// Answers another one of Raft's own messages.
@@ -394,7 +394,7 @@ impl Consensus {
         match method {
             Method::Vote => self.service.request_vote(body, self.directory_id).await,
             Method::Transfer => self.service.transfer(body).await,
-            Method::SnapshotBegin => self.service.snapshot_begin(body).await,
+            Method::SnapshotBegin => self.service.snapshot_begin(body, self.directory_id).await,
             Method::SnapshotPages => self.service.snapshot_pages(body).await,
             Method::SnapshotChunk => self.service.snapshot_chunk(body).await,
             Method::SnapshotEnd => self.service.snapshot_end(body).await,

@@ -46,6 +46,21 @@ fn fatal(e: impl std::error::Error + Send + Sync + 'static) -> Error {
         .with_source(e)
 }
 
+/// Raft knows members by their names, and counts on each to remember what it has acknowledged. So this node, in `directory`,
+/// neither votes nor acknowledges where the sender's membership has `meant` another one under its name: the one that it has
+/// replaced, or the one that has replaced it.
+fn check_meant(meant: &[u8], directory: DirectoryId) -> Result<()> {
+    if meant.is_empty() || meant == directory || Mistake::EmptyNodeVotes.is_made() {
+        return Ok(());
+    }
+    Err(Error::new(
+        ErrorKind::Unavailable,
+        "NOT_A_MEMBER",
+        "the node of this name has another data directory than the member that is meant: one of the two has replaced \
+         the other",
+    ))
+}
+
 impl RaftService {
     pub(crate) fn new(
         raft: Raft,
@@ -163,9 +178,10 @@ impl RaftService {
     }
 
     /// The part up to the first await hands the entries to Raft, so appends keep their order.
-    pub(crate) async fn append(&self, body: Bytes) -> Result<Bytes> {
+    pub(crate) async fn append(&self, body: Bytes, directory: DirectoryId) -> Result<Bytes> {
         self.check_admitted()?;
         let request: proto::AppendRequest = codec::decode(body, "an append")?;
+        check_meant(&request.directory, directory)?;
         self.check_not_forgotten(&request)?;
         // Known before the entries are.
         let voided = request.entries.iter().filter(|e| e.voided).map(|e| e.index);
@@ -228,18 +244,10 @@ impl RaftService {
         Ok(codec::encode(&out))
     }
 
-    /// `directory`: this node's. One that has replaced a member of its name does not vote in that one's place: a candidate
-    /// that still counts on the old one lacks a part of the log, and would be elected by a node that lacks more.
     pub(crate) async fn request_vote(&self, body: Bytes, directory: DirectoryId) -> Result<Bytes> {
         self.check_admitted()?;
         let request: proto::VoteRequest = codec::decode(body, "a vote request")?;
-        if !request.directory.is_empty() && request.directory != directory {
-            return Err(Error::new(
-                ErrorKind::Unavailable,
-                "NOT_A_MEMBER",
-                "the vote of an earlier member of this name was asked for, whose data directory is gone",
-            ));
-        }
+        check_meant(&request.directory, directory)?;
         let mut rpc = VoteRequest::new(
             codec::vote_from_proto(request.vote)?,
             request.last_log_id.as_ref().map(codec::log_id_from_proto),
@@ -272,9 +280,14 @@ impl RaftService {
         self.snapshot_response(self.vote())
     }
 
-    pub(crate) async fn snapshot_begin(&self, body: Bytes) -> Result<Bytes> {
+    pub(crate) async fn snapshot_begin(
+        &self,
+        body: Bytes,
+        directory: DirectoryId,
+    ) -> Result<Bytes> {
         self.check_admitted()?;
         let begin: proto::SnapshotBegin = codec::decode(body, "a snapshot")?;
+        check_meant(&begin.directory, directory)?;
         if begin.level != 0 {
             self.levels.check(begin.level)?;
         }

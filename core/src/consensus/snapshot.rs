@@ -12,8 +12,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::agreement::DirectoryId;
 use super::agreement::random_u64;
 use super::live_database::LiveDatabase;
+use super::member::directory_to_proto;
 use super::network::time_on_the_way;
 use super::progress::{Transfer, Transfers};
 use super::types::{Snapshot, Vote};
@@ -141,6 +143,7 @@ pub(crate) async fn send(
     transfers: &Transfers,
     address: &str,
     target: &str,
+    directory: Option<DirectoryId>,
     vote: &Vote,
     snapshot: Snapshot,
 ) -> Result<Vote, CallError> {
@@ -166,6 +169,7 @@ pub(crate) async fn send(
         transfer,
         page_size: page_size as u32,
         level: if image.applied().has_level() { image.applied().level() } else { 0 },
+        directory: directory_to_proto(directory),
     };
     let progress = transfers.begin(target, image.len());
     let link = Link { client, address, target, transfer, image, progress };

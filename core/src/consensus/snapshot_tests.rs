@@ -37,7 +37,7 @@ async fn nothing_is_held_still_for_a_node_that_does_not_answer() {
     let client = Client::new(None, Arc::new(Leader));
     let transfers = Transfers::new(Events::default());
     let vote = Vote::new(1, NodeId::from("n1"));
-    let sending = send(&client, &transfers, &address, "n2", &vote, snapshot);
+    let sending = send(&client, &transfers, &address, "n2", None, &vote, snapshot);
     tokio::pin!(sending);
     tokio::select! {
         _ = &mut sending => panic!("nobody answers"),

@@ -66,7 +66,7 @@ impl Consensus {
     /// was what is applied here now. `None`: not since it was opened.
     pub(crate) fn staleness(&self) -> Option<Duration> {
         self.freshness.lead(&self.raft.metrics().borrow_watched());
-        self.freshness.at(self.database.applied_index()).map(|at| env::since(at))
+        self.freshness.at(self.database.applied_index()).map(env::since)
     }
 
     /// The index up to which this node knows entries to be committed.

@@ -15,6 +15,9 @@ use crate::host::folder::Folder;
 use crate::host::fork::{Own, Whole};
 use crate::private;
 
+/// A connection.
+pub(crate) type Stream = UnixStream;
+
 /// The longest path that every system takes as the address of a socket.
 const LONGEST: usize = 100;
 

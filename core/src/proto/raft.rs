@@ -115,6 +115,9 @@ pub(crate) struct AppendRequest {
     /// Entries up to here may be of another apply level than the one in force.
     #[prost(uint64, tag = "7")]
     pub earlier_levels_upto: u64,
+    /// As in [`VoteRequest`].
+    #[prost(bytes = "vec", tag = "8")]
+    pub directory: Vec<u8>,
 }
 
 /// The answer to AppendEntries.
@@ -140,7 +143,7 @@ pub(crate) struct VoteRequest {
     pub leadership_transfer: bool,
     #[prost(bool, tag = "4")]
     pub pre_vote: bool,
-    /// The data directory whose vote is meant, by the membership of the candidate; empty from older versions.
+    /// The data directory that is meant, by the membership of the sender; empty from older versions.
     #[prost(bytes = "vec", tag = "5")]
     pub directory: Vec<u8>,
 }

@@ -27,6 +27,9 @@ pub(crate) struct SnapshotBegin {
     /// The apply level of the content; 0 where it is of none, and from older versions.
     #[prost(uint32, tag = "8")]
     pub level: u32,
+    /// As in [`VoteRequest`](super::VoteRequest).
+    #[prost(bytes = "vec", tag = "9")]
+    pub directory: Vec<u8>,
 }
 
 /// The answer to [`SnapshotBegin`].

@@ -155,12 +155,16 @@ mod tests {
         let begun = Instant::now();
         // The first one is reserved for documentation (RFC 5737): nobody is there.
         let all = VecDeque::from([at("192.0.2.1:7001"), closed, good]);
-        assert_eq!(connect_any(all).await.unwrap().peer_addr().unwrap(), good);
+        let peer = |stream| match stream {
+            socket::Stream::Tcp(stream) => stream.peer_addr().ok(),
+            socket::Stream::Simulated(_) => None,
+        };
+        assert_eq!(peer(connect_any(all).await.unwrap()), Some(good));
         assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
-        let refused = connect_any(VecDeque::from([closed])).await.unwrap_err();
+        let refused = connect_any(VecDeque::from([closed])).await.err().unwrap();
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
         let machine = format!("a-name.invalid:7001@{good}");
-        assert_eq!(connect(&machine).await.unwrap().peer_addr().unwrap(), good);
+        assert_eq!(peer(connect(&machine).await.unwrap()), Some(good));
         assert!(connect("a-name.invalid:7001").await.is_err());
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use quorumlite::{Config, Consistency, ErrorKind, Node, Role, VoterPolicy};
+use quorumlite::{Config, Consistency, ErrorKind, Node, Role, VoterPolicy, WriteOptions};
 
 use crate::support::{Cluster, equal_content, eventually, free_address, integer, member, query};
 
@@ -57,6 +57,34 @@ async fn a_removed_member_says_so_and_joins_again_with_its_data() {
     equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
     until_role(&cluster.nodes[0], "n3", Some(Role::Voter)).await;
     cluster.nodes[2].execute("INSERT INTO t VALUES (4)", ()).await.unwrap();
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_directory_that_was_replaced_does_not_count_for_its_successor() {
+    let mut cluster = Cluster::start().await;
+    cluster.nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
+    equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
+    let (dir, aside) = (cluster.data_dir(2), |name| cluster.dir.path().join(name));
+    let (old, new) = (aside("old"), aside("new"));
+    cluster.nodes[2].close().await.unwrap();
+    std::fs::rename(&dir, &old).unwrap();
+    cluster.open(2).await.unwrap().close().await.unwrap();
+    std::fs::rename(&dir, &new).unwrap();
+    std::fs::rename(&old, &dir).unwrap();
+    cluster.nodes[1].close().await.unwrap();
+
+    // Its own log lists it as a voter, and the leader has one of that name at that address.
+    let replaced = cluster.open(2).await.unwrap();
+    let options = WriteOptions { timeout: Some(Duration::from_secs(2)), key: None };
+    let write = cluster.nodes[0].execute_with("INSERT INTO t VALUES (1)".into(), options).await;
+    assert!(write.is_err(), "it was acknowledged with one copy among the members");
+
+    replaced.close().await.unwrap();
+    std::fs::remove_dir_all(&dir).unwrap();
+    std::fs::rename(&new, &dir).unwrap();
+    cluster.nodes[2] = cluster.open(2).await.unwrap();
+    cluster.nodes[2].execute("INSERT INTO t VALUES (2)", ()).await.unwrap();
     cluster.close().await;
 }
 

@@ -14,6 +14,7 @@ pub fn check_error(machine: usize, error: &Error, expected: &[ErrorKind]) {
     let is_excused = match (error.kind(), error.code()) {
         (Corruption, _) | (_, "EXPIRED_IDENTITY") => false,
         (_, "FORBIDDEN_REMOVED") => world().machine(machine).may_be_removed,
+        (_, "CONFIG_NODE_ID") => world().machine(machine).has_replaced_disk,
         (_, "START_FAILED") => has_disk_failed,
         (Busy | Closed | Conflict | Timeout | Unavailable, _) => true,
         (kind, _) => expected.contains(&kind) || has_disk_failed,
@@ -27,7 +28,8 @@ pub fn goes_on(machine: usize, status: &Status) -> bool {
     let is_excused = if status.state == "stopped" {
         world().machine(machine).has_disk_failed()
     } else if why.contains("was removed") {
-        world().machine(machine).may_be_removed
+        let machine = world().machine(machine);
+        machine.may_be_removed || machine.has_replaced_disk
     } else {
         require!(status.halted.is_none(), "{} has halted: {why}", status.node_id);
         return true;

@@ -239,15 +239,12 @@ unsafe extern "C" fn in_turn(start: *mut c_void) -> *mut c_void {
 /// rounds: this one sets itself again until the last.
 fn last_words() -> libc::pthread_key_t {
     unsafe extern "C" fn again(round: *mut c_void) {
-        match round.addr() {
-            4.. => scheduler::end(),
-            // SAFETY: the key exists.
-            round => {
-                _ = unsafe {
-                    libc::pthread_setspecific(last_words(), std::ptr::without_provenance(round + 1))
-                }
-            }
+        if round.addr() == 4 {
+            return scheduler::end();
         }
+        let next = std::ptr::without_provenance(round.addr() + 1);
+        // SAFETY: the key exists.
+        unsafe { libc::pthread_setspecific(last_words(), next) };
     }
     static KEY: OnceLock<libc::pthread_key_t> = OnceLock::new();
     *KEY.get_or_init(|| {

@@ -4,6 +4,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use quorumlite::{Node, Role, VoterPolicy};
+use quorumlite_sim_disk::model::{Disk, Loss};
 
 use super::processes::keep_down;
 use super::{FAULTS, lasting, victim};
@@ -23,7 +24,7 @@ pub enum MemberFault {
     Removal,
     /// Members are promoted and demoted, by calls and by the cluster itself.
     Roles,
-    /// A member comes back with nothing.
+    /// A member comes back with nothing; and later, for a while, with the disk that this has replaced.
     EmptyDisk,
     /// A member comes back with a copy of what it had earlier.
     OldDisk,
@@ -114,18 +115,37 @@ fn is_whole() -> bool {
     })
 }
 
+fn swap_disk(machine: usize, other: &mut (Disk, Option<Loss>)) {
+    std::mem::swap(&mut world().machine(machine).disk, other);
+    world().invariants.locked().forget(machine);
+}
+
 fn empty_disk() {
     if !world().wait_until(PATIENCE, is_whole) {
         return;
     }
-    let machine = victim();
+    let (machine, mut other) = (victim(), Default::default());
     keep_down(&[machine], chance::one_in(2), || {
         note!("FAULT {} has lost its disk", name(machine));
         world().count("empty-disks");
         sleep(lasting() / 10);
-        world().machine(machine).disk = Default::default();
-        world().invariants.locked().forget(machine);
+        swap_disk(machine, &mut other);
     });
+    // Somebody mounts the old volume again, and after a while notices.
+    if chance::one_in(3) && world().wait_until(PATIENCE, is_whole) {
+        for is_replaced in [true, false] {
+            keep_down(&[machine], false, || {
+                note!(
+                    "FAULT {} has the {} disk",
+                    name(machine),
+                    if is_replaced { "replaced" } else { "new" }
+                );
+                world().machine(machine).has_replaced_disk = is_replaced;
+                swap_disk(machine, &mut other);
+            });
+            sleep(lasting());
+        }
+    }
 }
 
 /// Raft trusts each member to remember what it has acknowledged. So nothing else may go wrong until this one has been told
@@ -142,8 +162,7 @@ fn old_disk() {
         liveness::check_on(&others);
         note!("FAULT {} has an old copy of its disk", name(machine));
         world().count("old-disks");
-        world().machine(machine).disk = copy;
-        world().invariants.locked().forget(machine);
+        swap_disk(machine, &mut copy);
     });
     liveness::check();
 }

@@ -54,8 +54,11 @@ pub fn purge() {
 
 pub fn snapshot() {
     let leader = world().leader();
-    let others = chance::order(world().plan.machines).into_iter().filter(|other| *other != leader);
-    let Some(away) = others.last() else { return };
+    let Some(away) =
+        chance::order(world().plan.machines).into_iter().find(|other| *other != leader)
+    else {
+        return;
+    };
     if chance::one_in(2) {
         keep_down(&[away], chance::one_in(2), overflow);
     } else {

@@ -131,6 +131,12 @@ impl ClusterCore {
                 let change = self.carry_out_join(&request);
                 Ok(codec::encode(&within(request.timeout_ms, change).await?))
             }
+            // Two that join at once would each wait for the leader of the other, until their time is over.
+            Method::JoinVia if self.consensus.members().is_empty() => Err(Error::new(
+                ErrorKind::Unavailable,
+                "NOT_A_MEMBER",
+                "this node has not joined the cluster yet itself",
+            )),
             Method::JoinVia => {
                 let request = join_request(body)?;
                 let deadline = deadline(request.timeout_ms);

@@ -136,7 +136,7 @@ pub(in crate::cluster) fn start(core: &Arc<ClusterCore>, prepared: Option<(Archi
             }
             panics.failed(&core, &super::shipper::did_not_end());
             let pause = async {
-                env::sleep_until(panics.until.into()).await;
+                env::sleep_until(panics.until).await;
                 Ok(())
             };
             if core.backing.closing.unless(pause).await.is_err() {

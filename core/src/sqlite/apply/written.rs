@@ -1,7 +1,10 @@
 //! [`Written`]: the texts that were applied lately. Which tables they write is worked out by whoever wants to know
 //! (`overlay/footprint.rs`), so that applying pays nothing for it.
 
+use std::collections::HashMap;
 use std::sync::Arc;
+
+use foldhash::fast::FixedState;
 
 use crate::sqlite::apply::carried::{Carried, carried};
 use crate::sqlite::apply::command::Command;
@@ -14,7 +17,7 @@ const MOST_BYTES: usize = 128 << 10;
 #[derive(Debug, Default)]
 pub(in crate::sqlite) struct Written {
     /// With the last log index at which each was applied, or tried.
-    texts: foldhash::HashMap<Arc<str>, u64>,
+    texts: HashMap<Arc<str>, u64, FixedState>,
     bytes: usize,
     /// Up to this log index anything may have been written.
     unknown: u64,
