@@ -451,9 +451,7 @@ impl Transfer {
     }
 
     fn verify(&mut self) -> Result<()> {
-        if !Mistake::SkipImageSync.is_made() {
-            self.file.sync_all().map_err(|e| storage_failed(&self.path, e))?;
-        }
+        self.file.sync_all().map_err(|e| storage_failed(&self.path, e))?;
         if self.present != self.length {
             return Err(damaged("is incomplete"));
         }

@@ -85,8 +85,6 @@ mistakes! {
     LeakEntries,
     /// A snapshot is received into the live file.
     TransferIntoLiveFile,
-    /// A snapshot is installed without a sync.
-    SkipImageSync,
     /// A database that is too busy for a snapshot ends Raft.
     BusyKillsStateMachine,
     /// Each of the peers begins a cluster.

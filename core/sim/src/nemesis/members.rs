@@ -7,7 +7,7 @@ use quorumlite::{Node, Role, VoterPolicy};
 use quorumlite_sim_disk::model::{Disk, Loss};
 
 use super::processes::keep_down;
-use super::{FAULTS, lasting, victim};
+use super::{FAULTS, lasting, links, victim};
 use crate::chance;
 use crate::invariants::liveness;
 use crate::trace::note;
@@ -131,6 +131,9 @@ fn empty_disk() {
         sleep(lasting() / 10);
         swap_disk(machine, &mut other);
     });
+    if chance::one_in(3) {
+        links::isolate(machine, lasting());
+    }
     // Somebody mounts the old volume again, and after a while notices.
     if chance::one_in(3) && world().wait_until(PATIENCE, is_whole) {
         for is_replaced in [true, false] {

@@ -197,7 +197,13 @@ impl ClusterCore {
         self.identity.set_address(self.address.clone());
         self.wait_caught_up(self.consensus.commit_index(), deadline).await?;
         let patience = deadline.min(env::now() + RESTART_WAIT);
+        // No leader looks for one that was removed, and all that it could ask may have moved since: `join` tells where to.
+        let look_for_members = async {
+            env::sleep(RESTART_WAIT / 3).await;
+            self.greet(wanted).await
+        };
         tokio::select! {
+            never = look_for_members => match never {},
             in_touch = self.wait_in_touch(patience) => match in_touch? {
                 true => {
                     self.update_failure_domain(wanted, deadline).await;

@@ -82,7 +82,7 @@ impl ClusterCore {
 
     /// Says to all who may not know it where this node is now, where it is a member. Without that nobody may
     /// be able to lead, and to take it into the membership.
-    async fn greet(&self, wanted: &Wanted) -> Infallible {
+    pub(super) async fn greet(&self, wanted: &Wanted) -> Infallible {
         while !self.consensus.is_fresh() {
             let others = self.candidates(wanted);
             self.greet_all(others).await;

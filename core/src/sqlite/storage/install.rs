@@ -4,7 +4,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::env::Mistake;
 use crate::error::{Error, ErrorKind, Result};
 use crate::host::files;
 use crate::sqlite::apply::meta::Applied;
@@ -81,9 +80,7 @@ impl Writer {
         if let Some(owner) = self.owner {
             image::change_owner(image_file, owner)?;
         }
-        if !Mistake::SkipImageSync.is_made() {
-            files::sync(image_file).map_err(|e| disk_error("sync", image_file, e))?;
-        }
+        files::sync(image_file).map_err(|e| disk_error("sync", image_file, e))?;
         // Before the file has the name that others may know.
         Ok(Arc::new(FileLock::take(image_file)?))
     }
