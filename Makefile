@@ -55,14 +55,14 @@ PYTHON_FOLDERS := bindings-python examples/python examples/mixed conformance doc
 PACKAGE_SOURCES := Cargo.toml Cargo.lock $(wildcard .cargo/config.toml) \
 	$(shell find core cli bindings-python -type f \( -name '*.rs' -o -name '*.py' -o -name '*.pyi' \
 	-o -name '*.toml' -o -name '*.proto' -o -name 'py.typed' -o -name '*.md' \) \
-	-not -path '*/tests/*' -not -path '*/benches/*' -not -path '*/.*')
+	-not -path '*/tests/*' -not -path 'core/sim/*' -not -path '*/benches/*' -not -path '*/.*')
 
 NODE_STAMPS := bindings-node/node_modules/.stamps
 
 # What the Node.js package is built from.
 NODE_SOURCES := Cargo.toml Cargo.lock $(shell find core cli bindings-node -type f \( -name '*.rs' \
 	-o -name '*.ts' -o -name '*.mts' -o -name 'Cargo.toml' -o -name 'tsconfig.json' \) \
-	-not -path '*/tests/*' -not -path '*/test/*' -not -path '*/benches/*' \
+	-not -path '*/tests/*' -not -path 'core/sim/*' -not -path '*/test/*' -not -path '*/benches/*' \
 	-not -path '*/node_modules/*' -not -path '*/dist/*' -not -path '*/rust/*')
 
 SWIFT := bindings-uniffi/swift
@@ -73,7 +73,7 @@ SWIFT_OUT := $(abspath $(or $(CARGO_TARGET_DIR),target))/swift
 # What the native half of the Swift package is built from.
 SWIFT_SOURCES := Cargo.toml Cargo.lock $(SWIFT)/build.sh bindings-uniffi/uniffi.toml \
 	$(shell find core bindings-uniffi -type f \( -name '*.rs' -o -name 'Cargo.toml' \) \
-	-not -path '*/tests/*' -not -path '*/benches/*' -not -path '*/target/*')
+	-not -path '*/tests/*' -not -path 'core/sim/*' -not -path '*/benches/*' -not -path '*/target/*')
 
 # One interpreter for every build, so that switching between targets rebuilds nothing.
 export PYO3_PYTHON := $(BIN)/python
@@ -83,7 +83,7 @@ export PIP_DISABLE_PIP_VERSION_CHECK := 1
 KOTLIN := bindings-uniffi/kotlin
 KOTLIN_SOURCES := Cargo.toml Cargo.lock $(KOTLIN)/pom.xml $(shell find core bindings-uniffi -type f \
 	\( -name '*.rs' -o -name '*.toml' -o -path '*/src/main/*' -o -path '*/kotlin/scripts/*' \) \
-	-not -path '*/tests/*' -not -path '*/benches/*' -not -path '*/target/*')
+	-not -path '*/tests/*' -not -path 'core/sim/*' -not -path '*/benches/*' -not -path '*/target/*')
 MVN := mvn -q -B -Dstyle.color=never
 COMPILE_KOTLIN_EXAMPLES = cd examples/kotlin && \
 	$(MVN) compile dependency:build-classpath -Dmdep.outputFile=target/class-path

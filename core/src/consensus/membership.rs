@@ -50,6 +50,11 @@ impl CurrentMembership {
         self.members().into_iter().find(|m| m.node_id == node_id)
     }
 
+    /// Whether a change is under way, and needs the majority of the old voters as well as that of the new ones.
+    pub(crate) fn is_joint(&self) -> bool {
+        is_joint(&self.membership)
+    }
+
     /// How many members vote.
     pub(crate) fn voters(&self) -> usize {
         self.membership.voter_ids().count()

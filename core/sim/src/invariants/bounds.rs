@@ -18,13 +18,16 @@ const MIB: u64 = 1 << 20;
 const LOG: u64 = MAX_LOG_BYTES * 5 / 2;
 /// The log; a database of 1 MiB at most, and as much of a snapshot that broke off; SQLite's log, which is emptied from 4 MiB on.
 const DIRECTORY: u64 = LOG + (1 + 1 + 4) * MIB + MIB / 2;
-/// Without what SQLite takes: the end of the log, the buffers of its writer and of the connections.
-const HEAP: u64 = 6 * MIB;
+/// Without what SQLite takes: the end of the log and the buffer of its writer...
+const HEAP: u64 = 3 * MIB;
+/// ...and for each machine the buffers of six connections.
+const HEAP_PER_MACHINE: u64 = MIB;
 
 pub fn check() {
+    let most_heap = HEAP + HEAP_PER_MACHINE * world().plan.machines.max(3) as u64;
     for machine in world().all() {
         let is_within =
-            |(log, directory, heap)| log <= LOG && directory <= DIRECTORY && heap <= HEAP;
+            |(log, directory, heap)| log <= LOG && directory <= DIRECTORY && heap <= most_heap;
         let holds = world().wait_until(TIDYING, || sizes(machine).is_some_and(is_within));
         let (log, directory, heap) = sizes(machine).unwrap_or_default();
         let found = format!(
@@ -32,7 +35,7 @@ pub fn check() {
             name(machine)
         );
         if !holds {
-            broken!("{found}; the bounds are {LOG}, {DIRECTORY} and {HEAP}")
+            broken!("{found}; the bounds are {LOG}, {DIRECTORY} and {most_heap}")
         }
         // The heap is left out: it holds paths, whose lengths the seed does not choose.
         note!("{} has a log of {log} and files of {directory} bytes", name(machine));

@@ -82,6 +82,8 @@ impl ClusterCore {
                     self.check_quorum_without(id, &seen).await?;
                     vec![MemberChange::Demote(id.clone())]
                 }
+                // An earlier request has begun the change. Who is told that it is in counts on being able to lose a voter.
+                _ if seen.is_joint() => Vec::new(),
                 _ => return Ok(proto::MemberResponse { index, listed: None }),
             };
             if let Some(at) = self.consensus.change_members(&seen, changes).await? {
