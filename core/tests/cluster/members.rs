@@ -74,13 +74,16 @@ async fn a_directory_that_was_replaced_does_not_count_for_its_successor() {
     std::fs::rename(&old, &dir).unwrap();
     cluster.nodes[1].close().await.unwrap();
 
-    // Its own log lists it as a voter, and the leader has one of that name at that address.
-    let replaced = cluster.open(2).await.unwrap();
-    let options = WriteOptions { timeout: Some(Duration::from_secs(2)), key: None };
-    let write = cluster.nodes[0].execute_with("INSERT INTO t VALUES (1)".into(), options).await;
+    // It answers the leader while it opens, whether or not it learns by then that it is no member.
+    let timeout = Duration::from_secs(3);
+    let options = WriteOptions { timeout: Some(timeout), key: None };
+    let write = cluster.nodes[0].execute_with("INSERT INTO t VALUES (1)".into(), options);
+    let (replaced, write) = tokio::join!(Node::open(cluster.config(2).timeout(timeout)), write);
     assert!(write.is_err(), "it was acknowledged with one copy among the members");
+    if let Ok(replaced) = replaced {
+        replaced.close().await.unwrap();
+    }
 
-    replaced.close().await.unwrap();
     std::fs::remove_dir_all(&dir).unwrap();
     std::fs::rename(&new, &dir).unwrap();
     cluster.nodes[2] = cluster.open(2).await.unwrap();
