@@ -38,7 +38,7 @@ pub enum Fault {
     Resets,
     /// SIGSTOP.
     Pause,
-    /// A wall clock is set by up to a day, either way.
+    /// A wall clock is set by up to 11 hours, either way.
     ClockJump,
     /// SIGTERM.
     Close,

@@ -86,9 +86,8 @@ pub fn pause() {
 
 pub fn jump_clock() {
     let machine = victim();
-    let by = chance::pick(&[100, 5000, 3_600_000, 86_400_000]) * chance::pick(&[-1, 1]);
-    // Idempotency keys are kept for a day of the log's time: a clock that is further ahead ends them, as is documented.
-    let by = by.min(43_200_000);
+    // No two clocks are a day apart: idempotency keys are kept for a day of the log's time, and would rightly be gone.
+    let by = chance::pick(&[100, 5000, 3_600_000, 40_000_000]) * chance::pick(&[-1, 1]);
     let set = |ahead_ms: i64| {
         note!("FAULT the clock of {} is {ahead_ms} ms ahead", name(machine));
         world().machine(machine).clock_ahead_ms = ahead_ms;
