@@ -194,13 +194,12 @@ extern "C" fn sched_yield() -> c_int {
 /// Nodes write it into their lock files, and the length of that decides what a power cut tears.
 #[unsafe(no_mangle)]
 extern "C" fn getpid() -> libc::pid_t {
-    const ALWAYS: libc::pid_t = 10_000;
-    // SAFETY: it takes nothing.
     if is_simulated() {
-        ALWAYS
-    } else {
-        (unsafe { real_syscall()(libc::SYS_getpid) }) as libc::pid_t
+        return 10_000;
     }
+    // SAFETY: it takes nothing.
+    let real = unsafe { real_syscall()(libc::SYS_getpid) };
+    real as libc::pid_t
 }
 
 type Main = unsafe extern "C" fn(*mut c_void) -> *mut c_void;
