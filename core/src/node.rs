@@ -356,7 +356,9 @@ impl Node {
             let statement = Arc::new(statement);
             let work = async {
                 if read.consistency == Consistency::Weak {
-                    return core.query_leader(&statement, deadline, &read.cancel, kept).await;
+                    return core
+                        .query_leader(&statement, self.seen(), deadline, &read.cancel, kept)
+                        .await;
                 }
                 self.read_as_new(core, &read, &options, || {
                     core.query_local(statement.clone(), deadline, &read.cancel, kept.clone())
@@ -456,7 +458,8 @@ impl Node {
             // What the node that believes that it leads has applied.
             Consistency::Weak => {
                 let look = Arc::new(Statement::from("SELECT 1"));
-                let (_, index) = core.query_leader(&look, deadline, &read.cancel, ()).await?;
+                let (_, index) =
+                    core.query_leader(&look, self.seen(), deadline, &read.cancel, ()).await?;
                 index.max(core.opened_behind.load(Ordering::Acquire))
             }
             Consistency::None => 0,
@@ -478,7 +481,7 @@ impl Node {
             Consistency::Session => applied() >= self.seen() || Mistake::ForgetSession.is_made(),
             Consistency::Weak => {
                 core.consensus.leads_a_majority()
-                    && applied() >= core.opened_behind.load(Ordering::Acquire)
+                    && applied() >= core.opened_behind.load(Ordering::Acquire).max(self.seen())
             }
             Consistency::Linearizable => {
                 core.consensus.is_whole_cluster() || Mistake::ReadWithoutBarrier.is_made()

@@ -70,6 +70,9 @@ pub(crate) struct QueryRequest {
     /// Names the read in a [`CancelRequest`]; 0 where none will come.
     #[prost(fixed64, tag = "3")]
     pub read: u64,
+    /// The log index that its session has seen; 0 from older versions.
+    #[prost(uint64, tag = "4")]
+    pub after: u64,
 }
 
 /// Nobody waits for a read any more.

@@ -18,8 +18,10 @@ pub async fn step(client: &Client) -> Option<()> {
         let result = client.write("UPDATE counter SET n = n + 1 RETURNING n").await.ok()?;
         client.seen.check(floor + 1, client::numbers(&result.rows)[0]);
     } else {
-        // It may be old itself, and binds the session all the same.
-        client.seen.raise(client.numbers(READ, client::consistency()).await?[0]);
+        let level = client::consistency();
+        let count = client.numbers(READ, level).await?[0];
+        // At `none` it may be old itself, and binds the session all the same.
+        client.seen.check(if level == Consistency::None { 0 } else { floor }, count);
     }
     let floor = client.seen.floor();
     client.seen.check(floor, client.numbers(READ, Consistency::Session).await?[0]);

@@ -21,10 +21,11 @@ use crate::statement::{Rows, Statement};
 const NOTICE: Duration = Duration::from_millis(200);
 
 impl ClusterCore {
-    /// Reads on the node that leads; if this is dropped, the read ends there too.
+    /// Reads on the node that leads, once that has applied the log index `after`; if this is dropped, the read ends there too.
     pub(crate) async fn query_leader(
         &self,
         statement: &Arc<Statement>,
+        after: u64,
         deadline: Instant,
         cancel: &Cancel,
         kept: impl Clone + Send + 'static,
@@ -34,9 +35,11 @@ impl ClusterCore {
             statement: Some(codec::statement_to_proto(statement)),
             timeout_ms: remaining_ms(deadline),
             read,
+            after,
         });
         let request = Request { method: Method::Query, body, read };
-        let local = || self.query_as_leader(statement.clone(), deadline, cancel, kept.clone());
+        let local =
+            || self.query_as_leader(statement.clone(), after, deadline, cancel, kept.clone());
         self.on_leader(false, deadline, request, local, |body| {
             let response: proto::QueryResponse = codec::decode(body, "the result of a read")?;
             Ok((codec::rows_from_proto(response.rows)?, response.index))
@@ -46,15 +49,16 @@ impl ClusterCore {
     }
 
     /// As [`ClusterCore::query_local`], on the node that leads: it says nothing older than it has acknowledged before it
-    /// was opened.
+    /// was opened, nor than `after`: one that was just elected may not have applied what its predecessor acknowledged.
     pub(super) async fn query_as_leader(
         &self,
         statement: Arc<Statement>,
+        after: u64,
         deadline: Instant,
         cancel: &Cancel,
         kept: impl Send + 'static,
     ) -> Result<(Rows, u64)> {
-        self.wait_applied(self.opened_behind.load(Ordering::Acquire), deadline).await?;
+        self.wait_applied(after.max(self.opened_behind.load(Ordering::Acquire)), deadline).await?;
         self.query_local(statement, deadline, cancel, kept).await
     }
 

@@ -254,8 +254,8 @@ impl ClusterCore {
             .with_leader(self.consensus.leader()));
         }
         let (cancel, _registered) = self.peers_reads.begin(request.read);
-        let read =
-            self.query_as_leader(Arc::new(statement), deadline(request.timeout_ms), &cancel, ());
+        let deadline = deadline(request.timeout_ms);
+        let read = self.query_as_leader(Arc::new(statement), request.after, deadline, &cancel, ());
         let (rows, index) = read.await?;
         let rows = Some(codec::rows_to_proto(&rows));
         Ok(codec::encode(&proto::QueryResponse { rows, index }))
