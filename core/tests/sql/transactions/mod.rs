@@ -7,6 +7,7 @@ mod savepoints;
 mod unwritten;
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
 use quorumlite::{
     Config, Consistency, ErrorKind, Node, Result, Transaction, TransactionMode, TransactionOptions,
     Value, params,
@@ -492,14 +493,11 @@ async fn a_callback_may_end_its_transaction_by_itself() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_statement_that_is_cancelled_before_it_runs_ends_its_transaction_too() {
     let (_dir, node) = alone(&["CREATE TABLE t(a)"]).await;
-    // Another thread may have run it before this one looks again.
-    let transaction = eventually("a statement that is given up", || async {
-        let transaction = begin(&node);
-        let insert = transaction.execute("INSERT INTO t VALUES (1)", ());
-        let is_given_up = tokio::time::timeout(Duration::ZERO, insert).await.is_err();
-        is_given_up.then_some(transaction)
-    })
-    .await;
+    let transaction = begin(&node);
+    // Polled once. It has no end, so no other thread is done with it by then, however fast.
+    let endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
+        INSERT INTO t SELECT count(*) FROM n";
+    assert!(transaction.execute(endless, ()).now_or_never().is_none());
     assert_eq!(transaction.commit().await.unwrap_err().code(), "CANCELLED");
     node.close().await.unwrap();
 }
