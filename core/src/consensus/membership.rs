@@ -128,6 +128,11 @@ impl Consensus {
         address.unwrap_or_else(|| member.info.address.clone())
     }
 
+    /// The member `node_id` is not at `address`, whatever it has said.
+    pub(crate) fn forget_address(&self, node_id: &str, address: &str) {
+        self.addresses.forget(&NodeId::from(node_id), address);
+    }
+
     /// The membership that a change can be based on.
     pub(crate) async fn current_membership(&self) -> Result<CurrentMembership> {
         let level = self.level();

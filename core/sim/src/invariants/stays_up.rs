@@ -14,6 +14,12 @@ pub fn check_error(machine: usize, error: &Error, expected: &[ErrorKind]) {
     let is_excused = match (error.kind(), error.code()) {
         (Corruption, _) | (_, "EXPIRED_IDENTITY") => false,
         (_, "FORBIDDEN_REMOVED") => world().machine(machine).may_be_removed,
+        // Without it the others could raise their level. It is upgraded, as the error advises.
+        (_, "FORBIDDEN_VERSION") if world().plan.is_upgraded => {
+            let mut machine = world().machine(machine);
+            machine.has_new_build |= machine.may_be_removed;
+            machine.may_be_removed
+        }
         (_, "CONFIG_NODE_ID") => world().machine(machine).has_replaced_disk,
         (_, "START_FAILED") => has_disk_failed,
         (Busy | Closed | Conflict | Timeout | Unavailable, _) => true,

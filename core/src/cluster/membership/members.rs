@@ -40,8 +40,13 @@ impl ClusterCore {
         });
         let method = Method::Ping as u32;
         let call = self.client.call(address, Some(node_id), Lane::Control, method, body, timeout);
-        let pong =
-            codec::decode(call.await.map_err(CallError::into_error)?, "the answer to a ping")?;
+        let answer = call.await;
+        // Every member pings every other, also one that sends it nothing of Raft's: so nobody keeps for long what
+        // the late hello of an earlier process has said.
+        if let Err(CallError::NotSent(_)) = answer {
+            self.consensus.forget_address(node_id, address);
+        }
+        let pong = codec::decode(answer.map_err(CallError::into_error)?, "the answer to a ping")?;
         self.hear_membership(&pong);
         Ok(pong)
     }
