@@ -1,6 +1,10 @@
 # make demo   sets everything up and runs the main example (three processes, a killed leader)
 # make test   runs every test in every folder, and lint
 #
+# make packages           all that people download, into dist/ (docs/platforms.md); TARGETS=... and KINDS=... for a part
+# make newcomer           installs those in bare roots without a compiler, and follows the getting-started pages
+# make release-check      refuses a release whose documents, packages and versions disagree
+# make release-version    writes the version of Cargo.toml wherever it is repeated
 # make demo-mixed         one cluster of a Python, a Node.js and a Kotlin process (KILLS=20 for long)
 # make sim                a simulated cluster under faults, from many seeds: SEEDS=2000 FIRST=0 (docs/testing.md)
 # make sim-replay         all that happens in one of them: SEED=7, with LOG=info what the nodes log too
@@ -49,7 +53,7 @@ VENV := .venv
 STAMPS := $(VENV)/stamps
 BIN := $(abspath $(VENV))/bin
 RUFF := $(BIN)/ruff
-PYTHON_FOLDERS := bindings-python examples/python examples/mixed conformance docs benchmarks
+PYTHON_FOLDERS := bindings-python examples/python examples/mixed conformance docs benchmarks packaging
 
 # What the installed Python package is built from.
 PACKAGE_SOURCES := Cargo.toml Cargo.lock $(wildcard .cargo/config.toml) \
@@ -135,7 +139,7 @@ endif
 ifeq ($(HAVE_NODE),yes)
 NODE_LINT := node-lint
 NODE_PACKAGE := $(NODE_STAMPS)/package
-NODE_TESTS := node-test node-example-test
+NODE_TESTS := node-test node-example-test node-page-test
 else
 NODE_TESTS := node-skipped
 endif
@@ -175,7 +179,7 @@ test-rust:
 	@$(IN_TURN) rust-lint rust-test
 
 test-python:
-	@$(IN_TURN) python-lint conformance-test python-test example-test
+	@$(IN_TURN) python-lint conformance-test python-test example-test packaging-test
 
 build-python:
 	@nice -n 19 env $(IN_TURN) setup $(NODE_PACKAGE)
@@ -470,6 +474,35 @@ example-test: $(STAMPS)/package $(STAMPS)/data
 	NOTES_DATA=:memory: $(BIN)/python examples/python/django_notes/manage.py makemigrations --check
 	$(BIN)/python examples/python/django_notes/manage.py test notes
 
+# The getting-started pages word for word, with what this clone has built; Kotlin's and Swift's are in their fresh tests.
+.PHONY: packaging-test node-page-test packages newcomer release-check release-version
+packaging-test: $(STAMPS)/tools
+	$(BIN)/python -m pytest --quiet packaging
+	$(BIN)/python packaging/pages.py python --wheels $(VENV)/wheels
+	$(BIN)/python packaging/pages.py rust
+
+node-page-test: $(STAMPS)/venv $(NODE_STAMPS)/package
+	$(BIN)/python packaging/pages.py node
+
+PACKAGING := $(abspath $(or $(CARGO_TARGET_DIR),target))/packaging/venv
+
+$(PACKAGING)/stamp: packaging/requirements.txt | check-tools
+	$(PYTHON) -m venv $(PACKAGING)
+	$(PACKAGING)/bin/python -m pip install --quiet --requirement $<
+	touch $@
+
+packages: $(PACKAGING)/stamp $(NODE_STAMPS)/tools
+	$(PACKAGING)/bin/python packaging/build.py $(if $(TARGETS),--targets $(TARGETS)) $(if $(KINDS),--kinds $(KINDS))
+
+newcomer: $(PACKAGING)/stamp
+	$(PACKAGING)/bin/python packaging/newcomer.py $(if $(CASES),--cases $(CASES))
+
+release-check:
+	$(PYTHON) packaging/release_check.py --dist dist
+
+release-version:
+	$(PYTHON) packaging/release_check.py --write
+
 fmt: $(STAMPS)/tools $(NODE_STAMPS)/tools
 	cargo fmt --all
 	cargo fmt --manifest-path benchmarks/Cargo.toml --all
@@ -516,7 +549,9 @@ $(STAMPS)/venv: | check-tools
 
 $(STAMPS)/package: $(STAMPS)/venv $(PACKAGE_SOURCES)
 	@echo "== building the Python package (the first time takes a few minutes)"
-	$(BIN)/python -m pip install --quiet --force-reinstall ./bindings-python
+	rm -rf $(VENV)/wheels
+	$(BIN)/python -m pip wheel --quiet --no-deps --wheel-dir $(VENV)/wheels ./bindings-python
+	$(BIN)/python -m pip install --quiet --force-reinstall $(VENV)/wheels/*.whl
 	touch $@
 
 # The package is installed already: this adds what its extra "dev" lists.

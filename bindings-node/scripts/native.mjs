@@ -1,8 +1,10 @@
-// Builds the native library with cargo and puts it where ts/native.ts looks for it.
+#!/usr/bin/env node
+// Builds the native library with cargo and puts it where ts/native.ts looks for it. Users of a platform without a
+// prebuilt one know it as `npx quorumlite-build`.
 //   node scripts/native.mjs [--debug]
 
 import { spawnSync } from "node:child_process";
-import { copyFileSync, mkdirSync, renameSync, rmSync } from "node:fs";
+import { copyFileSync, mkdirSync, realpathSync, renameSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { IS_CHECKOUT, PACKAGE, nativePath } from "./platform.mjs";
@@ -31,7 +33,7 @@ export function buildNative({ debug = false } = {}) {
   if (cargo.error?.code === "ENOENT") {
     throw new Error(
       "cargo was not found. There is no prebuilt library for this platform: install Rust " +
-        "(https://rustup.rs) and a C compiler, then install this package again",
+        "(https://rustup.rs) and a C compiler, then run: npx quorumlite-build",
     );
   }
   if (cargo.error) throw cargo.error;
@@ -54,6 +56,11 @@ export function buildNative({ debug = false } = {}) {
   if (!IS_CHECKOUT) rmSync(join(workspace, "target"), { recursive: true, force: true });
 }
 
-if (process.argv[1] === fileURLToPath(import.meta.url)) {
-  buildNative({ debug: process.argv.includes("--debug") });
+if (realpathSync(process.argv[1]) === fileURLToPath(import.meta.url)) {
+  try {
+    buildNative({ debug: process.argv.includes("--debug") });
+  } catch (e) {
+    console.error(`quorumlite: ${e.message}`);
+    process.exitCode = 1;
+  }
 }

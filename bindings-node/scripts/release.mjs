@@ -1,34 +1,64 @@
-// Prepares the packages for publishing. Prints the main package's manifest, with the platform
-// packages of npm/ as optionalDependencies; with --write, writes it.
+// Packs what is published: a package for each platform, with its library, and the main one, which has those as
+// optionalDependencies and runs no script when it is installed.
+//   node scripts/release.mjs --out DIR [--licenses FILE] linux-x64-gnu=LIBRARY darwin-arm64=LIBRARY ...
 //
-// They are not in the repository's manifest: until they are published, every install would ask the
-// registry for names that anybody might have taken.
+// The repository's own manifest does not name them: its install script builds the library of the clone.
 
-import { existsSync, readFileSync, readdirSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { execFileSync } from "node:child_process";
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join, resolve } from "node:path";
+import { parseArgs } from "node:util";
 import { PACKAGE } from "./platform.mjs";
+import { stageRust } from "./stage.mjs";
 
-const read = (path) => JSON.parse(readFileSync(path, "utf8"));
-const write = process.argv.includes("--write");
-const main = read(join(PACKAGE, "package.json"));
-const optional = {};
-for (const folder of readdirSync(join(PACKAGE, "npm")).sort()) {
-  const path = join(PACKAGE, "npm", folder, "package.json");
-  if (!existsSync(path)) continue;
-  const manifest = read(path);
-  const problem =
-    manifest.name !== `@quorumlite/${folder}`
-      ? `is called ${manifest.name}`
-      : manifest.version !== main.version
-        ? `has version ${manifest.version}, the main package ${main.version}`
-        : write && !existsSync(join(PACKAGE, "npm", folder, manifest.main))
-          ? `lacks ${manifest.main}: build it on that platform first`
-          : undefined;
-  if (problem) throw new Error(`npm/${folder} ${problem}`);
-  optional[manifest.name] = manifest.version;
+const { values: options, positionals } = parseArgs({
+  options: { out: { type: "string" }, licenses: { type: "string" } },
+  allowPositionals: true,
+});
+if (options.out === undefined) throw new Error("say where the packages are to be: --out DIR");
+const main = JSON.parse(readFileSync(join(PACKAGE, "package.json"), "utf8"));
+const { version, license, engines } = main;
+
+/** Packs a folder with this manifest, the licences, and what `fill` puts into it. */
+function pack(manifest, fill) {
+  const dir = mkdtempSync(join(tmpdir(), "quorumlite-"));
+  try {
+    writeFileSync(join(dir, "package.json"), `${JSON.stringify(manifest, null, 2)}\n`);
+    for (const name of ["LICENSE-MIT", "LICENSE-APACHE"]) {
+      cpSync(join(dirname(PACKAGE), name), join(dir, name));
+    }
+    fill(dir);
+    const args = ["pack", "--silent", "--pack-destination", resolve(options.out)];
+    execFileSync("npm", args, { cwd: dir, stdio: "inherit" });
+  } finally {
+    rmSync(dir, { recursive: true });
+  }
 }
-delete main.private;
-main.optionalDependencies = optional;
-const text = `${JSON.stringify(main, null, 2)}\n`;
-if (write) writeFileSync(join(PACKAGE, "package.json"), text);
-else process.stdout.write(text);
+
+mkdirSync(options.out, { recursive: true });
+const optionalDependencies = {};
+for (const pair of positionals) {
+  const [, platform, library] = /^([^=]+)=(.+)$/.exec(pair);
+  const [os, cpu, libc] = platform.split("-");
+  const name = `@quorumlite/${platform}`;
+  const file = `quorumlite.${platform}.node`;
+  const description = `The native library of quorumlite for ${platform}`;
+  const fits = { os: [os], cpu: [cpu], libc: libc && [libc === "gnu" ? "glibc" : libc] };
+  pack({ name, version, description, license, engines, ...fits, main: file }, (dir) => {
+    cpSync(library, join(dir, file));
+    if (options.licenses) cpSync(options.licenses, join(dir, "THIRD-PARTY-LICENSES"));
+  });
+  optionalDependencies[name] = version;
+}
+
+const unset = { private: undefined, scripts: undefined, devDependencies: undefined };
+pack({ ...main, ...unset, files: undefined, optionalDependencies }, (dir) => {
+  const compiler = join(PACKAGE, "node_modules", "typescript", "lib", "tsc.js");
+  const project = ["--project", join(PACKAGE, "tsconfig.json"), "--outDir", join(dir, "dist")];
+  execFileSync(process.execPath, [compiler, ...project], { stdio: "inherit" });
+  for (const name of ["README.md", "scripts/native.mjs", "scripts/platform.mjs"]) {
+    cpSync(join(PACKAGE, name), join(dir, name));
+  }
+  stageRust(join(dir, "rust"));
+});

@@ -3,31 +3,37 @@
 
 import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
+import { fileURLToPath } from "node:url";
 import { PACKAGE } from "./platform.mjs";
 
 const ROOT = dirname(PACKAGE);
-const STAGE = join(PACKAGE, "rust");
 
-rmSync(STAGE, { recursive: true, force: true });
-if (!process.argv.includes("--remove")) {
-  mkdirSync(join(STAGE, "bindings-node"), { recursive: true });
+/** Copies the sources into the folder `stage`. */
+export function stageRust(stage) {
+  mkdirSync(join(stage, "bindings-node"), { recursive: true });
   const manifest = readFileSync(join(ROOT, "Cargo.toml"), "utf8");
   const members = 'members = ["bindings-node", "cli", "core", "patches/base2histogram"]';
   const staged = manifest.replace(/^members = \[[^\]]*\]$/m, members);
   if (!staged.includes(members)) throw new Error("Cargo.toml has no line with members = [...]");
-  writeFileSync(join(STAGE, "Cargo.toml"), staged);
+  writeFileSync(join(stage, "Cargo.toml"), staged);
   // Cargo takes what it needs out of it, and keeps the versions.
-  cpSync(join(ROOT, "Cargo.lock"), join(STAGE, "Cargo.lock"));
-  for (const name of ["LICENSE-MIT", "LICENSE-APACHE"]) cpSync(join(ROOT, name), join(STAGE, name));
+  cpSync(join(ROOT, "Cargo.lock"), join(stage, "Cargo.lock"));
+  for (const name of ["LICENSE-MIT", "LICENSE-APACHE"]) cpSync(join(ROOT, name), join(stage, name));
   for (const name of ["Cargo.toml", "build.rs", "src"]) {
-    cpSync(join(PACKAGE, name), join(STAGE, "bindings-node", name), { recursive: true });
+    cpSync(join(PACKAGE, name), join(stage, "bindings-node", name), { recursive: true });
   }
   // Cargo reads the manifest of sim/disk, which only tests depend on.
   for (const name of ["Cargo.toml", "src", "proto", "sim/disk"]) {
-    cpSync(join(ROOT, "core", name), join(STAGE, "core", name), { recursive: true });
+    cpSync(join(ROOT, "core", name), join(stage, "core", name), { recursive: true });
   }
   for (const name of ["Cargo.toml", "src"]) {
-    cpSync(join(ROOT, "cli", name), join(STAGE, "cli", name), { recursive: true });
+    cpSync(join(ROOT, "cli", name), join(stage, "cli", name), { recursive: true });
   }
-  cpSync(join(ROOT, "patches"), join(STAGE, "patches"), { recursive: true });
+  cpSync(join(ROOT, "patches"), join(stage, "patches"), { recursive: true });
+}
+
+if (process.argv[1] === fileURLToPath(import.meta.url)) {
+  const stage = join(PACKAGE, "rust");
+  rmSync(stage, { recursive: true, force: true });
+  if (!process.argv.includes("--remove")) stageRust(stage);
 }

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { cpSync, mkdirSync, readFileSync, rmSync } from "node:fs";
+import { cpSync, mkdirSync, readFileSync, readdirSync, rmSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { createInterface } from "node:readline";
 import { nativePath, platform } from "../scripts/platform.mjs";
@@ -23,14 +23,13 @@ function install() {
   rmSync(cwd, { recursive: true, force: true });
   mkdirSync(cwd, { recursive: true });
   npm("init", "-y");
-  const tarball = npm("pack", PACKAGE).trim().split("\n").at(-1);
-  cpSync(join(PACKAGE, "npm", platform()), join(cwd, "prebuilt"), { recursive: true });
-  cpSync(nativePath(), join(cwd, "prebuilt", basename(nativePath())));
-  npm("install", "--no-audit", "./prebuilt", "fastify@5", "kysely@0.28", "drizzle-orm@0.45");
-  npm("install", "--no-audit", `./${tarball}`);
+  node([join(PACKAGE, "scripts", "release.mjs"), "--out", ".", `${platform()}=${nativePath()}`]);
+  const tarballs = readdirSync(cwd).filter((name) => name.endsWith(".tgz"));
+  const others = ["fastify@5", "kysely@0.28", "drizzle-orm@0.45"];
+  npm("install", "--no-audit", ...tarballs.map((name) => `./${name}`), ...others);
   for (const page of ["getting-started-node.md", "node.md"]) {
     const text = readFileSync(join(PACKAGE, "..", "docs", page), "utf8");
-    for (const [, name, program] of text.matchAll(/Save this as `(.+?)`[^]*?```js\n([^]*?)```/g)) {
+    for (const [, name, program] of text.matchAll(/Save this as `(.+?)`[^]*?```js.*\n([^]*?)```/g)) {
       write(join(cwd, name), program);
     }
   }

@@ -1,14 +1,14 @@
-// The package from a project outside the repository: as a packed tarball, which brings its sources
-// and builds itself, and as a folder.
+// The package from a project outside the repository: as the tarball of a release, which brings its sources,
+// and as a folder. With a prebuilt library it is tried by packaging/pages.py.
 
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { copyFileSync, mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { PACKAGE, directory, run } from "./support.mjs";
-import { nativePath, platform } from "../scripts/platform.mjs";
+import { nativePath } from "../scripts/platform.mjs";
 
 const MINUTES = 60_000;
 const NPM = process.env.npm_execpath ? [process.execPath, process.env.npm_execpath] : ["npm"];
@@ -77,14 +77,17 @@ async function works(dir) {
   }
 }
 
-test("the packed tarball", { timeout: 30 * MINUTES }, async (t) => {
+test("the package of a release, on a platform without a prebuilt one", { timeout: 30 * MINUTES }, async (t) => {
   const packed = directory(t);
-  await npm(["pack", "--pack-destination", packed], PACKAGE);
+  const release = join(PACKAGE, "scripts", "release.mjs");
+  const made = await run(process.execPath, [release, "--out", packed], { timeout: 5 * MINUTES });
+  assert.equal(made.status, 0, made.stdout + made.stderr);
   const [tarball] = readdirSync(packed);
   const dir = project(t);
   await npm(["install", join(packed, tarball)], dir);
-  const installed = join(dir, "node_modules", "quorumlite");
-  assert.ok(readdirSync(installed).includes("native"), "it was not built");
+  const before = await run(process.execPath, ["a.mjs", "data"], { cwd: dir });
+  assert.match(before.stderr, /has no native library for .* run: npx quorumlite-build/);
+  await npm(["exec", "--no", "quorumlite-build"], dir);
   await works(dir);
   const tool = join(dir, "node_modules", ".bin", "quorumlite");
   assert.equal((await run(tool, ["shell", ":memory:", "SELECT 6 * 7"])).stdout, "42\n");
@@ -113,44 +116,11 @@ test("the packed tarball", { timeout: 30 * MINUTES }, async (t) => {
   const args = [...tsc, ...settings, ...types, "c.mts", "d.cts"];
   const checked = await run(process.execPath, args, { cwd: dir });
   assert.equal(checked.status, 0, checked.stdout);
-
-  // With a prebuilt package for this platform, nothing is built and that one is loaded.
-  const prebuilt = join(dir, "node_modules", "@quorumlite", platform());
-  await npm(["install", "--no-save", "--install-links", prebuiltPackage(t, installed)], dir);
-  rmSync(join(installed, "native"), { recursive: true });
-  const script = join(installed, "scripts", "install.mjs");
-  const again = await run(process.execPath, [script], { cwd: installed });
-  assert.deepEqual([again.status, again.stderr], [0, ""]);
-  assert.ok(!readdirSync(installed).includes("native"), "it was built all the same");
-  assert.ok(readdirSync(prebuilt).includes(`quorumlite.${platform()}.node`));
-  rmSync(join(dir, "data-a.mjs"), { recursive: true });
-  rmSync(join(dir, "data-b.cjs"), { recursive: true });
-  await works(dir);
 });
-
-/** The package of npm/ for this platform, with its library. */
-function prebuiltPackage(t, installed) {
-  const dir = directory(t);
-  const layout = join(PACKAGE, "npm", platform());
-  for (const name of readdirSync(layout)) copyFileSync(join(layout, name), join(dir, name));
-  const library = `quorumlite.${platform()}.node`;
-  copyFileSync(join(installed, "native", library), join(dir, library));
-  return dir;
-}
 
 test("the folder", { timeout: 30 * MINUTES }, async (t) => {
   const dir = project(t);
   await npm(["install", PACKAGE], dir);
   assert.ok(readdirSync(dirname(nativePath())).length > 0);
   await works(dir);
-});
-
-test("the manifest for publishing names every platform", async () => {
-  const script = join(PACKAGE, "scripts", "release.mjs");
-  const { status, stdout, stderr } = await run(process.execPath, [script]);
-  assert.equal(status, 0, stderr);
-  const manifest = JSON.parse(stdout);
-  assert.equal(manifest.optionalDependencies[`@quorumlite/${platform()}`], manifest.version);
-  assert.equal(Object.keys(manifest.optionalDependencies).length, 6);
-  assert.equal(manifest.private, undefined);
 });

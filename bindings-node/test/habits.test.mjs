@@ -111,7 +111,7 @@ for (const [page, printed] of [
 ]) {
   test(`the first program of docs/${page} runs as it is written`, async (t) => {
     const text = readFileSync(join(PACKAGE, "..", "docs", page), "utf8");
-    const [, name, program] = /Save this as `(.+?)`[^]*?```js\n([^]*?)```/.exec(text);
+    const [, name, program] = /Save this as `(.+?)`[^]*?```js.*\n([^]*?)```/.exec(text);
     const cwd = project(t);
     writeFileSync(join(cwd, name), program);
     const { stdout, stderr } = await run(process.execPath, [name], { cwd });

@@ -436,9 +436,9 @@ function load(): Native {
     }
   }
   throw new Error(
-    `quorumlite has no native library for ${name}. Install Rust (https://rustup.rs) and a C ` +
-      "compiler, then run: npm rebuild quorumlite (npm 12 and later run install scripts only after: " +
-      "npm install-scripts approve quorumlite)",
+    `quorumlite has no native library for ${name}. If node_modules was made on another platform ` +
+      "or with --omit=optional, install it anew here. Where no prebuilt library exists, install Rust " +
+      "(https://rustup.rs) and a C compiler, then run: npx quorumlite-build",
     { cause: missing },
   );
 }

@@ -1,0 +1,39 @@
+#!/usr/bin/env python3
+"""Stands in for cargo, and builds for whichever of our targets `--target` names.
+
+It is a program so that maturin can call it too: all packages of a target are then built with
+the same settings, and the core is compiled once for them.
+
+    packaging/cargo_for_targets.py test --target aarch64-unknown-linux-gnu -p quorumlite
+"""
+
+import os
+import sys
+
+import project
+import toolchain
+from targets import OLDEST_GLIBC, TARGETS
+
+# cargo-zigbuild's names of cargo's commands.
+BY_ZIG = {"build": "zigbuild", "rustc": "rustc", "test": "test", "check": "check"}
+
+
+def main():
+    os.environ.pop("CARGO", None)
+    verb, *args = sys.argv[1:]
+    if verb not in BY_ZIG or "--target" not in args:
+        os.execvp("cargo", ["cargo", verb, *args])
+    place = args.index("--target") + 1
+    target = TARGETS[args[place]]
+    flags, env = toolchain.settings(target)
+    if target.system == "win32":
+        command = ["cargo", verb]
+    else:
+        command = ["cargo-zigbuild", BY_ZIG[verb]]
+    if target.triple.endswith("linux-gnu"):
+        args[place] += f".{OLDEST_GLIBC}"
+    os.execvpe(command[0], [*command, *flags, *args], os.environ | env)
+
+
+if __name__ == "__main__":
+    project.main(main)

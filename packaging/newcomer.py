@@ -1,0 +1,246 @@
+"""Installs what is in dist/ as a newcomer would, and follows the getting-started pages.
+
+Most of it happens in bare roots without a compiler, so it needs root (make newcomer;
+docs/platforms.md). An install that takes more than ten seconds is a failure, but under emulation.
+"""
+
+import argparse
+import os
+import re
+import shutil
+import sys
+import time
+import zipfile
+from pathlib import Path
+
+import native
+import pages
+import project
+import roots
+from machine import Machine, kill
+from project import ROOT, WORK, Failure, run, say
+
+SECONDS = 10
+# Those of the Python package's tests that need nothing but pytest.
+TESTS = ["conformance", "values", "rows", "transactions", "sessions", "streams", "locks"]
+
+
+def python_tests(machine):
+    """Runs them on the package that the page has installed."""
+    shutil.copytree(ROOT / "conformance", machine.home / "conformance")
+    shutil.copytree(ROOT / "bindings-python/tests", machine.home / "python/tests")
+    pytest = ["--quiet", "--target", machine.home / "pytest", "--no-compile", "pytest>=8"]
+    # The last three are what Python 3.10 lacks.
+    run(
+        sys.executable,
+        "-m",
+        "pip",
+        "install",
+        *pytest,
+        "exceptiongroup",
+        "tomli",
+        "typing_extensions",
+    )
+    files = " ".join(f"python/tests/test_{name}.py" for name in TESTS)
+    command = f"PYTHONPATH=$PWD/pytest my-app/.venv/bin/python -m pytest -q {files}"
+    return machine.run(command, seconds=3600).splitlines()[-1]
+
+
+def installed(seconds, is_emulated=False):
+    if seconds > SECONDS and not is_emulated:
+        raise Failure(f"installing took {seconds:.1f} s, more than {SECONDS}")
+    return f"installed in {seconds:.1f} s"
+
+
+def python(dist, root, is_emulated=False, env=None):
+    with Machine(dist, root, env) as machine:
+        return f"{installed(pages.python(machine), is_emulated)}; {python_tests(machine)}"
+
+
+def node(dist, root, is_emulated=False):
+    with Machine(dist, root) as machine:
+        return installed(pages.node(machine), is_emulated)
+
+
+def on_arm(language, dist, name, package):
+    roots.check_emulation()
+    return language(dist, roots.debian(name, [package], "arm64"), is_emulated=True)
+
+
+def free_threaded(dist):
+    interpreter = native.free_threaded_python()
+    if not interpreter:
+        return "NOT TESTED: there is no python3.14t"
+    folder = WORK / "free-threaded"
+    shutil.rmtree(folder, ignore_errors=True)
+    folder.mkdir()
+    (folder / "python3").symlink_to(interpreter)
+    with Machine(dist, env={"PATH": f"{folder}:{os.environ['PATH']}"}) as machine:
+        seconds = pages.python(machine)
+        gil = "import quorumlite, sys; print(sys._is_gil_enabled())"
+        pages.prints(machine, f"my-app/.venv/bin/python -c '{gil}'", "False\n")
+        return f"{installed(seconds)}; {python_tests(machine)}"
+
+
+def sdist(dist):
+    with Machine(dist) as machine:
+        machine.run("python3 -m venv v && v/bin/pip install dist/python/*.tar.gz", seconds=3600)
+        pages.prints(machine, "v/bin/quorumlite shell :memory: 'SELECT 6 * 7'", "42\n")
+    return "builds and runs"
+
+
+def maven(dist):
+    root = roots.debian("java", ["default-jdk-headless"])
+    # Maven itself, its plugins and the libraries of others come from this machine, which has an index.
+    fresh, fetched = "bindings-uniffi/kotlin/scripts/fresh.sh", root / "m2"
+    if not fetched.exists():
+        run(
+            fresh, dist / "maven", env={"MAVEN_ARGS_EXTRA": f"-Dmaven.repo.local={fetched}.partial"}
+        )
+        home = re.search(r"Maven home: (.+)", run("mvn", "--version", capture=True))[1]
+        shutil.copytree(home, root / "maven", dirs_exist_ok=True)
+        fetched.with_suffix(".partial").rename(fetched)
+    offline = "-o -Daether.offline.protocols=file -Dmaven.repo.local=/m2"
+    env = {"PATH": "/maven/bin:/usr/lib/jvm/default-java/bin:/usr/bin", "MAVEN_ARGS_EXTRA": offline}
+    with Machine(dist, root, env) as machine:
+        for name in [fresh, "bindings-uniffi/guide.sh", "docs/getting-started-kotlin.md"]:
+            (machine.home / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(ROOT / name, machine.home / name)
+        machine.run(f"{fresh} dist/maven", seconds=1800)
+        (machine.home / "pom.xml").write_text(pages.Page("kotlin").take("xml pom"))
+        command = f"mvn {offline} dependency:copy-dependencies && ls target/dependency/quorumlite-*"
+        seconds = pages.install(machine, "ln -s dist/maven repository\n", command)
+        shutil.rmtree(fetched / "io/quorumlite")
+        return installed(seconds)
+
+
+def swift(dist):
+    [tarball] = (dist / "swift").glob("*.tar.gz")
+    run("bindings-uniffi/swift/toolchain.sh", "ensure")
+    run("bindings-uniffi/swift/Tests/fresh.sh", WORK / "swift", tarball)
+    return "the page holds"
+
+
+def crates(dist):
+    """With the oldest Rust that the crates name, and the newest dependencies that it can have."""
+    oldest = re.search(r'^rust-version = "(.+)"', (ROOT / "Cargo.toml").read_text(), re.M)[1]
+    prefix = WORK / f"rust-{oldest}"
+    if not (prefix / "bin/cargo").exists():
+        packages = [f"rust={oldest}", f"rust-std-x86_64-unknown-linux-gnu={oldest}"]
+        create = ["micromamba", "create", "--quiet", "--yes", "-c", "conda-forge", "--no-deps"]
+        run(*create, "--prefix", prefix, *packages, capture=True)
+    env = {
+        "PATH": f"{prefix}/bin:{os.environ['PATH']}",
+        "CARGO_TARGET_DIR": str(WORK / "crates"),
+        "CARGO_PROFILE_DEV_DEBUG": "false",
+    }
+    with Machine(dist, env=env) as machine:
+        pages.rust(machine)
+        version = project.version()
+        patch = f"--config 'patch.crates-io.quorumlite.path=\"../quorumlite-{version}\"'"
+        machine.run(f"tar -xzf dist/crates/quorumlite-cli-{version}.crate")
+        machine.run(f"cd quorumlite-cli-{version} && cargo check {patch}", seconds=3600)
+        return machine.run("rustc --version").strip()
+
+
+def deb(dist):
+    with Machine(dist, roots.debian("dpkg", ["dpkg", "diffutils", "libc-bin"])) as machine:
+        machine.run("PATH=$PATH:/usr/sbin dpkg --install dist/tool/*_amd64.deb")
+        pages.prints(machine, "quorumlite shell data 'SELECT 6 * 7'", "42\n")
+        machine.run("test -s /usr/share/man/man1/quorumlite-shell.1.gz")
+        machine.run("PATH=$PATH:/usr/sbin dpkg --purge quorumlite; test ! -e /usr/bin/quorumlite")
+    return "installs, runs, and goes"
+
+
+# What two processors, or two C libraries, might compute differently.
+COMPUTED = """\
+CREATE TABLE t AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 2000)
+SELECT random(), randomblob(9), sin(i), exp(i / 7.0), pow(i, 0.3), printf('%!.20g', 1.0 / i),
+round(i / 3.0, 7), CAST('1.' || i || 'e-300' AS REAL), julianday('now', (i / 7.0) || ' days'),
+datetime(i * 123456.789, 'unixepoch', 'subsec'), sum(i * 0.1) OVER (ORDER BY i) FROM n"""
+
+
+def mixed(dist):
+    """One cluster of the static tools for x86-64 and ARM, and the tool of the wheel for glibc."""
+    roots.check_emulation()
+    with Machine(dist, roots.debian("python", ["python3-venv"])) as machine:
+        for archive in (dist / "tool").glob("*.tar.gz"):
+            run("tar", "-xzf", archive, "-C", machine.home)
+        machine.run("python3 -m venv v && v/bin/pip install --no-index -f dist/python quorumlite")
+        tools = ["quorumlite-*-x86_64-*/bin/quorumlite", "quorumlite-*-aarch64-*/bin/quorumlite"]
+        tools.append("v/bin/quorumlite")
+        peers = " ".join(f"--peers 127.0.0.1:700{i}" for i in range(3))
+        members = [
+            machine.start(f"exec {tool} serve n{i} --listen 127.0.0.1:700{i} {peers} --timeout 60")
+            for i, tool in enumerate(tools)
+        ]
+        try:
+            for member in members:
+                member.stdout.readline()
+            (machine.home / "computed.sql").write_text(COMPUTED)
+            machine.run(f"{tools[1]} shell n1 <computed.sql")
+            read = "--consistency linearizable 'SELECT count(*) FROM t'"
+            for i, tool in enumerate(tools):
+                pages.prints(machine, f"{tool} shell n{i} {read}", "2000\n")
+            dumps = {machine.run(f"{tool} dump n{i}") for i, tool in enumerate(tools)}
+        finally:
+            for member in members:
+                kill(member)
+    if len(dumps) != 1:
+        raise Failure("the replicas differ")
+    return "three replicas are equal"
+
+
+def musl_libraries(dist):
+    """No Node.js and no JVM for musl is at hand: its loader must find all that they ask for."""
+    with Machine(dist, roots.musl()) as machine:
+        run("tar", "-xzf", *dist.glob("npm/*-linux-x64-musl-*"), "-C", machine.home)
+        with zipfile.ZipFile(next(dist.glob(f"maven/**/*-{project.version()}.jar"))) as jar:
+            [name] = [name for name in jar.namelist() if re.search(r"x86.64.*musl.*\.so", name)]
+            (machine.home / "jvm.so").write_bytes(jar.read(name))
+        for library in ["package/*.node", "./jvm.so"]:
+            machine.run(f"/lib/ld-musl-x86_64.so.1 --list {library}")
+    return "they load"
+
+
+CASES = {
+    "python": lambda dist: python(dist, roots.debian("python", ["python3-venv"])),
+    "python-old-glibc": lambda dist: python(dist, roots.old_glibc("python", "python=3.10")),
+    "python-musl": lambda dist: python(dist, roots.musl()),
+    "python-arm": lambda dist: on_arm(python, dist, "python", "python3-venv"),
+    "python-free-threaded": free_threaded,
+    "node": lambda dist: node(dist, roots.debian("node", ["npm"])),
+    "node-old-glibc": lambda dist: node(dist, roots.old_glibc("node", "nodejs=20")),
+    "node-arm": lambda dist: on_arm(node, dist, "node", "npm"),
+    "musl-libraries": musl_libraries,
+    "maven": maven,
+    "swift": swift,
+    "deb": deb,
+    "mixed": mixed,
+    "crates": crates,
+    "sdist": sdist,
+}
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--cases", nargs="+", choices=CASES, default=list(CASES))
+    parser.add_argument("--dist", type=Path, default=ROOT / "dist")
+    args = parser.parse_args()
+    if os.geteuid() != 0:
+        raise Failure("only root can enter a bare root: sudo make newcomer")
+    failed = []
+    for name in args.cases:
+        begun = time.monotonic()
+        try:
+            result = CASES[name](args.dist.resolve())
+        except Failure as failure:
+            result = f"FAILED: {failure}"
+            failed.append(name)
+        say(f"{name} ({time.monotonic() - begun:.0f} s): {result}")
+    if failed:
+        raise Failure(", ".join(failed))
+
+
+if __name__ == "__main__":
+    project.main(main)

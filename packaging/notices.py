@@ -1,0 +1,122 @@
+"""What is inside of the packages that others have written: their licences, and an SBOM."""
+
+import hashlib
+import json
+import re
+import uuid
+from datetime import datetime, timezone
+from pathlib import Path
+
+import project
+from toolchain import metadata
+
+SHIPPED = {"quorumlite-cli", "quorumlite-node", "quorumlite-python", "quorumlite-uniffi"}
+LICENSE_FILE = re.compile(r"(?i)(un)?licen[cs]e|copying|copyright|notice")
+
+HEAD = """\
+Quorumlite's packages are compiled from the following works of others, or from a part of them, and
+from Rust's standard library (MIT OR Apache-2.0). SQLite, which is in libsqlite3-sys, and the time
+zone database are in the public domain.
+"""
+
+
+def dependencies(targets):
+    """Each package that is compiled into ours for any of `targets`, with those that it uses."""
+    packages, uses = {}, {}
+    for target in targets:
+        known = metadata(target.triple)
+        by_id = {package["id"]: package for package in known["packages"]}
+        nodes = {node["id"]: node for node in known["resolve"]["nodes"]}
+        waiting = [id_ for id_, package in by_id.items() if package["name"] in SHIPPED]
+        seen = set()
+        while waiting:
+            id_ = waiting.pop()
+            if id_ in seen:
+                continue
+            seen.add(id_)
+            linked = [
+                dependency["pkg"]
+                for dependency in nodes[id_]["deps"]
+                if any(kind["kind"] is None for kind in dependency["dep_kinds"])
+            ]
+            packages[purl(by_id[id_])] = by_id[id_]
+            uses.setdefault(purl(by_id[id_]), set()).update(purl(by_id[used]) for used in linked)
+            waiting += linked
+    return [(packages[name], sorted(uses[name])) for name in sorted(packages)]
+
+
+def purl(package):
+    return f"pkg:cargo/{package['name']}@{package['version'].replace('+', '%2B')}"
+
+
+def expression(package):
+    """Its licence as SPDX says it: old crates have a slash for OR."""
+    if not package["license"]:
+        raise project.Failure(f"{package['name']} names no licence: read it before it is shipped")
+    return re.sub(r"\s*/\s*", " OR ", package["license"])
+
+
+def licenses(targets):
+    """The text that goes into every package: each licence once, below those who grant it."""
+    names, texts = [], {}
+    for package, _ in dependencies(targets):
+        if package["source"] is None:
+            continue
+        name = f"{package['name']} {package['version']}"
+        names.append(f"  {name}: {expression(package)}")
+        for path in sorted(Path(package["manifest_path"]).parent.iterdir()):
+            if LICENSE_FILE.match(path.name) and path.is_file():
+                text = path.read_text(errors="replace").strip()
+                texts.setdefault(" ".join(text.split()), (text, []))[1].append(name)
+    parts = [f"{'=' * 100}\n{', '.join(who)}\n\n{text}\n" for text, who in texts.values()]
+    return "\n".join([HEAD, *names, "", *parts])
+
+
+def sbom(targets):
+    """A software bill of materials in CycloneDX 1.5, as JSON."""
+    lock = (project.ROOT / "Cargo.lock").read_text()
+    entries = re.findall(r'name = "(.+)"\nversion = "(.+)"\nsource = .+\nchecksum = "(.+)"', lock)
+    checksums = {(name, version): checksum for name, version, checksum in entries}
+    components, edges = [], []
+    for package, used in dependencies(targets):
+        component = {
+            "type": "library",
+            "bom-ref": purl(package),
+            "name": package["name"],
+            "version": package["version"],
+            "purl": purl(package),
+            "licenses": [{"expression": expression(package)}],
+        }
+        if checksum := checksums.get((package["name"], package["version"])):
+            component["hashes"] = [{"alg": "SHA-256", "content": checksum}]
+        if package["name"] == "libsqlite3-sys":
+            component["components"] = [sqlite(package)]
+        components.append(component)
+        edges.append({"ref": purl(package), "dependsOn": used})
+    content = hashlib.sha256(json.dumps(components).encode()).digest()
+    time = datetime.fromtimestamp(project.epoch(), timezone.utc)
+    document = {
+        "bomFormat": "CycloneDX",
+        "specVersion": "1.5",
+        "serialNumber": uuid.UUID(bytes=content[:16], version=4).urn,
+        "version": 1,
+        "metadata": {
+            "timestamp": time.strftime("%Y-%m-%dT%H:%M:%SZ"),
+            "component": {"type": "library", "name": "Quorumlite", "version": project.version()},
+        },
+        "components": components,
+        "dependencies": edges,
+    }
+    return json.dumps(document, indent=1) + "\n"
+
+
+def sqlite(package):
+    """SQLite itself, for those who look for its advisories."""
+    header = Path(package["manifest_path"]).parent / "sqlite3" / "sqlite3.h"
+    version = re.search(r'#define SQLITE_VERSION +"(.+)"', header.read_text())[1]
+    return {
+        "type": "library",
+        "name": "sqlite",
+        "version": version,
+        "cpe": f"cpe:2.3:a:sqlite:sqlite:{version}:*:*:*:*:*:*:*",
+    }

@@ -1,0 +1,211 @@
+"""Follows the getting-started pages of Python, Node.js and Rust word for word.
+
+The word after the language of a block says what is done with it, and a block that nothing was
+done with is a failure. The pages of Kotlin and Swift have their scripts beside those packages.
+Called by itself it tries what this clone has built, as `make test` does; newcomer.py tries dist/.
+"""
+
+import argparse
+import json
+import re
+import shlex
+import tempfile
+import textwrap
+import threading
+import time
+from pathlib import Path
+
+import npm_registry
+import project
+from machine import Machine, kill
+from project import ROOT, Failure, run, say
+
+WROTE_AND_READ = re.compile(
+    r"[1-9]\d* rows; n[123] leads|\[\[Integer\([1-9]\d*\)\]\]; Some.* leads"
+)
+
+
+class Page:
+    def __init__(self, language):
+        self.path = ROOT / "docs" / f"getting-started-{language}.md"
+        self.unused = re.findall(r"^```(.+)\n((?:.*\n)*?)```$", self.path.read_text(), re.M)
+
+    def take_all(self, mark):
+        texts = [text for head, text in self.unused if head == mark]
+        self.unused = [block for block in self.unused if block[0] != mark]
+        if not texts:
+            raise Failure(f"{self.path.name} has no block that begins with ```{mark}")
+        return texts
+
+    def take(self, mark):
+        return "".join(self.take_all(mark))
+
+    def finish(self):
+        if self.unused:
+            raise Failure(f"{self.path.name}: nothing runs the block ```{''.join(self.unused[0])}")
+
+
+def prints(machine, script, expected):
+    if (printed := machine.run(script)) != expected:
+        raise Failure(f"{script}\nprinted {printed!r} in place of {expected!r}")
+
+
+def install(machine, before, command):
+    """Runs `command`, and gives the seconds that it took."""
+    begun = time.monotonic()
+    machine.run(before + command)
+    return time.monotonic() - begun
+
+
+def cluster(machine, command):
+    """Three members write and read; one is killed, the others go on, and it comes back."""
+    members = {}
+
+    def goes_on(number, times=1):
+        timer = threading.Timer(180, kill, [members[number]])
+        timer.start()
+        lines = []
+        try:
+            for line in members[number].stdout:
+                lines.append(line)
+                times -= bool(WROTE_AND_READ.match(line))
+                if times == 0:
+                    return
+        finally:
+            timer.cancel()
+        raise Failure(f"member {number} does not get on:\n{''.join(lines)}")
+
+    try:
+        members = {number: machine.start(f"{command} {number}") for number in (1, 2, 3)}
+        for number in members:
+            goes_on(number)
+        kill(members[1])
+        goes_on(2, times=3)
+        members[1] = machine.start(f"{command} 1")
+        goes_on(1)
+    finally:
+        for member in members.values():
+            kill(member)
+
+
+def python(machine):
+    """Gives the seconds of the slowest install."""
+    page, app = Page("python"), machine.home / "my-app"
+    machine.run(page.take("sh project"))
+    enter = "cd my-app && . .venv/bin/activate\n"
+    seconds = install(machine, enter, page.take("sh release"))
+    machine.run(f"{enter}pip uninstall --yes quorumlite")
+    index = "export PIP_NO_INDEX=1 PIP_FIND_LINKS=../dist/python\n"
+    seconds = max(seconds, install(machine, enter + index, page.take("sh registry")))
+
+    (app / "hello.py").write_text(page.take("python node"))
+    prints(machine, f"{enter}python hello.py", "1 ann\n")
+    awaited = textwrap.indent(page.take("python awaited"), "    ")
+    (app / "awaited.py").write_text(
+        f"import asyncio\nasync def main():\n{awaited}asyncio.run(main())"
+    )
+    prints(machine, f"{enter}python awaited.py", "ann\nbob\n")
+    opened = 'import quorumlite\nwith quorumlite.open("data/n1") as node:\n'
+    (app / "error.py").write_text(opened + textwrap.indent(page.take("python fragment"), "    "))
+    prints(machine, f"{enter}python error.py", "SQLITE_CONSTRAINT_PRIMARYKEY\n")
+    prints(machine, f"{enter}quorumlite shell data/n1 'SELECT count(*) FROM t'; rm -r data", "2\n")
+    (app / "member.py").write_text(page.take("python cluster"))
+    cluster(machine, f"{enter}exec python -u member.py")
+    page.finish()
+    return seconds
+
+
+NODE_FRAGMENTS = """\
+import {{ open }} from "quorumlite";
+const node = await open("data/n1");
+await node.execute("CREATE TABLE account(id INTEGER PRIMARY KEY, balance INTEGER)");
+await node.execute("INSERT INTO account VALUES (1, 100)");
+{}
+console.log(left);
+"""
+
+
+def node(machine):
+    """Gives the seconds of the slowest install."""
+    page, app = Page("node"), machine.home / "my-app"
+    machine.env["npm_config_cache"] = f"{machine.inside}/.npm"
+    begin, enter = page.take("sh project"), "cd my-app\n"
+    hello = page.take("js node")
+    platform = machine.run("node -p 'process.platform + \"-\" + process.arch'").strip()
+    platform += "-gnu" if platform.startswith("linux") else ""
+    seconds = 0
+    with npm_registry.serve(machine.home / "dist/npm") as url:
+        machine.env["npm_config_registry"] = url
+        release = page.take("sh release").replace("linux-x64-gnu", platform)
+        for command in [release, page.take("sh registry")]:
+            machine.run(f"rm -rf my-app .npm\n{begin}")
+            seconds = max(seconds, install(machine, enter, command))
+            prints(machine, f"{enter}ls node_modules/@quorumlite", f"{platform}\n")
+            if "hasInstallScript" in (app / "package-lock.json").read_text():
+                raise Failure("a package has an install script")
+            (app / "hello.mjs").write_text(hello)
+            prints(machine, f"{enter}node hello.mjs", "1 ann\n")
+
+    (app / "fragments.mjs").write_text(NODE_FRAGMENTS.format(page.take("js fragment")))
+    prints(machine, f"{enter}NO_COLOR=1 node fragments.mjs", "2 1 false\n70\n")
+    count = "npx --no quorumlite shell data/n1 'SELECT count(*) FROM t'"
+    prints(machine, f"{enter}{count}; rm -r data", "2\n")
+    (app / "member.mjs").write_text(page.take("js cluster"))
+    cluster(machine, f"{enter}exec node member.mjs")
+    page.finish()
+    return seconds
+
+
+def rust(machine, compile_main=None):
+    """`compile_main` stands in for the project and cargo, which would compile everything anew."""
+    page, app = Page("rust"), machine.home / "my-app"
+    begin = page.take("sh project") + page.take("sh release")
+    machine.run("mkdir -p my-app/src" if compile_main else begin)
+    build, command = compile_main or "cargo build", "./main" if compile_main else "cargo run -q --"
+    hello, member = page.take_all("rust,no_run")
+    (app / "src/main.rs").write_text(hello + "#[allow(unused)]\nmod more;")
+    (app / "src/more.rs").write_text(page.take("rust"))
+    machine.run(f"cd my-app && {build}", seconds=3600)
+    prints(machine, f"cd my-app && {command}; rm -r data", 'Some(1) Some(Text("ann"))\n')
+    (app / "src/main.rs").write_text(member)
+    machine.run(f"cd my-app && {build}")
+    cluster(machine, f"cd my-app && exec {command}")
+    page.finish()
+
+
+def rustc_with_the_workspace():
+    """A command that compiles src/main.rs with the libraries that the tests were built with."""
+    built = ["cargo", "build", "--locked", "--workspace", "--example", "hello", "--quiet"]
+    lines = run(*built, "--message-format=json-render-diagnostics", capture=True).splitlines()
+    command = ["rustc", "--edition=2024", "-Cstrip=symbols", "src/main.rs"]
+    for message in map(json.loads, lines):
+        command += [f"-L{path}" for path in message.get("linked_paths", [])]
+        name = message.get("target", {}).get("name")
+        if name in ("quorumlite", "tokio") and message["target"]["kind"] == ["lib"]:
+            command.append(f"--extern={name}={message['filenames'][0]}")
+    return shlex.join([*command, f"-Ldependency={project.TARGET}/debug/deps"])
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("language", choices=["python", "node", "rust"])
+    parser.add_argument("--wheels", type=Path, help="for Python: the folder of its wheel")
+    args = parser.parse_args()
+    say(f"docs/getting-started-{args.language}.md, word for word")
+    with tempfile.TemporaryDirectory() as temporary:
+        dist = Path(temporary)
+        if args.language == "python":
+            (dist / "python").symlink_to(args.wheels.resolve())
+        if args.language == "node":
+            built = (ROOT / "bindings-node/native").glob("quorumlite.*.node")
+            libraries = [f"{path.name.split('.')[1]}={path}" for path in built]
+            run("node", "bindings-node/scripts/release.mjs", "--out", dist / "npm", *libraries)
+        with Machine(dist) as machine:
+            if args.language == "rust":
+                rust(machine, rustc_with_the_workspace())
+            else:
+                {"python": python, "node": node}[args.language](machine)
+
+
+if __name__ == "__main__":
+    project.main(main)

@@ -1,0 +1,104 @@
+"""Bare roots: a shell, one language's runtime, and no compiler. They are kept for the next time."""
+
+import os
+import platform
+import shutil
+import stat
+import tempfile
+from pathlib import Path
+
+from project import ROOT, WORK, Failure, run, say
+
+ROOTS = WORK / "roots"
+SHELL = ["base-files", "coreutils", "dash", "grep", "mawk", "sed"]
+COMPILERS = ["cc", "gcc", "clang", "rustc", "cargo", "ld", "make"]
+DEVICES = {"null": 3, "zero": 5, "random": 8, "urandom": 9}
+
+
+def kept(name, make):
+    """The root of that name, which `make` fills the first time."""
+    root = ROOTS / name
+    if not root.exists():
+        say(f"making the root {name}")
+        partial = root.with_name(f"{name}.partial")
+        shutil.rmtree(partial, ignore_errors=True)
+        partial.mkdir(parents=True)
+        make(partial)
+        for folder in ["dev", "etc", "proc", "tmp"]:
+            (partial / folder).mkdir(exist_ok=True)
+        for device, minor in DEVICES.items():
+            if not (partial / "dev" / device).exists():
+                os.mknod(partial / "dev" / device, stat.S_IFCHR | 0o666, os.makedev(1, minor))
+        (partial / "etc/hosts").write_text("127.0.0.1 localhost\n")
+        (partial / "etc/passwd").write_text("root:x:0:0::/root:/bin/sh\n")
+        (partial / "etc/group").write_text("root:x:0:\n")
+        partial.rename(root)
+    for compiler in COMPILERS:
+        if any((root / folder / compiler).exists() for folder in ["usr/bin", "usr/local/bin"]):
+            raise Failure(f"{root} has {compiler}: what installs there shows nothing")
+    return root
+
+
+def unpack(root, suite, packages, architecture):
+    """Debian's packages and what they depend on. None of their scripts runs."""
+    options = ["--quiet", "--variant=extract", f"--architectures={architecture}"]
+    options += ["--skip=check/qemu", f"--include={','.join(packages)}"]
+    run("mmdebstrap", *options, suite, root)
+    for folder in ["bin", "lib", "lib64", "sbin"]:
+        if not (root / folder).exists():
+            (root / folder).symlink_to(f"usr/{folder}")
+
+
+def debian(name, packages, architecture="amd64"):
+    """Debian 13."""
+
+    def make(root):
+        unpack(root, "trixie", SHELL + packages, architecture)
+        (root / "usr/bin/awk").symlink_to("mawk")
+
+    return kept(f"debian-{name}-{architecture}", make)
+
+
+def busybox(root, packages=()):
+    unpack(root, "trixie", ["busybox-static", *packages], "amd64")
+    for command in run(root / "usr/bin/busybox", "--list", capture=True).split():
+        if not (root / "usr/bin" / command).exists():
+            (root / "usr/bin" / command).symlink_to("busybox")
+
+
+def old_glibc(name, package):
+    """glibc 2.17, of 2012, which no Debian with a Python of ours has: both are conda-forge's."""
+
+    def make(root):
+        busybox(root)
+        create = ["micromamba", "create", "--quiet", "--yes", "--always-copy", "-c", "conda-forge"]
+        place = ["--prefix", root / "usr/local", "--relocate-prefix", "/usr/local"]
+        shutil.rmtree(root / "usr/local", ignore_errors=True)
+        env = {"CONDA_OVERRIDE_GLIBC": "2.17"}
+        run(*create, *place, package, "sysroot_linux-64=2.17", env=env, capture=True)
+        (root / "lib64").unlink()
+        (root / "usr/local/x86_64-conda-linux-gnu/sysroot/lib64").rename(root / "lib64")
+
+    return kept(f"glibc-2.17-{name}", make)
+
+
+def musl():
+    """What Alpine is made of, musl and BusyBox, and a CPython for it from Debian's sources."""
+
+    def make(root):
+        busybox(root, ["musl"])
+        with tempfile.TemporaryDirectory() as folder:
+            run(ROOT / "packaging/python-for-musl.sh", root, cwd=folder, capture=True)
+
+    return kept("musl", make)
+
+
+def check_emulation():
+    """That programs for ARM run here, in a root too."""
+    entry = Path("/proc/sys/fs/binfmt_misc/qemu-aarch64")
+    if platform.machine() != "aarch64" and not entry.exists():
+        raise Failure(
+            "programs for ARM do not run here: apt-get install qemu-user-static; without systemd, "
+            "mount -t binfmt_misc none /proc/sys/fs/binfmt_misc and write "
+            "/usr/lib/binfmt.d/qemu-aarch64.conf into its file `register`"
+        )

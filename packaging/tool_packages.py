@@ -1,0 +1,94 @@
+"""The static command line tool as an archive and as a Debian package."""
+
+import gzip
+import os
+import shutil
+import tarfile
+import tempfile
+from pathlib import Path
+
+import project
+from project import LICENSES, ROOT, run
+
+DEBIAN = {"x86_64": "amd64", "aarch64": "arm64"}
+COMPLETIONS = {
+    "bash": "bash-completion/completions/quorumlite",
+    "fish": "fish/vendor_completions.d/quorumlite.fish",
+    "zsh": "zsh/vendor-completions/_quorumlite",
+}
+
+CONTROL = """\
+Package: quorumlite
+Version: {version}
+Architecture: {architecture}
+Maintainer: {maintainer}
+Installed-Size: {kilobytes}
+Recommends: ca-certificates
+Section: database
+Priority: optional
+Description: shell and tools for Quorumlite, a replicated SQLite
+ Quorumlite is SQLite that lives inside an application and keeps a quorum of
+ copies. This program has a shell, makes and restores backups, checks data
+ directories, and runs nodes without an application.
+"""
+
+
+def write(path, content):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_bytes(content)
+
+
+def packed(content):
+    return gzip.compress(content, mtime=0)
+
+
+def describe(program, share):
+    """Manual pages and completions, as `program` makes them."""
+    with tempfile.TemporaryDirectory() as pages:
+        run(program, "man", pages, capture=True)
+        for page in Path(pages).iterdir():
+            write(share / "man/man1" / f"{page.name}.gz", packed(page.read_bytes()))
+    for shell, place in COMPLETIONS.items():
+        write(share / place, run(program, "completions", shell, capture=True).encode())
+
+
+def neutral(entry):
+    entry.uid = entry.gid = 0
+    entry.uname = entry.gname = ""
+    entry.mtime = project.epoch()
+    return entry
+
+
+def pack(target, program, runnable, third_party, out):
+    """Packs `program`. `runnable` is the same tool for this machine."""
+    version = project.version()
+    with tempfile.TemporaryDirectory() as temporary:
+        tree = Path(temporary) / "tree"
+        usr = tree / "usr"
+        (usr / "bin").mkdir(parents=True)
+        shutil.copy(program, usr / "bin")
+        describe(runnable, usr / "share")
+        documents = usr / "share/doc/quorumlite"
+        texts = [path.read_text() for path in LICENSES]
+        either = "Quorumlite is licensed under either of these two, at your option.\n"
+        write(documents / "copyright", "\n".join([either, *texts, third_party]).encode())
+        write(documents / "changelog.gz", packed((ROOT / "CHANGELOG.md").read_bytes()))
+
+        name = f"quorumlite-{version}-{target.triple}"
+        with (
+            gzip.GzipFile(out / f"{name}.tar.gz", "wb", mtime=0) as file,
+            tarfile.open(fileobj=file, mode="w") as archive,
+        ):
+            archive.add(usr, name, filter=neutral)
+
+        architecture = DEBIAN[target.processor]
+        control = CONTROL.format(
+            # So that 1.0.0-rc.1 comes before 1.0.0.
+            version=version.replace("-", "~"),
+            architecture=architecture,
+            maintainer=os.environ.get("DEB_MAINTAINER", "Quorumlite <team@quorumlite.example>"),
+            kilobytes=sum(path.stat().st_size for path in usr.rglob("*") if path.is_file()) // 1024,
+        )
+        write(tree / "DEBIAN/control", control.encode())
+        deb = out / f"quorumlite_{version}_{architecture}.deb"
+        run("dpkg-deb", "--root-owner-group", "-Zxz", "--build", tree, deb, capture=True)

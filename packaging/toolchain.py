@@ -1,0 +1,122 @@
+"""What cargo needs to build for a target on this machine, and to give the same bytes on any.
+
+The C compiler and linker are zig, and mingw for Windows. Rust's standard library is the one that is
+installed for the target, or else is built from its sources.
+"""
+
+import functools
+import json
+import os
+import re
+import shutil
+from pathlib import Path
+
+from project import ROOT, TARGET, WORK, Failure, run
+
+CARGO_HOME = Path(os.environ.get("CARGO_HOME", Path.home() / ".cargo"))
+
+# The crates that declare what is taken from each framework.
+FRAMEWORKS = {"CoreFoundation": "core-foundation-sys", "Security": "security-framework-sys"}
+
+
+@functools.cache
+def sysroot():
+    return Path(run("rustc", "--print", "sysroot", capture=True).strip())
+
+
+def settings(target):
+    """The options and the environment of cargo for `target`."""
+    flags, env = [], {}
+    # The last one that fits counts.
+    folders = {ROOT: "quorumlite", TARGET: "target", CARGO_HOME: "cargo"}
+    rustflags = []
+    if not (sysroot() / "lib/rustlib" / target.triple / "lib").is_dir():
+        sources = std_sources()
+        flags.append("-Zbuild-std=std,panic_unwind")
+        env |= {"RUSTC_BOOTSTRAP": "1", "__CARGO_TESTS_ONLY_SRC_ROOT": str(sources)}
+        folders[sources] = "std"
+    rustflags += [f"--remap-path-prefix={folder}=/{name}" for folder, name in folders.items()]
+    if target.is_musl:
+        # A static program is no library's business: the tool says so for itself.
+        rustflags += ["-Ctarget-feature=-crt-static"]
+    if target.system == "darwin":
+        env["MACOSX_DEPLOYMENT_TARGET"] = "11.0"
+        if "SDKROOT" not in os.environ and not shutil.which("xcrun"):
+            rustflags += [f"-Lframework={framework_stubs(target)}"]
+    if target.system == "win32":
+        libraries = windows_libraries(target, is_std_built=bool(flags))
+        rustflags += [f"-Lnative={libraries}", "-Clink-arg=-Wl,--no-insert-timestamp"]
+        env["LIBNODE_PATH"] = str(libraries)
+    env["CARGO_ENCODED_RUSTFLAGS"] = "\x1f".join(rustflags)
+    # All processors must round alike (COMPAT.md, "rounding").
+    cflags = ["-ffp-contract=off", f"-ffile-prefix-map={CARGO_HOME}=/cargo"]
+    env[f"CFLAGS_{target.triple.replace('-', '_')}"] = " ".join(cflags)
+    return flags, env
+
+
+@functools.cache
+def std_sources():
+    """The folder `library` of the sources of this very compiler."""
+    if "RUST_SRC" in os.environ:
+        return Path(os.environ["RUST_SRC"]).resolve()
+    version = run("rustc", "--version", capture=True).split()[1]
+    fetched = WORK / f"rust-src-{version}"
+    places = [folder / "lib/rustlib/src/rust/library" for folder in (sysroot(), fetched)]
+    if not any(place.is_dir() for place in places) and shutil.which("micromamba"):
+        create = ["micromamba", "create", "--quiet", "--yes", "--no-deps", "--prefix", fetched]
+        run(*create, "--channel", "conda-forge", f"rust-src={version}", capture=True)
+    for place in places:
+        if place.is_dir():
+            return place
+    raise Failure(
+        "Rust's standard library is here neither for this target nor as sources: "
+        "`rustup component add rust-src`, or set RUST_SRC to the folder `library` of "
+        f"Rust {version}, or install micromamba, by which it is fetched from conda-forge"
+    )
+
+
+@functools.cache
+def metadata(triple):
+    """What cargo knows of the workspace and of all that it depends on, for a target."""
+    command = ["cargo", "metadata", "--locked", "--format-version=1", "--filter-platform", triple]
+    return json.loads(run(*command, capture=True))
+
+
+def framework_stubs(target):
+    """Text stubs of the frameworks that hold a Mac's trusted certificates, which zig lacks.
+
+    A linker only has to know which library a name will be found in.
+    """
+    folder = WORK / "frameworks" / target.triple
+    packages = {package["name"]: package for package in metadata(target.triple)["packages"]}
+    for framework, crate in FRAMEWORKS.items():
+        sources = Path(packages[crate]["manifest_path"]).parent / "src"
+        text = "".join(path.read_text() for path in sources.rglob("*.rs"))
+        names = sorted(set(re.findall(r"pub (?:fn|static(?: mut)?) (\w+)", text)))
+        platform = f"{target.processor.replace('aarch64', 'arm64')}-macos"
+        library = f"{framework}.framework/Versions/A/{framework}"
+        stub = folder / f"{framework}.framework" / f"{framework}.tbd"
+        stub.parent.mkdir(parents=True, exist_ok=True)
+        stub.write_text(
+            f"--- !tapi-tbd\ntbd-version: 4\ntargets: [ {platform} ]\n"
+            f"install-name: '/System/Library/Frameworks/{library}'\n"
+            f"exports:\n  - targets: [ {platform} ]\n"
+            f"    symbols: [ {', '.join(f'_{name}' for name in names)} ]\n...\n"
+        )
+    return folder
+
+
+def windows_libraries(target, is_std_built):
+    """A folder with what the linker asks for, and mingw does not have."""
+    folder = WORK / "libraries" / target.triple
+    if not folder.exists():
+        folder.mkdir(parents=True)
+        # napi's build script wants them, although the addon looks its functions up when it loads.
+        (folder / "libnode.dll").touch()
+        (folder / "libnode.a").write_text("!<arch>\n")
+    for name in ["rsbegin", "rsend"]:
+        if is_std_built and not (folder / f"{name}.o").exists():
+            source = std_sources() / "rtstartup" / f"{name}.rs"
+            options = ["--target", target.triple, "--emit=obj", "-Copt-level=2"]
+            run("rustc", *options, "-o", folder / f"{name}.o", source, env={"RUSTC_BOOTSTRAP": 1})
+    return folder
