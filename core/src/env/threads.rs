@@ -97,7 +97,9 @@ pub(crate) fn processor_time() -> Duration {
 pub(crate) struct ProcessorTime {
     #[cfg(target_os = "linux")]
     clock: libc::clockid_t,
-    #[cfg(not(target_os = "linux"))]
+    #[cfg(target_vendor = "apple")]
+    thread: libc::mach_port_t,
+    #[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
     since: std::time::Instant,
 }
 
@@ -119,8 +121,32 @@ impl ProcessorTime {
     }
 }
 
+#[cfg(target_vendor = "apple")]
+impl ProcessorTime {
+    pub(crate) fn of_this_thread() -> ProcessorTime {
+        // SAFETY: the thread lives. The name is only looked up, so there is nothing to give back.
+        ProcessorTime { thread: unsafe { libc::pthread_mach_thread_np(libc::pthread_self()) } }
+    }
+
+    /// Nothing once the thread has ended.
+    pub(crate) fn used(&self) -> Duration {
+        let (wanted, mut words) = (libc::THREAD_BASIC_INFO as u32, libc::THREAD_BASIC_INFO_COUNT);
+        // SAFETY: all fields of the structure may be 0, and it has so many words; a thread that is gone is an
+        // error, and leaves it.
+        let found = unsafe {
+            let mut found: libc::thread_basic_info = std::mem::zeroed();
+            libc::thread_info(self.thread, wanted, (&raw mut found).cast(), &raw mut words);
+            found
+        };
+        let of = |time: libc::time_value_t| {
+            Duration::new(time.seconds as u64, time.microseconds as u32 * 1000)
+        };
+        of(found.user_time) + of(found.system_time)
+    }
+}
+
 /// Where the system does not tell others, a tenth of the time that has passed counts.
-#[cfg(not(target_os = "linux"))]
+#[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
 impl ProcessorTime {
     pub(crate) fn of_this_thread() -> ProcessorTime {
         ProcessorTime { since: std::time::Instant::now() }

@@ -4,6 +4,7 @@
 //! For programs that use this crate there is [`runtime`], which the language bindings run on. What
 //! the crate does in a process is told in `docs/embedding.md`.
 
+pub(crate) mod boot;
 pub(crate) mod descriptors;
 pub(crate) mod files;
 pub(crate) mod floats;

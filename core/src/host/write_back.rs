@@ -51,7 +51,13 @@ fn send(file: &std::fs::File, from: u64, bytes: u64, waits: bool) -> io::Result<
     }
 }
 
-#[cfg(not(target_os = "linux"))]
+/// There a plain fsync is just this: it hands the file to the drive, and does not empty the drive's cache.
+#[cfg(target_vendor = "apple")]
+fn send(file: &std::fs::File, _: u64, _: u64, waits: bool) -> io::Result<()> {
+    if waits { Ok(rustix::fs::fsync(file)?) } else { Ok(()) }
+}
+
+#[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
 fn send(_: &std::fs::File, _: u64, _: u64, _: bool) -> io::Result<()> {
     Ok(())
 }

@@ -70,6 +70,10 @@ pub(crate) fn open_writer(path: &Path) -> crate::Result<Connection> {
         modules::check(&conn, known)?;
     }
     conn.busy_timeout(Duration::from_secs(5)).map_err(error::internal)?;
+    // Apple's fsync leaves all in the drive's cache, in any order. Whenever the write-ahead log begins anew, its header
+    // must be on the disk before old frames are written over.
+    #[cfg(target_vendor = "apple")]
+    conn.execute_batch("PRAGMA fullfsync = ON").map_err(error::internal)?;
     let mode = write_ahead_mode(&conn).map_err(error::internal)?;
     if !mode.eq_ignore_ascii_case("wal") {
         return Err(Error::new(

@@ -416,7 +416,7 @@ impl Halted {
 
 /// Tells one run of the machine from another; 0 where the system does not say.
 fn boot_id() -> u64 {
-    let id = std::fs::read("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+    let id = crate::host::boot::id();
     // FNV-1a: only has to differ.
     let hash = |h: u64, b: &u8| (h ^ u64::from(*b)).wrapping_mul(0x0100_0000_01b3);
     if id.is_empty() { 0 } else { id.iter().fold(0xcbf2_9ce4_8422_2325, hash) }
@@ -543,7 +543,7 @@ mod tests {
         assert_eq!(pace.runaway(&mut seen, bound), Some(7));
         mark.command(None);
         assert_eq!(pace.runaway(&mut seen, bound), None);
-        if cfg!(target_os = "linux") {
+        if cfg!(any(target_os = "linux", target_vendor = "apple")) {
             mark.command(Some(8));
             assert_eq!(pace.runaway(&mut seen, bound), None);
             std::thread::sleep(Duration::from_millis(60));
