@@ -62,6 +62,7 @@ static FIRST: OnceLock<Process> = OnceLock::new();
 static FORKS: AtomicU64 = AtomicU64::new(0);
 
 /// To be called when the module is imported.
+#[cfg(unix)]
 pub(crate) fn count_forks() -> PyResult<()> {
     extern "C" fn in_child() {
         FORKS.fetch_add(1, Ordering::Relaxed);
@@ -71,6 +72,12 @@ pub(crate) fn count_forks() -> PyResult<()> {
         0 => Ok(()),
         code => Err(std::io::Error::from_raw_os_error(code).into()),
     }
+}
+
+/// Windows has none.
+#[cfg(windows)]
+pub(crate) fn count_forks() -> PyResult<()> {
+    Ok(())
 }
 
 impl Process {

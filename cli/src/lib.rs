@@ -18,6 +18,8 @@ mod run;
 mod serve;
 mod shell;
 mod stores;
+#[cfg_attr(windows, path = "system_windows.rs")]
+mod system;
 
 use std::ffi::OsString;
 

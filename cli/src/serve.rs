@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use quorumlite::{Error, ErrorKind, Event, EventKind, EventStream, Node, Role};
 use serde_json::json;
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::args::NodeArgs;
 use crate::failure::Failure;
 use crate::run::threads;
 use crate::shell::output::Output;
+use crate::system;
 
 /// How long it waits for its cluster where nothing is said: somebody may start the others by hand.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -28,14 +28,7 @@ pub fn serve(mut args: NodeArgs, json: bool) -> Result<(), Failure> {
     let config = args.node.config(&args.dir)?;
     let lines = Lines::new()?;
     let served: Result<(), Failure> = threads()?.block_on(async {
-        let mut interrupt = signal(SignalKind::interrupt())?;
-        let mut terminate = signal(SignalKind::terminate())?;
-        let told_to_end = async {
-            tokio::select! {
-                _ = interrupt.recv() => {}
-                _ = terminate.recv() => {}
-            }
-        };
+        let told_to_end = system::told_to_end()?;
         tokio::pin!(told_to_end);
         let node = tokio::select! {
             node = Node::open(config) => node?,

@@ -68,11 +68,9 @@ pub(crate) fn backup_failed(verb: &str, path: &Path, e: IoError) -> Error {
 /// How many bytes are free on the file system that `file` lies on, if `left` are to stay so, of a small one no more than a
 /// sixteenth. None where it does not say.
 pub(crate) fn free_bytes(file: &std::fs::File, left: u64) -> Option<u64> {
-    let found = rustix::fs::fstatvfs(file).ok()?;
-    let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
-    let left = left.min(bytes(found.f_blocks) / 16);
+    let (free, all) = crate::host::system::space(file).ok()?;
     // Some, such as those in memory, have no size.
-    (found.f_blocks > 0).then(|| bytes(found.f_bavail).saturating_sub(left))
+    (all > 0).then(|| free.saturating_sub(left.min(all / 16)))
 }
 
 /// # Errors

@@ -1,5 +1,6 @@
 //! Making files and directories that only their owner may read and write: what lies in them may be
-//! anybody's secrets. What is there already keeps its permissions.
+//! anybody's secrets. What is there already keeps its permissions. On Windows only [`create_dir`] says who may: all
+//! else is as the directory that it is made in.
 
 use std::fs::{DirBuilder, OpenOptions};
 use std::io;
@@ -12,6 +13,9 @@ pub(crate) fn create_dir_all(path: &Path) -> io::Result<()> {
 
 /// Makes the directory `path`.
 pub(crate) fn create_dir(path: &Path) -> io::Result<()> {
+    #[cfg(windows)]
+    return crate::host::user::create_dir(path);
+    #[cfg(unix)]
     builder().create(path)
 }
 

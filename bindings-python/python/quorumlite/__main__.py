@@ -11,7 +11,8 @@ def main() -> int:
     # As in a program of its own. Python's handler would only note Ctrl-C for later.
     if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
         signal.signal(signal.SIGINT, signal.SIG_DFL)
-    signal.signal(signal.SIGXFSZ, signal.SIG_DFL)
+    if sys.platform != "win32":
+        signal.signal(signal.SIGXFSZ, signal.SIG_DFL)
     return _quorumlite.run_tool(sys.argv[1:])
 
 

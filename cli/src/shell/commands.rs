@@ -219,7 +219,7 @@ impl Shell {
 
     fn system(&mut self, command: &str) -> Result<(), Failure> {
         self.output.flush()?;
-        match std::process::Command::new("sh").args(["-c", command]).status() {
+        match crate::system::shell(command).status() {
             Ok(status) if status.success() => Ok(()),
             Ok(status) => Err(Failure::wrong(format!("the command has ended with {status}"))),
             Err(e) => Err(Failure::wrong(format!("no command can be run: {e}"))),

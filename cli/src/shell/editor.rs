@@ -5,7 +5,6 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use nix::sys::termios::{FlushArg, tcflush};
 use quorumlite::attach::Client;
 use quorumlite::host::Runtime;
 use quorumlite::{Consistency, SessionOptions};
@@ -69,7 +68,7 @@ impl Editor {
             }
             Err(ReadlineError::Io(e)) if e.kind() == io::ErrorKind::InvalidData => {
                 // What has come with it means something else without it.
-                _ = tcflush(io::stdin(), FlushArg::TCIFLUSH);
+                crate::system::forget_input();
                 Failure::wrong("this is not UTF-8 text, and was not taken").tell(false);
                 Ok(Next::Cleared)
             }

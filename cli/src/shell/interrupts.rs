@@ -1,9 +1,9 @@
 //! [`Interrupts`]: Ctrl-C ends the statement that runs, and the process where none does or a second one comes.
 
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use crate::failure::Failure;
+use crate::system;
 
 /// What the process does, as far as Ctrl-C is concerned.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -22,15 +22,13 @@ impl Interrupts {
     /// # Errors
     /// Where the system does not let it.
     pub fn new() -> Result<Interrupts, Failure> {
-        let mut signals = signal(SignalKind::interrupt())?;
+        let mut signals = system::interrupts()?;
         let now = watch::Sender::new(Now::Idle);
         let heard = now.clone();
         tokio::spawn(async move {
             while signals.recv().await.is_some() {
                 if heard.send_replace(Now::Interrupted) != Now::Running {
-                    // SAFETY: it has no precondition. Not `exit`: in the process of Node.js or Python that would take
-                    // apart what their threads still use.
-                    unsafe { nix::libc::_exit(Failure::Interrupted.status()) };
+                    system::end_now(Failure::Interrupted.status());
                 }
             }
         });

@@ -1,5 +1,7 @@
 //! The tool as its users run it: the real program, with pipes, a terminal and signals.
 
+#![cfg(unix)]
+
 mod attached;
 mod commands;
 mod restore;

@@ -93,7 +93,8 @@ impl Source {
             return Ok(Source::File(path.to_owned()));
         }
         let name = Header::parse(&head, url)?.name().filter(|name| name.made().is_some());
-        let (Some(name), Some((folder, file))) = (name, url.rsplit_once('/')) else {
+        let (Some(name), Some((folder, file))) = (name, url.rsplit_once(std::path::is_separator))
+        else {
             return Err(not_restored(format_args!("{url} is no full backup")));
         };
         let archive = Archive::open(&format!("{folder}/"), options, key.as_deref()).await?;

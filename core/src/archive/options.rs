@@ -67,7 +67,9 @@ impl Backups {
     /// For the node in `dir`.
     pub(crate) fn validate(&self, dir: &Path) -> Result<()> {
         check_place(&self.url, self.key.as_deref())?;
-        let folder = Path::new(self.url.strip_prefix("file://").unwrap_or(&self.url));
+        // A drive comes after the third slash.
+        let scheme = if cfg!(windows) { "file:///" } else { "file://" };
+        let folder = Path::new(self.url.strip_prefix(scheme).unwrap_or(&self.url));
         let goes_up = folder.components().any(|part| part.as_os_str() == "..");
         if folder.is_absolute() && !goes_up && folder.starts_with(host::absolute(dir.into())) {
             return Err(wrong_store(

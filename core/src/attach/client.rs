@@ -1,8 +1,6 @@
 //! [`Client`]: a node as a tool sees it.
 
 use std::io::{self, Read, Write};
-use std::os::unix::ffi::OsStringExt;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -27,7 +25,8 @@ use crate::disk::backup_failed;
 use crate::env::local_socket::{self, Bell};
 use crate::env::{self, blocking};
 use crate::error::{Error, ErrorKind, Result};
-use crate::host::absolute;
+use crate::host::folder::FileId;
+use crate::host::{absolute, system};
 use crate::node::{FOR_EVER, Node, WriteOptions};
 use crate::script::ScriptSummary;
 use crate::session::SessionOptions;
@@ -177,12 +176,12 @@ impl Client {
 
     /// As [`Node::load`]. The node reads the file.
     pub async fn load(&self, path: &Path) -> Result<BackupSummary> {
-        let found = std::fs::canonicalize(path).and_then(|real| Ok((real.metadata()?, real)));
+        let found = system::canonicalize(path).and_then(|real| Ok((FileId::behind(&real)?, real)));
         let (found, real) = found.map_err(|e| {
             Error::config("CONFIG_LOAD", format!("{} cannot be read: {e}", path.display()))
         })?;
-        let path = real.into_os_string().into_vec();
-        let file = FileToLoad { path, device: found.dev(), inode: found.ino() };
+        let (device, inode) = found.numbers();
+        let file = FileToLoad { path: real.into_os_string().into_encoded_bytes(), device, inode };
         summary(self.call(Ask::LoadFile(file)).await?).map(of_file)
     }
 

@@ -125,16 +125,18 @@ impl Door {
     }
 
     fn admit(&mut self, mut stream: Own<Stream>) {
+        #[cfg(unix)]
         let me = rustix::process::geteuid().as_raw();
-        // Who is root can read the files anyway.
+        // Who is root can read the files anyway. Windows itself lets no other user open the pipe.
+        #[cfg(unix)]
         if !stream.peer_cred().is_ok_and(|peer| [me, 0].contains(&peer.uid())) {
             let message = format!("only the user of the node's process ({me}) may attach to it");
-            return guest::refuse(&stream, &Error::config("CONFIG_PERMISSION", message));
+            return guest::refuse(stream, &Error::config("CONFIG_PERMISSION", message));
         }
         if self.guests.len() >= GUESTS {
             let message =
                 format!("{GUESTS} tools are attached to the node already: end some of them");
-            return guest::refuse(&stream, &Error::new(ErrorKind::Busy, "BUSY_ATTACHED", message));
+            return guest::refuse(stream, &Error::new(ErrorKind::Busy, "BUSY_ATTACHED", message));
         }
         let node = self.node.clone();
         env::spawn_in(&mut self.guests, async move { guest::serve(node, &mut *stream).await });

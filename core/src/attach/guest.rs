@@ -1,8 +1,5 @@
 //! One connection, as the node sees it. All that it has begun ends with it: its transaction, its read, its backup.
 
-use std::ffi::OsString;
-use std::os::unix::ffi::OsStringExt;
-use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -23,6 +20,9 @@ use crate::consensus::codec::{encode, rows_to_proto, statement_from_proto};
 use crate::env;
 use crate::env::local_socket::Stream;
 use crate::error::{Error, Result};
+use crate::host::folder::FileId;
+use crate::host::fork::Own;
+use crate::host::system::path_of;
 use crate::node::{Node, ReadOptions, WriteOptions};
 use crate::row_stream::RowStream;
 use crate::session::{Session, SessionOptions};
@@ -33,16 +33,24 @@ use crate::status::VERSION;
 const SILENCE: Duration = Duration::from_secs(10);
 
 /// Says why a connection is not served. A new one has room for that.
-pub(super) fn refuse(stream: &Stream, why: &Error) {
+pub(super) fn refuse(stream: Own<Stream>, why: &Error) {
     let reply = Reply { id: 0, say: Some(Say::Error(why.into())) }.encode_to_vec();
     let frame = [&(reply.len() as u32).to_be_bytes()[..], &reply].concat();
-    let _ = socket2::SockRef::from(stream).send_with_flags(&frame, NO_SIGNAL);
+    #[cfg(unix)]
+    let _ = socket2::SockRef::from(&*stream).send_with_flags(&frame, NO_SIGNAL);
+    // A pipe is written to only by waiting, and not closed before the other one has written: he might not read then.
+    #[cfg(windows)]
+    env::spawn(env::timeout(SILENCE, async move {
+        let mut stream = stream;
+        stream.read_exact(&mut [0; HELLO.len()]).await?;
+        tokio::io::AsyncWriteExt::write_all(&mut *stream, &frame).await
+    }));
 }
 
 #[cfg(any(target_os = "linux", target_os = "android"))]
 const NO_SIGNAL: i32 = libc::MSG_NOSIGNAL;
 /// The threads of the runtime block signals.
-#[cfg(not(any(target_os = "linux", target_os = "android")))]
+#[cfg(not(any(windows, target_os = "linux", target_os = "android")))]
 const NO_SIGNAL: i32 = 0;
 
 /// Answers requests until the connection ends, or says what is none.
@@ -243,9 +251,8 @@ fn summary(done: BackupSummary) -> Say {
 
 /// The path, where it leads this process to the file that the tool means.
 fn same_file(file: FileToLoad) -> Result<PathBuf> {
-    let path = PathBuf::from(OsString::from_vec(file.path));
-    let found = std::fs::metadata(&path);
-    if found.is_ok_and(|found| (found.dev(), found.ino()) == (file.device, file.inode)) {
+    let path = path_of(file.path);
+    if FileId::behind(&path).is_ok_and(|found| found.numbers() == (file.device, file.inode)) {
         return Ok(path);
     }
     let path = path.display();

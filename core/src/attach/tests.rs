@@ -1,15 +1,16 @@
 //! Tools at the socket of a node: those that behave, those that die, and what is no tool.
 
+#[cfg(unix)]
 use std::fs;
+#[cfg(unix)]
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::UnixStream;
 
 use super::door::GUESTS;
-use super::wire::{HELLO, LONGEST_REQUEST};
+use super::wire::{HELLO, Io, LONGEST_REQUEST};
 use super::{Client, ClientSession, SOCKET};
 use crate::env::local_socket::{self, Bell};
 use crate::{Config, Node, SessionOptions, Statement, Value};
@@ -44,7 +45,7 @@ async fn session(dir: &Path) -> ClientSession {
     attach(dir).await.session(&options).await.unwrap()
 }
 
-async fn connect(dir: &Path) -> UnixStream {
+async fn connect(dir: &Path) -> impl Io + use<> {
     until("the socket is there", async || {
         Bell::ring(dir);
         local_socket::connect(dir, SOCKET).await.ok()
@@ -61,6 +62,7 @@ async fn count(session: &ClientSession) -> Value {
     session.execute(&"SELECT count(*) FROM t".into()).await.unwrap().values()[0][0].clone()
 }
 
+#[cfg(unix)]
 #[tokio::test(flavor = "multi_thread")]
 async fn the_socket_is_for_the_user_and_there_while_it_is_wanted() {
     let home = tempfile::tempdir().unwrap();
@@ -86,6 +88,7 @@ async fn the_socket_is_for_the_user_and_there_while_it_is_wanted() {
     assert!(Client::attach(&dir, Some(PATIENCE)).await.unwrap().is_none());
 }
 
+#[cfg(unix)]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stale_socket_goes_and_a_node_needs_none() {
     let dir = tempfile::tempdir().unwrap();
@@ -183,6 +186,8 @@ async fn garbage_ends_its_connection_and_nothing_else() {
     let mut all = HELLO.to_vec();
     (3..30).for_each(|tag| all.extend([0, 0, 0, 3, (tag << 3) | 0x82, tag >> 4, 0]));
     let _ = stream.write_all(&all).await.and(stream.shutdown().await);
+    // A pipe cannot be closed in one direction.
+    #[cfg(unix)]
     assert!(tokio::time::timeout(PATIENCE, stream.read_to_end(&mut Vec::new())).await.is_ok());
     assert_eq!(count(&tool).await, Value::Integer(0));
 

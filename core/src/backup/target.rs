@@ -5,22 +5,24 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind as IoKind, Write};
 use std::path::{Path, PathBuf};
 
-use fs4::fs_std::FileExt;
-
 use crate::cancel::Cancel;
 use crate::cluster::is_data_directory;
 use crate::disk::backup_failed;
 use crate::error::{Error, Result};
 use crate::host::descriptors::open_above;
 use crate::host::files;
+#[cfg(unix)]
 use crate::host::folder::FileId;
 use crate::host::fork::Own;
+use crate::host::system;
 use crate::host::write_back::WriteBack;
 use crate::private;
 use crate::sqlite::leave_room;
 
 /// What the name of the folder ends with.
 const PARTIAL: &str = ".quorumlite-partial";
+
+const UNDER_WAY: &str = "another backup is being written there: wait for its end";
 
 /// SQLite uses no longer paths (`MAX_PATHNAME`), and makes files in the folder.
 const LONGEST: usize = 512 - 32;
@@ -45,7 +47,7 @@ impl Target {
         let (Some(above), Some(name)) = (absolute.parent(), absolute.file_name()) else {
             return Err(wrong(path, "it is a directory: name a file in it"));
         };
-        let above = fs::canonicalize(above)
+        let above = system::canonicalize(above)
             .map_err(|e| wrong(path, format!("{} cannot be used: {e}", above.display())))?;
         if let Some(node) = above.ancestors().find(|folder| is_data_directory(folder)) {
             let why =
@@ -93,11 +95,11 @@ impl Target {
         let linked = if self.overwrite { Ok(false) } else { link(file, &self.path) };
         match linked {
             Ok(true) => {}
-            Ok(false) => fs::rename(file, &self.path).map_err(failed)?,
+            Ok(false) => system::rename(file, &self.path).map_err(failed)?,
             Err(e) if e.kind() == IoKind::AlreadyExists => return Err(exists(&self.path)),
             Err(e) => return Err(failed(e)),
         }
-        match File::open(&self.above).and_then(|above| above.sync_all()) {
+        match system::sync_dir(&self.above) {
             // Not every file system has that for a folder, nor may everybody look into it.
             Err(e)
                 if !matches!(
@@ -150,7 +152,7 @@ impl Drop for Target {
             tracing::warn!(path = %self.folder.display(), error = %e, "a part of a backup is left");
         }
         // A child that was forked meanwhile may hold a copy of the descriptor.
-        let _ = FileExt::unlock(&*self.lock);
+        let _ = system::unlock(&self.lock);
     }
 }
 
@@ -164,6 +166,7 @@ fn link(file: &Path, path: &Path) -> io::Result<bool> {
 }
 
 /// Makes and locks `folder`, unless somebody else makes `path` in it.
+#[cfg(unix)]
 fn lock(folder: &Path, path: &Path) -> Result<Own<File>> {
     if fs::symlink_metadata(folder).is_ok_and(|found| found.is_symlink()) {
         return Err(wrong(path, format!("{} is a link: remove it", folder.display())));
@@ -182,13 +185,39 @@ fn lock(folder: &Path, path: &Path) -> Result<Own<File>> {
             opened => opened.map_err(|e| backup_failed("open", folder, e))?,
         };
         // Some file systems have no locks.
-        if !FileExt::try_lock_exclusive(&*lock).unwrap_or(true) {
-            return Err(wrong(path, "another backup is being written there: wait for its end"));
+        if !system::try_lock(&lock).unwrap_or(true) {
+            return Err(wrong(path, UNDER_WAY));
         }
         let id = FileId::of(&lock).map_err(|e| backup_failed("open", folder, e))?;
         if FileId::at(folder).is_ok_and(|found| found == id) {
             return Ok(lock);
         }
+    }
+}
+
+/// A directory takes no lock there. So it is a file beside it, which one can have open at a time, and which goes when it
+/// is closed, however the process ends.
+#[cfg(windows)]
+fn lock(folder: &Path, path: &Path) -> Result<Own<File>> {
+    use std::os::windows::fs::OpenOptionsExt;
+
+    use windows_sys::Win32::Foundation::ERROR_SHARING_VIOLATION;
+    use windows_sys::Win32::Storage::FileSystem::FILE_FLAG_DELETE_ON_CLOSE;
+
+    if fs::symlink_metadata(folder).is_ok_and(|found| found.is_symlink()) {
+        return Err(wrong(path, format!("{} is a link: remove it", folder.display())));
+    }
+    let mut options = private::create_file();
+    options.share_mode(0).custom_flags(FILE_FLAG_DELETE_ON_CLOSE);
+    let lock = match options.open(folder.with_extension("quorumlite-lock")).and_then(Own::new) {
+        Err(e) if system::is_one_of(&e, &[ERROR_SHARING_VIOLATION]) => {
+            return Err(wrong(path, UNDER_WAY));
+        }
+        opened => opened.map_err(|e| backup_failed("create", folder, e))?,
+    };
+    match private::create_dir(folder) {
+        Err(e) if e.kind() != IoKind::AlreadyExists => Err(backup_failed("create", folder, e)),
+        _ => Ok(lock),
     }
 }
 

@@ -5,8 +5,6 @@ use std::io::{ErrorKind as IoKind, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use fs4::fs_std::FileExt;
-
 use crate::config::validate_node_id;
 use crate::consensus::DirectoryId;
 use crate::disk::{self, Cause};
@@ -15,6 +13,7 @@ use crate::host::files;
 use crate::host::folder::Folder;
 use crate::host::fork::{OpenDirectory, Own};
 use crate::host::memory_folder::MemoryFolder;
+use crate::host::system::{self, is_alive};
 use crate::private;
 use crate::transport::ClusterId;
 
@@ -47,7 +46,7 @@ impl Drop for Locked {
         // A child that was forked meanwhile holds a copy of the files: closing ours alone would
         // leave the directory locked until the child ends.
         for locked in [&*self.lock, self.folder.handle()] {
-            let _ = FileExt::unlock(locked);
+            let _ = system::unlock(locked);
         }
     }
 }
@@ -104,8 +103,8 @@ impl DataDirectory {
         let mut lock = folder.make_file(LOCK_FILE).map_err(failed)?;
         // The lock file may be deleted by hand, and then there is another one to lock. The directory
         // itself is always the same; but not all file systems can lock one.
-        let locked = lock.try_lock_exclusive().map_err(failed)?
-            && folder.handle().try_lock_exclusive().unwrap_or(true);
+        let locked = system::try_lock(&lock).map_err(failed)?
+            && system::try_lock(folder.handle()).unwrap_or(true);
         if !locked {
             return Err(in_use(path, &mut lock));
         }
@@ -243,16 +242,16 @@ fn create_durably(path: &Path, make: fn(&Path) -> std::io::Result<()>) -> std::i
         made => made?,
     }
     // Who may create a name in a directory need not be allowed to read it: then it cannot be synced.
-    match File::open(above.unwrap_or(Path::new("."))) {
+    match system::sync_dir(above.unwrap_or(Path::new("."))) {
         Err(e) if e.kind() == IoKind::PermissionDenied => Ok(()),
-        above => above?.sync_all(),
+        synced => synced,
     }
 }
 
 /// The canonical path of a directory, created where it is missing.
 pub(crate) fn canonical(path: &Path) -> Result<PathBuf> {
     DataDirectory::create(path)?;
-    std::fs::canonicalize(path)
+    system::canonicalize(path)
         .map_err(|e| Error::config("CONFIG_DIRECTORY", format!("{}: {e}", path.display())))
 }
 
@@ -305,12 +304,6 @@ fn in_use(path: &Path, lock: &mut File) -> Error {
             path.display()
         ),
     )
-}
-
-fn is_alive(process: i32) -> bool {
-    let Some(process) = rustix::process::Pid::from_raw(process) else { return false };
-    // One of another user may not be asked, but is there.
-    rustix::process::test_kill_process(process) != Err(rustix::io::Errno::SRCH)
 }
 
 pub(super) fn directory_error(path: &Path, e: std::io::Error) -> Error {
@@ -399,7 +392,8 @@ mod tests {
     fn a_process_that_is_gone_is_not_named_as_the_owner() {
         let dir = tempfile::tempdir().unwrap();
         let _first = DataDirectory::open(dir.path()).unwrap();
-        let mut gone = std::process::Command::new("true").spawn().unwrap();
+        let mut gone = std::process::Command::new(std::env::current_exe().unwrap());
+        let mut gone = gone.arg("--help").stdout(std::process::Stdio::null()).spawn().unwrap();
         gone.wait().unwrap();
         fs::write(dir.path().join(LOCK_FILE), gone.id().to_string()).unwrap();
         let refused = DataDirectory::open(dir.path()).err().unwrap();

@@ -61,7 +61,7 @@ pub(crate) fn block_for(duration: Duration) {
 }
 
 /// How long the machine has slept since it was started, which [`now`] leaves out. Zero where the system
-/// does not tell.
+/// does not tell, and on Windows, where [`now`] goes on meanwhile.
 pub(crate) fn asleep() -> Duration {
     #[cfg(any(target_os = "linux", target_os = "android"))]
     return read(libc::CLOCK_BOOTTIME).saturating_sub(read(libc::CLOCK_MONOTONIC));

@@ -9,6 +9,7 @@
 
 pub(crate) mod blocking;
 mod clock;
+#[cfg_attr(windows, path = "windows/local_socket.rs")]
 pub(crate) mod local_socket;
 mod mistake;
 pub(crate) mod random;

@@ -2,7 +2,9 @@
 
 use std::io;
 use std::ops::Deref;
+#[cfg(unix)]
 use std::os::fd::AsRawFd;
+#[cfg(unix)]
 use std::os::unix::net::UnixStream;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
@@ -14,8 +16,11 @@ use super::threads::{self, SignalsBlocked};
 use crate::disk::{Cause, too_many_files};
 use crate::error::Result;
 use crate::host::descriptors;
+#[cfg(unix)]
 use crate::host::folder::FileId;
-use crate::host::fork::{Own, Whole};
+#[cfg(unix)]
+use crate::host::fork::Own;
+use crate::host::fork::Whole;
 use crate::sync::{Condvar, Mutex};
 
 /// Threads for work that blocks that are there from the beginning and for ever, so that nothing waits for
@@ -32,10 +37,13 @@ const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 pub struct Runtime {
     tokio: tokio::runtime::Runtime,
     /// As old as its own descriptors.
+    #[cfg(unix)]
     witness: Own<UnixStream>,
+    #[cfg(unix)]
     witness_id: FileId,
 }
 
+#[cfg(unix)]
 impl Runtime {
     fn new(tokio: tokio::runtime::Runtime) -> io::Result<Runtime> {
         let (witness, _) = UnixStream::pair()?;
@@ -50,6 +58,19 @@ impl Runtime {
     pub fn is_lost(&self) -> bool {
         let now = FileId::of_descriptor(self.witness.as_raw_fd());
         !now.is_ok_and(|now| now == self.witness_id)
+    }
+}
+
+#[cfg(windows)]
+impl Runtime {
+    fn new(tokio: tokio::runtime::Runtime) -> io::Result<Runtime> {
+        crate::host::system::stay_loaded();
+        Ok(Runtime { tokio })
+    }
+
+    /// Never on Windows, where nothing closes all handles, and nothing forks.
+    pub fn is_lost(&self) -> bool {
+        false
     }
 }
 

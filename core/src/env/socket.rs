@@ -87,7 +87,11 @@ fn listen_at(address: SocketAddr) -> io::Result<Listener> {
 }
 
 fn is_under_way(e: &io::Error) -> bool {
-    e.kind() == io::ErrorKind::WouldBlock || e.raw_os_error() == Some(libc::EINPROGRESS)
+    #[cfg(unix)]
+    if e.raw_os_error() == Some(libc::EINPROGRESS) {
+        return true;
+    }
+    e.kind() == io::ErrorKind::WouldBlock
 }
 
 fn own(stream: TcpStream) -> io::Result<Own<TcpStream>> {

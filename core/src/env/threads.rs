@@ -1,15 +1,26 @@
 //! Threads of ours: no signal that is meant for the application reaches them, and where none is to be
 //! had, there is an error instead of a panic.
 
+#[cfg(windows)]
+#[path = "windows/threads.rs"]
+mod windows;
+
 use std::io;
+#[cfg(unix)]
 use std::mem::MaybeUninit;
 use std::thread::{self, JoinHandle};
+#[cfg(unix)]
 use std::time::Duration;
 
 use crate::error::{Error, ErrorKind};
 use crate::host::floats::StandardFloats;
+#[cfg(windows)]
+pub(super) use windows::SignalsBlocked;
+#[cfg(windows)]
+pub(crate) use windows::{ProcessorTime, processor_time};
 
 /// Signals that a thread causes itself: blocked, they would end the process without a word.
+#[cfg(unix)]
 const OWN: [libc::c_int; 7] = [
     libc::SIGSEGV,
     libc::SIGBUS,
@@ -85,6 +96,7 @@ pub(crate) fn none_to_be_had(e: io::Error) -> Error {
 
 /// How much of a processor the calling thread has used: time in which the process is paused, or others run, is none
 /// of it.
+#[cfg(unix)]
 pub(crate) fn processor_time() -> Duration {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: the place is valid for the answer.
@@ -93,6 +105,7 @@ pub(crate) fn processor_time() -> Duration {
 }
 
 /// How much of a processor a thread has used, for others to see.
+#[cfg(unix)]
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ProcessorTime {
     #[cfg(target_os = "linux")]
@@ -146,7 +159,7 @@ impl ProcessorTime {
 }
 
 /// Where the system does not tell others, a tenth of the time that has passed counts.
-#[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
+#[cfg(not(any(windows, target_os = "linux", target_vendor = "apple")))]
 impl ProcessorTime {
     pub(crate) fn of_this_thread() -> ProcessorTime {
         ProcessorTime { since: std::time::Instant::now() }
@@ -158,7 +171,7 @@ impl ProcessorTime {
 }
 
 /// The system's id of the calling thread.
-pub(super) fn id() -> libc::pid_t {
+pub(super) fn id() -> i32 {
     #[cfg(target_os = "linux")]
     // SAFETY: takes nothing.
     return unsafe { libc::gettid() };
@@ -167,7 +180,7 @@ pub(super) fn id() -> libc::pid_t {
 }
 
 /// A thread that has been joined counts for the limits until the system has cleared it away.
-pub(super) fn wait_for_end(id: libc::pid_t) {
+pub(super) fn wait_for_end(id: i32) {
     #[cfg(target_os = "linux")]
     // SAFETY: signal 0 only asks whether there is such a thread in this process.
     while unsafe { libc::syscall(libc::SYS_tgkill, libc::getpid(), id, 0) } == 0 {
@@ -179,15 +192,18 @@ pub(super) fn wait_for_end(id: libc::pid_t) {
 
 /// Blocks the signals in the calling thread, for good.
 pub(super) fn block_signals() {
+    #[cfg(unix)]
     std::mem::forget(SignalsBlocked::new());
 }
 
 /// Signals are blocked in the thread that made it, until it is dropped there.
+#[cfg(unix)]
 pub(super) struct SignalsBlocked {
     before: libc::sigset_t,
     _this_thread: std::marker::PhantomData<*const ()>,
 }
 
+#[cfg(unix)]
 impl SignalsBlocked {
     pub(super) fn new() -> SignalsBlocked {
         let mut blocked = MaybeUninit::<libc::sigset_t>::uninit();
@@ -207,6 +223,7 @@ impl SignalsBlocked {
     }
 }
 
+#[cfg(unix)]
 impl Drop for SignalsBlocked {
     fn drop(&mut self) {
         // SAFETY: the set is the one that this thread had.

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::descriptors::open_above;
 use super::memory_file::MemoryFile;
 use super::memory_folder::MemoryFolder;
+use super::system;
 use crate::private;
 
 /// An open file that is read, or written, from its beginning to its end.
@@ -143,11 +144,7 @@ pub(crate) fn sync(path: &Path) -> io::Result<()> {
 
 /// Makes the names in a folder durable.
 pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
-    // Only Unix can and must sync a directory.
-    if MemoryFolder::holds(path) || !cfg!(unix) {
-        return Ok(());
-    }
-    fs::File::open(path)?.sync_all()
+    if MemoryFolder::holds(path) { Ok(()) } else { system::sync_dir(path) }
 }
 
 /// As [`private::create_dir_all`].
@@ -159,7 +156,7 @@ pub(crate) fn create_dir_all(path: &Path) -> io::Result<()> {
 pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
     match MemoryFolder::around(from) {
         Some(folder) => folder.rename(from, to),
-        None => fs::rename(from, to),
+        None => system::rename(from, to),
     }
 }
 
@@ -167,7 +164,7 @@ pub(crate) fn rename(from: &Path, to: &Path) -> io::Result<()> {
 pub(crate) fn remove_file(path: &Path) -> io::Result<()> {
     match MemoryFolder::around(path) {
         Some(folder) => folder.remove(path),
-        None => fs::remove_file(path),
+        None => system::remove_file(path),
     }
 }
 

@@ -5,25 +5,44 @@
 //! are looked up in the directory that was opened, and [`Folder::check`] says whether its path still
 //! leads there.
 
-use std::fs::{self, File, Metadata};
+#[cfg(windows)]
+#[path = "windows/folder.rs"]
+mod windows;
+
+use std::fs::File;
+#[cfg(unix)]
+use std::fs::{self, Metadata};
 use std::io;
+#[cfg(unix)]
 use std::os::fd::AsRawFd;
+#[cfg(unix)]
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+#[cfg(unix)]
 use rustix::fs::{AtFlags, Mode, OFlags};
 
+#[cfg(unix)]
 use super::descriptors::open_above;
 use super::fork::{Own, Whole};
+use super::system;
+#[cfg(unix)]
+use super::system::open_dir;
 use crate::error::{Error, ErrorKind};
+#[cfg(windows)]
+use windows::open_dir;
 
 /// What distinguishes a file from all others that exist at the same time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FileId {
     device: u64,
+    #[cfg(unix)]
     inode: u64,
+    #[cfg(windows)]
+    inode: u128,
 }
 
+#[cfg(unix)]
 impl FileId {
     pub(crate) fn of(file: &File) -> io::Result<FileId> {
         FileId::of_descriptor(file.as_raw_fd())
@@ -67,8 +86,19 @@ impl FileId {
     pub(crate) fn at(path: &Path) -> io::Result<FileId> {
         fs::symlink_metadata(path).map(|found| FileId::from(&found))
     }
+
+    /// That of the file to which `path` leads, also by a symbolic link.
+    pub(crate) fn behind(path: &Path) -> io::Result<FileId> {
+        fs::metadata(path).map(|found| FileId::from(&found))
+    }
+
+    /// Two numbers that other processes of this machine find too.
+    pub(crate) fn numbers(self) -> (u64, u64) {
+        (self.device, self.inode)
+    }
 }
 
+#[cfg(unix)]
 impl From<&Metadata> for FileId {
     fn from(found: &Metadata) -> FileId {
         FileId { device: found.dev(), inode: found.ino() }
@@ -84,11 +114,13 @@ pub(crate) struct Place {
 
 impl Place {
     /// What distinguishes the file.
+    #[cfg(unix)]
     pub(crate) fn id(&self) -> FileId {
         self.id
     }
 
     /// Where it lies.
+    #[cfg(unix)]
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
@@ -115,10 +147,10 @@ pub(crate) struct Folder {
 impl Folder {
     /// Opens the directory at `path`.
     pub(crate) fn open(path: &Path) -> io::Result<Folder> {
-        let path = fs::canonicalize(path)?;
+        let path = system::canonicalize(path)?;
         // A child that is forked before it is marked would keep it.
         let _whole = Whole::new();
-        let handle = Own::new(File::open(&path)?)?;
+        let handle = Own::new(open_dir(&path)?)?;
         if !handle.metadata()?.is_dir() {
             return Err(io::ErrorKind::NotADirectory.into());
         }
@@ -141,6 +173,22 @@ impl Folder {
         &self.handle
     }
 
+    /// # Errors
+    /// [`replaced`], where its path does not lead to it any more, and [`taken`].
+    pub(crate) fn check(&self) -> io::Result<()> {
+        self.place.check()?;
+        check_descriptor(&self.handle, self.place.id, self.path())
+    }
+
+    /// # Errors
+    /// [`replaced`], where `name` in this directory is not the file `id`.
+    pub(crate) fn check_file(&self, name: &str, id: FileId) -> io::Result<()> {
+        check(self.id_of(name), id, &self.path().join(name))
+    }
+}
+
+#[cfg(unix)]
+impl Folder {
     /// Opens a file to read and write.
     pub(crate) fn open_file(&self, name: &str) -> io::Result<Own<File>> {
         self.open_with(name, OFlags::RDWR)
@@ -177,19 +225,6 @@ impl Folder {
     /// Makes the names in it durable.
     pub(crate) fn sync(&self) -> io::Result<()> {
         self.handle.sync_all()
-    }
-
-    /// # Errors
-    /// [`replaced`], where its path does not lead to it any more, and [`taken`].
-    pub(crate) fn check(&self) -> io::Result<()> {
-        self.place.check()?;
-        check_descriptor(&self.handle, self.place.id, self.path())
-    }
-
-    /// # Errors
-    /// [`replaced`], where `name` in this directory is not the file `id`.
-    pub(crate) fn check_file(&self, name: &str, id: FileId) -> io::Result<()> {
-        check(self.id_of(name), id, &self.path().join(name))
     }
 
     fn id_of(&self, name: &str) -> io::Result<FileId> {
@@ -261,6 +296,8 @@ pub(crate) fn as_replaced(e: &io::Error) -> Option<Error> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+    #[cfg(unix)]
     use std::io::Write;
 
     use super::*;
@@ -269,6 +306,7 @@ mod tests {
         result.err().map(|e| if as_replaced(&e).is_some() { "STORAGE_REPLACED" } else { "other" })
     }
 
+    #[cfg(unix)]
     #[test]
     fn names_are_those_of_the_directory_that_was_opened() {
         let dir = tempfile::tempdir().unwrap();
@@ -290,6 +328,7 @@ mod tests {
         assert_eq!(fs::read(moved.join("b")).unwrap(), b"ours");
     }
 
+    #[cfg(unix)]
     #[test]
     fn a_link_that_is_switched_leads_elsewhere() {
         let dir = tempfile::tempdir().unwrap();

@@ -105,9 +105,8 @@ fn place(offset: u64) -> (usize, usize) {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::FileExt;
-
     use super::*;
+    use crate::host::system::FileExt;
 
     #[test]
     fn it_holds_what_a_real_file_holds() {

@@ -15,7 +15,7 @@ use super::memory_file::MemoryFile;
 use crate::error::Result;
 use crate::sync::Mutex;
 
-const ROOT: &str = "/dev/null/:memory:/";
+const ROOT: &str = if cfg!(windows) { r"\\?\:memory:\" } else { "/dev/null/:memory:/" };
 
 /// Those that are there, by their numbers.
 static OPEN: Mutex<BTreeMap<u64, Weak<MemoryFolder>>> = Mutex::new(BTreeMap::new());
@@ -80,7 +80,13 @@ impl MemoryFolder {
 
     /// The one in which `path` lies. None for other paths, and where it is gone.
     pub(crate) fn around(path: &Path) -> Option<Arc<MemoryFolder>> {
-        let number = path.to_str()?.strip_prefix(ROOT)?.split('/').next()?.parse().ok()?;
+        let number = path
+            .to_str()?
+            .strip_prefix(ROOT)?
+            .split(std::path::is_separator)
+            .next()?
+            .parse()
+            .ok()?;
         let _whole = Whole::new();
         OPEN.lock().get(&number)?.upgrade()
     }

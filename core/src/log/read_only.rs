@@ -2,12 +2,12 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::storage::{SegmentFile, Storage};
 use super::{Log, LogOptions, Owner};
+use crate::host::system::FileExt;
 
 impl Log {
     /// Opens the log in `dir` as [`Log::open`] does, with the same checks, but leaves every file as

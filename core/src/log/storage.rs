@@ -3,13 +3,13 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::env::Mistake;
 use crate::host::folder::{FileId, Folder, check_descriptor};
 use crate::host::fork::Own;
+use crate::host::system::FileExt;
 use crate::private;
 
 /// A directory of segment files.

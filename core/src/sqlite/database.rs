@@ -1,7 +1,6 @@
 //! [`Database`]: the replica's SQLite database, as everybody but the writer sees it.
 
 use std::collections::BTreeSet;
-use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -16,6 +15,7 @@ use crate::env;
 use crate::error::{Error, ErrorKind, Result};
 use crate::host::files;
 use crate::host::memory_folder::MemoryFolder;
+use crate::host::system;
 use crate::sqlite::apply::brake::{Brake, Hold};
 use crate::sqlite::apply::budget;
 use crate::sqlite::apply::halt::{ApplyMark, ApplyPace};
@@ -232,7 +232,7 @@ impl Database {
 
     /// How many bytes its disk has room for, where that is known.
     pub(crate) fn free_bytes(&self) -> Option<u64> {
-        disk::free_bytes(&File::open(&self.shared.files.folder).ok()?, LEFT)
+        disk::free_bytes(&system::open_dir(&self.shared.files.folder).ok()?, LEFT)
     }
 
     /// What this node does not apply, and nothing after it, because applying it ended the process or

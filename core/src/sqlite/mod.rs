@@ -9,6 +9,7 @@ mod database;
 mod determinism;
 mod dump;
 mod error;
+#[cfg(unix)]
 mod fork;
 mod in_memory;
 mod internal;

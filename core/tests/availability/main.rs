@@ -1,6 +1,7 @@
 //! Whether calls go on, and how long they wait, when a leader fails, a member is suspended and strangers attack.
 
 mod failover;
+#[cfg(unix)]
 mod hostile_network;
 mod strangers;
 #[path = "../support/mod.rs"]

@@ -2,6 +2,8 @@
 //! moves files, blocks signals, forks, and may have no more threads or files; and what a node costs it. Each test
 //! has a process of its own.
 
+#![cfg(unix)]
+
 mod file_modes;
 mod files;
 mod flat;

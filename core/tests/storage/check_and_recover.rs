@@ -1,7 +1,7 @@
 //! The offline check of a data directory, and a cluster that lost its majority for good.
 
 use std::fs;
-use std::os::unix::fs::FileExt;
+use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -100,10 +100,10 @@ async fn damage_is_found_wherever_it_is() {
         }
     };
     let flip = |path: &Path, at: u64| {
-        let file = fs::OpenOptions::new().read(true).write(true).open(path).unwrap();
+        let mut file = fs::OpenOptions::new().read(true).write(true).open(path).unwrap();
         let mut byte = [0];
-        file.read_exact_at(&mut byte, at).unwrap();
-        file.write_all_at(&[byte[0] ^ 0x40], at).unwrap();
+        file.seek(SeekFrom::Start(at)).and_then(|_| file.read_exact(&mut byte)).unwrap();
+        file.seek(SeekFrom::Start(at)).and_then(|_| file.write_all(&[byte[0] ^ 0x40])).unwrap();
     };
     let finds = |code: &str| {
         let report = check(dir.path()).unwrap();

@@ -9,6 +9,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorumlite::Config;
+#[cfg(unix)]
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{eventually_sync, free_address, member};
@@ -77,6 +78,7 @@ impl Process {
         self.answer()
     }
 
+    #[cfg(unix)]
     pub fn signal(&self, signal: Signal) {
         kill_process(Pid::from_child(&self.child), signal).expect("a signal");
     }

@@ -30,7 +30,6 @@ use crate::sqlite::memory::{self, Allowance};
 use crate::sqlite::read::catalog;
 use crate::sqlite::read::lossy::Lossy;
 use crate::sqlite::storage::disk_full;
-#[cfg(unix)]
 use crate::sqlite::storage::temporary::TemporaryFiles;
 use crate::sqlite::text::{after_blanks, first_keyword, only_statement, tokens, trim};
 use crate::sqlite::{error, internal};
@@ -330,7 +329,6 @@ fn step_each(
         Err(BindError::Sqlite(error)) => return Err(fail(error)),
     }
     let _allowance = Allowance::running(role == Role::Writer);
-    #[cfg(unix)]
     let _temporary = TemporaryFiles::of(conn);
     if analyzes && analyze::is_of_all_tables(sql) {
         user.pause();

@@ -20,7 +20,7 @@
 //! * Where the machine was started anew meanwhile, nothing is counted.
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::Read;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -31,6 +31,7 @@ use crate::error::{Error, ErrorKind};
 use crate::host::descriptors::open_above;
 use crate::host::folder::{FileId, check_descriptor};
 use crate::host::memory_folder::MemoryFolder;
+use crate::host::system::FileExt;
 use crate::private;
 use crate::status::Halted;
 
@@ -433,20 +434,10 @@ struct MarkFile {
 fn write(file: Option<&MarkFile>, at: u64, bytes: &[u8]) {
     let Some(MarkFile { file, id }) = file else { return };
     let written =
-        check_descriptor(file, *id, Path::new(FILE)).and_then(|()| write_at(file, bytes, at));
+        check_descriptor(file, *id, Path::new(FILE)).and_then(|()| file.write_all_at(bytes, at));
     if let Err(e) = written {
         tracing::debug!(error = %e, "the mark of what is being applied was not written");
     }
-}
-
-#[cfg(unix)]
-fn write_at(file: &File, bytes: &[u8], at: u64) -> io::Result<()> {
-    std::os::unix::fs::FileExt::write_all_at(file, bytes, at)
-}
-
-#[cfg(windows)]
-fn write_at(file: &File, bytes: &[u8], at: u64) -> io::Result<()> {
-    std::os::windows::fs::FileExt::seek_write(file, bytes, at).map(drop)
 }
 
 #[cfg(test)]
@@ -543,7 +534,7 @@ mod tests {
         assert_eq!(pace.runaway(&mut seen, bound), Some(7));
         mark.command(None);
         assert_eq!(pace.runaway(&mut seen, bound), None);
-        if cfg!(any(target_os = "linux", target_vendor = "apple")) {
+        if cfg!(any(windows, target_os = "linux", target_vendor = "apple")) {
             mark.command(Some(8));
             assert_eq!(pace.runaway(&mut seen, bound), None);
             std::thread::sleep(Duration::from_millis(60));

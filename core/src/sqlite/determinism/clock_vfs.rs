@@ -4,7 +4,7 @@
 //! (CURRENT_TIMESTAMP, DEFAULTs, triggers, 'now') and keeps SQLite's own rules about which of them
 //! an index or a generated column may use.
 
-use std::ffi::{CStr, c_char, c_int, c_void};
+use std::ffi::{CStr, c_int, c_void};
 use std::io;
 use std::sync::OnceLock;
 
@@ -16,12 +16,10 @@ use crate::host::fork;
 use crate::sqlite::allocator;
 use crate::sqlite::database;
 use crate::sqlite::determinism::context;
-#[cfg(unix)]
 use crate::sqlite::storage::connection_locks::ConnectionLock;
 #[cfg(unix)]
 use crate::sqlite::storage::descriptors;
 use crate::sqlite::storage::disk_full::{self, Kept};
-#[cfg(unix)]
 use crate::sqlite::storage::temporary;
 use crate::sqlite::storage::wal_writes::Waiting;
 use crate::sqlite::storage::{new_names, open_files};
@@ -36,7 +34,8 @@ const LAST_JULIAN_MS: i64 = 464_269_060_799_999;
 
 /// The VFS below ours, where it is not the default one: that which keeps the index of a write-ahead log
 /// within this process. Its own lock on the file, and that of
-/// [`FileLock`](crate::sqlite::storage::file_lock::FileLock), keep everybody else away.
+/// [`FileLock`](crate::sqlite::storage::file_lock::FileLock), keep everybody else away. Windows has
+/// no such VFS: there the index is a file, which nobody else comes to.
 const BASE: Option<&CStr> = if cfg!(unix) { Some(c"unix-excl") } else { None };
 
 /// The VFS below ours as it was when ours was registered; its real clock serves reads.
@@ -93,6 +92,7 @@ fn register() -> Option<DefaultVfs> {
         return None;
     }
     guard_local_time();
+    #[cfg(unix)]
     crate::sqlite::fork::install();
     Some(DefaultVfs(default))
 }
@@ -157,31 +157,19 @@ unsafe fn kept_with(name: ffi::sqlite3_filename, flags: c_int) -> io::Result<Kep
     if flags & ffi::SQLITE_OPEN_WAL != 0 {
         return Ok(Kept::Writes(Waiting::default()));
     }
-    #[cfg(unix)]
     if flags & ffi::SQLITE_OPEN_MAIN_DB != 0 && !name.is_null() {
         // SAFETY: promised by the caller.
         return ConnectionLock::of(unsafe { CStr::from_ptr(name) }).map(Kept::Lock);
     }
-    #[cfg(not(unix))]
-    let _ = name;
     Ok(Kept::Nothing)
 }
 
 /// Temporary files have no name.
-#[cfg(unix)]
 fn open_named(
     name: ffi::sqlite3_filename,
     open: impl FnOnce(ffi::sqlite3_filename) -> c_int,
 ) -> c_int {
     if name.is_null() { temporary::open(open) } else { open(name) }
-}
-
-#[cfg(not(unix))]
-fn open_named(
-    name: ffi::sqlite3_filename,
-    open: impl FnOnce(ffi::sqlite3_filename) -> c_int,
-) -> c_int {
-    open(name)
 }
 
 fn command_time() -> Option<i64> {
@@ -242,7 +230,7 @@ fn guard_local_time() {
 
 #[cfg(not(windows))]
 unsafe extern "C" {
-    fn localtime_r(time: *const c_void, tm: *mut c_void) -> *mut c_char;
+    fn localtime_r(time: *const c_void, tm: *mut c_void) -> *mut c_void;
 }
 
 #[cfg(windows)]

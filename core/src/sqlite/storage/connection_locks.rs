@@ -8,19 +8,18 @@
 //!
 //! The states and who excludes whom: <https://www.sqlite.org/lockingv3.html>.
 
-use std::ffi::{CStr, OsStr, c_int};
-use std::fs;
+use std::ffi::{CStr, c_int};
 use std::io;
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 use std::sync::{Arc, Weak};
 
 use rusqlite::ffi;
 
+use crate::host::folder::FileId;
 use crate::host::fork::Whole;
+#[cfg(unix)]
 use crate::sqlite::storage::descriptors;
 use crate::sqlite::storage::disk_full::{self, Watched};
+use crate::sqlite::storage::new_names;
 use crate::sync::Mutex;
 
 const NONE: c_int = ffi::SQLITE_LOCK_NONE;
@@ -41,8 +40,8 @@ pub(in crate::sqlite) struct FileLocks {
     claimed: bool,
 }
 
-/// The locks of the files that are open, by device and inode.
-type Files = Vec<((u64, u64), Weak<Mutex<FileLocks>>)>;
+/// The locks of the files that are open.
+type Files = Vec<(FileId, Weak<Mutex<FileLocks>>)>;
 
 static FILES: Mutex<Files> = Mutex::new(Vec::new());
 
@@ -59,9 +58,7 @@ impl ConnectionLock {
     /// # Errors
     /// The file is gone.
     pub(in crate::sqlite) fn of(name: &CStr) -> io::Result<ConnectionLock> {
-        let path = Path::new(OsStr::from_bytes(name.to_bytes()));
-        let found = fs::metadata(path)?;
-        let id = (found.dev(), found.ino());
+        let id = FileId::behind(new_names::path(name).ok_or(io::ErrorKind::InvalidInput)?)?;
         let _whole = Whole::new();
         let mut files = FILES.lock();
         files.retain(|(_, file)| file.strong_count() > 0);
@@ -164,7 +161,8 @@ unsafe extern "C" fn lock(file: *mut ffi::sqlite3_file, level: c_int) -> c_int {
     // SAFETY: SQLite passes one of our files.
     let (held, below) = unsafe { parts(file) };
     let mut shared = held.file.lock();
-    if !shared.claimed {
+    // On Windows there is nothing to claim, and the VFS below would find the `FileLock` in its way.
+    if cfg!(unix) && !shared.claimed {
         // The first lock is what makes the VFS below take the file for this process, for as long as it is
         // open; it need not be held for that.
         let (Some(lock), Some(unlock)) = (below.xLock, below.xUnlock) else {
@@ -204,6 +202,7 @@ unsafe extern "C" fn sync(file: *mut ffi::sqlite3_file, flags: c_int) -> c_int {
     unsafe {
         match parts(file).1.xSync {
             Some(sync) => match sync(file, flags) {
+                #[cfg(unix)]
                 ffi::SQLITE_OK if !descriptors::is_ours(file) => ffi::SQLITE_IOERR_FSYNC,
                 code => code,
             },
@@ -216,6 +215,7 @@ unsafe extern "C" fn close(file: *mut ffi::sqlite3_file) -> c_int {
     // SAFETY: SQLite passes one of our files and will not use it again; the lock is taken away once.
     // It goes before the file: whoever opens the file after its last connection claims it anew.
     unsafe {
+        #[cfg(unix)]
         descriptors::forget(file);
         let original = (*(*file).pMethods.cast::<Watched>()).original;
         let slot = disk_full::kept_with::<ConnectionLock>(file);
@@ -230,12 +230,10 @@ unsafe extern "C" fn close(file: *mut ffi::sqlite3_file) -> c_int {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::ffi::OsStringExt;
-
     use super::*;
 
     fn on(file: &tempfile::NamedTempFile) -> ConnectionLock {
-        let path = file.path().as_os_str().to_owned().into_vec();
+        let path = file.path().as_os_str().to_owned().into_encoded_bytes();
         ConnectionLock::of(&std::ffi::CString::new(path).unwrap()).unwrap()
     }
 

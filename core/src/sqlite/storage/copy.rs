@@ -26,7 +26,6 @@ use crate::sqlite::internal::{self, node_error};
 use crate::sqlite::storage::image::{Image, prepare_to_check};
 use crate::sqlite::storage::soundness;
 use crate::sqlite::storage::stand_ins::with_stand_ins;
-#[cfg(unix)]
 use crate::sqlite::storage::temporary::TemporaryFiles;
 
 /// So many bytes are copied at once.
@@ -218,7 +217,6 @@ pub(in crate::sqlite) fn with_copy<T>(
     work: impl FnOnce(&Connection) -> Result<T>,
 ) -> Result<T> {
     let result = open(copy, cancel).and_then(|conn| {
-        #[cfg(unix)]
         let temporary = TemporaryFiles::of(&conn);
         let result = prepare(&conn).and_then(|()| {
             // What came with the write-ahead log belongs into the file.
@@ -226,7 +224,6 @@ pub(in crate::sqlite) fn with_copy<T>(
                 .map_err(error::internal)?;
             work(&conn)
         });
-        #[cfg(unix)]
         drop(temporary);
         // Closing may write.
         let closed = conn.close().map_err(|(_, e)| error::internal(e));

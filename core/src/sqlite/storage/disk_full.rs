@@ -11,7 +11,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use rusqlite::ffi;
 
 use crate::host::fork::Whole;
-#[cfg(unix)]
 use crate::sqlite::storage::connection_locks::{self, ConnectionLock};
 use crate::sqlite::storage::open_files;
 use crate::sqlite::storage::wal_writes::{self, Waiting};
@@ -58,7 +57,6 @@ enum Kind {
 /// What is kept with an open file.
 pub(in crate::sqlite) enum Kept {
     /// The main file of a database: what its connection has locked.
-    #[cfg(unix)]
     Lock(ConnectionLock),
     /// A write-ahead log: its writes are gathered.
     Writes(Waiting),
@@ -106,7 +104,6 @@ pub(in crate::sqlite) unsafe fn watch(file: *mut ffi::sqlite3_file, kept: Kept) 
         return;
     }
     let kind = match &kept {
-        #[cfg(unix)]
         Kept::Lock(_) => Kind::Main,
         Kept::Writes(_) => Kind::Log,
         Kept::Nothing => Kind::Other,
@@ -123,7 +120,6 @@ pub(in crate::sqlite) unsafe fn watch(file: *mut ffi::sqlite3_file, kept: Kept) 
             ..methods
         };
         let methods = match kind {
-            #[cfg(unix)]
             Kind::Main => connection_locks::methods(methods),
             Kind::Log => wal_writes::methods(methods),
             _ => methods,
@@ -136,7 +132,6 @@ pub(in crate::sqlite) unsafe fn watch(file: *mut ffi::sqlite3_file, kept: Kept) 
     // SAFETY: promised by the caller. The methods that look there are those of the same kind.
     unsafe {
         match kept {
-            #[cfg(unix)]
             Kept::Lock(lock) => {
                 kept_with::<ConnectionLock>(file).write(Box::into_raw(Box::new(lock)))
             }

@@ -13,7 +13,8 @@
 //! first one for a moment, so holding that one is enough; the others are looked at once, for a
 //! connection that was there before us, and left to our own SQLite.
 //!
-//! On Windows a lock belongs to its handle anyway. Elsewhere there may be no such locks, on some file
+//! On Windows a lock belongs to its handle anyway, and keeps all others from reading these bytes, too: they
+//! lie in a page that SQLite never uses. Elsewhere there may be no such locks, on some file
 //! systems neither: then other users are not kept away, which the log says.
 
 use std::fs::File;
@@ -74,7 +75,9 @@ impl FileLock {
         match lock(&found.file) {
             Ok(()) => {}
             Err(e) if is_conflict(&e) => {
-                in_use_before.push(found);
+                if cfg!(unix) {
+                    in_use_before.push(found);
+                }
                 return Err(in_use(path));
             }
             Err(e) => tracing::warn!(
@@ -146,9 +149,20 @@ fn set(file: &File, kind: libc::c_int, start: libc::off_t, len: libc::off_t) -> 
     if code == -1 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
+/// `PENDING_BYTE`, which only the lock's own handle can read.
 #[cfg(windows)]
-fn lock(_: &File) -> io::Result<()> {
-    Ok(())
+pub(super) const LOCKED_BYTE: u64 = 0x4000_0000;
+
+#[cfg(windows)]
+fn lock(file: &File) -> io::Result<()> {
+    use crate::host::system::{lock_bytes, unlock_bytes};
+
+    /// `RESERVED_BYTE`, and the bytes that readers keep locked.
+    const OTHERS: u32 = 511;
+
+    lock_bytes(file, LOCKED_BYTE, 1)?;
+    lock_bytes(file, LOCKED_BYTE + 1, OTHERS)?;
+    unlock_bytes(file, LOCKED_BYTE + 1, OTHERS)
 }
 
 #[cfg(not(any(windows, target_os = "linux", target_os = "android", target_vendor = "apple")))]

@@ -8,7 +8,9 @@ use std::io;
 use std::path::Path;
 
 use crate::error::Result;
-use crate::host::folder::{Place, as_replaced, taken};
+#[cfg(unix)]
+use crate::host::folder::taken;
+use crate::host::folder::{Place, as_replaced};
 use crate::host::memory_folder::MemoryFolder;
 use crate::sqlite::database::disk_error;
 #[cfg(unix)]

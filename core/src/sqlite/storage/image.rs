@@ -48,7 +48,7 @@ pub(crate) struct Image(Arc<ImageFile>);
 pub(in crate::sqlite) struct ImageFile {
     /// Only its file is used. Opened through SQLite, since opening and closing the file by any
     /// other means would drop the locks that SQLite holds on it in this process.
-    conn: Mutex<Connection>,
+    conn: Mutex<Option<Connection>>,
     applied: Applied,
     /// The receiver needs the log after this index.
     log_after: AtomicU64,
@@ -163,10 +163,10 @@ impl Image {
         let mut bytes = vec![0; len];
         let conn = self.0.conn.lock();
         let mut done = 0;
-        while done < len {
+        while let Some(conn) = conn.as_ref().filter(|_| done < len) {
             // SQLite counts in a C int.
             let chunk = (len - done).min(1 << 20);
-            read_main(&conn, offset + done as u64, &mut bytes[done..done + chunk])?;
+            read_pages(conn, offset + done as u64, &mut bytes[done..done + chunk])?;
             done += chunk;
         }
         drop(conn);
@@ -197,7 +197,7 @@ impl ImageFile {
         let page_size = check_header(&header, len)?;
         let (wal, held_up) = (files.wal.clone(), held_up.max(len));
         let log_after = AtomicU64::new(applied.index());
-        let (conn, is_over) = (Mutex::new(conn), AtomicBool::new(false));
+        let (conn, is_over) = (Mutex::new(Some(conn)), AtomicBool::new(false));
         Ok(ImageFile { conn, applied, log_after, len, page_size, wal, held_up, is_over })
     }
 
@@ -207,9 +207,31 @@ impl ImageFile {
         self.is_over.store(true, Ordering::Release);
     }
 
+    /// As [`ImageFile::end`], and does not keep the file open.
+    pub(in crate::sqlite) fn close(&self) {
+        self.end();
+        *self.conn.lock() = None;
+    }
+
     pub(in crate::sqlite) fn log_after(&self) -> u64 {
         self.log_after.load(Ordering::Relaxed)
     }
+}
+
+/// As [`read_main`], into zeros, from anywhere in a file that is locked.
+fn read_pages(conn: &Connection, offset: u64, bytes: &mut [u8]) -> Result<()> {
+    #[cfg(windows)]
+    {
+        use crate::sqlite::storage::file_lock::LOCKED_BYTE;
+
+        if (offset..offset + bytes.len() as u64).contains(&LOCKED_BYTE) {
+            let (before, after) = bytes.split_at_mut((LOCKED_BYTE - offset) as usize);
+            let parts = [(offset, before), (LOCKED_BYTE + 1, &mut after[1..])];
+            let mut parts = parts.into_iter().filter(|(_, part)| !part.is_empty());
+            return parts.try_for_each(|(offset, part)| read_main(conn, offset, part));
+        }
+    }
+    read_main(conn, offset, bytes)
 }
 
 /// Checks a page image in a file of its own that nobody has open, and says what it contains.
@@ -279,7 +301,8 @@ pub(in crate::sqlite) fn open_immutable(path: &Path) -> Result<Connection> {
 /// As [`open_immutable`], on a connection that can also write the file `copy`.
 pub(in crate::sqlite) fn open_immutable_for(path: &Path, copy: &Path) -> Result<Connection> {
     let path = std::path::absolute(path).map_err(|e| disk_error("find", path, e))?;
-    let mut uri = String::from("file://");
+    // What begins with a drive would be taken for a host.
+    let mut uri = String::from(if cfg!(windows) { "file:" } else { "file://" });
     for byte in path.as_os_str().as_encoded_bytes() {
         match byte {
             b'/' | b'.' | b'-' | b'_' => uri.push(char::from(*byte)),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::host::files;
+use crate::host::memory_folder::MemoryFolder;
 use crate::sqlite::apply::meta::Applied;
 use crate::sqlite::apply::settings::Switches;
 use crate::sqlite::apply::writer::Writer;
@@ -118,15 +119,28 @@ impl Writer {
         let _no_compiler = shared.preflight.close();
         checkpointer.close();
         self.conn = None;
+        // Windows replaces no file that is open, be it for an image or for its lock.
+        let lets_go = cfg!(windows) && !MemoryFolder::holds(&shared.files.main);
+        if lets_go {
+            checkpointer.image.upgrade().inspect(|image| image.close());
+            self.keep_lock(lock.clone());
+        }
         let replaced = shared.files.replace_main(image_file);
         if replaced.is_ok() {
-            *shared.lock.lock() = Some(lock.clone());
-            self.lock = lock.clone();
+            self.keep_lock(lock.clone());
+        } else if lets_go {
+            let again = FileLock::take(&shared.files.main).map_err(|e| shared.fail(e))?;
+            self.keep_lock(Arc::new(again));
         }
         self.reopen(&mut checkpointer).map_err(|e| shared.fail(e))?;
         replaced?;
         shared.publish_durable(self.applied.position);
         Ok(self.applied.clone())
+    }
+
+    fn keep_lock(&mut self, lock: Arc<FileLock>) {
+        *self.shared.lock.lock() = Some(lock.clone());
+        self.lock = lock;
     }
 
     fn reopen(&mut self, checkpointer: &mut Checkpointer) -> Result<()> {

@@ -4,7 +4,6 @@ pub(super) mod adopt;
 pub(super) mod check;
 pub(super) mod checkpoint;
 pub(super) mod checkpoint_policy;
-#[cfg(unix)]
 pub(super) mod connection_locks;
 pub(super) mod copy;
 #[cfg(unix)]
@@ -19,6 +18,5 @@ pub(super) mod new_names;
 pub(super) mod open_files;
 pub(super) mod soundness;
 mod stand_ins;
-#[cfg(unix)]
 pub(super) mod temporary;
 pub(super) mod wal_writes;

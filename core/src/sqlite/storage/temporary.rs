@@ -5,13 +5,16 @@
 
 use std::cell::Cell;
 use std::collections::HashMap;
-use std::ffi::{CStr, CString, OsStr};
-use std::os::unix::ffi::OsStrExt;
+use std::ffi::CStr;
+#[cfg(unix)]
+use std::ffi::CString;
 use std::path::{Path, PathBuf};
 
 use rusqlite::{Connection, ffi};
 
+#[cfg(unix)]
 use crate::host::fork::Whole;
+use crate::sqlite::storage::new_names;
 use crate::sync::Mutex;
 
 const NAME: &str = "temporary";
@@ -21,7 +24,10 @@ thread_local! {
     static RUNNING: Cell<*mut ffi::sqlite3> = const { Cell::new(std::ptr::null_mut()) };
 }
 
+#[cfg(unix)]
 static NAMES: Mutex<Option<HashMap<PathBuf, &'static CStr>>> = Mutex::new(None);
+#[cfg(windows)]
+static NAMES: Mutex<Option<HashMap<PathBuf, &'static [u8]>>> = Mutex::new(None);
 
 /// While it lives, what this thread opens without a name belongs to one connection.
 pub(in crate::sqlite) struct TemporaryFiles {
@@ -47,6 +53,7 @@ impl Drop for TemporaryFiles {
 }
 
 /// Opens a temporary file with `open`, which takes its name, or null where no connection is known.
+#[cfg(unix)]
 pub(in crate::sqlite) fn open(open: impl FnOnce(ffi::sqlite3_filename) -> i32) -> i32 {
     let Some(folder) = folder() else { return open(std::ptr::null()) };
     // Held until the file has no name any more.
@@ -57,7 +64,7 @@ pub(in crate::sqlite) fn open(open: impl FnOnce(ffi::sqlite3_filename) -> i32) -
         Some(name) => *name,
         None => {
             let path = folder.join(NAME);
-            let mut bytes = path.as_os_str().as_bytes().to_vec();
+            let mut bytes = path.as_os_str().as_encoded_bytes().to_vec();
             bytes.retain(|byte| *byte != 0);
             let Ok(name) = CString::new(bytes) else { return open(std::ptr::null()) };
             let name: &'static CStr = Box::leak(name.into_boxed_c_str());
@@ -68,6 +75,28 @@ pub(in crate::sqlite) fn open(open: impl FnOnce(ffi::sqlite3_filename) -> i32) -
     // What a process left that ended between opening and unlinking.
     let _ = std::fs::remove_file(folder.join(NAME));
     open(name.as_ptr())
+}
+
+/// On Windows a file keeps its name until it is closed, so there are as many names as there were files at one time.
+#[cfg(windows)]
+pub(in crate::sqlite) fn open(open: impl FnOnce(ffi::sqlite3_filename) -> i32) -> i32 {
+    /// Beyond these the folder is taken to be of no use.
+    const MOST: u32 = 10_000;
+    /// SQLite looks for parameters after every name, and for so many zeros before it.
+    const AROUND: [u8; 4] = [0; 4];
+
+    let Some(folder) = folder() else { return open(std::ptr::null()) };
+    let mut names = NAMES.lock();
+    // One that is open cannot be removed; another one was left by a power cut.
+    let is_free = |path: &PathBuf| {
+        std::fs::remove_file(path).err().is_none_or(|e| e.kind() == std::io::ErrorKind::NotFound)
+    };
+    let free = (0..MOST).map(|number| folder.join(format!("{NAME}-{number}"))).find(is_free);
+    let Some(path) = free else { return open(std::ptr::null()) };
+    let name = names.get_or_insert_with(HashMap::new).entry(path).or_insert_with_key(|path| {
+        [&AROUND, path.as_os_str().as_encoded_bytes(), &AROUND].concat().leak()
+    });
+    open(name.as_ptr().wrapping_add(AROUND.len()).cast())
 }
 
 fn folder() -> Option<PathBuf> {
@@ -83,5 +112,5 @@ fn folder() -> Option<PathBuf> {
         }
         CStr::from_ptr(name)
     };
-    Path::new(OsStr::from_bytes(name.to_bytes())).parent().map(Path::to_owned)
+    new_names::path(name)?.parent().map(Path::to_owned)
 }

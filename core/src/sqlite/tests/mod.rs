@@ -34,7 +34,7 @@ mod state_levels;
 mod state_memory_of_a_connection;
 mod state_repair;
 mod state_schema_text;
-#[cfg(any(target_os = "linux", target_vendor = "apple"))]
+#[cfg(any(windows, target_os = "linux", target_vendor = "apple"))]
 mod state_second_user;
 mod state_splits;
 mod state_support;
