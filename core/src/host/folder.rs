@@ -48,6 +48,11 @@ impl FileId {
         FileId::of_descriptor(file.as_raw_fd())
     }
 
+    /// Whether `file`, which was this one, still is.
+    pub(crate) fn is_of(self, file: &File) -> bool {
+        FileId::of(file).is_ok_and(|now| now == self)
+    }
+
     /// That of the file to which the descriptor `number` leads.
     pub(crate) fn of_descriptor(number: std::ffi::c_int) -> io::Result<FileId> {
         #[cfg(all(target_os = "linux", target_env = "gnu", not(miri)))]
@@ -266,10 +271,7 @@ pub(crate) fn replaced(path: &Path) -> Error {
 /// # Errors
 /// [`taken`], where the descriptor of `file` does not lead to the file `id` any more.
 pub(crate) fn check_descriptor(file: &File, id: FileId, path: &Path) -> io::Result<()> {
-    match FileId::of(file) {
-        Ok(now) if now == id => Ok(()),
-        _ => Err(io::Error::other(taken(path))),
-    }
+    if id.is_of(file) { Ok(()) } else { Err(io::Error::other(taken(path))) }
 }
 
 /// The error of a file whose descriptor somebody else has closed: what is written there goes nowhere, or into a file of

@@ -39,6 +39,11 @@ impl FileId {
         Ok(FileId { device: short.dwVolumeSerialNumber.into(), inode })
     }
 
+    /// Whether `file`, which was this one, still is. Wine forgets the volume of an open file that is renamed.
+    pub(crate) fn is_of(self, file: &File) -> bool {
+        FileId::of(file).is_ok_and(|now| now.inode == self.inode)
+    }
+
     /// That of the file to which `path` leads, which a symbolic link is not.
     pub(crate) fn at(path: &Path) -> io::Result<FileId> {
         FileId::asked(path, FILE_FLAG_OPEN_REPARSE_POINT)

@@ -93,7 +93,7 @@ impl FileLock {
     /// Where its descriptor was closed by somebody else: others may come to the file now.
     pub(in crate::sqlite) fn check(&self, path: &Path) -> Result<()> {
         match &self.file {
-            Some((file, id)) if FileId::of(file).ok() != Some(*id) => Err(taken(path)),
+            Some((file, id)) if !id.is_of(file) => Err(taken(path)),
             _ => Ok(()),
         }
     }

@@ -440,3 +440,25 @@ fn with_main_file(
         Err(sqlite_io_error("reading the database file", rc))
     }
 }
+
+#[cfg(all(test, windows))]
+mod tests {
+    use super::*;
+    use crate::host::system::FileExt;
+    use crate::sqlite::storage::file_lock::{FileLock, LOCKED_BYTE};
+
+    #[test]
+    fn a_large_file_is_read_around_its_lock() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("database");
+        let file = std::fs::File::create(&path).unwrap();
+        let conn = Connection::open(&path).unwrap();
+        file.write_all_at(&[1, 2, 3, 4, 5], LOCKED_BYTE - 2).unwrap();
+        let _lock = FileLock::take(&path).unwrap();
+        for (skipped, expected) in [(0, &[1, 2, 0, 4, 5][..]), (0, &[1, 2, 0]), (2, &[0, 4])] {
+            let mut read = vec![0; expected.len()];
+            read_pages(&conn, LOCKED_BYTE - 2 + skipped, &mut read).unwrap();
+            assert_eq!(read, expected);
+        }
+    }
+}
