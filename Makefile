@@ -71,7 +71,7 @@ SWIFT_RUN := $(SWIFT)/toolchain.sh run
 SWIFT_OUT := $(abspath $(or $(CARGO_TARGET_DIR),target))/swift
 
 # What the native half of the Swift package is built from.
-SWIFT_SOURCES := Cargo.toml Cargo.lock $(SWIFT)/build.sh bindings-uniffi/uniffi.toml \
+SWIFT_SOURCES := Cargo.toml Cargo.lock $(SWIFT)/build.sh $(SWIFT)/generate.sh bindings-uniffi/uniffi.toml \
 	$(shell find core bindings-uniffi -type f \( -name '*.rs' -o -name 'Cargo.toml' \) \
 	-not -path '*/tests/*' -not -path 'core/sim/*' -not -path '*/benches/*' -not -path '*/target/*')
 
@@ -85,8 +85,10 @@ KOTLIN_SOURCES := Cargo.toml Cargo.lock $(KOTLIN)/pom.xml $(shell find core bind
 	\( -name '*.rs' -o -name '*.toml' -o -path '*/src/main/*' -o -path '*/kotlin/scripts/*' \) \
 	-not -path '*/tests/*' -not -path 'core/sim/*' -not -path '*/benches/*' -not -path '*/target/*')
 MVN := mvn -q -B -Dstyle.color=never
+# The oldest compiler that can use the package; the guide has the newest. For a JDK of 25 or later say a later one.
+EXAMPLES_KOTLIN ?= 2.0.21
 COMPILE_KOTLIN_EXAMPLES = cd examples/kotlin && \
-	$(MVN) compile dependency:build-classpath -Dmdep.outputFile=target/class-path
+	$(MVN) -Dkotlin.version=$(EXAMPLES_KOTLIN) compile dependency:build-classpath -Dmdep.outputFile=target/class-path
 KOTLIN_EXAMPLES_PATH = examples/kotlin/target/classes:$$(cat examples/kotlin/target/class-path)
 
 # For fuzz-determinism: how long and how many at most; QUORUMLITE_FUZZ_SEED=... repeats a run.

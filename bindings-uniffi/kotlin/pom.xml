@@ -9,22 +9,49 @@
   <version>0.1.0</version>
   <name>quorumlite</name>
   <description>SQLite that lives inside your process and keeps a quorum of copies</description>
+  <url>${quorumlite.url}</url>
   <licenses>
     <license>
-      <name>MIT OR Apache-2.0</name>
+      <name>MIT</name>
+      <url>https://opensource.org/license/mit</url>
+      <comments>Either of the two, at your option</comments>
+    </license>
+    <license>
+      <name>Apache-2.0</name>
+      <url>https://www.apache.org/licenses/LICENSE-2.0</url>
+      <comments>Either of the two, at your option</comments>
     </license>
   </licenses>
+  <developers>
+    <developer>
+      <name>The Quorumlite authors</name>
+      <url>${quorumlite.url}</url>
+    </developer>
+  </developers>
+  <scm>
+    <url>${quorumlite.scm}</url>
+    <connection>scm:git:${quorumlite.scm}</connection>
+    <developerConnection>scm:git:${quorumlite.scm}</developerConnection>
+  </scm>
 
   <properties>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <kotlin.version>2.4.21</kotlin.version>
-    <coroutines.version>1.11.0</coroutines.version>
+    <!-- The oldest Kotlin that can use the jar. It must be able to read these two libraries as well. -->
+    <kotlin.oldest>2.0</kotlin.oldest>
+    <stdlib.version>2.0.21</stdlib.version>
+    <coroutines.version>1.9.0</coroutines.version>
     <jna.version>5.19.1</jna.version>
     <junit.version>5.14.4</junit.version>
     <quorumlite.opens>300</quorumlite.opens>
     <quorumlite.calls>20000</quorumlite.calls>
     <!-- debug builds the native library faster, for work on this package. -->
     <quorumlite.profile>release</quorumlite.profile>
+    <!-- The project has no public home yet; nobody can have these names (RFC 2606). -->
+    <quorumlite.url>https://quorumlite.example</quorumlite.url>
+    <quorumlite.scm>https://quorumlite.example/quorumlite.git</quorumlite.scm>
+    <quorumlite.target>${project.basedir}/target</quorumlite.target>
+    <maven.compiler.release>11</maven.compiler.release>
     <!-- No compiler process that outlives the build. -->
     <kotlin.compiler.daemon>false</kotlin.compiler.daemon>
   </properties>
@@ -33,11 +60,11 @@
     <dependency>
       <groupId>org.jetbrains.kotlin</groupId>
       <artifactId>kotlin-stdlib</artifactId>
-      <version>${kotlin.version}</version>
+      <version>${stdlib.version}</version>
     </dependency>
     <dependency>
       <groupId>org.jetbrains.kotlinx</groupId>
-      <artifactId>kotlinx-coroutines-core</artifactId>
+      <artifactId>kotlinx-coroutines-core-jvm</artifactId>
       <version>${coroutines.version}</version>
     </dependency>
     <dependency>
@@ -74,11 +101,20 @@
   </dependencies>
 
   <build>
+    <directory>${quorumlite.target}</directory>
     <sourceDirectory>src/main/kotlin</sourceDirectory>
     <testSourceDirectory>src/test/kotlin</testSourceDirectory>
     <resources>
       <resource>
-        <directory>${project.build.directory}/uniffi/native</directory>
+        <directory>${project.build.directory}/uniffi/resources</directory>
+      </resource>
+      <resource>
+        <directory>${project.basedir}/../..</directory>
+        <targetPath>META-INF</targetPath>
+        <includes>
+          <include>LICENSE-MIT</include>
+          <include>LICENSE-APACHE</include>
+        </includes>
       </resource>
     </resources>
     <plugins>
@@ -110,6 +146,13 @@
         <version>${kotlin.version}</version>
         <configuration>
           <jvmTarget>11</jvmTarget>
+          <languageVersion>${kotlin.oldest}</languageVersion>
+          <apiVersion>${kotlin.oldest}</apiVersion>
+          <args>
+            <arg>-Xsuppress-version-warnings</arg>
+            <!-- Nothing of a later JDK's library, whichever one builds. -->
+            <arg>-Xjdk-release=11</arg>
+          </args>
         </configuration>
         <executions>
           <execution>
@@ -133,8 +176,32 @@
             </goals>
             <configuration>
               <args>
+                <arg>-Xsuppress-version-warnings</arg>
                 <arg>-Werror</arg>
               </args>
+            </configuration>
+          </execution>
+        </executions>
+      </plugin>
+      <plugin>
+        <groupId>org.apache.maven.plugins</groupId>
+        <artifactId>maven-compiler-plugin</artifactId>
+        <version>3.14.0</version>
+        <executions>
+          <execution>
+            <id>default-compile</id>
+            <phase>none</phase>
+          </execution>
+          <execution>
+            <id>default-testCompile</id>
+            <configuration>
+              <compileSourceRoots>
+                <root>${project.basedir}/src/test/java</root>
+              </compileSourceRoots>
+              <compilerArgs>
+                <arg>-Xlint:all,-classfile</arg>
+                <arg>-Werror</arg>
+              </compilerArgs>
             </configuration>
           </execution>
         </executions>
@@ -162,6 +229,26 @@
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-jar-plugin</artifactId>
         <version>3.4.2</version>
+        <configuration>
+          <archive>
+            <addMavenDescriptor>false</addMavenDescriptor>
+          </archive>
+        </configuration>
+        <executions>
+          <execution>
+            <id>default-jar</id>
+            <configuration>
+              <archive>
+                <manifest>
+                  <addDefaultImplementationEntries>true</addDefaultImplementationEntries>
+                </manifest>
+                <manifestEntries>
+                  <Automatic-Module-Name>io.quorumlite</Automatic-Module-Name>
+                </manifestEntries>
+              </archive>
+            </configuration>
+          </execution>
+        </executions>
       </plugin>
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
@@ -175,4 +262,86 @@
       </plugin>
     </plugins>
   </build>
+
+  <profiles>
+    <!-- For scripts/package.sh, which has filled uniffi/ and sources/ of the build directory. -->
+    <profile>
+      <id>release</id>
+      <properties>
+        <exec.skip>true</exec.skip>
+        <maven.test.skip>true</maven.test.skip>
+      </properties>
+      <build>
+        <plugins>
+          <!-- The pom that users get: without the build, and with values in place of properties. -->
+          <plugin>
+            <groupId>org.codehaus.mojo</groupId>
+            <artifactId>flatten-maven-plugin</artifactId>
+            <version>1.7.3</version>
+            <executions>
+              <execution>
+                <phase>process-resources</phase>
+                <goals>
+                  <goal>flatten</goal>
+                </goals>
+                <configuration>
+                  <flattenMode>ossrh</flattenMode>
+                  <outputDirectory>${project.build.directory}</outputDirectory>
+                  <flattenedPomFilename>quorumlite-${project.version}.pom</flattenedPomFilename>
+                  <updatePomFile>false</updatePomFile>
+                </configuration>
+              </execution>
+            </executions>
+          </plugin>
+          <plugin>
+            <groupId>org.jetbrains.dokka</groupId>
+            <artifactId>dokka-maven-plugin</artifactId>
+            <version>2.2.0</version>
+            <executions>
+              <execution>
+                <phase>prepare-package</phase>
+                <goals>
+                  <goal>dokka</goal>
+                </goals>
+                <configuration>
+                  <outputDir>${project.build.directory}/javadoc</outputDir>
+                  <sourceDirectories>
+                    <dir>${project.basedir}/src/main/kotlin</dir>
+                  </sourceDirectories>
+                  <!-- What a web site answers today must not change the jar. -->
+                  <offlineMode>true</offlineMode>
+                </configuration>
+              </execution>
+            </executions>
+          </plugin>
+          <plugin>
+            <groupId>org.apache.maven.plugins</groupId>
+            <artifactId>maven-jar-plugin</artifactId>
+            <executions>
+              <execution>
+                <id>sources</id>
+                <goals>
+                  <goal>jar</goal>
+                </goals>
+                <configuration>
+                  <classifier>sources</classifier>
+                  <classesDirectory>${project.build.directory}/sources</classesDirectory>
+                </configuration>
+              </execution>
+              <execution>
+                <id>javadoc</id>
+                <goals>
+                  <goal>jar</goal>
+                </goals>
+                <configuration>
+                  <classifier>javadoc</classifier>
+                  <classesDirectory>${project.build.directory}/javadoc</classesDirectory>
+                </configuration>
+              </execution>
+            </executions>
+          </plugin>
+        </plugins>
+      </build>
+    </profile>
+  </profiles>
 </project>

@@ -3,11 +3,25 @@
 import Foundation
 import PackageDescription
 
-// What build.sh makes: the native library, its C header, and the Swift that UniFFI generates.
-// On Apple platforms xcframework.sh puts library and header into an XCFramework instead.
-let framework = "QuorumliteFFI.xcframework"
-let hasFramework = FileManager.default.fileExists(
-    atPath: "\(Context.packageDirectory)/\(framework)")
+// Generated/ has the native library, its C header, and the Swift that UniFFI generates: build.sh makes
+// it, and a released package comes with it. Before Swift 6.2 a binary target cannot be a library
+// on Linux, so the linker is told where it is; SwiftPM allows that to a dependency by path.
+#if arch(arm64)
+    let machine = "aarch64"
+#else
+    let machine = "x86_64"
+#endif
+
+// For Apple's platforms xcframework.sh puts libraries and header into an XCFramework instead.
+let framework = "QuorumliteFFIFFI.xcframework"
+#if os(macOS)
+    let triple = "\(machine)-apple-darwin"
+    let hasFramework = FileManager.default.fileExists(
+        atPath: "\(Context.packageDirectory)/\(framework)")
+#else
+    let triple = "\(machine)-unknown-linux-gnu"
+    let hasFramework = false
+#endif
 
 let native: Target =
     hasFramework
@@ -16,13 +30,15 @@ let native: Target =
 
 let linking: [LinkerSetting] =
     hasFramework
-    ? [.linkedFramework("Security")]
+    ? [.linkedFramework("Security"), .linkedFramework("CoreFoundation")]
     : [
-        .unsafeFlags(["-L\(Context.packageDirectory)/Generated/lib"]),
+        .unsafeFlags(["-L\(Context.packageDirectory)/Generated/lib/\(triple)"]),
         .linkedLibrary("quorumlite_uniffi"),
         .linkedLibrary("m", .when(platforms: [.linux])),
         .linkedLibrary("dl", .when(platforms: [.linux])),
-        .linkedFramework("Security", .when(platforms: [.macOS, .iOS])),
+        .linkedLibrary("pthread", .when(platforms: [.linux])),
+        .linkedFramework("Security", .when(platforms: [.macOS])),
+        .linkedFramework("CoreFoundation", .when(platforms: [.macOS])),
     ]
 
 let package = Package(

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# Makes QuorumliteFFI.xcframework, with which the package works on iOS, the iOS simulator and macOS:
+# Makes QuorumliteFFIFFI.xcframework, with which the package works on iOS, the iOS simulator and macOS:
 # the static library for each, with the C header. Then Package.swift takes it instead of
-# Generated/lib. Needs macOS with Xcode, and Rust; adds the targets to Rust by itself.
+# Generated/lib. Needs macOS with Xcode, and Rust; adds the targets to Rust by itself. For a release, copy it
+# into the folder NATIVE of package.sh.
 #
 # NOT RUN ON LINUX, where there is no xcodebuild: nor by the tests of this repository.
 #
@@ -10,15 +11,14 @@ set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 cd "$here/../.."
 target=${CARGO_TARGET_DIR:-$PWD/target}
-framework=$here/QuorumliteFFI.xcframework
+# Named as its module and its target in Package.swift are.
+framework=$here/QuorumliteFFIFFI.xcframework
 
-command -v xcodebuild >/dev/null || {
-    echo "xcodebuild was not found: an XCFramework can only be made on macOS with Xcode" >&2
+# The command line tools alone have a program of that name too, which only fails.
+xcodebuild -version >/dev/null 2>&1 || {
+    echo "xcodebuild does not work: an XCFramework can only be made on macOS with Xcode" >&2
     exit 1
 }
-
-# As in Package.swift: SQLite and ring are compiled for these too.
-export IPHONEOS_DEPLOYMENT_TARGET=13.0 MACOSX_DEPLOYMENT_TARGET=10.15
 
 # ARM computes as x86 does (COMPAT.md, "rounding").
 export CFLAGS="${CFLAGS-} -ffp-contract=off"
@@ -29,16 +29,22 @@ triples=(
     aarch64-apple-darwin x86_64-apple-darwin     # macOS
 )
 rustup target add "${triples[@]}"
+library() { echo "$target/$1/release/libquorumlite_uniffi.a"; }
 for triple in "${triples[@]}"; do
-    cargo build "$@" --release -p quorumlite-uniffi --lib --target "$triple"
+    # As in Package.swift: SQLite and ring are compiled for these too. Never both, of which clang would choose.
+    case $triple in
+        *-darwin) oldest=MACOSX_DEPLOYMENT_TARGET=10.15 ;;
+        *) oldest=IPHONEOS_DEPLOYMENT_TARGET=13.0 ;;
+    esac
+    env "$oldest" cargo rustc "$@" --release -p quorumlite-uniffi --lib --crate-type staticlib --target "$triple"
 done
 
 # The Swift and the header, which are the same for all.
-"$here/build.sh" "$@"
+"$here/generate.sh" "$here/Generated" \
+    aarch64-apple-darwin "$(library aarch64-apple-darwin)" x86_64-apple-darwin "$(library x86_64-apple-darwin)"
 
 made=$(mktemp -d)
 trap 'rm -rf "$made"' EXIT
-library() { echo "$target/$1/release/libquorumlite_uniffi.a"; }
 
 # One library for each platform: those of its two machines put into one file.
 mkdir -p "$made/simulator" "$made/macos" "$made/headers"
@@ -46,7 +52,8 @@ lipo -create "$(library aarch64-apple-ios-sim)" "$(library x86_64-apple-ios)" \
     -output "$made/simulator/libquorumlite_uniffi.a"
 lipo -create "$(library aarch64-apple-darwin)" "$(library x86_64-apple-darwin)" \
     -output "$made/macos/libquorumlite_uniffi.a"
-cp "$here/Generated/QuorumliteFFIFFI/"* "$made/headers/"
+# In a folder: Xcode copies the headers of all XCFrameworks to one place, where two module maps would collide.
+cp -R "$here/Generated/QuorumliteFFIFFI" "$made/headers/"
 
 rm -rf "$framework"
 xcodebuild -create-xcframework \
@@ -55,3 +62,4 @@ xcodebuild -create-xcframework \
     -library "$made/macos/libquorumlite_uniffi.a" -headers "$made/headers" \
     -output "$framework"
 echo "made $framework"
+echo "Where the package was used without it: swift package purge-cache, or Reset Package Caches in Xcode."

@@ -1,88 +1,66 @@
 #!/bin/sh
-# Uses the package from a project outside of the repository: nothing but a pom.xml and a program,
-# with the package from a repository folder that holds nothing else (`mvn deploy` has filled it).
-#   fresh.sh REPOSITORY_FOLDER
+# Follows docs/getting-started-kotlin.md word for word, in a project outside of the repository, with the package from a
+# folder that is a Maven repository. Needs a JDK and Maven, and no other compiler.
+#   fresh.sh REPOSITORY
+# MAVEN_ARGS_EXTRA has further arguments for Maven: -o -Dmaven.repo.local=..., or -Dkotlin.version=2.0.21.
 set -eu
-packages=$1
-version=$(basename "$(ls -d "$packages"/io/quorumlite/quorumlite/*/)")
-project=$(mktemp -d)
+packages=$(cd "$1" && pwd)
+here=$(cd "$(dirname "$0")" && pwd)
+guide=$here/../../../docs/getting-started-kotlin.md
+. "$here/../../guide.sh"
+only_marks pom node run cluster fragment app run-java untested
+
 # Maven keeps what it has fetched or installed once, so that has to stand aside.
-own=$HOME/.m2/repository/io/quorumlite/quorumlite/$version
+kept=$HOME/.m2/repository
+for argument in ${MAVEN_ARGS_EXTRA-}; do
+    case $argument in -Dmaven.repo.local=*) kept=${argument#*=} ;; esac
+done
+own=$kept/io/quorumlite/quorumlite
+project=$(mktemp -d)
 restore() {
-    rm -rf "$own"
+    rm -rf "$own" "$project"
     if [ -d "$own.aside" ]; then mv "$own.aside" "$own"; fi
-    rm -rf "$project"
 }
-trap restore EXIT
 rm -rf "$own.aside"
 if [ -d "$own" ]; then mv "$own" "$own.aside"; fi
-cd "$project"
-mkdir -p src/main/kotlin
-cat >src/main/kotlin/Main.kt <<'END'
-import io.quorumlite.QuorumliteException
-import io.quorumlite.Quorumlite
-import kotlinx.coroutines.flow.toList
+trap restore EXIT
+trap 'exit 1' INT TERM
 
-suspend fun main(args: Array<String>) {
-    Quorumlite.open(args[0]).use { node ->
-        node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, name TEXT)")
-        node.execute("INSERT INTO t(name) VALUES (?)", "ann")
-        println(node.query("SELECT * FROM t"))
-        println(node.queryStream("SELECT name FROM t WHERE id = ?", 1).toList())
-        try {
-            node.execute("INSERT INTO t VALUES (1, 'x')")
-        } catch (e: QuorumliteException.Constraint) {
-            println(e.code)
-        }
-    }
+cd "$project"
+ln -s "$packages" repository
+mkdir -p src/main/kotlin src/main/java
+blocks pom >pom.xml
+blocks node >src/main/kotlin/Main.kt
+blocks cluster >src/main/kotlin/Cluster.kt
+blocks app >src/main/java/App.java
+# The fragments, one after the other, with what they take for granted.
+{
+    cat <<'END'
+import io.quorumlite.*
+import kotlinx.coroutines.flow.*
+
+suspend fun main(): Unit = Quorumlite.open("data/fragments").use { node ->
+node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, name TEXT)")
+node.execute("CREATE TABLE account(id INTEGER PRIMARY KEY, balance INTEGER)")
+node.execute("INSERT INTO account VALUES (1, 100)")
+END
+    blocks fragment
+    echo 'println("$left $first") }'
+} >src/main/kotlin/Fragments.kt
+
+# What the page calls. Offline, Maven reads no folder either unless it is told; and no compiler is to outlive it.
+mvn() {
+    # shellcheck disable=SC2086
+    command mvn -B -Dstyle.color=never -Daether.offline.protocols=file -Dkotlin.compiler.daemon=false \
+        ${MAVEN_ARGS_EXTRA-} "$@" >&2
 }
-END
-cat >pom.xml <<END
-<project xmlns="http://maven.apache.org/POM/4.0.0">
-  <modelVersion>4.0.0</modelVersion>
-  <groupId>fresh</groupId>
-  <artifactId>fresh</artifactId>
-  <version>1</version>
-  <properties>
-    <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <kotlin.compiler.daemon>false</kotlin.compiler.daemon>
-  </properties>
-  <repositories>
-    <repository>
-      <id>packages</id>
-      <url>file://$packages</url>
-    </repository>
-  </repositories>
-  <dependencies>
-    <dependency>
-      <groupId>io.quorumlite</groupId>
-      <artifactId>quorumlite</artifactId>
-      <version>$version</version>
-    </dependency>
-  </dependencies>
-  <build>
-    <sourceDirectory>src/main/kotlin</sourceDirectory>
-    <plugins>
-      <plugin>
-        <groupId>org.jetbrains.kotlin</groupId>
-        <artifactId>kotlin-maven-plugin</artifactId>
-        <version>2.4.21</version>
-        <executions>
-          <execution>
-            <phase>compile</phase>
-            <goals>
-              <goal>compile</goal>
-            </goals>
-            <configuration>
-              <jvmTarget>17</jvmTarget>
-            </configuration>
-          </execution>
-        </executions>
-      </plugin>
-    </plugins>
-  </build>
-</project>
-END
-mvn -q -B compile dependency:build-classpath -Dmdep.outputFile=class-path
-java -cp "target/classes:$(cat class-path)" MainKt "$project/data" >output
-printf '[{id=1, name=ann}]\n[{name=ann}]\nSQLITE_CONSTRAINT_PRIMARYKEY\n' | diff - output
+typed() {
+    blocks "$1" >typed.sh
+    . ./typed.sh
+}
+path='target/classes:target/dependency/*'
+
+prints "1 ann" -- typed run
+prints "70 left" "ann 70" SQLITE_CONSTRAINT_PRIMARYKEY -- typed run-java
+prints "1 1 false" "1 ann" "70 [{id=1, name=ann}]" -- java -cp "$path" FragmentsKt
+cluster java -cp "$path" ClusterKt

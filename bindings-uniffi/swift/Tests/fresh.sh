@@ -1,67 +1,62 @@
 #!/usr/bin/env bash
-# The package from a project of its own, outside of the repository, as the guide describes it; the
-# programs of the guide; and a process that ends without shutdown.
+# Follows docs/getting-started-swift.md word for word, in a project outside of the repository; and has a
+# process end without shutdown.
 #
-#   fresh.sh SCRATCH      a folder that keeps what was built
+#   fresh.sh SCRATCH [TARBALL]
+#
+# SCRATCH is a folder that keeps what was built. With a TARBALL, which package.sh has made, that is the package;
+# otherwise this folder is, as the page says for one from source.
 set -euo pipefail
 scratch=$1
 package=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 guide=$package/../../docs/getting-started-swift.md
+. "$package/../guide.sh"
+only_marks unpack manifest node cluster fragment untested
+
 project=$(mktemp -d)
 trap 'rm -rf "$project"' EXIT
-cd "$project"
+mkdir -p "$scratch" "$project/app/Sources/app"
+scratch=$(cd "$scratch" && pwd)
+export QUORUMLITE_SWIFT_BIND=$scratch${QUORUMLITE_SWIFT_BIND:+:$QUORUMLITE_SWIFT_BIND}
+if [ $# -gt 1 ]; then
+    cp "$2" "$project"
+    (cd "$project" && blocks unpack | sh -e)
+    blocks manifest >"$project/app/Package.swift"
+else
+    blocks manifest | sed "s|\.\./quorumlite-swift|$package|" >"$project/app/Package.swift"
+fi
+cd "$project/app"
 
-# The swift block of the guide with that number, counted from 1.
-block() {
-    awk -v wanted="$1" '
-        /^```swift$/ { inside = ++count == wanted; next }
-        /^```$/ { inside = 0 }
-        inside' "$guide"
-}
 run() { "$package/toolchain.sh" run "$@"; }
-build() {
-    run swift build --scratch-path "$scratch"
-    app=$(run swift build --scratch-path "$scratch" --show-bin-path)/app
-}
-prints() { # the lines that a command must print, then --, then the command
-    local lines=()
-    while [ "$1" != -- ]; do lines+=("$1") && shift; done
-    shift
-    diff - <(printf '%s\n' "${lines[@]}") <<<"$("$@")"
-}
-
-mkdir -p Sources/app
-block 1 | sed "s|\.\./quorumlite/bindings-uniffi/swift|$package|" >Package.swift
-grep -qF "$package" Package.swift
+build() { run swift build --scratch-path "$scratch"; }
+app=$scratch/debug/app
 
 echo "== the node in ten lines"
-block 2 >Sources/app/main.swift
-grep -q shutdown Sources/app/main.swift
+blocks node >Sources/app/main.swift
 build
 prints "1 ann" -- run "$app"
 prints "2 ann" -- run "$app"
 
 echo "== the cluster in twenty"
-block 3 >Sources/app/main.swift
-grep -q secret: Sources/app/main.swift
+blocks cluster >Sources/app/main.swift
 build
+# All within one `run`, through which no signal would reach a node; line by line, as to a terminal.
+run sh -ec 'guide=$1; . "$2"; cluster stdbuf -oL "$3"' sh "$guide" "$package/../guide.sh" "$app"
 
-echo "== a process that ends without shutdown"
-cat >Sources/app/main.swift <<'SWIFT'
+echo "== the fragments, in a process that ends without shutdown"
+{
+    cat <<'SWIFT'
 import Quorumlite
 
-let node = try await Quorumlite.open(Config(directory: CommandLine.arguments[1]))
+struct TooLittle: Error {}
+let node = try await Quorumlite.open(Config(directory: "data/fragments"))
 try await node.execute("CREATE TABLE IF NOT EXISTS t(id INTEGER PRIMARY KEY, name TEXT)")
-try await node.execute("INSERT INTO t(name) VALUES (?)", ["ann"])
-do {
-    try await node.execute("INSERT INTO t VALUES (1, 'x')")
-} catch QuorumliteError.constraint(let details) {
-    print(details.code, try await node.query("SELECT count(*) FROM t")[0][0])
-}
-for try await row in node.queryStream("SELECT name FROM t WHERE id > ?", [1]) {
-    print("another", row[0])
-}
+try await node.execute("CREATE TABLE IF NOT EXISTS account(id INTEGER PRIMARY KEY, balance INTEGER)")
+try await node.execute("INSERT OR IGNORE INTO account VALUES (1, 100)")
 SWIFT
+    blocks fragment
+    echo 'print(left)'
+} >Sources/app/main.swift
 build
-prints "SQLITE_CONSTRAINT_PRIMARYKEY 1" -- run "$app" "$project/other"
-prints "SQLITE_CONSTRAINT_PRIMARYKEY 2" "another ann" -- run "$app" "$project/other"
+prints "1 1 false" "1 ann" SQLITE_CONSTRAINT_PRIMARYKEY 70 -- run "$app"
+prints "2 1 false" "1 ann" "2 ann" SQLITE_CONSTRAINT_PRIMARYKEY 40 -- run "$app"

@@ -58,7 +58,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         key: String? = null,
     ): ExecuteResult = execute(Statement(sql, params), timeout, key)
 
-    private suspend fun execute(s: Statement, timeout: Duration?, key: String?): ExecuteResult {
+    internal suspend fun execute(s: Statement, timeout: Duration?, key: String?): ExecuteResult {
         val (statement, seconds) = statement(s) to seconds(timeout, "timeout")
         val checked = key?.let { text(it, "key") }
         val native = open()
@@ -159,7 +159,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         timeout: Duration? = null,
     ): Rows = query(Statement(sql, params), consistency, maxStaleness, timeout)
 
-    private suspend fun query(
+    internal suspend fun query(
         s: Statement,
         consistency: Consistency?,
         maxStaleness: Duration?,
@@ -221,7 +221,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     ): Flow<Row> =
         queryStream(Statement(sql, params), consistency, maxStaleness, timeout, idleTimeout)
 
-    private fun queryStream(
+    internal fun queryStream(
         s: Statement,
         consistency: Consistency?,
         maxStaleness: Duration?,

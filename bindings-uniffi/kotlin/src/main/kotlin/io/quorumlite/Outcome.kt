@@ -25,6 +25,7 @@ private const val EXIT_BOUND = 5.0
 
 /** Run once, before the first call of the native half. */
 internal val prepared: Unit by lazy {
+    loadLibrary()
     // A first call on one thread alone (it closes no node, as none is open): JNA's classes deadlock
     // where two threads initialize them at the same time.
     closeAll(0.0)

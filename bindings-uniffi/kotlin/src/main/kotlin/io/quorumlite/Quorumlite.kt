@@ -7,7 +7,7 @@ public object Quorumlite {
      * where those of the application, or of its framework, still use a node, say `false` and close it
      * after them. May be changed until then.
      */
-    @Volatile public var closeAtExit: Boolean = true
+    @JvmStatic @Volatile public var closeAtExit: Boolean = true
 
     /**
      * Opens a node in a data directory. Without [Config.listen] it is standalone: a replicated log of

@@ -20,7 +20,7 @@ public sealed class QuorumliteException(
     public val retryable: Boolean,
     public val leader: String?,
     public val sqliteCode: Int?,
-) : Exception(message), CopyableThrowable<QuorumliteException> {
+) : RuntimeException(message), CopyableThrowable<QuorumliteException> {
     /** The name of the kind, the same in every language: the name of the class. */
     public val kind: String get() = javaClass.simpleName
 

@@ -22,7 +22,8 @@ public class Rows internal constructor(
  * none has it exactly, it is the first that differs in the case of its ASCII letters only, as SQLite
  * itself compares names.
  *
- * The typed getters never convert: [long] of a TEXT is an [IllegalStateException] that says so.
+ * The typed getters never convert: [long] of a TEXT is an [IllegalStateException] that says so. In Java, where
+ * `long` can be no name, they are `getLong`, `getString` and so on.
  *
  * @property columns the names of the columns, in order.
  */
@@ -67,24 +68,31 @@ public class Row internal constructor(
             )
 
     /** An INTEGER. */
+    @JvmName("getLong")
     public fun long(index: Int): Long = longOrNull(index).notNull(index, "long")
 
     /** An INTEGER. */
+    @JvmName("getLong")
     public fun long(column: String): Long = long(indexOf(column))
 
     /** An INTEGER or NULL. */
+    @JvmName("getLongOrNull")
     public fun longOrNull(index: Int): Long? = typed<Long>(index, "an INTEGER")
 
     /** An INTEGER or NULL. */
+    @JvmName("getLongOrNull")
     public fun longOrNull(column: String): Long? = longOrNull(indexOf(column))
 
     /** An INTEGER of 32 bits; a larger one is an [IllegalStateException]. */
+    @JvmName("getInt")
     public fun int(index: Int): Int = intOrNull(index).notNull(index, "int")
 
     /** An INTEGER of 32 bits; a larger one is an [IllegalStateException]. */
+    @JvmName("getInt")
     public fun int(column: String): Int = int(indexOf(column))
 
     /** An INTEGER of 32 bits or NULL. */
+    @JvmName("getIntOrNull")
     public fun intOrNull(index: Int): Int? {
         val value = longOrNull(index) ?: return null
         check(value in Int.MIN_VALUE..Int.MAX_VALUE) {
@@ -94,54 +102,71 @@ public class Row internal constructor(
     }
 
     /** An INTEGER of 32 bits or NULL. */
+    @JvmName("getIntOrNull")
     public fun intOrNull(column: String): Int? = intOrNull(indexOf(column))
 
     /** An INTEGER as SQLite's truth: every number but 0 is true. */
+    @JvmName("getBoolean")
     public fun boolean(index: Int): Boolean = booleanOrNull(index).notNull(index, "boolean")
 
     /** An INTEGER as SQLite's truth: every number but 0 is true. */
+    @JvmName("getBoolean")
     public fun boolean(column: String): Boolean = boolean(indexOf(column))
 
     /** An INTEGER as SQLite's truth, or NULL. */
+    @JvmName("getBooleanOrNull")
     public fun booleanOrNull(index: Int): Boolean? = longOrNull(index)?.let { it != 0L }
 
     /** An INTEGER as SQLite's truth, or NULL. */
+    @JvmName("getBooleanOrNull")
     public fun booleanOrNull(column: String): Boolean? = booleanOrNull(indexOf(column))
 
     /** A REAL. */
+    @JvmName("getDouble")
     public fun double(index: Int): Double = doubleOrNull(index).notNull(index, "double")
 
     /** A REAL. */
+    @JvmName("getDouble")
     public fun double(column: String): Double = double(indexOf(column))
 
     /** A REAL or NULL. */
+    @JvmName("getDoubleOrNull")
     public fun doubleOrNull(index: Int): Double? = typed<Double>(index, "a REAL")
 
     /** A REAL or NULL. */
+    @JvmName("getDoubleOrNull")
     public fun doubleOrNull(column: String): Double? = doubleOrNull(indexOf(column))
 
     /** A TEXT. */
+    @JvmName("getString")
     public fun string(index: Int): String = stringOrNull(index).notNull(index, "string")
 
     /** A TEXT. */
+    @JvmName("getString")
     public fun string(column: String): String = string(indexOf(column))
 
     /** A TEXT or NULL. */
+    @JvmName("getStringOrNull")
     public fun stringOrNull(index: Int): String? = typed<String>(index, "a TEXT")
 
     /** A TEXT or NULL. */
+    @JvmName("getStringOrNull")
     public fun stringOrNull(column: String): String? = stringOrNull(indexOf(column))
 
     /** A BLOB. */
+    @JvmName("getBytes")
     public fun bytes(index: Int): ByteArray = bytesOrNull(index).notNull(index, "bytes")
 
     /** A BLOB. */
+    @JvmName("getBytes")
     public fun bytes(column: String): ByteArray = bytes(indexOf(column))
 
     /** A BLOB or NULL. */
+    @JvmName("getBytesOrNull")
     public fun bytesOrNull(index: Int): ByteArray? = typed<ByteArray>(index, "a BLOB")
 
     /** A BLOB or NULL. */
+    @JvmName("getBytesOrNull")
     public fun bytesOrNull(column: String): ByteArray? = bytesOrNull(indexOf(column))
 
     /** The values in the order of the columns. */

@@ -46,7 +46,7 @@ public data class Backups(
  * @property orEmpty whether an empty database is begun where the store answers and has no backup at all, as at the
  *   very first start. Otherwise that is an error.
  */
-public data class Restore(
+public data class Restore @JvmOverloads constructor(
     val url: String,
     val options: Map<String, String> = emptyMap(),
     val key: String? = null,

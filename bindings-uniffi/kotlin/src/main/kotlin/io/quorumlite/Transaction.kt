@@ -41,7 +41,7 @@ public class Transaction internal constructor(private val native: NativeTransact
     public suspend fun query(sql: String, params: Map<String, Any?>): Rows =
         query(Statement(sql, params))
 
-    private suspend fun query(s: Statement): Rows {
+    internal suspend fun query(s: Statement): Rows {
         val statement = statement(s)
         return endable { native.query(statement, it)?.let(::rows) }
     }
@@ -77,7 +77,7 @@ public class Transaction internal constructor(private val native: NativeTransact
     public suspend fun execute(sql: String, params: Map<String, Any?>): TransactionResult =
         execute(Statement(sql, params))
 
-    private suspend fun execute(s: Statement): TransactionResult {
+    internal suspend fun execute(s: Statement): TransactionResult {
         val statement = statement(s)
         return endable { native.execute(statement, it)?.let(::TransactionResult) }
     }

@@ -78,6 +78,7 @@ internal object Host {
     /** Opens with more and more threads to be had, and uses a node when there are no more. */
     private suspend fun withoutThreads(dir: String) {
         // Those of the JVM, of coroutines, JNA and UniFFI are there first.
+        loadLibrary()
         openNodes()
         Cancellation().destroy()
         val all = CyclicBarrier(16)
