@@ -159,11 +159,7 @@ impl ProcessorTime {
 }
 
 /// Where the system does not tell others, a tenth of the time that has passed counts.
-<<<<<<< HEAD
-#[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
-=======
 #[cfg(not(any(windows, target_os = "linux", target_vendor = "apple")))]
->>>>>>> win
 impl ProcessorTime {
     pub(crate) fn of_this_thread() -> ProcessorTime {
         ProcessorTime { since: std::time::Instant::now() }

@@ -1,10 +1,6 @@
 //! What tells one run of the machine from another: any bytes, and none where the system does not say.
 
-<<<<<<< HEAD
-#[cfg(not(target_vendor = "apple"))]
-=======
 #[cfg(not(any(windows, target_vendor = "apple")))]
->>>>>>> win
 pub(crate) fn id() -> Vec<u8> {
     std::fs::read("/proc/sys/kernel/random/boot_id").unwrap_or_default()
 }
@@ -21,8 +17,6 @@ pub(crate) fn id() -> Vec<u8> {
     id.truncate(if code == 0 { length } else { 0 });
     id
 }
-<<<<<<< HEAD
-=======
 
 /// Windows counts its starts.
 #[cfg(windows)]
@@ -51,4 +45,3 @@ pub(crate) fn id() -> Vec<u8> {
     };
     if code == 0 { id.to_le_bytes().to_vec() } else { Vec::new() }
 }
->>>>>>> win
