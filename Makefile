@@ -2,6 +2,7 @@
 # make test   runs every test in every folder, and lint
 #
 # make packages           all that people download, into dist/ (docs/platforms.md); TARGETS=... and KINDS=... for a part
+# make packages-again     builds them once more in another folder, and compares
 # make newcomer           installs those in bare roots without a compiler, and follows the getting-started pages
 # make release-check      refuses a release whose documents, packages and versions disagree
 # make release-version    writes the version of Cargo.toml wherever it is repeated
@@ -477,7 +478,7 @@ example-test: $(STAMPS)/package $(STAMPS)/data
 	$(BIN)/python examples/python/django_notes/manage.py test notes
 
 # The getting-started pages word for word, with what this clone has built; Kotlin's and Swift's are in their fresh tests.
-.PHONY: packaging-test node-page-test packages newcomer release-check release-version
+.PHONY: packaging-test node-page-test packages packages-again newcomer release-check release-version
 packaging-test: $(STAMPS)/tools
 	$(BIN)/python -m pytest --quiet packaging
 	$(BIN)/python packaging/pages.py python --wheels $(VENV)/wheels
@@ -493,8 +494,13 @@ $(PACKAGING)/stamp: packaging/requirements.txt | check-tools
 	$(PACKAGING)/bin/python -m pip install --quiet --requirement $<
 	touch $@
 
+WHICH_PACKAGES = $(if $(TARGETS),--targets $(TARGETS)) $(if $(KINDS),--kinds $(KINDS))
+
 packages: $(PACKAGING)/stamp $(NODE_STAMPS)/tools
-	$(PACKAGING)/bin/python packaging/build.py $(if $(TARGETS),--targets $(TARGETS)) $(if $(KINDS),--kinds $(KINDS))
+	$(PACKAGING)/bin/python packaging/build.py $(WHICH_PACKAGES)
+
+packages-again: $(PACKAGING)/stamp
+	packaging/again.sh $(PACKAGING)/bin/python dist $(WHICH_PACKAGES)
 
 newcomer: $(PACKAGING)/stamp
 	$(PACKAGING)/bin/python packaging/newcomer.py $(if $(CASES),--cases $(CASES))

@@ -14,7 +14,7 @@ import project
 import release_check
 import tool_packages
 from native import NATIVE
-from project import ROOT, TARGET, Failure, run, say
+from project import ROOT, TARGET, PackagingError, run, say
 from targets import TARGETS
 
 
@@ -102,9 +102,11 @@ def main():
     parser.add_argument("--out", type=Path, default=ROOT / "dist")
     args = parser.parse_args()
     if sys.platform != "linux":
-        raise Failure("the packages of all platforms are built on Linux: see docs/platforms.md")
+        raise PackagingError(
+            "the packages of all platforms are built on Linux: see docs/platforms.md"
+        )
     if problems := release_check.disagreements(ROOT):
-        raise Failure("\n".join(problems))
+        raise PackagingError("\n".join(problems))
     targets, dist = [TARGETS[triple] for triple in args.targets], args.out.resolve()
 
     os.umask(0o022)

@@ -26,10 +26,7 @@ def main():
     place = args.index("--target") + 1
     target = TARGETS[args[place]]
     flags, env = toolchain.settings(target)
-    if target.system == "win32":
-        command = ["cargo", verb]
-    else:
-        command = ["cargo-zigbuild", BY_ZIG[verb]]
+    command = ["cargo", verb] if target.system == "win32" else ["cargo-zigbuild", BY_ZIG[verb]]
     if target.triple.endswith("linux-gnu"):
         args[place] += f".{OLDEST_GLIBC}"
     os.execvpe(command[0], [*command, *flags, *args], os.environ | env)

@@ -8,7 +8,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from project import Failure
+from project import PackagingError
 
 
 class Machine:
@@ -54,11 +54,11 @@ class Machine:
         try:
             printed, _ = shell.communicate(timeout=seconds)
         except subprocess.TimeoutExpired:
-            raise Failure(f"no end after {seconds} s:\n{script}") from None
+            raise PackagingError(f"no end after {seconds} s:\n{script}") from None
         finally:
             kill(shell)
         if shell.returncode != 0:
-            raise Failure(f"{script}\nended with status {shell.returncode}:\n{printed}")
+            raise PackagingError(f"{script}\nended with status {shell.returncode}:\n{printed}")
         return printed
 
 

@@ -18,7 +18,7 @@ import pages
 import project
 import roots
 from machine import Machine, kill
-from project import ROOT, WORK, Failure, run, say
+from project import ROOT, WORK, PackagingError, run, say
 
 SECONDS = 10
 # Those of the Python package's tests that need nothing but pytest.
@@ -48,7 +48,7 @@ def python_tests(machine):
 
 def installed(seconds, is_emulated=False):
     if seconds > SECONDS and not is_emulated:
-        raise Failure(f"installing took {seconds:.1f} s, more than {SECONDS}")
+        raise PackagingError(f"installing took {seconds:.1f} s, more than {SECONDS}")
     return f"installed in {seconds:.1f} s"
 
 
@@ -91,7 +91,7 @@ def sdist(dist):
 
 def maven(dist):
     root = roots.debian("java", ["default-jdk-headless"])
-    # Maven itself, its plugins and the libraries of others come from this machine, which has an index.
+    # Maven itself, its plugins and the libraries of others come from this machine.
     fresh, fetched = "bindings-uniffi/kotlin/scripts/fresh.sh", root / "m2"
     if not fetched.exists():
         run(
@@ -187,7 +187,7 @@ def mixed(dist):
             for member in members:
                 kill(member)
     if len(dumps) != 1:
-        raise Failure("the replicas differ")
+        raise PackagingError("the replicas differ")
     return "three replicas are equal"
 
 
@@ -228,18 +228,18 @@ def main():
     parser.add_argument("--dist", type=Path, default=ROOT / "dist")
     args = parser.parse_args()
     if os.geteuid() != 0:
-        raise Failure("only root can enter a bare root: sudo make newcomer")
+        raise PackagingError("only root can enter a bare root: sudo make newcomer")
     failed = []
     for name in args.cases:
         begun = time.monotonic()
         try:
             result = CASES[name](args.dist.resolve())
-        except Failure as failure:
+        except PackagingError as failure:
             result = f"FAILED: {failure}"
             failed.append(name)
         say(f"{name} ({time.monotonic() - begun:.0f} s): {result}")
     if failed:
-        raise Failure(", ".join(failed))
+        raise PackagingError(", ".join(failed))
 
 
 if __name__ == "__main__":

@@ -52,7 +52,9 @@ def purl(package):
 def expression(package):
     """Its licence as SPDX says it: old crates have a slash for OR."""
     if not package["license"]:
-        raise project.Failure(f"{package['name']} names no licence: read it before it is shipped")
+        raise project.PackagingError(
+            f"{package['name']} names no licence: read it before it is shipped"
+        )
     return re.sub(r"\s*/\s*", " OR ", package["license"])
 
 

@@ -18,7 +18,7 @@ from pathlib import Path
 import npm_registry
 import project
 from machine import Machine, kill
-from project import ROOT, Failure, run, say
+from project import ROOT, PackagingError, run, say
 
 WROTE_AND_READ = re.compile(
     r"[1-9]\d* rows; n[123] leads|\[\[Integer\([1-9]\d*\)\]\]; Some.* leads"
@@ -34,7 +34,7 @@ class Page:
         texts = [text for head, text in self.unused if head == mark]
         self.unused = [block for block in self.unused if block[0] != mark]
         if not texts:
-            raise Failure(f"{self.path.name} has no block that begins with ```{mark}")
+            raise PackagingError(f"{self.path.name} has no block that begins with ```{mark}")
         return texts
 
     def take(self, mark):
@@ -42,12 +42,14 @@ class Page:
 
     def finish(self):
         if self.unused:
-            raise Failure(f"{self.path.name}: nothing runs the block ```{''.join(self.unused[0])}")
+            raise PackagingError(
+                f"{self.path.name}: nothing runs the block ```{''.join(self.unused[0])}"
+            )
 
 
 def prints(machine, script, expected):
     if (printed := machine.run(script)) != expected:
-        raise Failure(f"{script}\nprinted {printed!r} in place of {expected!r}")
+        raise PackagingError(f"{script}\nprinted {printed!r} in place of {expected!r}")
 
 
 def install(machine, before, command):
@@ -73,7 +75,7 @@ def cluster(machine, command):
                     return
         finally:
             timer.cancel()
-        raise Failure(f"member {number} does not get on:\n{''.join(lines)}")
+        raise PackagingError(f"member {number} does not get on:\n{''.join(lines)}")
 
     try:
         members = {number: machine.start(f"{command} {number}") for number in (1, 2, 3)}
@@ -142,7 +144,7 @@ def node(machine):
             seconds = max(seconds, install(machine, enter, command))
             prints(machine, f"{enter}ls node_modules/@quorumlite", f"{platform}\n")
             if "hasInstallScript" in (app / "package-lock.json").read_text():
-                raise Failure("a package has an install script")
+                raise PackagingError("a package has an install script")
             (app / "hello.mjs").write_text(hello)
             prints(machine, f"{enter}node hello.mjs", "1 ann\n")
 

@@ -14,7 +14,7 @@ WORK = TARGET / "packaging"
 LICENSES = [ROOT / "LICENSE-MIT", ROOT / "LICENSE-APACHE"]
 
 
-class Failure(Exception):
+class PackagingError(Exception):
     """Something could not be made or does not hold; the message says what to do."""
 
 
@@ -38,9 +38,11 @@ def run(*command, cwd=ROOT, env=None, capture=False):
             check=False,
         )
     except FileNotFoundError as e:
-        raise Failure(f"{words[0]} is missing: docs/platforms.md says what is needed") from e
+        raise PackagingError(f"{words[0]} is missing: docs/platforms.md says what is needed") from e
     if done.returncode != 0:
-        raise Failure(f"{' '.join(words)} ended with status {done.returncode}\n{done.stdout or ''}")
+        raise PackagingError(
+            f"{' '.join(words)} ended with status {done.returncode}\n{done.stdout or ''}"
+        )
     return done.stdout
 
 
@@ -59,5 +61,5 @@ def main(function):
     """Runs a script's `function`. A failure ends it with its message and no traceback."""
     try:
         function()
-    except Failure as failure:
+    except PackagingError as failure:
         sys.exit(f"FAILED: {failure}")

@@ -10,7 +10,7 @@ import re
 from pathlib import Path
 
 import project
-from project import ROOT, Failure, run
+from project import ROOT, PackagingError, run
 from targets import TARGETS
 
 VERSION = r"(\d+\.\d+\.\d+(?:-(?:alpha|beta|rc)\.\d+)?)"
@@ -51,7 +51,7 @@ def newest_section(root):
     log = (root / "CHANGELOG.md").read_text()
     found = re.search(r"^## (\S+) \((.+)\)\n((?:(?!## ).*\n)*)", log, re.M)
     if not found:
-        raise Failure("CHANGELOG.md has no section such as `## 1.2.3 (2030-01-31)`")
+        raise PackagingError("CHANGELOG.md has no section such as `## 1.2.3 (2030-01-31)`")
     return found.groups()
 
 
@@ -125,7 +125,7 @@ def main():
         if run("git", "status", "--porcelain", capture=True):
             problems.append("not everything is committed")
     if problems:
-        raise Failure("\n  ".join(["this is no release:", *problems]))
+        raise PackagingError("\n  ".join(["this is no release:", *problems]))
 
 
 if __name__ == "__main__":

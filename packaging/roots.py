@@ -7,7 +7,7 @@ import stat
 import tempfile
 from pathlib import Path
 
-from project import ROOT, WORK, Failure, run, say
+from project import ROOT, WORK, PackagingError, run, say
 
 ROOTS = WORK / "roots"
 SHELL = ["base-files", "coreutils", "dash", "grep", "mawk", "sed"]
@@ -35,7 +35,7 @@ def kept(name, make):
         partial.rename(root)
     for compiler in COMPILERS:
         if any((root / folder / compiler).exists() for folder in ["usr/bin", "usr/local/bin"]):
-            raise Failure(f"{root} has {compiler}: what installs there shows nothing")
+            raise PackagingError(f"{root} has {compiler}: what installs there shows nothing")
     return root
 
 
@@ -97,7 +97,7 @@ def check_emulation():
     """That programs for ARM run here, in a root too."""
     entry = Path("/proc/sys/fs/binfmt_misc/qemu-aarch64")
     if platform.machine() != "aarch64" and not entry.exists():
-        raise Failure(
+        raise PackagingError(
             "programs for ARM do not run here: apt-get install qemu-user-static; without systemd, "
             "mount -t binfmt_misc none /proc/sys/fs/binfmt_misc and write "
             "/usr/lib/binfmt.d/qemu-aarch64.conf into its file `register`"

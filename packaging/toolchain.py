@@ -11,7 +11,7 @@ import re
 import shutil
 from pathlib import Path
 
-from project import ROOT, TARGET, WORK, Failure, run
+from project import ROOT, TARGET, WORK, PackagingError, run
 
 CARGO_HOME = Path(os.environ.get("CARGO_HOME", Path.home() / ".cargo"))
 
@@ -68,7 +68,7 @@ def std_sources():
     for place in places:
         if place.is_dir():
             return place
-    raise Failure(
+    raise PackagingError(
         "Rust's standard library is here neither for this target nor as sources: "
         "`rustup component add rust-src`, or set RUST_SRC to the folder `library` of "
         f"Rust {version}, or install micromamba, by which it is fetched from conda-forge"
