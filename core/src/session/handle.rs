@@ -12,6 +12,7 @@ use super::limited::{COLUMNS, Limited, numbered};
 use super::open::{Open, no_savepoint};
 use super::options::SessionOptions;
 use super::pragmas::{Answer, CONTENT_FOREIGN_KEYS, Settings, pragma};
+use super::temporary::Temporary;
 use super::verb::{Verb, is_beside};
 use crate::boxed::{Boxed, boxed};
 use crate::callbacks::{Callbacks, not_in_writes};
@@ -35,33 +36,35 @@ use crate::transaction::{Transaction, TransactionOptions, TransactionResult};
 /// statement, and its COMMIT may fail with `Conflict`, after which it has to be run again from BEGIN on.
 ///
 /// `last_insert_rowid()`, `changes()` and `total_changes()` are those of this session, as functions in SQL too.
-/// PRAGMAs that belong to a connection are remembered and answered as SQLite answers them.
+/// PRAGMAs that belong to a connection are remembered and answered as SQLite answers them. Temporary tables, views and
+/// indexes are its own: they lie in memory, no other node learns of them, and a write to a replicated table cannot read them.
 ///
 /// Clones are the same session, which carries out one statement at a time. Dropping the last one rolls back.
 ///
 /// [`Transaction`]: crate::Transaction
 #[derive(Clone)]
 pub struct Session {
-    inner: Arc<Inner>,
+    pub(super) inner: Arc<Inner>,
 }
 
-struct Inner {
-    node: Node,
-    options: SessionOptions,
+pub(super) struct Inner {
+    pub(super) node: Node,
+    pub(super) options: SessionOptions,
     /// One statement at a time.
     state: tokio::sync::Mutex<State>,
-    counters: Mutex<Counters>,
+    pub(super) counters: Mutex<Counters>,
     callbacks: Mutex<Callbacks>,
     in_transaction: AtomicBool,
     /// Ends what the session reads.
-    closing: Cancel,
+    pub(super) closing: Cancel,
     /// Ends its last transaction.
     transaction: Mutex<Cancel>,
 }
 
-struct State {
-    open: Option<Open>,
-    settings: Settings,
+pub(super) struct State {
+    pub(super) open: Option<Open>,
+    pub(super) settings: Settings,
+    pub(super) temporary: Temporary,
     closed: bool,
 }
 
@@ -79,6 +82,7 @@ impl Node {
                 state: tokio::sync::Mutex::new(State {
                     open: None,
                     settings: Settings::new(in_memory),
+                    temporary: Temporary::default(),
                     closed: false,
                 }),
                 counters: Mutex::default(),
@@ -160,7 +164,7 @@ impl Session {
         *self.inner.callbacks.lock() = callbacks;
     }
 
-    fn callbacks(&self) -> Callbacks {
+    pub(super) fn callbacks(&self) -> Callbacks {
         self.inner.callbacks.lock().clone()
     }
 
@@ -190,6 +194,7 @@ impl Session {
             && pragma(sql).is_none()
             && state.open.is_none()
             && !state.closed
+            && state.temporary.is_apart_from(sql)
             && self.inner.counters.lock().named_in(sql) == Counted::default()
     }
 
@@ -198,7 +203,7 @@ impl Session {
         self.inner.options.lossy_text && error.code() == "SQL_INVALID_UTF8"
     }
 
-    fn read_options(&self, cancel: Cancel) -> ReadOptions {
+    pub(super) fn read_options(&self, cancel: Cancel) -> ReadOptions {
         ReadOptions {
             consistency: self.inner.options.consistency,
             timeout: self.inner.options.timeout,
@@ -269,7 +274,7 @@ impl Session {
     /// `Sql` where it does not compile.
     pub async fn describe(&self, sql: impl Into<String>) -> Result<StatementInfo> {
         let sql = sql.into();
-        let turn = self.turn().await;
+        let mut turn = self.turn().await;
         turn.state.check()?;
         let (first, tail) = first_statement(&sql);
         if let Some(control) = control(first) {
@@ -294,6 +299,10 @@ impl Session {
         }
         let moves = Limited::of(&sql).is_some_and(|limited| limited.moves_parameters());
         let parameters = moves.then(|| numbered(&sql)).flatten().map(|(_, names)| names);
+        if turn.state.temporary.concerns(&sql) {
+            let info = self.describe_temporary(&mut turn.state, sql).await?;
+            return Ok(StatementInfo { parameters: parameters.unwrap_or(info.parameters), ..info });
+        }
         let sql = self.without_limit(&turn.state, &sql, false).await?.unwrap_or(sql);
         let info = match &turn.state.open {
             Some(open) if open.begun && !beside => {
@@ -330,13 +339,17 @@ impl Session {
         self.inner.transaction.lock().cancel();
         let mut turn = self.turn().await;
         turn.state.closed = true;
+        turn.state.temporary = Temporary::default();
         if let Some(open) = turn.state.open.take() {
             open.transaction.rollback().await;
         }
     }
 
     async fn turn(&self) -> Turn<'_> {
-        Turn { inner: &self.inner, state: self.inner.state.lock().await }
+        let mut state = self.inner.state.lock().await;
+        let in_transaction = state.open.is_some();
+        state.temporary.settle(in_transaction).await;
+        Turn { inner: &self.inner, state }
     }
 
     fn run<'a>(
@@ -354,7 +367,7 @@ impl Session {
                 return Ok(TransactionResult::of_rows(Rows::default()));
             }
             if let Some(control) = control {
-                self.control(state, control?).await?;
+                self.control_all(state, control?).await?;
                 return Ok(TransactionResult::of_rows(Rows::default()));
             }
             let mut beside = is_beside(&statement.sql);
@@ -402,7 +415,10 @@ impl Session {
                     }
                 }
             }
-            if writes || (state.open.is_some() && !beside) {
+            if writes
+                || (state.open.is_some() && !beside)
+                || state.temporary.concerns(&statement.sql)
+            {
                 return self.write(state, vec![statement]).await?.pop().ok_or_else(no_result);
             }
             self.read(&statement).await.map(TransactionResult::of_rows)
@@ -410,7 +426,7 @@ impl Session {
     }
 
     /// Waits until this node has what the session was opened after.
-    async fn catch_up(&self) -> Result<()> {
+    pub(super) async fn catch_up(&self) -> Result<()> {
         let Inner { node, options, closing, .. } = &*self.inner;
         if !self.is_behind()? {
             return Ok(());
@@ -449,6 +465,9 @@ impl Session {
             if state.settings.get("query_only") != 0 && statements.iter().any(writes) {
                 return Err(read_only());
             }
+            if statements.iter().any(|s| state.temporary.concerns(&s.sql)) {
+                return self.run_temporary(state, statements).await;
+            }
             for statement in &mut statements {
                 let by_place = matches!(statement.params, Params::Positional(_));
                 if let Some(sql) = self.without_limit(state, &statement.sql, by_place).await? {
@@ -483,13 +502,7 @@ impl Session {
                     written
                 }
                 Some(current) => {
-                    if !current.begun {
-                        for statement in self.before(settings, true) {
-                            current.transaction.execute(statement.sql, ()).await?;
-                        }
-                        settings.defer_foreign_keys = false;
-                        current.begun = true;
-                    }
+                    self.begin_once(current, settings).await?;
                     current.transaction.set_callbacks(callbacks.clone());
                     let changes_schema = statements.iter().any(|s| Verb::of(&s.sql) == Verb::Other);
                     let results = current.run(statements).await.map_err(failed)?;
@@ -504,6 +517,18 @@ impl Session {
             }
             Ok(results)
         })
+    }
+
+    /// Sends what has to go before the first statement of a transaction, unless that is done.
+    pub(super) async fn begin_once(&self, open: &mut Open, settings: &mut Settings) -> Result<()> {
+        if !open.begun {
+            for statement in self.before(settings, true) {
+                open.transaction.execute(statement.sql, ()).await?;
+            }
+            settings.defer_foreign_keys = false;
+            open.begun = true;
+        }
+        Ok(())
     }
 
     /// Writes outside of a transaction.
@@ -571,7 +596,7 @@ impl Session {
         before
     }
 
-    async fn control(&self, state: &mut State, control: Control) -> Result<()> {
+    pub(super) async fn control(&self, state: &mut State, control: Control) -> Result<()> {
         let inner = &*self.inner;
         let Some(open) = &mut state.open else {
             let (immediate, savepoint) = match control {
@@ -597,6 +622,7 @@ impl Session {
                 begun: false,
                 changed_schema: false,
                 keys_were_to_be_off: false,
+                temporary_rowid: None,
             });
             return Ok(());
         };

@@ -95,6 +95,11 @@ impl<'a> Limited<'a> {
 
     /// What SQLite takes. `columns` answers [`COLUMNS`]; none where each name of the rowid is that of a column.
     pub(super) fn rewritten(&self, columns: &Rows) -> Option<String> {
+        self.rewritten_in("main.", columns)
+    }
+
+    /// The same for a table in `schema`, which ends with its dot.
+    pub(super) fn rewritten_in(&self, schema: &str, columns: &Rows) -> Option<String> {
         let named = |of_key: i64| {
             let rows = columns.iter().filter(move |row| row[1] == of_key.into());
             rows.filter_map(|row| row.values().first()?.as_str())
@@ -106,7 +111,7 @@ impl<'a> Limited<'a> {
             false => key.join(", "),
         };
         // A common table of that name has no rowid: the outer one would be taken, and with it all rows.
-        let schema = if self.table()?.1 { "" } else { "main." };
+        let schema = if self.table()?.1 { "" } else { schema };
         let Limited { head, table, indexed, set, condition, returning, limit, tail } = self;
         Some(format!(
             "{head}{table}{set} WHERE ({key}) IN (SELECT {key} FROM {schema}{table}{indexed} {condition} {limit}\n) \

@@ -2,8 +2,8 @@
 //! tools and drivers that were written for SQLite.
 //!
 //! [`Session`] is the handle, [`control`] reads BEGIN and its like, [`open`] is the transaction, [`pragmas`] answers
-//! what belongs to a connection, and [`counters`] knows `last_insert_rowid()` and `changes()`. What a statement does is
-//! up to [`Node`](crate::Node) and [`Transaction`](crate::Transaction).
+//! what belongs to a connection, and [`counters`] knows `last_insert_rowid()` and `changes()`. [`temporary`] has the
+//! tables that are its own. What any other statement does is up to [`Node`](crate::Node) and [`Transaction`](crate::Transaction).
 
 mod authorize;
 mod clauses;
@@ -15,6 +15,7 @@ mod open;
 mod options;
 mod pragmas;
 mod reads;
+mod temporary;
 mod verb;
 
 pub use clauses::first_row_only;

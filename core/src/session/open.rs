@@ -3,6 +3,7 @@
 use super::control::failed;
 use super::verb::dropped_table;
 use crate::error::{Error, ErrorKind, Result};
+use crate::sqlite::last_insert_rowid_is;
 use crate::statement::Statement;
 use crate::transaction::{Transaction, TransactionResult};
 use crate::value::Value;
@@ -20,6 +21,8 @@ pub(super) struct Open {
     pub(super) changed_schema: bool,
     /// Somebody has switched foreign keys off within it, which has no effect.
     pub(super) keys_were_to_be_off: bool,
+    /// The last row that was inserted is this one of a temporary table, and the transaction does not know yet.
+    pub(super) temporary_rowid: Option<i64>,
 }
 
 impl Open {
@@ -31,6 +34,9 @@ impl Open {
         for (_, marked) in self.savepoints.iter_mut().filter(|(_, marked)| !*marked) {
             self.transaction.savepoint().await?;
             *marked = true;
+        }
+        if let Some(rowid) = self.temporary_rowid.take() {
+            self.transaction.execute(last_insert_rowid_is(rowid), ()).await?;
         }
         if self.keys_were_to_be_off {
             for statement in &statements {

@@ -140,7 +140,7 @@ impl Attempt<'_> {
 }
 
 /// Whether only the state is gone that the transaction read.
-fn is_gone(error: &Error) -> bool {
+pub(super) fn is_gone(error: &Error) -> bool {
     matches!(error.code(), "CONFLICT_SNAPSHOT_GONE" | "BUSY_TRANSACTION_TIME")
 }
 

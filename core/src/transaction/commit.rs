@@ -168,6 +168,6 @@ fn not_comparable() -> Error {
         ErrorKind::Conflict,
         "CONFLICT",
         "somebody else wrote meanwhile, maybe to a table that the transaction has read with a function, a collation or \
-         an authorizer of the application's. Nothing of it was applied: run the transaction again",
+         an authorizer of the application's, or together with a temporary table. Nothing of it was applied: run the transaction again",
     )
 }

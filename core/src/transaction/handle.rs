@@ -208,7 +208,7 @@ impl Transaction {
     }
 
     /// Ends it: what it did cannot be committed.
-    pub(super) fn fail(&self, cause: &Error) {
+    pub(crate) fn fail(&self, cause: &Error) {
         self.inner.over.lock().get_or_insert_with(|| rolled_back(cause));
     }
 
@@ -442,7 +442,7 @@ impl Inner {
 
 /// Ends a transaction while one of its statements is under way and nobody waits for it any more: whether it has
 /// run is not known to the caller.
-struct Cut<'a>(Option<&'a Inner>);
+pub(super) struct Cut<'a>(pub(super) Option<&'a Inner>);
 
 impl Drop for Cut<'_> {
     fn drop(&mut self) {

@@ -14,6 +14,7 @@ mod options;
 mod record;
 mod savepoints;
 mod streams;
+mod temporary;
 
 pub use attempts::Attempts;
 pub(crate) use clock::Unwatched;

@@ -29,6 +29,7 @@ pub(crate) use crate::sqlite::error::Failure;
 use crate::sqlite::memory::{self, Allowance};
 use crate::sqlite::read::catalog;
 use crate::sqlite::read::lossy::Lossy;
+use crate::sqlite::read::temporary::OwnConnection;
 use crate::sqlite::storage::disk_full;
 #[cfg(unix)]
 use crate::sqlite::storage::temporary::TemporaryFiles;
@@ -314,7 +315,7 @@ fn step_each(
     // EXPLAIN only shows the program. Of the pragmas the authorizer lets through those that look;
     // SQLite says of some of them that they could write.
     let only_looks = prepared.is_explain() != 0 || looks("PRAGMA");
-    if role == Role::Reader && !only_looks && !prepared.readonly() {
+    if role == Role::Reader && !only_looks && !prepared.readonly() && !OwnConnection::is_active() {
         return Err(Failure::Statement(refusals::write_in_query()));
     }
     match bind(&mut prepared, &statement.params) {

@@ -24,6 +24,7 @@ use crate::sqlite::determinism::{full_text, pragmas, tables};
 use crate::sqlite::error;
 use crate::sqlite::read::calling::Calling;
 use crate::sqlite::read::catalog;
+use crate::sqlite::read::temporary::OwnConnection;
 use crate::sqlite::text::{identifier, tokens};
 
 /// What a connection is for.
@@ -267,6 +268,12 @@ unsafe fn authorize(role: Role, code: c_int, names: [*const c_char; 4]) -> c_int
 fn check(role: Role, stage: Stage, request: &Request<'_>) -> Result<(), Denial> {
     let first = &*request.first;
     let second = request.second.as_deref();
+    if role == Role::Reader
+        && OwnConnection::is_active()
+        && let Some(verdict) = temporary_schema(request)
+    {
+        return verdict;
+    }
     match request.code {
         ffi::SQLITE_SELECT | ffi::SQLITE_RECURSIVE => Ok(()),
         ffi::SQLITE_TRANSACTION | ffi::SQLITE_SAVEPOINT => Err(transaction_control_denial()),
@@ -338,6 +345,29 @@ fn check(role: Role, stage: Stage, request: &Request<'_>) -> Result<(), Denial> 
             "the statement does something that this version does not know how to replicate".into(),
         )),
     }
+}
+
+/// What a session may do to its temporary schema; none where the request is about something else.
+fn temporary_schema(request: &Request<'_>) -> Option<Result<(), Denial>> {
+    let is_temporary = request.database.as_deref() == Some("temp");
+    Some(match request.code {
+        ffi::SQLITE_CREATE_TEMP_TABLE | ffi::SQLITE_CREATE_TEMP_VIEW => new_table(&request.first),
+        ffi::SQLITE_CREATE_TEMP_INDEX
+        | ffi::SQLITE_DROP_TEMP_INDEX
+        | ffi::SQLITE_DROP_TEMP_TABLE
+        | ffi::SQLITE_DROP_TEMP_VIEW => Ok(()),
+        ffi::SQLITE_ALTER_TABLE if request.first == "temp" => Ok(()),
+        ffi::SQLITE_REINDEX | ffi::SQLITE_ANALYZE if is_temporary => Ok(()),
+        ffi::SQLITE_CREATE_TEMP_TRIGGER | ffi::SQLITE_CREATE_TRIGGER | ffi::SQLITE_CREATE_VTABLE => {
+            Err(Denial(
+                "FORBIDDEN_TEMP",
+                "triggers and virtual tables cannot be temporary, nor can a temporary table have triggers: create \
+                 ordinary ones"
+                    .into(),
+            ))
+        }
+        _ => return None,
+    })
 }
 
 /// As for a new table, where SQLite does not ask.

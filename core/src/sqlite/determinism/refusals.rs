@@ -104,7 +104,7 @@ pub(super) fn temp() -> Denial {
     Denial(
         "FORBIDDEN_TEMP",
         "temporary tables, views and triggers are not replicated: create an ordinary one, or use \
-         WITH"
+         WITH. Tables and views may be temporary in a session (node.session()), which they then belong to"
             .into(),
     )
 }

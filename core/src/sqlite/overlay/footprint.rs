@@ -53,6 +53,19 @@ impl Footprint {
         Footprint { texts: Some(texts), callbacks, pages, has_shadow_table: false, harmless, index }
     }
 
+    /// Whether it is sure that none of `writes` changes what `reads` show.
+    pub(in crate::sqlite) fn are_apart(
+        conn: &Connection,
+        reads: &BTreeSet<String>,
+        writes: &[Statement],
+    ) -> Result<bool> {
+        let mut own = Footprint::of(Vec::new(), writes.iter().collect(), Callbacks::default(), 0);
+        let [_, writes] = own.texts.replace([reads.clone(), BTreeSet::new()]).unwrap_or_default();
+        Ok(reads.is_empty()
+            || writes.is_empty()
+            || own.find_pages(conn)? && writes.iter().all(|sql| own.is_spared_by(conn, sql)))
+    }
+
     /// Up to this log index nobody has written one of its tables.
     pub(crate) fn index(&self) -> u64 {
         self.index

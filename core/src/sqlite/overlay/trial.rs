@@ -128,11 +128,15 @@ impl Trial {
     }
 
     /// Begins a transaction on the state that `reader` holds. `statistics` counts how often these were made anew,
-    /// up to that state or to one before it.
+    /// up to that state or to one before it. Says which state it has begun on: that may be a little newer.
     ///
     /// # Errors
     /// This node's own; the connection is of no use then.
-    pub(in crate::sqlite) fn begin(&mut self, reader: &Connection, statistics: u64) -> Result<()> {
+    pub(in crate::sqlite) fn begin(
+        &mut self,
+        reader: &Connection,
+        statistics: u64,
+    ) -> Result<LogState> {
         let state = vfs::index_of(&mut self.conn)?.copy(reader)?;
         internal::run(&self.conn, "BEGIN IMMEDIATE")?;
         match (self.schema, &self.state) {
@@ -152,7 +156,7 @@ impl Trial {
             self.touched.clear();
         }
         self.steps = self.state.map_or(0, |(_, steps)| steps / 2);
-        execute::reset_connection_state(&self.conn, true)
+        execute::reset_connection_state(&self.conn, true).map(|()| state)
     }
 
     /// Forgets what is not true of the open transaction any more.

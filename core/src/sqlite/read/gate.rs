@@ -66,6 +66,7 @@ impl Readers {
     pub(crate) fn close_idle(&self) {
         // Closing takes time; do it after the lock is released.
         let _idle = std::mem::take(&mut self.0.pool.lock().idle);
+        self.0.temporary.disconnect();
     }
 
     /// Refuses all later calls with [`Error::closed`], ends the reads that are running with the
@@ -83,6 +84,9 @@ impl Readers {
         if pool.running > 0 {
             tracing::warn!(reads = pool.running, "closing does not wait for reads any longer");
         }
+        let is_quiet = pool.running == 0;
+        drop(pool);
+        self.0.temporary.close(is_quiet);
     }
 }
 

@@ -14,3 +14,4 @@ pub(super) mod readers;
 pub(super) mod running;
 pub(super) mod snapshot;
 pub(super) mod stream;
+pub(super) mod temporary;

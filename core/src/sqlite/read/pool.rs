@@ -21,6 +21,7 @@ use crate::sqlite::overlay::trial::Trial;
 use crate::sqlite::read::queue::Queue;
 use crate::sqlite::read::quick::Quick;
 use crate::sqlite::read::running::{PROGRESS_INSTRUCTIONS, Running};
+use crate::sqlite::read::temporary::tables::AllTemporary;
 use crate::sqlite::storage::file_names::FileNames;
 use crate::statement::Statement;
 use crate::sync::{Condvar, Mutex, MutexGuard};
@@ -67,6 +68,8 @@ pub(super) struct Shared {
     pub(super) snapshots: Queue,
     /// What transactions on trial have changed.
     pub(super) all_changed: AllChanged,
+    /// The connections that sessions have for their temporary tables.
+    pub(super) temporary: AllTemporary,
     /// One content hash at a time: a second one of the same content would only slow it down.
     pub(super) hashes: Queue,
     /// How many reads there may be, and how many streams, for the messages.

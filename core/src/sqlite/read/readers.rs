@@ -77,6 +77,7 @@ impl Readers {
             streams: Queue::new(places),
             snapshots: Queue::new(places * SNAPSHOTS_PER_PLACE),
             all_changed: AllChanged::default(),
+            temporary: Default::default(),
             hashes: Queue::new(1),
             places,
         }))

@@ -27,7 +27,7 @@ use crate::sqlite::overlay::vfs;
 use crate::sqlite::overlay::wal_index::LogState;
 use crate::sqlite::read::describe::{StatementInfo, describe};
 use crate::sqlite::read::lease::Lease;
-use crate::sqlite::read::pool::{LastUsed, Reader};
+use crate::sqlite::read::pool::{LastUsed, Reader, Shared};
 use crate::sqlite::read::queue::Place;
 use crate::sqlite::read::readers::{Readers, SNAPSHOTS_PER_PLACE};
 use crate::sqlite::read::running::Running;
@@ -48,7 +48,7 @@ struct Held {
     used: LastUsed,
     cancel: Cancel,
     state: Mutex<State>,
-    /// What SQLite's write-ahead log was like then, where nothing is tried on the state.
+    /// What SQLite's write-ahead log was like then; on trial, that of the state which is tried on.
     log: OnceLock<LogState>,
     guests: Mutex<Guests>,
     /// Ends what they read.
@@ -229,8 +229,7 @@ impl Readers {
                 Some(Trial::open(&self.0.path, &reader.conn, self.0.all_changed.one(), must_end)?);
             self.0.check_names()?;
         }
-        reader.trial.as_mut().map_or(Ok(()), |trial| trial.begin(&reader.conn, statistics))?;
-        Ok(log)
+        reader.trial.as_mut().map_or(Ok(log), |trial| trial.begin(&reader.conn, statistics))
     }
 }
 
@@ -347,6 +346,23 @@ impl Snapshot {
             Some(trial) => work(trial),
             None => Err(Failure::Node(given_way())),
         })
+    }
+
+    /// Calls `work`, which reads the state on a connection of its own, without what was tried on it.
+    ///
+    /// # Errors
+    /// As [`Snapshot::describe`].
+    pub(super) fn host<T>(
+        &self,
+        deadline: Instant,
+        cancel: &Cancel,
+        work: impl FnOnce(&Shared, &Reader, &LogState) -> Result<T, Failure>,
+    ) -> Result<T> {
+        let log = self.0.log.get().ok_or_else(given_way)?;
+        self.0.with(deadline, cancel, |reader| match work(&self.0.readers.0, reader, log) {
+            Err(Failure::Statement(error)) => Ok(Err(error)),
+            done => done.map(Ok),
+        })?
     }
 
     /// Takes in somebody who reads the state beside the transaction, which must be one that only reads.
