@@ -268,6 +268,11 @@ impl NativeConnection {
         self.session.in_transaction()
     }
 
+    #[napi]
+    pub fn has_temporary(&self) -> bool {
+        self.session.has_temporary()
+    }
+
     /// How many writes can be asked about, by their places.
     #[napi]
     pub fn written(&self) -> f64 {

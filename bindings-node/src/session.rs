@@ -123,6 +123,11 @@ impl NativeSession {
         self.session.in_transaction()
     }
 
+    #[napi(getter)]
+    pub fn has_temporary(&self) -> bool {
+        self.session.has_temporary()
+    }
+
     /// Each look at a number may count as having seen it.
     #[napi]
     pub fn last_insert_rowid(&self) -> Integer {

@@ -304,3 +304,18 @@ test("a text that is prepared again is judged by the schema as it is then", asyn
   other.exec("ALTER TABLE t RENAME a TO b");
   assert.throws(prepare, /no such column/);
 });
+
+test("what was said of a statement does not outlast a temporary table", (t) => {
+  const db = database(t);
+  const columns = () => db.prepare("SELECT * FROM t").columns()[0].name;
+  db.exec("CREATE TABLE t(a)");
+  assert.equal(columns(), "a");
+  db.exec("CREATE TEMP TABLE t(b)");
+  assert.equal(columns(), "b");
+  assert.deepEqual(db.prepare("INSERT INTO t VALUES (7)").run(), { changes: 1, lastInsertRowid: 1 });
+  assert.deepEqual([...db.prepare("SELECT * FROM t").iterate()], [{ b: 7 }]);
+  const insert = db.prepare("INSERT INTO t VALUES (8)");
+  assert.equal(db.transaction(() => insert.run().lastInsertRowid)(), 2);
+  db.exec("DROP TABLE t");
+  assert.equal(columns(), "a");
+});

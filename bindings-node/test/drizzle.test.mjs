@@ -97,6 +97,7 @@ test("a transaction is begun by transaction(), and takes no statement afterwards
   const db = await database(t);
   const because = (pattern) => (e) => pattern.test(e.cause.message);
   await assert.rejects(db.run(sql`BEGIN`), because(/use db.transaction/));
+  await assert.rejects(db.run(sql`CREATE TEMP TABLE x(a)`), because(/within one transaction/));
   const kept = await db.transaction(async (tx) => tx);
   await assert.rejects(kept.delete(post), because(/it has ended/));
   assert.equal(await db.$count(post), 1);

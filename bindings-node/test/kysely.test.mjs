@@ -84,3 +84,16 @@ test("a stream has no end that it would wait for", async (t) => {
   }
   assert.equal(count, 1500);
 });
+
+test("a stream reads the temporary table of its connection", async (t) => {
+  const node = await standalone(t);
+  await node.executeScript(COUNTER);
+  const rows = [];
+  await kysely(t, node)
+    .connection()
+    .execute(async (db) => {
+      await sql`CREATE TEMP TABLE t AS SELECT 2 AS n`.execute(db);
+      for await (const row of db.selectFrom("t").selectAll().stream()) rows.push(row.n);
+    });
+  assert.deepEqual(rows, [2]);
+});

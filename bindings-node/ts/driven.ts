@@ -39,3 +39,12 @@ export function checkInTransaction(session: Session): void {
     sqliteCode: null,
   });
 }
+
+/** For a session that serves one statement: what is meant for its temporary table would reach a replicated one of that name. */
+export async function refuseTemporary(session: Session): Promise<void> {
+  if (!session.hasTemporary) return;
+  await session.close();
+  throw new TypeError(
+    "the next statement would not find this temporary table or view: make and use it within one transaction",
+  );
+}

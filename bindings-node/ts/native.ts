@@ -172,6 +172,7 @@ export interface NativeSession {
   describe(sql: string, cancel: Cancel): Pending<StatementInfo>;
   close(): Pending<null>;
   readonly inTransaction: boolean;
+  readonly hasTemporary: boolean;
   lastInsertRowid(): number | bigint;
   changes(): number;
   totalChanges(): number;
@@ -343,6 +344,7 @@ export interface NativeConnection {
   describe(sql: string): Outcome<StatementInfo>;
   define(definitions: NativeDefinition[]): void;
   inTransaction(): boolean;
+  hasTemporary(): boolean;
   written(): number;
   changes(place: number): number;
   rowid(place: number): number | bigint;

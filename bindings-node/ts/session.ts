@@ -99,6 +99,11 @@ export class Session {
     return this.#native.inTransaction;
   }
 
+  /** Whether it has temporary tables or views: a name may then mean something else here than in other sessions. */
+  get hasTemporary(): boolean {
+    return this.#native.hasTemporary;
+  }
+
   /**
    * The rowid of the last row that this session inserted; 0 before that. Within a transaction, to read it is to
    * rely on it: if it is another one when the transaction commits, that is a conflict.

@@ -110,7 +110,8 @@ export class Connection {
   /** The same for one that is prepared: what was said of its text before may do. */
   recall(sql: string): StatementInfo {
     const describe = () => this.describe(sql);
-    return this.inTransaction ? describe() : this.#descriptions.of(sql, describe);
+    const isOwn = this.inTransaction || (this.isOpen && this.native.hasTemporary());
+    return isOwn ? describe() : this.#descriptions.of(sql, describe);
   }
 
   /** Carries out a statement, whose rows the native half holds then. */

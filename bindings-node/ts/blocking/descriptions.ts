@@ -22,7 +22,7 @@ export class Descriptions {
     this.#node = node;
   }
 
-  /** That of `sql`, outside of a transaction; `describe` asks the core. */
+  /** That of `sql`, without a transaction and temporary tables; `describe` asks the core. */
   of(sql: string, describe: () => StatementInfo): StatementInfo {
     if (sql.length > LONGEST || !ORDINARY.test(sql)) return describe();
     const version = this.#node.queryNow(VERSION, [null, []], undefined).value?.rows[0]?.[0];

@@ -1,6 +1,6 @@
 /** `Connection`: where the statements of Drizzle go. Outside of a transaction each has a session, so none waits for another. */
 
-import { checkInTransaction, waitInLine } from "../driven.js";
+import { checkInTransaction, refuseTemporary, waitInLine } from "../driven.js";
 import type { Node } from "../node.js";
 import { inOrder } from "../order.js";
 import type { Session } from "../session.js";
@@ -79,6 +79,7 @@ export class Connection {
     }
     const session = this.#node.session(this.#options);
     const result = await work(session);
+    await refuseTemporary(session);
     if (!session.inTransaction) return result;
     await session.close();
     throw new TypeError(

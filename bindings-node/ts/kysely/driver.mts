@@ -87,10 +87,11 @@ class Connection implements DatabaseConnection {
     chunkSize = 100,
     options?: SignalOptions,
   ): AsyncIterableIterator<QueryResult<R>> {
-    // Neither what a transaction has written nor the rows of a write come as a stream.
+    // Neither what a transaction has written, nor temporary tables, nor the rows of a write come as a stream.
     if (
       this.#leave !== undefined ||
       this.session.inTransaction ||
+      this.session.hasTemporary ||
       query.query.kind !== "SelectQueryNode"
     ) {
       yield await this.executeQuery<R>(query, options);

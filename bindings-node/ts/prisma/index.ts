@@ -1,7 +1,7 @@
 /** `quorumlite/prisma`: a driver adapter for Prisma 7, whose calls leave the event loop free. */
 
 import * as check from "../arguments.js";
-import { checkInTransaction, waitInLine } from "../driven.js";
+import { checkInTransaction, refuseTemporary, waitInLine } from "../driven.js";
 import { native } from "../native.js";
 import { type Node, open } from "../node.js";
 import { inOrder } from "../order.js";
@@ -72,11 +72,17 @@ function adapter(node: Node, timesAsNumbers: boolean): Adapter {
       return await work(session);
     } finally {
       // Otherwise it holds nothing, and to close it would take longer than a read.
-      if (session.inTransaction) await session.close();
+      if (session.inTransaction || session.hasTemporary) await session.close();
     }
   };
+  const alone: Within = (work) =>
+    within(async (session) => {
+      const result = await work(session);
+      await refuseTemporary(session);
+      return result;
+    });
   return {
-    ...queryable(within, timesAsNumbers),
+    ...queryable(alone, timesAsNumbers),
     executeScript: (script) =>
       within(async (session) => {
         for (const sql of native.splitScript(script)) await session.execute(sql);

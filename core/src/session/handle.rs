@@ -55,6 +55,7 @@ pub(super) struct Inner {
     pub(super) counters: Mutex<Counters>,
     callbacks: Mutex<Callbacks>,
     in_transaction: AtomicBool,
+    pub(super) has_temporary: AtomicBool,
     /// Ends what the session reads.
     pub(super) closing: Cancel,
     /// Ends its last transaction.
@@ -88,6 +89,7 @@ impl Node {
                 counters: Mutex::default(),
                 callbacks: Mutex::default(),
                 in_transaction: AtomicBool::new(false),
+                has_temporary: AtomicBool::new(false),
                 closing: Cancel::new(),
                 transaction: Mutex::default(),
             }),
@@ -672,6 +674,7 @@ impl Drop for Turn<'_> {
             self.inner.counters.lock().settle();
         }
         self.inner.in_transaction.store(is_open, Ordering::Release);
+        self.inner.has_temporary.store(self.state.temporary.may_exist(), Ordering::Release);
     }
 }
 

@@ -1,6 +1,7 @@
 //! [`Temporary`]: the temporary tables, views and indexes of a session, and how its statements get to them.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -58,6 +59,13 @@ impl Temporary {
         })
     }
 
+    /// False where it is sure that there is nothing.
+    pub(super) fn may_exist(&self) -> bool {
+        self.0
+            .as_ref()
+            .is_some_and(|(tables, in_use)| in_use.try_lock().is_err() || !tables.is_empty())
+    }
+
     async fn take(&mut self) -> InUse {
         let (tables, in_use) = self.0.get_or_insert_default();
         InUse { tables: tables.clone(), _alone: in_use.clone().lock_owned().await }
@@ -65,6 +73,12 @@ impl Temporary {
 }
 
 impl Session {
+    /// Whether it has temporary tables or views, or a transaction that may bring some back. While it has, a name may mean
+    /// something else in it than in other sessions: who pools sessions, or remembers what they describe, has to know.
+    pub fn has_temporary(&self) -> bool {
+        self.inner.has_temporary.load(Ordering::Acquire)
+    }
+
     /// Carries out BEGIN and its like, for the temporary tables too.
     pub(super) async fn control_all(&self, state: &mut State, control: Control) -> Result<()> {
         let goes_back = matches!(control, Control::Rollback | Control::RollbackTo(_));

@@ -8,4 +8,5 @@ mod sessions;
 mod sql_logic;
 #[path = "../support/mod.rs"]
 mod support;
+mod temporary;
 mod transactions;

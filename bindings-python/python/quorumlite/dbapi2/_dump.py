@@ -75,7 +75,8 @@ def _breaks_keys(read: Read) -> bool:
 
 def _rows(read: Read, name: str, sql: str) -> Iterator[tuple[str, ...]]:
     """Give the values of a table's rows as SQL, a page at a time."""
-    columns = read(f"PRAGMA table_info({quoted(name)})", [])
+    # A temporary table may have the same name.
+    columns = read(f"PRAGMA main.table_info({quoted(name)})", [])
     if _WITHOUT_ROWID.search(sql, sql.rfind(")") + 1):
         keys = sorted((column["pk"], quoted(column["name"])) for column in columns if column["pk"])
         key = [column for _, column in keys]
@@ -85,7 +86,7 @@ def _rows(read: Read, name: str, sql: str) -> Iterator[tuple[str, ...]]:
     values = ", ".join([*key, *(f"quote({quoted(column['name'])})" for column in columns)])
     page, last = _PAGE, None
     while True:
-        query = f"SELECT {values} FROM {quoted(name)}"
+        query = f"SELECT {values} FROM main.{quoted(name)}"
         if key:
             order = ", ".join(key)
             if last is not None:
@@ -129,7 +130,7 @@ def statements(read: Read, like: str | None = None) -> Iterator[str]:
     sequences: list[str] = []
     for name, sql in tables:
         if name == "sqlite_sequence":
-            rows = read("SELECT name, seq FROM sqlite_sequence", [])
+            rows = read("SELECT name, seq FROM main.sqlite_sequence", [])
             sequences.append('DELETE FROM "sqlite_sequence";')
             sequences += [
                 f'INSERT INTO "sqlite_sequence" VALUES({_text(table)},{last});'

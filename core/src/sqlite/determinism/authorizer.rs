@@ -352,6 +352,8 @@ fn temporary_schema(request: &Request<'_>) -> Option<Result<(), Denial>> {
     let is_temporary = request.database.as_deref() == Some("temp");
     Some(match request.code {
         ffi::SQLITE_CREATE_TEMP_TABLE | ffi::SQLITE_CREATE_TEMP_VIEW => new_table(&request.first),
+        // Where `temp.` stands before the name.
+        ffi::SQLITE_CREATE_TABLE | ffi::SQLITE_CREATE_VIEW if is_temporary => new_table(&request.first),
         ffi::SQLITE_CREATE_TEMP_INDEX
         | ffi::SQLITE_DROP_TEMP_INDEX
         | ffi::SQLITE_DROP_TEMP_TABLE
