@@ -312,7 +312,10 @@ test("what was said of a statement does not outlast a temporary table", (t) => {
   assert.equal(columns(), "a");
   db.exec("CREATE TEMP TABLE t(b)");
   assert.equal(columns(), "b");
-  assert.deepEqual(db.prepare("INSERT INTO t VALUES (7)").run(), { changes: 1, lastInsertRowid: 1 });
+  assert.deepEqual(db.prepare("INSERT INTO t VALUES (7)").run(), {
+    changes: 1,
+    lastInsertRowid: 1,
+  });
   assert.deepEqual([...db.prepare("SELECT * FROM t").iterate()], [{ b: 7 }]);
   const insert = db.prepare("INSERT INTO t VALUES (8)");
   assert.equal(db.transaction(() => insert.run().lastInsertRowid)(), 2);
