@@ -29,7 +29,7 @@ class Requirements(_theirs.DefaultRequirements):  # type: ignore[misc, name-defi
     schemas = _closed
     # They find one by the names of drivers that they know.
     server_side_cursors = _closed
-    # Not there yet.
+    # A connection has them; the suite has not been run with these yet.
     create_temp_table_as = _closed
     temporary_tables = _closed
     temp_table_names = _closed
