@@ -117,8 +117,9 @@ async fn copy(dump: File, out: &mut Output) -> Result<(), Failure> {
 fn unusable(error: io::Error) -> Failure {
     let folder = std::env::temp_dir();
     Failure::wrong(format!(
-        "no temporary file can be used in {}: {error}; TMPDIR names another directory",
-        folder.display()
+        "no temporary file can be used in {}: {error}; {} names another directory",
+        folder.display(),
+        if cfg!(windows) { "TMP" } else { "TMPDIR" }
     ))
 }
 
@@ -128,7 +129,7 @@ async fn make_dump(node: &Client, tables: Vec<String>) -> Result<(File, u64), Fa
     let file = folder.path().join("dump.sql");
     let options = BackupOptions { format: BackupFormat::Sql, tables, ..Default::default() };
     let made = node.backup(&file, options, |_| {}).await?;
-    let dump = File::open(&file).map_err(unusable)?;
+    let dump = quorumlite::host::open_last(&file).map_err(unusable)?;
     folder.close().map_err(unusable)?;
     Ok((dump, made.index))
 }

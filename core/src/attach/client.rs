@@ -141,6 +141,8 @@ impl Client {
             file.write_all(&bytes).map_err(|e| backup_failed("write", path, e))
         };
         let done = self.backup_to(&options, tell, write).await?;
+        // On Windows it might keep its folder from going.
+        drop(file);
         let published = blocking::run(move || target.publish(&received, &Cancel::new())).await;
         published.map_err(|e| Error::closed().with_source(e))?.map(|_| done)
     }

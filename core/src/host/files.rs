@@ -28,6 +28,15 @@ impl File {
         }
     }
 
+    /// As [`File::open`], for one that is read after its folder is removed.
+    pub(crate) fn open_last(path: &Path) -> io::Result<File> {
+        if MemoryFolder::holds(path) {
+            File::open(path)
+        } else {
+            system::open_last(path).map(File::Disk)
+        }
+    }
+
     /// Makes an empty file to write, for its owner alone.
     pub(crate) fn create(path: &Path) -> io::Result<File> {
         match MemoryFolder::around(path) {

@@ -131,7 +131,8 @@ mod tests {
             assert_eq!(ours.len(), real.metadata().unwrap().len(), "round {round}");
             let (offset, len) = (number(6), number(4) as usize);
             let (mut found, mut expected) = (vec![2; len], vec![0; len]);
-            let read = real.read_at(&mut expected, offset).unwrap();
+            let read = len.min(ours.len().saturating_sub(offset) as usize);
+            real.read_exact_at(&mut expected[..read], offset).unwrap();
             assert_eq!(ours.read_at(&mut found, offset), read, "round {round}");
             assert!(found == expected, "round {round}");
         }

@@ -31,6 +31,8 @@ pub fn absolute(path: std::path::PathBuf) -> std::path::PathBuf {
 
 #[doc(hidden)]
 pub use logging::{LogRecord, start_logging};
+#[doc(hidden)]
+pub use system::open_last;
 
 pub use crate::env::runtime::{Runtime, runtime};
 #[doc(hidden)]

@@ -14,6 +14,11 @@ pub(crate) fn open_dir(path: &Path) -> io::Result<File> {
     File::open(path)
 }
 
+/// Opens a file that is read after its folder is removed.
+pub fn open_last(path: &Path) -> io::Result<File> {
+    File::open(path)
+}
+
 /// Makes the names in a directory durable.
 pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()

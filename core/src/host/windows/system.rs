@@ -16,8 +16,9 @@ use windows_sys::Win32::Foundation::{
     ERROR_NOT_SUPPORTED, ERROR_SHARING_VIOLATION, WAIT_TIMEOUT,
 };
 use windows_sys::Win32::Storage::FileSystem::{
-    FILE_FLAG_BACKUP_SEMANTICS, GetDiskFreeSpaceExW, GetFinalPathNameByHandleW, LockFile,
-    MOVEFILE_REPLACE_EXISTING, MOVEFILE_WRITE_THROUGH, MoveFileExW, UnlockFile,
+    FILE_FLAG_BACKUP_SEMANTICS, FILE_FLAG_DELETE_ON_CLOSE, GetDiskFreeSpaceExW,
+    GetFinalPathNameByHandleW, LockFile, MOVEFILE_REPLACE_EXISTING, MOVEFILE_WRITE_THROUGH,
+    MoveFileExW, UnlockFile,
 };
 use windows_sys::Win32::System::LibraryLoader::{
     GET_MODULE_HANDLE_EX_FLAG_FROM_ADDRESS, GET_MODULE_HANDLE_EX_FLAG_PIN, GetModuleHandleExW,
@@ -108,6 +109,16 @@ pub(crate) fn remove_file(path: &Path) -> io::Result<()> {
 /// Opens a directory, to ask about it.
 pub(crate) fn open_dir(path: &Path) -> io::Result<File> {
     File::options().read(true).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(path)
+}
+
+/// Opens a file that is read after its folder is removed. It might keep that from going, so it is put beside it, and
+/// goes when it is closed, however the process ends.
+pub fn open_last(path: &Path) -> io::Result<File> {
+    let mut beside = path.parent().ok_or(io::ErrorKind::InvalidInput)?.as_os_str().to_owned();
+    beside.push(".last");
+    rename(path, &beside)?;
+    let opened = File::options().read(true).custom_flags(FILE_FLAG_DELETE_ON_CLOSE).open(&beside);
+    opened.inspect_err(|_| _ = fs::remove_file(&beside))
 }
 
 /// Makes the names in a directory durable, where its file system has a way: NTFS writes its journal out.
