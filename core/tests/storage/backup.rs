@@ -11,7 +11,7 @@ use quorumlite::{
     BackupFormat, BackupOptions, Cancel, Config, ErrorKind, Node, WriteOptions, params,
 };
 
-use crate::support::{self, Cluster, eventually, eventually_sync, integer};
+use crate::support::{Cluster, eventually, eventually_sync, integer};
 
 async fn alone() -> (tempfile::TempDir, Node) {
     let dir = tempfile::tempdir().expect("a directory");
@@ -182,7 +182,7 @@ async fn a_backup_that_is_given_up_leaves_nothing() {
 async fn a_full_disk_is_told_and_the_backup_before_stays() {
     let (dir, node) = alone().await;
     let small = dir.path().join("small");
-    let Some(_mounted) = support::small_disk::Small::mount(small.clone(), 4) else { return };
+    let Some(_mounted) = crate::support::small_disk::Small::mount(small.clone(), 4) else { return };
     let path = small.join("backup.db");
     node.backup(&path, BackupOptions::default()).await.unwrap();
     node.execute("INSERT INTO t VALUES (zeroblob(8000000))", ()).await.unwrap();

@@ -7,7 +7,9 @@ use quorumlite::{
     SessionOptions, Statement, TransactionOptions, WriteOptions,
 };
 
-use crate::support::alone::{alone, ran_alone};
+#[cfg(target_os = "linux")]
+use crate::support::alone::alone;
+use crate::support::alone::ran_alone;
 use crate::support::{PATIENCE, free_address, integer, query};
 
 async fn open(name: &str) -> Node {
@@ -86,6 +88,7 @@ async fn a_node_in_memory_is_no_member_of_a_cluster() {
 }
 
 /// All that a node does, with more data than SQLite keeps in its caches. `file` has the table `loaded`, of 3 rows.
+#[cfg(target_os = "linux")]
 async fn do_everything(file: &Path) -> Result<()> {
     let node = open(":memory:").await;
     fill(&node, 8).await;

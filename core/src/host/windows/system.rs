@@ -245,7 +245,7 @@ mod tests {
     #[test]
     fn only_a_long_path_is_verbatim() {
         let home = tempfile::tempdir().unwrap();
-        let long = home.path().join("long".repeat(40)).join("long".repeat(40));
+        let long = home.path().join("long".repeat(SHORT / 4));
         fs::create_dir_all(&long).unwrap();
         let is_verbatim = |path| canonicalize(path).unwrap().to_str().unwrap().starts_with(r"\\?\");
         assert!(!is_verbatim(home.path()) && is_verbatim(&long));

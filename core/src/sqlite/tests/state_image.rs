@@ -281,13 +281,18 @@ fn an_image_that_is_being_read_outlives_an_installation() {
     // The new database is free of the old image's hold.
     to.execute(&["INSERT INTO t(b) VALUES (1)"]).unwrap();
     assert!(to.db.checkpoint_truncate(PATIENCE).unwrap());
-    let copied = to.dir.path().join("copy");
-    copy(&old, &copied);
-    let conn = rusqlite::Connection::open(&copied).unwrap();
-    assert_eq!(
-        crate::sqlite::determinism::content_hash::content_hash(&conn).unwrap(),
-        before.content
-    );
+    if cfg!(windows) {
+        // There it had to let go of its file.
+        assert_eq!(old.read(0, 4096).unwrap_err().code(), "BUSY_IMAGE");
+    } else {
+        let copied = to.dir.path().join("copy");
+        copy(&old, &copied);
+        let conn = rusqlite::Connection::open(&copied).unwrap();
+        assert_eq!(
+            crate::sqlite::determinism::content_hash::content_hash(&conn).unwrap(),
+            before.content
+        );
+    }
     drop(old);
     to.execute(&["INSERT INTO t(b) VALUES (2)"]).unwrap();
     assert_eq!(to.count("t"), 302);
