@@ -213,6 +213,10 @@ fn lock(folder: &Path, path: &Path) -> Result<Own<File>> {
         Err(e) if system::is_one_of(&e, &[ERROR_SHARING_VIOLATION]) => {
             return Err(wrong(path, UNDER_WAY));
         }
+        // What it is to lie in was found just now.
+        Err(e) if e.kind() == IoKind::NotFound => {
+            return Err(backup_failed("create", folder, IoKind::NotADirectory.into()));
+        }
         opened => opened.map_err(|e| backup_failed("create", folder, e))?,
     };
     match private::create_dir(folder) {
