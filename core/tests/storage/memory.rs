@@ -1,5 +1,7 @@
 //! Nodes in memory, for tests and experiments: `:memory:`.
 
+#![cfg_attr(not(target_os = "linux"), allow(unused_imports, dead_code))]
+
 use std::path::Path;
 
 use quorumlite::{
@@ -7,9 +9,7 @@ use quorumlite::{
     SessionOptions, Statement, TransactionOptions, WriteOptions,
 };
 
-#[cfg(target_os = "linux")]
-use crate::support::alone::alone;
-use crate::support::alone::ran_alone;
+use crate::support::alone::{alone, ran_alone};
 use crate::support::{PATIENCE, free_address, integer, query};
 
 async fn open(name: &str) -> Node {
@@ -88,7 +88,6 @@ async fn a_node_in_memory_is_no_member_of_a_cluster() {
 }
 
 /// All that a node does, with more data than SQLite keeps in its caches. `file` has the table `loaded`, of 3 rows.
-#[cfg(target_os = "linux")]
 async fn do_everything(file: &Path) -> Result<()> {
     let node = open(":memory:").await;
     fill(&node, 8).await;
