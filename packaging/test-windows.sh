@@ -14,14 +14,8 @@ mkdir -p "$made"
 
 export RUSTC_BOOTSTRAP=1 __CARGO_TESTS_ONLY_SRC_ROOT="$library"
 export CARGO_PROFILE_DEV_DEBUG=0
-export CARGO_TARGET_X86_64_PC_WINDOWS_GNU_RUSTFLAGS="-Lnative=$made"
 export CARGO_TARGET_X86_64_PC_WINDOWS_GNU_RUNNER=wine
 export WINEPREFIX="$made/wine" WINEDEBUG=-all
-
-# What every program begins and ends with, which cargo does not build with the standard library.
-for object in rsbegin rsend; do
-    rustc --target $target --emit=obj -Copt-level=2 -o "$made/$object.o" "$library/rtstartup/$object.rs"
-done
 
 # The standard library takes its randomness from a library that wine 8 does not have.
 [ -d "$WINEPREFIX" ] || wine wineboot --init
