@@ -139,6 +139,6 @@ fn read_file(option: &str, path: &Path) -> Result<Vec<u8>> {
 fn bad(option: &str, path: &Path, what: &dyn std::fmt::Display) -> Error {
     Error::config(
         "CONFIG_CERTIFICATE",
-        format!("{option}={:?} cannot be used: {what}", path.display().to_string()),
+        format!("{option}=\"{}\" cannot be used: {what}", path.display()),
     )
 }
