@@ -1,5 +1,7 @@
 //! Nodes in memory, for tests and experiments: `:memory:`.
 
+#![cfg_attr(not(target_os = "linux"), allow(unused_imports, dead_code))]
+
 use std::path::Path;
 
 use quorumlite::{
