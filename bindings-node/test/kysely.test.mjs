@@ -97,3 +97,18 @@ test("a stream reads the temporary table of its connection", async (t) => {
     });
   assert.deepEqual(rows, [2]);
 });
+
+test("no statement beside others misses a temporary table", async (t) => {
+  const node = await standalone(t);
+  await node.executeScript("CREATE TABLE t(a); INSERT INTO t VALUES (1)");
+  const db = kysely(t, node);
+  const run = (...texts) => Promise.all(texts.map((text) => sql.raw(text).execute(db)));
+  await run("SELECT 1", "SELECT 2");
+  await run("CREATE TEMP TABLE t(a)");
+  await run("SELECT 1", "DELETE FROM t", "INSERT INTO t VALUES (2)");
+  assert.deepEqual(await db.selectFrom("t").selectAll().execute(), [{ a: 2 }]);
+  await run("DROP TABLE t", "SELECT 1");
+  // Two at once again.
+  const rows = await db.connection().execute(() => db.selectFrom("t").selectAll().execute());
+  assert.deepEqual(rows, [{ a: 1 }]);
+});

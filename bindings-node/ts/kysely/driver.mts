@@ -7,7 +7,7 @@ import {
   type QueryResult,
   type TransactionSettings,
 } from "kysely";
-import { checkInTransaction, waitInLine } from "../driven.js";
+import { checkInTransaction, refuseTemporary, waitInLine } from "../driven.js";
 import { QuorumliteError } from "../errors.js";
 import type { Node } from "../node.js";
 import type { Session } from "../session.js";
@@ -123,6 +123,12 @@ export class QuorumliteDriver implements Driver {
   readonly #all = new Set<Connection>();
   readonly #idle: Connection[] = [];
   #node: Node | undefined;
+  /**
+   * The one with temporary tables. While there is one, all statements take turns on it: on another connection, what is meant
+   * for such a table would reach a replicated one of that name.
+   */
+  #only: Connection | undefined;
+  readonly #waiting: (() => void)[] = [];
 
   constructor(config: QuorumliteDialectConfig) {
     this.#config = config;
@@ -134,6 +140,11 @@ export class QuorumliteDriver implements Driver {
   }
 
   async acquireConnection(): Promise<DatabaseConnection> {
+    while (this.#only !== undefined) {
+      const place = this.#idle.indexOf(this.#only);
+      if (place >= 0) return this.#idle.splice(place, 1)[0] as Connection;
+      await new Promise<void>((wake) => this.#waiting.push(wake));
+    }
     const idle = this.#idle.pop();
     if (idle !== undefined) return idle;
     if (this.#node === undefined) throw new TypeError("call init() of the driver first");
@@ -176,10 +187,16 @@ export class QuorumliteDriver implements Driver {
   async releaseConnection(released: DatabaseConnection): Promise<void> {
     const connection = released as Connection;
     connection.ended();
-    if (!connection.session.inTransaction) return void this.#idle.push(connection);
+    const { session } = connection;
+    if (this.#only === connection) this.#only = undefined;
     // The next one's writes must not end up in a transaction that nobody commits.
+    const isKept = !session.inTransaction && !(session.hasTemporary && this.#only !== undefined);
+    if (isKept && session.hasTemporary) this.#only = connection;
+    if (isKept) this.#idle.push(connection);
+    for (const wake of this.#waiting.splice(0)) wake();
+    if (isKept) return;
     this.#all.delete(connection);
-    await connection.session.close();
+    await (session.inTransaction ? session.close() : refuseTemporary(session));
   }
 
   async destroy(): Promise<void> {

@@ -78,6 +78,7 @@ async fn they_do_what_tables_do_and_belong_to_one_session() {
     assert!(all(&session, "PRAGMA table_info(x)").await.contains("1 a INT"));
     let columns = session.execute("SELECT name FROM pragma_table_info(?)", params!["z"]).await;
     assert_eq!(columns.unwrap().rows().len(), 2);
+    assert_eq!(session.execute("SELECT a,?1FROM z", params![0]).await.unwrap().rows().len(), 1);
     let info = session.describe("SELECT x.a FROM x, t WHERE id = :id").await.unwrap();
     assert_eq!(info.columns[0].database.as_deref(), Some("temp"));
     assert_eq!(info.parameters, [Some(":id".to_owned())]);
@@ -106,6 +107,8 @@ async fn no_spelling_reaches_the_table_that_is_shadowed() {
     for sql in [
         "INSERT INTO t VALUES (3)",
         " ;/* main. */ insert or ignore into 't' values (4)",
+        "DELETE FROM \x0bt WHERE a < 3",
+        "WITH u AS (SELECT 1) \x0bUPDATE t SET a = 0 WHERE a < 3",
         "REPLACE INTO [T] AS u VALUES (5)",
         "WITH u(a) AS (SELECT 6) INSERT INTO`t`SELECT a FROM u",
         "WITH t AS (SELECT 1) UPDATE OR REPLACE t SET a = a * 10",

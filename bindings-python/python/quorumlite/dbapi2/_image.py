@@ -105,6 +105,8 @@ def backup(
         raise TypeError("progress argument must be a callable")
     if name not in ("main", "temp"):
         raise OperationalError(f"unknown database {name}")
+    if name == "temp":
+        raise unsupported("a backup of temporary tables", "read their rows, and insert those")
     if isinstance(target, sqlite3.Connection):
         with _copied(source) as path, closing(sqlite3.connect(path)) as copy:
             copy.backup(target, pages=pages, progress=progress, sleep=sleep)

@@ -80,7 +80,8 @@ impl Names {
 
     /// That of the first statement of `sql`.
     pub(super) fn scope(&self, sql: &str) -> Scope {
-        let (sql, _) = first_statement(sql);
+        let plain = plain(sql);
+        let (sql, _) = first_statement(&plain);
         let words: Vec<&str> = tokens(sql).collect();
         if let Some(explained) = after(&words, "EXPLAIN") {
             let explained = skip(skip(explained, "QUERY"), "PLAN");
@@ -171,12 +172,20 @@ impl Names {
             return None;
         }
         let argument = pragma.rest.get(1).and_then(|word| identifier(word));
-        let is_temporary = match (&pragma.schema, argument) {
+        let kind = argument.as_ref().map(|argument| self.0.get(&argument.to_ascii_lowercase()));
+        let is_list = pragma.name == "table_list";
+        let is_temporary = match (&pragma.schema, kind) {
             (Some(schema), _) => schema == "temp",
-            (None, Some(argument)) => self.0.contains_key(&argument.to_ascii_lowercase()),
-            (None, None) => pragma.name == "table_list",
+            (None, Some(kind)) => kind.is_some(),
+            (None, None) => is_list,
         };
-        Some(if is_temporary { Scope::Temporary } else { Scope::Replicated })
+        // The columns of a view are those of the tables that it reads.
+        let tells_of_both = kind == Some(Some(&Kind::View)) || is_list && pragma.schema.is_none();
+        Some(match (is_temporary, tells_of_both) {
+            (false, _) => Scope::Replicated,
+            (true, false) => Scope::Temporary,
+            (true, true) => Scope::Both,
+        })
     }
 
     /// That of the tables which stand after FROM, JOIN and IN; none where there are none.
@@ -235,6 +244,27 @@ impl Names {
             _ => Some(Scope::Replicated),
         }
     }
+}
+
+/// `sql`, written so that [`tokens`] parts it as SQLite does. To that a vertical tab is a blank where it follows on one, and
+/// the number of a parameter ends with its digits.
+fn plain(sql: &str) -> String {
+    let mut plain = String::with_capacity(sql.len());
+    let (mut end, mut before) = (0, "");
+    for token in tokens(sql) {
+        let start = token.as_ptr().addr() - sql.as_ptr().addr();
+        plain.push_str(&sql[end..start]);
+        let word = token.trim_start_matches(|letter: char| letter.is_ascii_digit());
+        if token == "\x0b" {
+            plain.push(' ');
+        } else if before == "?" && start == end {
+            plain.extend([&token[..token.len() - word.len()], " ", word]);
+        } else {
+            plain.push_str(token);
+        }
+        (end, before) = (start + token.len(), token);
+    }
+    plain
 }
 
 /// Whether `word` is one of `words`, which have blanks between them.
