@@ -99,7 +99,7 @@ impl Target {
             Err(e) if e.kind() == IoKind::AlreadyExists => return Err(exists(&self.path)),
             Err(e) => return Err(failed(e)),
         }
-        match system::sync_dir(&self.above) {
+        match system::sync_foreign_dir(&self.above) {
             // Not every file system has that for a folder, nor may everybody look into it.
             Err(e)
                 if !matches!(

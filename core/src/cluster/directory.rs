@@ -241,11 +241,7 @@ fn create_durably(path: &Path, make: fn(&Path) -> std::io::Result<()>) -> std::i
         Err(_) if path.is_dir() => {}
         made => made?,
     }
-    // Who may create a name in a directory need not be allowed to read it: then it cannot be synced.
-    match system::sync_dir(above.unwrap_or(Path::new("."))) {
-        Err(e) if e.kind() == IoKind::PermissionDenied => Ok(()),
-        synced => synced,
-    }
+    system::sync_foreign_dir(above.unwrap_or(Path::new(".")))
 }
 
 /// The canonical path of a directory, created where it is missing.

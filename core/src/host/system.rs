@@ -24,6 +24,15 @@ pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
+/// As [`sync_dir`], of one that is not ours. Who may create a name in it need not be allowed to read it: then it cannot be
+/// synced.
+pub(crate) fn sync_foreign_dir(path: &Path) -> io::Result<()> {
+    match File::open(path) {
+        Err(e) if e.kind() == io::ErrorKind::PermissionDenied => Ok(()),
+        dir => dir?.sync_all(),
+    }
+}
+
 /// Locks a file against all others who do this, and not against reading; false where another one has.
 pub(crate) fn try_lock(file: &File) -> io::Result<bool> {
     fs4::fs_std::FileExt::try_lock_exclusive(file)

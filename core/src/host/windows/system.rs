@@ -123,12 +123,26 @@ pub fn open_last(path: &Path) -> io::Result<File> {
 
 /// Makes the names in a directory durable, where its file system has a way: NTFS writes its journal out.
 pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
-    let opened = File::options().write(true).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(path);
+    flush_dir(&patiently(|| open_dir_to_flush(path))?)
+}
+
+/// As [`sync_dir`], of one that is not ours, and that this user may not be allowed to open.
+pub(crate) fn sync_foreign_dir(path: &Path) -> io::Result<()> {
+    match open_dir_to_flush(path) {
+        Err(e) if is_one_of(&e, &[ERROR_ACCESS_DENIED, ERROR_SHARING_VIOLATION]) => Ok(()),
+        dir => flush_dir(&dir?),
+    }
+}
+
+fn open_dir_to_flush(path: &Path) -> io::Result<File> {
+    File::options().write(true).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(path)
+}
+
+fn flush_dir(dir: &File) -> io::Result<()> {
     let no_way =
         [ERROR_ACCESS_DENIED, ERROR_INVALID_FUNCTION, ERROR_INVALID_PARAMETER, ERROR_NOT_SUPPORTED];
-    match opened.and_then(|dir| dir.sync_all()) {
-        // The working directory of a process may be kept from it, too.
-        Err(e) if is_one_of(&e, &no_way) || is_one_of(&e, &[ERROR_SHARING_VIOLATION]) => Ok(()),
+    match dir.sync_all() {
+        Err(e) if is_one_of(&e, &no_way) => Ok(()),
         synced => synced,
     }
 }

@@ -130,8 +130,8 @@ fn lock(file: &File) -> io::Result<()> {
     /// With the bytes that readers keep locked.
     const ALL: libc::off_t = 512;
 
-    set(file, libc::F_WRLCK, FIRST, ALL)?;
-    set(file, libc::F_UNLCK, FIRST + HELD, ALL - HELD)
+    set(file, libc::F_WRLCK as _, FIRST, ALL)?;
+    set(file, libc::F_UNLCK as _, FIRST + HELD, ALL - HELD)
 }
 
 #[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]

@@ -128,7 +128,7 @@ impl Writer {
         let replaced = shared.files.replace_main(image_file);
         if replaced.is_ok() {
             self.keep_lock(lock.clone());
-        } else if lets_go {
+        } else if lets_go && image_file.exists() {
             let again = FileLock::take(&shared.files.main).map_err(|e| shared.fail(e))?;
             self.keep_lock(Arc::new(again));
         }
