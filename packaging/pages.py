@@ -7,8 +7,10 @@ Called by itself it tries what this clone has built, as `make test` does; newcom
 
 import argparse
 import json
+import os
 import re
 import shlex
+import sys
 import tempfile
 import textwrap
 import threading
@@ -138,10 +140,10 @@ def node(machine):
     seconds = 0
     with npm_registry.serve(machine.home / "dist/npm") as url:
         machine.env["npm_config_registry"] = url
-        release = page.take("sh release").replace("linux-x64-gnu", platform)
-        for command in [release, page.take("sh registry")]:
+        for command in [page.take("sh release"), page.take("sh registry")]:
             machine.run(f"rm -rf my-app .npm\n{begin}")
             seconds = max(seconds, install(machine, enter, command))
+            machine.run(f"{enter}npm ci")
             prints(machine, f"{enter}ls node_modules/@quorumlite", f"{platform}\n")
             if "hasInstallScript" in (app / "package-lock.json").read_text():
                 raise PackagingError("a package has an install script")
@@ -202,7 +204,9 @@ def main():
             built = (ROOT / "bindings-node/native").glob("quorumlite.*.node")
             libraries = [f"{path.name.split('.')[1]}={path}" for path in built]
             run("node", "bindings-node/scripts/release.mjs", "--out", dist / "npm", *libraries)
-        with Machine(dist) as machine:
+        # The system's python3 may be too old.
+        path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
+        with Machine(dist, env={"PATH": path}) as machine:
             if args.language == "rust":
                 rust(machine, rustc_with_the_workspace())
             else:

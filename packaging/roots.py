@@ -54,7 +54,11 @@ def debian(name, packages, architecture="amd64"):
 
     def make(root):
         unpack(root, "trixie", SHELL + packages, architecture)
+        # What their scripts would have done. pip does not start without the certificates.
         (root / "usr/bin/awk").symlink_to("mawk")
+        if trusted := sorted(root.glob("usr/share/ca-certificates/mozilla/*")):
+            bundle = b"".join(path.read_bytes() for path in trusted)
+            (root / "etc/ssl/certs/ca-certificates.crt").write_bytes(bundle)
 
     return kept(f"debian-{name}-{architecture}", make)
 

@@ -31,7 +31,7 @@ def test_a_new_version_is_said_once_and_written_everywhere(root, version):
         manifest.read_text().replace(f'\nversion = "{old}', f'\nversion = "{version}')
     )
     named = {problem.split()[0] for problem in release_check.disagreements(root)}
-    assert {"Cargo.lock", "bindings-node/package.json", "docs/getting-started-node.md"} < named
+    assert {"Cargo.lock", "bindings-node/package.json", "docs/getting-started-rust.md"} < named
 
     release_check.write(root)
     [problem] = release_check.disagreements(root)

@@ -44,7 +44,7 @@ def settings(target):
         if "SDKROOT" not in os.environ and not shutil.which("xcrun"):
             rustflags += [f"-Lframework={framework_stubs(target)}"]
     if target.system == "win32":
-        libraries = windows_libraries(target, is_std_built=bool(flags))
+        libraries = node_stubs(target)
         rustflags += [f"-Lnative={libraries}", "-Clink-arg=-Wl,--no-insert-timestamp"]
         env["LIBNODE_PATH"] = str(libraries)
     env["CARGO_ENCODED_RUSTFLAGS"] = "\x1f".join(rustflags)
@@ -106,17 +106,11 @@ def framework_stubs(target):
     return folder
 
 
-def windows_libraries(target, is_std_built):
-    """A folder with what the linker asks for, and mingw does not have."""
+def node_stubs(target):
+    """napi's build script wants these for mingw, though the addon looks up what it calls itself."""
     folder = WORK / "libraries" / target.triple
     if not folder.exists():
         folder.mkdir(parents=True)
-        # napi's build script wants them, although the addon looks its functions up when it loads.
         (folder / "libnode.dll").touch()
         (folder / "libnode.a").write_text("!<arch>\n")
-    for name in ["rsbegin", "rsend"]:
-        if is_std_built and not (folder / f"{name}.o").exists():
-            source = std_sources() / "rtstartup" / f"{name}.rs"
-            options = ["--target", target.triple, "--emit=obj", "-Copt-level=2"]
-            run("rustc", *options, "-o", folder / f"{name}.o", source, env={"RUSTC_BOOTSTRAP": 1})
     return folder

@@ -1,6 +1,5 @@
-#!/usr/bin/env node
-// Builds the native library with cargo and puts it where ts/native.ts looks for it. Users of a platform without a
-// prebuilt one know it as `npx quorumlite-build`.
+// Builds the native library with cargo and puts it where ts/native.ts looks for it. On a platform without a prebuilt
+// one, that tells users to call this.
 //   node scripts/native.mjs [--debug]
 
 import { spawnSync } from "node:child_process";
@@ -33,7 +32,7 @@ export function buildNative({ debug = false } = {}) {
   if (cargo.error?.code === "ENOENT") {
     throw new Error(
       "cargo was not found. There is no prebuilt library for this platform: install Rust " +
-        "(https://rustup.rs) and a C compiler, then run: npx quorumlite-build",
+        "(https://rustup.rs) and a C compiler, then try again",
     );
   }
   if (cargo.error) throw cargo.error;

@@ -29,7 +29,9 @@ function install() {
   npm("install", "--no-audit", ...tarballs.map((name) => `./${name}`), ...others);
   for (const page of ["getting-started-node.md", "node.md"]) {
     const text = readFileSync(join(PACKAGE, "..", "docs", page), "utf8");
-    for (const [, name, program] of text.matchAll(/Save this as `(.+?)`[^]*?```js.*\n([^]*?)```/g)) {
+    for (const [, name, program] of text.matchAll(
+      /Save this as `(.+?)`[^]*?```js.*\n([^]*?)```/g,
+    )) {
       write(join(cwd, name), program);
     }
   }

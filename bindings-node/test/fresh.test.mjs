@@ -77,46 +77,52 @@ async function works(dir) {
   }
 }
 
-test("the package of a release, on a platform without a prebuilt one", { timeout: 30 * MINUTES }, async (t) => {
-  const packed = directory(t);
-  const release = join(PACKAGE, "scripts", "release.mjs");
-  const made = await run(process.execPath, [release, "--out", packed], { timeout: 5 * MINUTES });
-  assert.equal(made.status, 0, made.stdout + made.stderr);
-  const [tarball] = readdirSync(packed);
-  const dir = project(t);
-  await npm(["install", join(packed, tarball)], dir);
-  const before = await run(process.execPath, ["a.mjs", "data"], { cwd: dir });
-  assert.match(before.stderr, /has no native library for .* run: npx quorumlite-build/);
-  await npm(["exec", "--no", "quorumlite-build"], dir);
-  await works(dir);
-  const tool = join(dir, "node_modules", ".bin", "quorumlite");
-  assert.equal((await run(tool, ["shell", ":memory:", "SELECT 6 * 7"])).stdout, "42\n");
+test(
+  "the package of a release, on a platform without a prebuilt one",
+  { timeout: 30 * MINUTES },
+  async (t) => {
+    const packed = directory(t);
+    const release = join(PACKAGE, "scripts", "release.mjs");
+    const made = await run(process.execPath, [release, "--out", packed], { timeout: 5 * MINUTES });
+    assert.equal(made.status, 0, made.stdout + made.stderr);
+    const [tarball] = readdirSync(packed);
+    const dir = project(t);
+    await npm(["install", join(packed, tarball)], dir);
+    const before = await run(process.execPath, ["a.mjs", "data"], { cwd: dir });
+    const [, advice] = /^Error: quorumlite has no native library for .* run: (.+)/m.exec(
+      before.stderr,
+    );
+    await npm(["exec", "--call", advice], dir);
+    await works(dir);
+    const tool = join(dir, "node_modules", ".bin", "quorumlite");
+    assert.equal((await run(tool, ["shell", ":memory:", "SELECT 6 * 7"])).stdout, "42\n");
 
-  // TypeScript of that project, strict, finds the types by both ways of importing.
-  writeFileSync(
-    join(dir, "c.mts"),
-    'import { open, type Rows } from "quorumlite";\n' +
-      'const rows: Rows = await (await open("d")).query("SELECT 1");\nrows.columns.join();\n',
-  );
-  writeFileSync(
-    join(dir, "d.cts"),
-    'import { open } from "quorumlite";\nopen("d").then((node) => node.close());\n',
-  );
-  const modules = join(PACKAGE, "node_modules");
-  const types = ["--typeRoots", join(modules, "@types"), "--types", "node"];
-  const tsc = [join(modules, "typescript", "lib", "tsc.js"), "--strict", "--noEmit"];
-  const settings = [
-    "--module",
-    "nodenext",
-    "--target",
-    "es2022",
-    "--lib",
-    "es2023,esnext.disposable",
-  ];
-  const args = [...tsc, ...settings, ...types, "c.mts", "d.cts"];
-  const checked = await run(process.execPath, args, { cwd: dir });
-  assert.equal(checked.status, 0, checked.stdout);
-});
+    // TypeScript of that project, strict, finds the types by both ways of importing.
+    writeFileSync(
+      join(dir, "c.mts"),
+      'import { open, type Rows } from "quorumlite";\n' +
+        'const rows: Rows = await (await open("d")).query("SELECT 1");\nrows.columns.join();\n',
+    );
+    writeFileSync(
+      join(dir, "d.cts"),
+      'import { open } from "quorumlite";\nopen("d").then((node) => node.close());\n',
+    );
+    const modules = join(PACKAGE, "node_modules");
+    const types = ["--typeRoots", join(modules, "@types"), "--types", "node"];
+    const tsc = [join(modules, "typescript", "lib", "tsc.js"), "--strict", "--noEmit"];
+    const settings = [
+      "--module",
+      "nodenext",
+      "--target",
+      "es2022",
+      "--lib",
+      "es2023,esnext.disposable",
+    ];
+    const args = [...tsc, ...settings, ...types, "c.mts", "d.cts"];
+    const checked = await run(process.execPath, args, { cwd: dir });
+    assert.equal(checked.status, 0, checked.stdout);
+  },
+);
 
 test("the folder", { timeout: 30 * MINUTES }, async (t) => {
   const dir = project(t);

@@ -437,10 +437,11 @@ function load(): Native {
       missing.push(e);
     }
   }
+  const builder = JSON.stringify(join(__dirname, "..", "scripts", "native.mjs"));
   throw new Error(
     `quorumlite has no native library for ${name}. If node_modules was made on another platform ` +
       "or with --omit=optional, install it anew here. Where no prebuilt library exists, install Rust " +
-      "(https://rustup.rs) and a C compiler, then run: npx quorumlite-build",
+      `(https://rustup.rs) and a C compiler, then run: node ${builder}`,
     { cause: missing },
   );
 }
