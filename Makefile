@@ -4,6 +4,7 @@
 # make packages           all that people download, into dist/ (docs/platforms.md); TARGETS=... and KINDS=... for a part
 # make packages-again     builds them once more in another folder, and compares
 # make newcomer           installs those in bare roots without a compiler, and follows the getting-started pages
+# make test-windows       the tests of the core under wine; TESTS="--test sql" for a part
 # make release-check      refuses a release whose documents, packages and versions disagree
 # make release-version    writes the version of Cargo.toml wherever it is repeated
 # make demo-mixed         one cluster of a Python, a Node.js and a Kotlin process (KILLS=20 for long)
@@ -478,7 +479,7 @@ example-test: $(STAMPS)/package $(STAMPS)/data
 	$(BIN)/python examples/python/django_notes/manage.py test notes
 
 # The getting-started pages word for word, with what this clone has built; Kotlin's and Swift's are in their fresh tests.
-.PHONY: packaging-test node-page-test packages packages-again newcomer release-check release-version
+.PHONY: packaging-test node-page-test packages packages-again newcomer test-windows release-check release-version
 packaging-test: $(STAMPS)/tools
 	$(BIN)/python -m pytest --quiet packaging
 	$(BIN)/python packaging/pages.py python --wheels $(VENV)/wheels
@@ -504,6 +505,11 @@ packages-again: $(PACKAGING)/stamp
 
 newcomer: $(PACKAGING)/stamp
 	$(PACKAGING)/bin/python packaging/newcomer.py $(if $(CASES),--cases $(CASES))
+
+TESTS ?= --lib --test sql --test cluster --test storage
+test-windows:
+	$(PYTHON) packaging/cargo_for_targets.py test --locked --no-fail-fast --profile dist-trial \
+		--target x86_64-pc-windows-gnu -p quorumlite $(TESTS)
 
 release-check:
 	$(PYTHON) packaging/release_check.py --dist dist

@@ -47,6 +47,7 @@ def settings(target):
         libraries = node_stubs(target)
         rustflags += [f"-Lnative={libraries}", "-Clink-arg=-Wl,--no-insert-timestamp"]
         env["LIBNODE_PATH"] = str(libraries)
+        env["CARGO_TARGET_X86_64_PC_WINDOWS_GNU_RUNNER"] = str(ROOT / "packaging/wine.sh")
     env["CARGO_ENCODED_RUSTFLAGS"] = "\x1f".join(rustflags)
     # All processors must round alike (COMPAT.md, "rounding").
     cflags = ["-ffp-contract=off", f"-ffile-prefix-map={CARGO_HOME}=/cargo"]
