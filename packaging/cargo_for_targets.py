@@ -26,6 +26,9 @@ def main():
     place = args.index("--target") + 1
     target = TARGETS[args[place]]
     flags, env = toolchain.settings(target)
+    # What maturin asks for concerns its library alone: for all crates it would compile them anew.
+    if verb == "rustc" and (asked := os.environ.get("CARGO_ENCODED_RUSTFLAGS")):
+        args += [*([] if "--" in args else ["--"]), *asked.split("\x1f")]
     command = ["cargo", verb] if target.system == "win32" else ["cargo-zigbuild", BY_ZIG[verb]]
     if target.triple.endswith("linux-gnu"):
         args[place] += f".{OLDEST_GLIBC}"

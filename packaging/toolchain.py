@@ -93,7 +93,9 @@ def framework_stubs(target):
     for framework, crate in FRAMEWORKS.items():
         sources = Path(packages[crate]["manifest_path"]).parent / "src"
         text = "".join(path.read_text() for path in sources.rglob("*.rs"))
-        names = sorted(set(re.findall(r"pub (?:fn|static(?: mut)?) (\w+)", text)))
+        declared = re.findall(r"pub (?:fn|static(?: mut)?) (\w+)", text)
+        # Those are declared by a macro.
+        names = sorted({*declared, *re.findall(r"\bkSecKeyAlgorithm\w+", text)})
         platform = f"{target.processor.replace('aarch64', 'arm64')}-macos"
         library = f"{framework}.framework/Versions/A/{framework}"
         stub = folder / f"{framework}.framework" / f"{framework}.tbd"
