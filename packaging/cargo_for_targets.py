@@ -26,9 +26,10 @@ def main():
     place = args.index("--target") + 1
     target = TARGETS[args[place]]
     flags, env = toolchain.settings(target)
-    # What maturin asks for concerns its library alone: for all crates it would compile them anew.
-    if verb == "rustc" and (asked := os.environ.get("CARGO_ENCODED_RUSTFLAGS")):
-        args += [*([] if "--" in args else ["--"]), *asked.split("\x1f")]
+    if verb == "rustc":
+        # What maturin asks for concerns its library alone: the other crates stay as they are.
+        asked = filter(None, os.environ.get("CARGO_ENCODED_RUSTFLAGS", "").split("\x1f"))
+        args += [*([] if "--" in args else ["--"]), *asked, *toolchain.linking(target)]
     command = ["cargo", verb] if target.system == "win32" else ["cargo-zigbuild", BY_ZIG[verb]]
     if target.triple.endswith("linux-gnu"):
         args[place] += f".{OLDEST_GLIBC}"

@@ -1,10 +1,11 @@
 """What cargo needs to build for a target on this machine, and to give the same bytes on any.
 
-The C compiler and linker are zig, and mingw for Windows. Rust's standard library is the one that is
-installed for the target, or else is built from its sources.
+The C compiler and linker are zig, but mingw for Windows, and lld links for macOS. Rust's standard
+library is the one that is installed for the target, or else is built from its sources.
 """
 
 import functools
+import importlib.util
 import json
 import os
 import re
@@ -41,8 +42,7 @@ def settings(target):
         rustflags += ["-Ctarget-feature=-crt-static"]
     if target.system == "darwin":
         env["MACOSX_DEPLOYMENT_TARGET"] = "11.0"
-        if "SDKROOT" not in os.environ and not shutil.which("xcrun"):
-            rustflags += [f"-Lframework={framework_stubs(target)}"]
+        rustflags += [f"-Lframework={framework_stubs(target)}"]
     if target.system == "win32":
         libraries = node_stubs(target)
         rustflags += [f"-Lnative={libraries}", "-Clink-arg=-Wl,--no-insert-timestamp"]
@@ -53,6 +53,21 @@ def settings(target):
     cflags = ["-ffp-contract=off", f"-ffile-prefix-map={CARGO_HOME}=/cargo"]
     env[f"CFLAGS_{target.triple.replace('-', '_')}"] = " ".join(cflags)
     return flags, env
+
+
+def linking(target):
+    """The options of rustc for the crate that is linked."""
+    if target.system != "darwin":
+        return []
+    zig = Path(importlib.util.find_spec("ziglang").origin).parent
+    system = framework_stubs(target) / "libSystem.tbd"
+    # It names a kind of processor that lld does not know yet.
+    stub = (zig / "lib/libc/darwin" / system.name).read_text()
+    system.write_text(re.sub(r"arm64e\.\w+-", "arm64e-", stub))
+    flags = [f"-Clinker={ROOT / 'packaging/ld64.py'}", "-Clinker-flavor=ld64.lld"]
+    # Otherwise the library would name the folder in which it was built.
+    name = "-Clink-arg=-Wl,-install_name,@rpath/libquorumlite.dylib"
+    return [*flags, name, f"-Lnative={system.parent}"]
 
 
 @functools.cache
