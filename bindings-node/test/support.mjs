@@ -20,8 +20,10 @@ export function directory(t) {
 
 /** A standalone node that is closed with the test. */
 export async function standalone(t, options = {}) {
-  const node = await open(join(directory(t), "n"), { timeoutMs: 30_000, ...options });
-  t.after(() => node.close());
+  let node;
+  // Before its directory goes: Windows removes none that is in use.
+  t.after(() => node?.close());
+  node = await open(join(directory(t), "n"), { timeoutMs: 30_000, ...options });
   return node;
 }
 
@@ -47,10 +49,10 @@ export async function freeAddresses(count) {
 
 /** Three nodes in this process, n1 being the first; closed with the test. */
 export async function cluster(t, options = {}) {
-  const dir = directory(t);
-  const addresses = await freeAddresses(3);
   const nodes = new Map();
   t.after(() => Promise.all([...nodes.values()].map((n) => n.close())));
+  const dir = directory(t);
+  const addresses = await freeAddresses(3);
   for (const [i, listen] of addresses.entries()) {
     const nodeId = `n${i + 1}`;
     nodes.set(
