@@ -55,7 +55,7 @@ impl FileId {
 
     /// That of the file to which the descriptor `number` leads.
     pub(crate) fn of_descriptor(number: std::ffi::c_int) -> io::Result<FileId> {
-        #[cfg(all(target_os = "linux", target_env = "gnu", not(miri)))]
+        #[cfg(all(target_os = "linux", not(miri)))]
         if let Some(id) = FileId::without_times(number) {
             return Ok(id);
         }
@@ -73,11 +73,13 @@ impl FileId {
     /// This is asked before each write. Once somebody has seen the times of a file, Linux gives it new ones at the next write, and
     /// not only every few milliseconds (<https://docs.kernel.org/filesystems/multigrain-ts.html>): so each write and each sync
     /// would be one of the inode, too. None where the system does not have the call, or forbids it.
-    #[cfg(all(target_os = "linux", target_env = "gnu", not(miri)))]
+    #[cfg(all(target_os = "linux", not(miri)))]
     fn without_times(number: std::ffi::c_int) -> Option<FileId> {
+        // That of the crate `libc` is not there for musl.
+        const { assert!(size_of::<rustix::fs::Statx>() == 256) };
         // SAFETY: all fields of this structure may be 0.
-        let mut found: libc::statx = unsafe { std::mem::zeroed() };
-        let (flags, wanted) = (libc::AT_EMPTY_PATH, libc::STATX_INO);
+        let mut found: rustix::fs::Statx = unsafe { std::mem::zeroed() };
+        let (flags, wanted) = (libc::AT_EMPTY_PATH, rustix::fs::StatxFlags::INO.bits());
         // SAFETY: as for `fstat`; the name is terminated. Not by the C library's function, which old ones lack.
         let code = unsafe {
             libc::syscall(libc::SYS_statx, number, c"".as_ptr(), flags, wanted, &raw mut found)
