@@ -281,7 +281,8 @@ impl Node {
         sql: impl Into<String>,
         params: impl Into<Params>,
     ) -> Result<ExecuteResult> {
-        self.execute_with(Statement::new(sql, params), WriteOptions::default()).await
+        let statement = Statement::new(sql, params);
+        only(self.write(Arc::new([statement]), WriteOptions::default()).await?)
     }
 
     /// Like [`Node::execute`], with options.
@@ -290,10 +291,7 @@ impl Node {
         statement: Statement,
         options: WriteOptions,
     ) -> Result<ExecuteResult> {
-        let mut results = self.execute_batch_with(vec![statement], options).await?;
-        results.pop().ok_or_else(|| {
-            Error::new(ErrorKind::Corruption, "MALFORMED_MESSAGE", "a write without a result")
-        })
+        only(self.write(Arc::new([statement]), options).await?)
     }
 
     /// Runs several statements as one write, all or nothing, and gives a result for each.
@@ -312,6 +310,15 @@ impl Node {
     pub async fn execute_batch_with(
         &self,
         statements: Vec<Statement>,
+        options: WriteOptions,
+    ) -> Result<Vec<ExecuteResult>> {
+        self.write(statements.into(), options).await
+    }
+
+    /// The apply thread shares `statements`, where this node leads.
+    async fn write(
+        &self,
+        statements: Arc<[Statement]>,
         options: WriteOptions,
     ) -> Result<Vec<ExecuteResult>> {
         let _under_way = self.handle.writes.token();
@@ -743,6 +750,12 @@ impl Drop for Handle {
             });
         }
     }
+}
+
+fn only(mut results: Vec<ExecuteResult>) -> Result<ExecuteResult> {
+    results.pop().ok_or_else(|| {
+        Error::new(ErrorKind::Corruption, "MALFORMED_MESSAGE", "a write without a result")
+    })
 }
 
 fn still_opening(dir: &Path) -> Error {

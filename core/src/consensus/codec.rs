@@ -197,20 +197,25 @@ pub(super) fn is_verbatim(body: &[u8]) -> bool {
     body.first().is_some_and(|kind| NORMAL.contains(kind))
 }
 
-/// Encodes the commands of one log entry.
-pub(crate) fn batch_to_entry(batch: &proto::CommandBatch) -> EntryData {
-    let any = |is: fn(&proto::Command) -> bool| batch.commands.iter().any(is);
-    let first = batch.commands.first().map_or(&[][..], |command| &command.steps);
-    let kind = match () {
-        () if any(|command| command.steps.iter().any(|step| !step.functions.is_empty())) => {
+/// The kind of the entry that holds `commands`.
+pub(super) fn kind_of<'a>(commands: impl Iterator<Item = &'a Command> + Clone) -> u8 {
+    let any = |is: fn(&Command) -> bool| commands.clone().any(is);
+    let first = commands.clone().next().map_or(&[][..], |command| &command.steps);
+    match () {
+        () if any(|command| command.steps.iter().any(|step| step.answers.is_some())) => {
             ENTRY_ANSWERS
         }
         () if first.iter().any(|step| step.holds_after.is_some()) => ENTRY_KNOWN_READS,
         () if any(|command| command.key.is_some()) => ENTRY_KEYS,
         () if any(|command| !command.steps.is_empty()) => ENTRY_TRANSACTIONS,
         () => ENTRY_COMMANDS,
-    };
-    to_entry(kind, batch)
+    }
+}
+
+/// Encodes the commands of one log entry, as a proposer would.
+#[cfg(test)]
+pub(crate) fn batch_to_entry(batch: &proto::CommandBatch) -> EntryData {
+    super::proposed::ProposedBatch::from_proto(batch.clone()).expect("well formed").to_entry()
 }
 
 fn to_entry<M: Message>(kind: u8, message: &M) -> EntryData {
@@ -364,11 +369,7 @@ pub(crate) fn batch_from_entry(data: EntryData) -> Result<Batch> {
         return Err(malformed("a command entry"));
     }
     let mut body = data.0;
-    batch_from_proto(decode(body.split_off(1), "a command entry")?)
-}
-
-/// What [`batch_from_entry`] makes of the entry that [`batch_to_entry`] makes of `batch`.
-pub(super) fn batch_from_proto(batch: proto::CommandBatch) -> Result<Batch> {
+    let batch: proto::CommandBatch = decode(body.split_off(1), "a command entry")?;
     let commands = batch.commands.into_iter().map(command_from_proto).collect::<Result<_>>()?;
     Ok(Batch { timestamp_us: batch.timestamp_us, commands, check_replicas: batch.check_replicas })
 }
@@ -379,32 +380,32 @@ pub(crate) fn client_from_bytes(bytes: &[u8]) -> Result<u128> {
     Ok(u128::from_be_bytes(bytes))
 }
 
-/// Checks that a command from another node is one that the state machine can decode: once it is in
-/// the log, every node has to.
-pub(crate) fn check_command(command: &proto::Command) -> Result<()> {
-    client_from_bytes(&command.client)?;
-    let well_formed = |s: &proto::Statement| !s.named || s.names.len() == s.values.len();
-    if !command.statements.iter().all(well_formed) {
-        return Err(malformed("a statement"));
-    }
-    command.key.as_ref().map(key_from_proto).transpose()?;
-    steps_from_proto(&command.steps, command.statements.len()).map(drop)
+fn command_from_proto(mut command: proto::Command) -> Result<Command> {
+    let statements = statements_from_proto(std::mem::take(&mut command.statements))?;
+    command_of(client_from_bytes(&command.client)?, statements, &command)
 }
 
-fn command_from_proto(command: proto::Command) -> Result<Command> {
+/// A command of `client` with `statements`, which has all else from `command`.
+pub(super) fn command_of(
+    client: u128,
+    statements: Arc<[Statement]>,
+    command: &proto::Command,
+) -> Result<Command> {
     Ok(Command {
-        steps: steps_from_proto(&command.steps, command.statements.len())?,
+        steps: steps_from_proto(&command.steps, statements.len())?,
         key: command.key.as_ref().map(key_from_proto).transpose()?,
-        client: client_from_bytes(&command.client)?,
+        client,
         sequence: command.sequence,
         acked_below: command.acked_below,
         seed: command.seed,
-        statements: command
-            .statements
-            .into_iter()
-            .map(statement_from_proto)
-            .collect::<Result<_>>()?,
+        statements,
     })
+}
+
+pub(super) fn statements_from_proto(statements: Vec<proto::Statement>) -> Result<Arc<[Statement]>> {
+    // All are checked first: what cannot fail is collected with one allocation.
+    statements.iter().try_for_each(check_statement)?;
+    Ok(statements.into_iter().map(checked_statement).collect())
 }
 
 pub(crate) fn key_to_proto(key: &Key) -> proto::Key {
@@ -521,16 +522,23 @@ pub(crate) fn statement_to_proto(statement: &Statement) -> proto::Statement {
 }
 
 pub(crate) fn statement_from_proto(statement: proto::Statement) -> Result<Statement> {
+    check_statement(&statement).map(|()| checked_statement(statement))
+}
+
+fn check_statement(statement: &proto::Statement) -> Result<()> {
+    match statement.named && statement.names.len() != statement.values.len() {
+        true => Err(malformed("a statement")),
+        false => Ok(()),
+    }
+}
+
+fn checked_statement(statement: proto::Statement) -> Statement {
     let values = statement.values.into_iter().map(value_from_proto);
-    let params = if statement.named {
-        if statement.names.len() != values.len() {
-            return Err(malformed("a statement"));
-        }
-        Params::Named(statement.names.into_iter().zip(values).collect())
-    } else {
-        Params::Positional(values.collect())
+    let params = match statement.named {
+        true => Params::Named(statement.names.into_iter().zip(values).collect()),
+        false => Params::Positional(values.collect()),
     };
-    Ok(Statement { sql: statement.sql, params })
+    Statement { sql: statement.sql, params }
 }
 
 pub(crate) fn rows_to_proto(rows: &Rows) -> proto::Rows {
@@ -598,6 +606,7 @@ mod tests {
     use prost::Message;
 
     use super::*;
+    use crate::consensus::Proposed;
 
     /// An older version would apply a command and forget its key.
     #[test]
@@ -614,7 +623,7 @@ mod tests {
         assert_eq!(commands.iter().map(|c| c.key).collect::<Vec<_>>(), [None, Some(key)]);
 
         let short = proto::Key { name: vec![1; 15], ..key_to_proto(&key) };
-        assert!(check_command(&proto::Command { key: Some(short), ..plain }).is_err());
+        assert!(Proposed::from_proto(proto::Command { key: Some(short), ..plain }).is_err());
     }
 
     /// An older version would apply its statements and compare nothing.
@@ -641,12 +650,12 @@ mod tests {
         }
         // What a savepoint leads back to must be there, and every statement has its step.
         let act = |act| proto::Step { act, ..Default::default() };
-        assert!(check_command(&command(vec![act(1), act(0), act(2)])).is_ok());
+        assert!(Proposed::from_proto(command(vec![act(1), act(0), act(2)])).is_ok());
         for steps in [vec![act(2)], vec![act(1), act(3), act(2)], vec![act(4)]] {
-            assert!(check_command(&command(steps)).is_err());
+            assert!(Proposed::from_proto(command(steps)).is_err());
         }
         let short = proto::Command { steps: vec![act(0); 2], ..command(Vec::new()) };
-        assert!(check_command(&short).is_err());
+        assert!(Proposed::from_proto(short).is_err());
     }
 
     /// It was written by a later version, and is no damage.

@@ -11,12 +11,12 @@ use super::agreement;
 use super::codec;
 use super::leadership::not_leader;
 use super::membership::CurrentMembership;
+use super::proposed::ProposedBatch;
 use super::raft::Consensus;
 use super::start::HEARTBEAT;
 use super::types::{NodeId, Payload, TypeConfig};
 use crate::env;
 use crate::error::{Effect, Error, ErrorKind, Result};
-use crate::proto;
 use crate::sqlite::{Hold, LoadStep};
 
 /// How long is waited until a decision is applied.
@@ -33,8 +33,8 @@ impl Consensus {
 
     /// Has every replica hash its content at the same index; only the leader can.
     pub(crate) async fn check_replicas(&self) -> Result<()> {
-        let batch = proto::CommandBatch { check_replicas: true, ..Default::default() };
-        match self.raft.client_write(codec::batch_to_entry(&batch)).await {
+        let batch = ProposedBatch { timestamp_us: 0, commands: Vec::new(), check_replicas: true };
+        match self.raft.client_write(batch.to_entry()).await {
             Ok(_) => Ok(()),
             Err(e) => Err(self.write_error(e)),
         }

@@ -30,24 +30,34 @@ pub(crate) struct Failure {
     database: Database,
     /// What ended anything else.
     rest: Arc<watch::Sender<Option<Error>>>,
+    rest_seen: watch::Receiver<Option<Error>>,
 }
 
 impl Failure {
     pub(super) fn new(
-        applying: watch::Receiver<Option<Error>>,
+        mut applying: watch::Receiver<Option<Error>>,
         log: Log,
         database: Database,
     ) -> Failure {
-        Failure { applying, log, database, rest: Arc::new(watch::Sender::new(None)) }
+        if applying.borrow().is_some() {
+            applying.mark_changed();
+        }
+        let (rest, rest_seen) = watch::channel(None);
+        Failure { applying, log, database, rest: Arc::new(rest), rest_seen }
     }
 
-    /// The cause, if this node has failed: of several the one that says most.
+    /// The cause, if this node has failed: of several the one that says most. Every call asks, so while there is none this
+    /// takes no lock.
     pub(crate) fn get(&self) -> Option<Error> {
-        let applying = self.applying.borrow().clone();
-        applying
+        // Nothing is ever marked as seen on these two.
+        let look = |cause: &watch::Receiver<Option<Error>>| match cause.has_changed() {
+            Ok(false) => None,
+            _ => cause.borrow().clone(),
+        };
+        look(&self.applying)
             .or_else(|| self.log.error())
             .or_else(|| self.database.failure())
-            .or_else(|| self.rest.borrow().clone())
+            .or_else(|| look(&self.rest_seen))
     }
 
     /// The cause, for somebody whose answer was lost; that this node was closed where there is no other.

@@ -10,6 +10,7 @@ use super::codec;
 use super::incoming::Incoming;
 
 use super::member::MemberInfo;
+use super::proposed::{Proposed, ProposedBatch};
 use super::types::{Membership, NodeId, Payload, SharedInfo};
 use crate::error::ErrorKind;
 use crate::fuzz::{self, Random};
@@ -40,7 +41,8 @@ fn statement(random: &mut Random) -> proto::Statement {
         0 => Params::Positional(values(random)),
         _ => Params::Named(values(random).into_iter().map(|v| ("n".to_owned(), v)).collect()),
     };
-    codec::statement_to_proto(&Statement { sql: "SELECT 1".to_owned(), params })
+    let sql = "SELECT 1".repeat(random.below(20));
+    codec::statement_to_proto(&Statement { sql, params })
 }
 
 fn membership(random: &mut Random) -> Membership {
@@ -61,28 +63,33 @@ fn step(random: &mut Random) -> proto::Step {
 
 fn batch(random: &mut Random) -> proto::CommandBatch {
     proto::CommandBatch {
-        timestamp_us: random.next() as i64,
+        timestamp_us: number(random) as i64,
         commands: (0..random.below(4))
             .map(|_| proto::Command {
                 client: random.bytes(16),
-                sequence: random.next(),
-                acked_below: random.next(),
-                seed: random.next(),
+                sequence: number(random),
+                acked_below: number(random),
+                seed: number(random),
                 statements: (0..random.below(3)).map(|_| statement(random)).collect(),
                 steps: (0..random.below(3)).map(|_| step(random)).collect(),
                 key: (random.below(3) == 0)
                     .then(|| proto::Key { name: random.bytes(16), request: random.bytes(16) }),
             })
             .collect(),
-        ..Default::default()
+        check_replicas: random.below(2) == 0,
     }
+}
+
+/// Of any length, and sometimes 0.
+fn number(random: &mut Random) -> u64 {
+    random.next().checked_shr(random.below(80) as u32).unwrap_or(0)
 }
 
 #[test]
 fn no_message_makes_the_decoder_panic() {
     fuzz::run("message decoder", |random| {
         let mut entry = match random.below(3) {
-            0 => codec::batch_to_entry(&batch(random)).0.to_vec(),
+            0 => [vec![1], batch(random).encode_to_vec()].concat(),
             1 => codec::payload_to_bytes(&Payload::Membership(membership(random))).to_vec(),
             _ => codec::payload_to_bytes(&Payload::Blank).to_vec(),
         };
@@ -119,7 +126,7 @@ fn no_message_makes_the_decoder_panic() {
             let _ = codec::statement_from_proto(statement);
         }
         if let Ok(command) = codec::decode(message.clone(), "a command") {
-            let _ = codec::check_command(&command);
+            let _ = Proposed::from_proto(command);
         }
         let _ = codec::vote_from_proto(codec::decode(message.clone(), "a vote").ok());
         let _ = codec::decode::<proto::AppendRequest>(message.clone(), "an append");
@@ -133,14 +140,19 @@ fn no_message_makes_the_decoder_panic() {
 fn commands_are_the_same_with_and_without_the_way_through_the_log() {
     fuzz::run("commands", |random| {
         let batch = batch(random);
-        let entry = codec::batch_to_entry(&batch);
+        let by_prost = batch.encode_to_vec();
+        let proposed = ProposedBatch::from_proto(batch);
+        if let Ok(proposed) = &proposed {
+            assert_eq!(proposed.to_entry().0[1..], by_prost);
+        }
+        let entry = super::types::EntryData([vec![1], by_prost].concat().into());
         let commands = |batch: Result<codec::Batch, _>| {
             batch
                 .map(|b| format!("{} {:?}", b.timestamp_us, b.commands))
                 .map_err(|e: crate::Error| e.code().to_owned())
         };
         assert_eq!(
-            commands(codec::batch_from_proto(batch)),
+            commands(proposed.map(ProposedBatch::into_batch)),
             commands(codec::batch_from_entry(entry))
         );
     });

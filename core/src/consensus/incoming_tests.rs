@@ -37,7 +37,7 @@ impl Source {
             sequence: self.index,
             acked_below: self.index,
             seed: self.index,
-            statements: vec![Statement::from(sql)],
+            statements: [Statement::from(sql)].into(),
             steps: Vec::new(),
             key: None,
         };

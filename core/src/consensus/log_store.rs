@@ -3,6 +3,8 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::{OptionalSend, RaftTypeConfig};
@@ -11,8 +13,8 @@ use prost::Message;
 use super::codec;
 use super::held_back::voided_by;
 use super::types::{self, Entry, LogId, TypeConfig, Vote};
-use crate::env::Mistake;
 use crate::env::simulation::{self, Observed, observe};
+use crate::env::{Mistake, TaskGroup};
 use crate::log::{Log, LogPosition, Record};
 use crate::proto;
 use crate::sqlite::{Database, Position};
@@ -25,12 +27,15 @@ const MAX_REPLICATION_BYTES: usize = 2 * 1024 * 1024;
 pub(crate) struct LogStore {
     log: Log,
     database: Database,
+    tasks: TaskGroup,
+    /// Appends that are not durable yet.
+    appending: Arc<AtomicUsize>,
 }
 
 impl LogStore {
-    /// `database`: where the entries are applied.
-    pub(crate) fn new(log: Log, database: Database) -> Self {
-        LogStore { log, database }
+    /// `database`: where the entries are applied. `tasks`: Raft's.
+    pub(crate) fn new(log: Log, database: Database, tasks: TaskGroup) -> Self {
+        LogStore { log, database, tasks, appending: Arc::default() }
     }
 
     fn read(&self, range: std::ops::Range<u64>, max_bytes: usize) -> io::Result<Vec<Entry>> {
@@ -208,7 +213,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 .append(records, Box::new(drop))
                 .map(|()| callback.io_completed(Ok(())));
         }
-        self.log.append(records, Box::new(move |result| callback.io_completed(result)))
+        let (tasks, appending) = (self.tasks.clone(), self.appending.clone());
+        appending.fetch_add(1, Ordering::Relaxed);
+        let done = move |result: io::Result<()>| {
+            // The log's writer would go to sleep, and wake another thread for what takes less time than that.
+            if appending.fetch_sub(1, Ordering::Relaxed) == 1 && result.is_ok() {
+                return tasks.help(|| callback.io_completed(result));
+            }
+            callback.io_completed(result);
+        };
+        self.log.append(records, Box::new(done))
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {

@@ -4,9 +4,8 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::codec::{self, Batch};
+use super::codec::Batch;
 use super::types::EntryData;
-use crate::proto;
 use crate::sync::Mutex;
 
 /// So many entries are kept at most, and so many bytes of them.
@@ -19,12 +18,10 @@ pub(super) struct OwnBatches(Arc<Mutex<VecDeque<(EntryData, Batch)>>>);
 
 impl OwnBatches {
     /// Keeps `batch`, of which `entry` was made, until that comes to be applied.
-    pub(super) fn keep(&self, entry: &EntryData, batch: proto::CommandBatch) {
+    pub(super) fn keep(&self, entry: &EntryData, batch: Batch) {
         if entry.0.len() > BYTES {
             return;
         }
-        // What cannot be converted is told where the entry is decoded.
-        let Ok(batch) = codec::batch_from_proto(batch) else { return };
         let mut kept = self.0.lock();
         let mut bytes = entry.0.len() + kept.iter().map(|(own, _)| own.0.len()).sum::<usize>();
         while (kept.len() == ENTRIES || bytes > BYTES)
@@ -53,11 +50,14 @@ impl OwnBatches {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::consensus::proposed::ProposedBatch;
+    use crate::proto;
     use crate::sqlite::Command;
 
-    fn batch(sequence: u64) -> proto::CommandBatch {
+    fn batch(sequence: u64) -> ProposedBatch {
         let command = proto::Command { client: vec![1; 16], sequence, ..Default::default() };
-        proto::CommandBatch { timestamp_us: 5, commands: vec![command], check_replicas: false }
+        let batch = proto::CommandBatch { commands: vec![command], ..Default::default() };
+        ProposedBatch::from_proto(batch).unwrap()
     }
 
     fn sequence(batch: Option<Batch>) -> Option<u64> {
@@ -69,8 +69,8 @@ mod tests {
         let own = OwnBatches::default();
         let entries: Vec<EntryData> = (0..5)
             .map(|i| {
-                let entry = codec::batch_to_entry(&batch(i));
-                own.keep(&entry, batch(i));
+                let entry = batch(i).to_entry();
+                own.keep(&entry, batch(i).into_batch());
                 entry
             })
             .collect();
@@ -87,17 +87,17 @@ mod tests {
     fn what_is_kept_is_bounded() {
         let own = OwnBatches::default();
         let entries: Vec<EntryData> =
-            (0..ENTRIES as u64 + 1).map(|i| codec::batch_to_entry(&batch(i))).collect();
+            (0..ENTRIES as u64 + 1).map(|i| batch(i).to_entry()).collect();
         for (i, entry) in (0..).zip(&entries) {
-            own.keep(entry, batch(i));
+            own.keep(entry, batch(i).into_batch());
         }
         assert_eq!(own.0.lock().len(), ENTRIES);
         assert_eq!(sequence(own.take(&entries[1])), Some(1));
 
         let large = || EntryData(vec![0; BYTES / 2 + 1].into());
         let (first, second) = (large(), large());
-        own.keep(&first, batch(1));
-        own.keep(&second, batch(2));
+        own.keep(&first, batch(1).into_batch());
+        own.keep(&second, batch(2).into_batch());
         assert_eq!(own.0.lock().len(), 1);
         assert_eq!(sequence(own.take(&second)), Some(2));
     }

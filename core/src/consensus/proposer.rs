@@ -2,41 +2,31 @@
 //! their way goes into the next one, so that one fsync and one round serve hundreds of callers.
 
 use std::collections::VecDeque;
-use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::Poll;
 use std::time::Duration;
 
-use futures_util::future::maybe_done;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::impls::ProgressResponder;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tracing::Instrument;
 
 use super::clock::Clock;
-use super::codec;
 use super::failure::Failure;
 use super::leadership::not_leader;
 use super::own_batches::OwnBatches;
+use super::pacing::{Pacing, Place};
+use super::proposed::{Proposed, ProposedBatch};
 use super::types::{Raft, TypeConfig};
-use crate::boxed::{Boxed, boxed};
-use crate::env;
+use crate::env::{self, TaskGroup};
 use crate::error::{Effect, Error, ErrorKind, Result};
-use crate::proto;
+use crate::log::Log;
 use crate::sqlite::{CommandResult, Database};
-use crate::sync::Mutex;
 
 /// Commands in one log entry.
 pub(crate) const MAX_COMMANDS: usize = 512;
 /// Bytes after which no further command joins an entry.
 pub(crate) const MAX_BYTES: usize = 1024 * 1024;
-/// Entries that may be on their way at once: one is being written while the next is collected.
-const IN_FLIGHT: usize = 4;
-/// Where entries take less than this, the processor is what they wait for, and not the network: then each takes two of these
-/// places, so that fewer and larger ones are made.
-const NEAR: Duration = Duration::from_millis(10);
 /// Commands that may wait to be proposed.
 const QUEUE: usize = 4096;
 /// What they may take together, in units of [`UNIT`] bytes: 64 MiB.
@@ -53,7 +43,7 @@ pub(crate) type Few<T> = smallvec::SmallVec<[T; 1]>;
 
 struct Proposal {
     /// They come into one entry, in this order.
-    commands: Few<proto::Command>,
+    commands: Few<Proposed>,
     room: Room,
     /// The outer error says that this node does not lead or has stopped, the inner ones are the commands'
     /// own results.
@@ -83,6 +73,15 @@ enum Asked {
     Turn(TurnRequest),
 }
 
+impl Asked {
+    fn bytes(&self) -> usize {
+        match self {
+            Asked::Propose(proposal) => proposal.room.bytes,
+            Asked::Turn(_) => 0,
+        }
+    }
+}
+
 /// While it lives, and for [`TURN`] at most, nothing is proposed but the command of that turn.
 pub(crate) struct TurnGuard(#[expect(dead_code)] oneshot::Sender<()>);
 
@@ -94,9 +93,12 @@ pub(crate) struct Proposer {
 }
 
 impl Proposer {
-    /// Starts the proposer task; it ends when all handles are gone.
-    pub(crate) fn start(
+    /// Starts the proposer task among Raft's `tasks`; it ends when all handles are gone.
+    #[expect(clippy::too_many_arguments)]
+    pub(super) fn start(
+        tasks: &TaskGroup,
         raft: Raft,
+        log: Log,
         seed: u64,
         clock: Clock,
         database: Database,
@@ -108,16 +110,17 @@ impl Proposer {
             raft,
             proposals,
             waiting: VecDeque::new(),
-            in_flight: Arc::new(Semaphore::new(IN_FLIGHT)),
-            is_near: Arc::default(),
-            answering: Arc::default(),
+            pacing: Pacing::new(),
+            log,
+            tasks: tasks.clone(),
+            failure: failure.clone(),
             gathered: 0,
             clock,
             database,
             own_batches,
             seed: SplitMix64(seed),
         };
-        env::spawn(failure.guard("the proposer", task.run()).in_current_span());
+        tasks.spawn(failure.guard("the proposer", task.run()).in_current_span());
         Proposer { queue, units: Arc::new(Semaphore::new(QUEUE_UNITS)) }
     }
 
@@ -145,17 +148,23 @@ impl Proposer {
     /// A retryable `Unavailable` where this node does not lead (`NOT_LEADER`), or does not any more
     /// (`LEADER_CHANGED`); `Closed` where it stops, for whatever cause. Their [`Effect`] says whether the
     /// commands may be applied all the same: then only the same identities may be proposed again.
-    pub(crate) async fn propose(
+    pub(crate) fn propose(
         &self,
-        commands: Few<proto::Command>,
+        commands: Few<Proposed>,
         room: Room,
-    ) -> Result<Few<CommandResult>> {
+    ) -> impl Future<Output = Result<Few<CommandResult>>> {
         let (reply, result) = oneshot::channel();
-        let proposal = Proposal { commands, room, reply };
-        if self.queue.send(Asked::Propose(proposal)).await.is_err() {
-            return Err(Error::closed());
+        // At once: a future that held the commands would make all those above it larger, and each is copied for each write.
+        let sent = self.queue.try_send(Asked::Propose(Proposal { commands, room, reply }));
+        let later = sent.err().map(|unsent| Box::pin(self.queue.send(unsent.into_inner())));
+        async move {
+            if let Some(send) = later
+                && send.await.is_err()
+            {
+                return Err(Error::closed());
+            }
+            result.await.unwrap_or_else(|_| Err(lost()))
         }
-        result.await.unwrap_or_else(|_| Err(lost()))
     }
 
     /// Waits until all that was asked before is proposed, and holds back what comes after. Gives a log index that
@@ -179,12 +188,11 @@ struct ProposerTask {
     proposals: mpsc::Receiver<Asked>,
     /// Was received before: it did not fit into the last entry, or came in a turn that was not its own.
     waiting: VecDeque<Asked>,
-    in_flight: Arc<Semaphore>,
-    /// See [`NEAR`]; of the entry that was answered last.
-    is_near: Arc<AtomicBool>,
-    /// For each entry on its way: what waits for its results and hands them out.
-    answering: Arc<Mutex<Vec<Boxed<'static, ()>>>>,
-    /// Commands in the entry before.
+    pacing: Pacing,
+    log: Log,
+    tasks: TaskGroup,
+    failure: Failure,
+    /// Callers in the entry before.
     gathered: usize,
     clock: Clock,
     database: Database,
@@ -193,34 +201,21 @@ struct ProposerTask {
 }
 
 impl ProposerTask {
-    /// Proposes and answers in one task: to start another one for each entry would wake another thread each time.
-    async fn run(self) {
-        let answering = self.answering.clone();
-        let mut proposing = pin!(maybe_done(self.propose_all()));
-        poll_fn(|cx| {
-            let has_ended = proposing.as_mut().poll(cx).is_ready();
-            let mut answering = answering.lock();
-            answering.retain_mut(|entry| entry.as_mut().poll(cx).is_pending());
-            if has_ended && answering.is_empty() { Poll::Ready(()) } else { Poll::Pending }
-        })
-        .await;
-    }
-
-    async fn propose_all(mut self) {
-        loop {
-            // The permit first: while none is free, proposals gather into a larger entry.
-            let places = 1 + u32::from(self.is_near.load(Ordering::Relaxed));
-            let Ok(permit) = self.in_flight.clone().acquire_many_owned(places).await else {
-                return;
-            };
+    async fn run(mut self) {
+        // The place first: while none is free, proposals gather into a larger entry.
+        while let Some(place) = self.pacing.place().await {
             match self.next().await {
                 Some(Asked::Propose(given_up)) if given_up.reply.is_closed() => {}
-                Some(Asked::Propose(first)) => {
-                    let batch = self.collect(first).await;
-                    self.propose(batch, permit).await;
+                Some(first @ Asked::Propose(_)) => {
+                    self.waiting.push_front(first);
+                    self.gather(&place).await;
+                    let batch = self.collect();
+                    if !batch.is_empty() {
+                        self.propose(batch, place).await;
+                    }
                 }
                 Some(Asked::Turn(request)) => {
-                    self.turn(request, permit).await;
+                    self.turn(request, place).await;
                     self.let_writes_pass();
                 }
                 None => return,
@@ -235,22 +230,68 @@ impl ProposerTask {
         }
     }
 
-    async fn collect(&mut self, first: Proposal) -> Vec<Proposal> {
-        if self.gathered > 1 {
-            // Callers that were answered together ask again together: they come first, or this entry
-            // would hold one of them and the others would wait for its sync.
-            tokio::task::yield_now().await;
+    /// Lets more come to the proposal at the front of those that wait, where that pays: see [`Pacing`].
+    async fn gather(&mut self, place: &Place) {
+        if let Some(patience) = self.pacing.patience() {
+            self.wait_for_callers(place, patience).await;
         }
-        let (mut bytes, mut commands) = (first.room.bytes, first.commands.len());
+        // Callers that were answered together ask again together. Where they are many, the runtime comes back here before it
+        // has polled all.
+        while self.gathered > 1 && self.proposals.len() < MAX_COMMANDS {
+            let before = self.proposals.len();
+            tokio::task::yield_now().await;
+            if self.proposals.len() == before {
+                break;
+            }
+        }
+    }
+
+    async fn wait_for_callers(&mut self, place: &Place, patience: Duration) {
+        let mut others = 0;
+        if !self.pacing.is_alone(place) {
+            let answered = env::timeout(patience, self.pacing.alone(place));
+            if !matches!(self.receive(MAX_COMMANDS, answered).await, Some(Ok(()))) {
+                return;
+            }
+            others = self.waiting.len();
+        }
+        let Some(last) = self.pacing.last().filter(|last| env::now() < last.back_until()) else {
+            return;
+        };
+        // Some may have gone.
+        let expected = others + last.callers - last.callers / 8;
+        let is_over = self.receive(expected, env::sleep_until(last.back_until())).await.is_some();
+        self.pacing.waited(!is_over);
+    }
+
+    /// Receives until `end`; None where before that `count` wait, or enough for an entry, or no more will come.
+    async fn receive<T>(&mut self, count: usize, end: impl Future<Output = T>) -> Option<T> {
+        let mut end = pin!(end);
+        let mut bytes: usize = self.waiting.iter().map(Asked::bytes).sum();
+        while self.waiting.len() < count.min(MAX_COMMANDS) && bytes < MAX_BYTES / 2 {
+            let asked = tokio::select! {
+                biased;
+                end = &mut end => return Some(end),
+                asked = self.proposals.recv() => asked?,
+            };
+            bytes += asked.bytes();
+            self.waiting.push_back(asked);
+        }
+        None
+    }
+
+    /// The proposals of the next entry, from the front of those that wait.
+    fn collect(&mut self) -> Vec<Proposal> {
+        let (mut bytes, mut commands) = (0_usize, 0);
         let mut batch = Vec::with_capacity(self.gathered);
-        batch.push(first);
         while commands < MAX_COMMANDS {
             let waiting = self.waiting.pop_front();
             match waiting.or_else(|| self.proposals.try_recv().ok()) {
                 Some(Asked::Propose(given_up)) if given_up.reply.is_closed() => {}
                 Some(Asked::Propose(next))
-                    if bytes.saturating_add(next.room.bytes) <= MAX_BYTES
-                        && commands + next.commands.len() <= MAX_COMMANDS =>
+                    if batch.is_empty()
+                        || bytes.saturating_add(next.room.bytes) <= MAX_BYTES
+                            && commands + next.commands.len() <= MAX_COMMANDS =>
                 {
                     bytes += next.room.bytes;
                     commands += next.commands.len();
@@ -268,7 +309,7 @@ impl ProposerTask {
     }
 
     /// Lets one transaction read, decide and commit while the others wait.
-    async fn turn(&mut self, request: TurnRequest, permit: OwnedSemaphorePermit) {
+    async fn turn(&mut self, request: TurnRequest, place: Place) {
         let TurnRequest { turn, mut granted, mut over } = request;
         if granted.is_closed() {
             return;
@@ -300,7 +341,7 @@ impl ProposerTask {
                 () = &mut end => return,
                 asked = self.proposals.recv() => match asked {
                     Some(Asked::Propose(proposal)) if proposal.room.turn == turn => {
-                        return self.propose(vec![proposal], permit).await;
+                        return self.propose(vec![proposal], place).await;
                     }
                     Some(other) => self.waiting.push_back(other),
                     None => return,
@@ -323,41 +364,40 @@ impl ProposerTask {
         self.waiting = writes.into_iter().chain(turns).collect();
     }
 
-    async fn propose(&mut self, batch: Vec<Proposal>, permit: OwnedSemaphorePermit) {
+    async fn propose(&mut self, batch: Vec<Proposal>, place: Place) {
         let mut commands = Vec::with_capacity(batch.len());
         let mut replies = Vec::with_capacity(batch.len());
         let mut rooms = Vec::with_capacity(batch.len());
         for proposal in batch {
             rooms.push(proposal.room);
             replies.push((proposal.reply, proposal.commands.len()));
-            for mut command in proposal.commands {
-                command.seed = self.seed.next();
-                commands.push(command);
+            for mut proposed in proposal.commands {
+                proposed.command.seed = self.seed.next();
+                commands.push(proposed);
             }
         }
-        let batch = proto::CommandBatch {
+        let batch = ProposedBatch {
             timestamp_us: self.clock.stamp_us(self.database.applied().timestamp_us),
             commands,
             check_replicas: false,
         };
-        let entry = codec::batch_to_entry(&batch);
-        self.own_batches.keep(&entry, batch);
+        let entry = batch.to_entry();
+        self.own_batches.keep(&entry, batch.into_batch());
         let (responder, result) = ProgressResponder::<TypeConfig, _>::complete_only();
         if let Err(fatal) = self.raft.write(entry).responder(responder).await {
             let e = lost().with_source(fatal);
             return replies.into_iter().for_each(|(reply, _)| drop(reply.send(Err(e.clone()))));
         }
         drop(rooms);
-        let (begun, is_near) = (env::now(), self.is_near.clone());
-        self.answering.lock().push(boxed(async move {
+        let (flight, log) = (self.pacing.begin(place), self.log.clone());
+        let answer = async move {
             let outcome = match result.await {
                 Ok(Ok(response)) => Ok(response.data),
                 Ok(Err(e)) => Err(not_written(&e)),
                 // The state machine has stopped without an answer.
                 Err(_) => Err(lost()),
             };
-            is_near.store(env::since(begun) < NEAR, Ordering::Relaxed);
-            drop(permit);
+            flight.end(replies.len(), log.last_sync());
             match outcome {
                 Ok(results) => {
                     let mut results = results.into_iter();
@@ -371,7 +411,8 @@ impl ProposerTask {
                     }
                 }
             }
-        }));
+        };
+        self.tasks.spawn(self.failure.clone().guard("the proposer", answer));
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::storage::RaftLogStorage;
@@ -29,6 +30,7 @@ use super::member::MemberInfo;
 use super::membership;
 use super::network::Network;
 use super::progress::Transfers;
+use super::proposed::Proposed;
 use super::proposer::{Few, Proposer, Room, TurnGuard};
 use super::replica_hashes::ReplicaHashes;
 use super::runtime::PATIENCE;
@@ -37,11 +39,11 @@ use super::start::{make_tables, start_failed, start_raft};
 use super::state_machine::{ApplyQueue, ApplyThread, StateMachine, TRANSACTION_ENTRIES};
 use super::types::{Metrics, NodeId, Raft};
 use crate::config::Config;
-use crate::env::{self, Mistake, blocking};
+use crate::env::{self, Mistake, TaskGroup, blocking};
 use crate::error::{Effect, Error, ErrorKind, Result};
 use crate::events::Events;
 use crate::log::{Log, LogOptions};
-use crate::proto::{self, Method};
+use crate::proto::Method;
 use crate::sqlite::{ApplyPace, CommandResult, Database};
 use crate::sync::Mutex;
 use crate::transport::Client;
@@ -136,14 +138,15 @@ impl Consensus {
             history: history.clone(),
             transfers: transfers.clone(),
         };
-        let mut log_store = LogStore::new(log.clone(), database.clone());
+        let tasks = TaskGroup::new();
+        let mut log_store = LogStore::new(log.clone(), database.clone(), tasks.clone());
         // What stopped the state machine or the log says more than that Raft did not start.
         let stopped = |e: &dyn std::fmt::Display| failure.get().unwrap_or_else(|| start_failed(e));
         let state = log_store.get_log_state().await.map_err(|e| stopped(&e))?;
         let fresh = state.last_log_id.is_none() && log.vote().is_none();
         make_tables();
         let starting = start_raft(node_id.clone(), network, log_store, machine);
-        let raft = match starting.instrument(span.clone()).await {
+        let raft = match tasks.scope(starting.instrument(span.clone())).await {
             Ok(raft) => raft,
             Err(e) => {
                 let e = stopped(&e);
@@ -156,7 +159,8 @@ impl Consensus {
         let seed = env::random::u64().map_err(|e| start_failed(&e))?;
         let proposer = span.in_scope(|| {
             let (clock, database) = (clock.clone(), database.clone());
-            Proposer::start(raft.clone(), seed, clock, database, own_batches, failure.clone())
+            let (raft, log, failure) = (raft.clone(), log.clone(), failure.clone());
+            Proposer::start(&tasks, raft, log, seed, clock, database, own_batches, failure)
         });
         let maintained = MaintenanceTask {
             raft: raft.clone(),
@@ -293,13 +297,14 @@ impl Consensus {
     }
 
     /// As [`Consensus::propose_together`], for one command.
-    pub(crate) async fn propose(
+    pub(crate) fn propose(
         &self,
-        command: proto::Command,
+        command: Proposed,
         room: Room,
-    ) -> Result<CommandResult> {
-        let mut results = self.propose_together([command].into(), room).await?;
-        results.pop().ok_or_else(|| codec::malformed("the results of an entry"))
+    ) -> impl Future<Output = Result<CommandResult>> {
+        self.propose_together([command].into(), room).map(|results| {
+            results?.pop().ok_or_else(|| codec::malformed("the results of an entry"))
+        })
     }
 
     /// Proposes commands that are applied one after the other, each for itself; only the leader can.
@@ -307,26 +312,25 @@ impl Consensus {
     /// # Errors
     /// Retryable `Unavailable`s of a node that does not lead; `STOPPED_MAYBE_APPLIED` where this node
     /// stopped meanwhile; why it has stopped, where it had before: then nothing was proposed.
-    pub(crate) async fn propose_together(
+    pub(crate) fn propose_together(
         &self,
-        commands: Few<proto::Command>,
+        commands: Few<Proposed>,
         room: Room,
-    ) -> Result<Few<CommandResult>> {
-        if let Some(e) = self.failure() {
-            return Err(e);
-        }
-        if let Some(halted) = self.database.halted() {
-            return Err(halted.error());
-        }
-        match self.proposer.propose(commands, room).await {
-            Err(e) if e.kind() == ErrorKind::Closed => {
-                let cause = self.failure.cause().await;
-                Err(match e.effect() {
-                    Effect::None => cause,
-                    Effect::Unknown => stopped_maybe_applied(&cause),
-                })
-            }
-            result => result,
+    ) -> impl Future<Output = Result<Few<CommandResult>>> {
+        let proposed = match self.failure().or_else(|| Some(self.database.halted()?.error())) {
+            Some(e) => Err(e),
+            None => Ok(self.proposer.propose(commands, room)),
+        };
+        async move {
+            let effect = match proposed?.await {
+                Err(e) if e.kind() == ErrorKind::Closed => e.effect(),
+                result => return result,
+            };
+            let cause = Box::pin(self.failure.cause()).await;
+            Err(match effect {
+                Effect::None => cause,
+                Effect::Unknown => stopped_maybe_applied(&cause),
+            })
         }
     }
 

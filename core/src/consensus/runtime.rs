@@ -1,15 +1,19 @@
-//! [`Runtime`]: tokio, with more patience for the answers of other nodes than openraft has.
+//! [`Runtime`]: tokio, with more patience for the answers of other nodes than openraft has, and with the tasks of one
+//! Raft node in a [`TaskGroup`].
 
 use std::future::{Future, Ready, ready};
+use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
-use futures_util::future::Either;
+use futures_util::FutureExt;
+use futures_util::future::{Either, Map};
 use openraft::{AsyncRuntime, Instant as _, OptionalSend};
 use openraft_rt_tokio::TokioRuntime;
+use tokio::sync::oneshot::{self, error::RecvError};
 use tracing::Instrument;
 
 use super::start::HEARTBEAT;
-use crate::env::Mistake;
+use crate::env::{self, Mistake, TaskGroup};
 
 /// Answers are waited for at least so long. openraft gives a heartbeat up when the next one would be due, and
 /// a vote after the shortest election timeout: where a round trip takes longer, nobody could ever lead.
@@ -31,9 +35,21 @@ pub(crate) struct Runtime(TokioRuntime);
 
 type Inner = TokioRuntime;
 
+/// Why a task has no result.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum JoinError {
+    #[error("the task panicked")]
+    Panicked,
+    #[error("the task ended with its runtime")]
+    Cancelled,
+}
+
+type Joined<T> = Result<T, JoinError>;
+
 impl AsyncRuntime for Runtime {
-    type JoinError = <Inner as AsyncRuntime>::JoinError;
-    type JoinHandle<T: OptionalSend + 'static> = <Inner as AsyncRuntime>::JoinHandle<T>;
+    type JoinError = JoinError;
+    type JoinHandle<T: OptionalSend + 'static> =
+        Map<oneshot::Receiver<Joined<T>>, fn(Result<Joined<T>, RecvError>) -> Joined<T>>;
     type Sleep = Either<Ready<()>, <Inner as AsyncRuntime>::Sleep>;
     type Instant = <Inner as AsyncRuntime>::Instant;
     type TimeoutError = <Inner as AsyncRuntime>::TimeoutError;
@@ -50,7 +66,17 @@ impl AsyncRuntime for Runtime {
         T::Output: OptionalSend + 'static,
     {
         // Raft's own tasks, and those that they start, are in the span of the node.
-        Inner::spawn(future.in_current_span())
+        let future = AssertUnwindSafe(Box::pin(future.in_current_span())).catch_unwind();
+        let (ended, result) = oneshot::channel();
+        let task = async move {
+            let result = future.await;
+            _ = ended.send(result.map_err(|_| JoinError::Panicked));
+        };
+        match TaskGroup::current() {
+            Some(group) => group.spawn(task),
+            None => drop(env::spawn(task)),
+        }
+        result.map(|result| result.unwrap_or(Err(JoinError::Cancelled)))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -85,7 +111,7 @@ impl AsyncRuntime for Runtime {
     }
 
     fn is_panic(join_error: &Self::JoinError) -> bool {
-        Inner::is_panic(join_error)
+        matches!(join_error, JoinError::Panicked)
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {

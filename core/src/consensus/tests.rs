@@ -39,7 +39,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
         let (machine, thread) =
             StateMachine::start(database.clone(), writer, &log, incoming, TRANSACTION_ENTRIES)
                 .expect("an apply thread");
-        let store = LogStore::new(log.clone(), database.clone());
+        let store = LogStore::new(log.clone(), database.clone(), crate::env::TaskGroup::new());
         Ok((Guard { log, database, _thread: thread, _dir: dir }, store, machine))
     }
 }

@@ -16,6 +16,7 @@ pub(crate) mod random;
 pub(crate) mod runtime;
 pub mod simulation;
 pub(crate) mod socket;
+mod task_group;
 mod tasks;
 pub(crate) mod threads;
 
@@ -24,4 +25,5 @@ pub(crate) use clock::{
     wall_clock,
 };
 pub(crate) use mistake::Mistake;
+pub(crate) use task_group::TaskGroup;
 pub(crate) use tasks::{Spawner, spawn, spawn_in, spawn_tracked};

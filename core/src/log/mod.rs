@@ -23,6 +23,7 @@ mod read_only;
 mod recovery;
 mod segment;
 mod shared;
+mod spare;
 mod state;
 mod storage;
 mod writer;
@@ -35,6 +36,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle, ThreadId};
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -91,7 +93,7 @@ pub(crate) struct LogOptions {
 
 impl Default for LogOptions {
     fn default() -> Self {
-        LogOptions { segment_bytes: 16 << 20, cache_bytes: 32 << 20, owner: None }
+        LogOptions { segment_bytes: 16 << 20, cache_bytes: 8 << 20, owner: None }
     }
 }
 
@@ -292,9 +294,14 @@ impl Log {
         self.0.shared.syncs.buckets()
     }
 
+    /// How long the last of them took.
+    pub(crate) fn last_sync(&self) -> Duration {
+        self.0.shared.last_sync()
+    }
+
     /// Why the log takes no more writes: set once a write or a sync has failed.
     pub(crate) fn error(&self) -> Option<Error> {
-        self.0.shared.core.lock().error.clone()
+        self.0.shared.error()
     }
 
     /// Gives the log up as failed although no write has failed yet: its directory is gone, say. It will

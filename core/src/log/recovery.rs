@@ -99,7 +99,7 @@ pub(super) fn recover(storage: &dyn Storage, options: LogOptions) -> Result<Reco
 fn begin(storage: &dyn Storage, options: LogOptions) -> io::Result<Recovered> {
     let state = HardState::new(options.owner);
     let capacity = FIRST_SEGMENT_BYTES.min(options.segment_bytes);
-    let active = Arc::new(Segment::create(storage, 1, 0, capacity, 0, &state)?);
+    let active = Arc::new(Segment::create(storage, 1, 0, capacity, 0, &state, None)?);
     Ok(Recovered {
         index: Index::default(),
         state,

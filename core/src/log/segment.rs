@@ -10,6 +10,7 @@ use super::Record;
 use super::format::{
     self, Binding, FRAME_HEAD_LEN, HEADER_LEN, Header, Kind, RECORD_HEAD_LEN, encode_frame,
 };
+use super::spare::Spare;
 use super::state::{HardState, purge_body};
 use super::storage::{SegmentFile, Storage};
 use crate::env;
@@ -52,7 +53,7 @@ pub(super) struct RecordPlace {
 impl Segment {
     /// Makes a segment of at least `capacity` bytes that begins with `state` and has room for a
     /// frame of `frame_len` bytes after it, and makes it durable: after a crash the file is there
-    /// with its header and state, or not at all.
+    /// with its header and state, or not at all. It is made of `spare`, where that fits.
     pub(super) fn create(
         storage: &dyn Storage,
         sequence: u64,
@@ -60,6 +61,7 @@ impl Segment {
         capacity: u64,
         frame_len: u64,
         state: &HardState,
+        spare: Option<Spare>,
     ) -> io::Result<Segment> {
         let salt = random_salt()?;
         let binding = Binding { sequence, salt };
@@ -92,7 +94,10 @@ impl Segment {
         bytes[..HEADER_LEN as usize].copy_from_slice(&header.encode());
 
         let (draft, name) = (draft_name(sequence), file_name(sequence));
-        let file = storage.create(&draft, header.capacity)?;
+        let file = match spare.and_then(|spare| spare.take(header.capacity)) {
+            Some(file) => file,
+            None => storage.create(&draft, header.capacity)?,
+        };
         file.write_at(&bytes, 0)?;
         file.sync()?;
         storage.rename(&draft, &name)?;

@@ -5,6 +5,7 @@ use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -30,11 +31,15 @@ const READ_PIECE_BYTES: u64 = 1 << 20;
 /// The two sides' common ground.
 pub(super) struct Shared {
     pub core: Mutex<Core>,
+    /// Whether `core` has an error.
+    has_failed: AtomicBool,
     wake: Condvar,
     options: LogOptions,
     dir: PathBuf,
     /// How long the disk took to sync.
     pub syncs: Histogram,
+    /// The last time, in microseconds.
+    last_sync: AtomicU64,
 }
 
 /// One change for the writer.
@@ -183,7 +188,23 @@ impl Shared {
             next_ticket: 0,
         };
         let syncs = Histogram::default();
-        Shared { core: Mutex::new(core), wake: Condvar::new(), options, dir, syncs }
+        let (has_failed, last_sync) = Default::default();
+        let (core, wake) = (Mutex::new(core), Condvar::new());
+        Shared { core, has_failed, wake, options, dir, syncs, last_sync }
+    }
+
+    /// The disk `took` so long to sync.
+    pub(super) fn synced(&self, took: Duration) {
+        self.syncs.record(took);
+        self.last_sync.store(took.as_micros() as u64, Ordering::Relaxed);
+    }
+
+    pub(super) fn last_sync(&self) -> Duration {
+        Duration::from_micros(self.last_sync.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn error(&self) -> Option<Error> {
+        self.has_failed.load(Ordering::Acquire).then(|| self.core.lock().error.clone())?
     }
 
     /// Makes a change visible and queues it for the writer, both or neither.
@@ -331,6 +352,7 @@ impl Shared {
     pub(super) fn fail(&self, error: &io::Error) -> Vec<Operation> {
         let mut core = self.core.lock();
         core.error.get_or_insert_with(|| storage_failed(&self.dir, error));
+        self.has_failed.store(true, Ordering::Release);
         std::mem::take(&mut core.queue)
     }
 

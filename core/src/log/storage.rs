@@ -12,6 +12,10 @@ use crate::host::fork::Own;
 use crate::host::system::FileExt;
 use crate::private;
 
+/// A new file is filled in pieces of so many bytes. Linux keeps it in memory in pieces as large as those that were written,
+/// and goes through all of a piece for each later write into it, and for each sync.
+const ZEROS: u64 = 32 << 10;
+
 /// A directory of segment files.
 pub(super) trait Storage: Send + Sync {
     /// The names of all files.
@@ -83,7 +87,7 @@ impl Storage for Directory {
         let file = self.folder.create_file(name)?;
         // Written zeros, not a hole and not unwritten extents: both would make each later sync
         // wait for the file system's own bookkeeping.
-        let zeros = vec![0; len.min(1 << 20) as usize];
+        let zeros = vec![0; len.min(ZEROS) as usize];
         let mut offset = 0;
         while offset < len {
             let piece = &zeros[..(len - offset).min(zeros.len() as u64) as usize];

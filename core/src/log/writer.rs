@@ -11,6 +11,7 @@ use super::format::{FRAME_HEAD_LEN, Kind, encode_frame, frame_len};
 use super::recovery::Recovered;
 use super::segment::{Segment, file_name};
 use super::shared::{Batch, Shared, Work, copy};
+use super::spare::Spare;
 use super::state::{HardState, pair, purge_body, truncate_body};
 use super::storage::Storage;
 use super::{Done, LogOptions, LogPosition, Record};
@@ -20,6 +21,8 @@ use crate::host::folder::replaced;
 
 /// Capacity of the first segment in bytes; each further one is twice as large, up to the option.
 pub(super) const FIRST_SEGMENT_BYTES: u64 = 1 << 20;
+/// Segments of so many bytes and more are made beforehand.
+const SPARE_BYTES: u64 = 4 << 20;
 /// More than this is handed to the operating system before the rest of the batch is encoded.
 const BUFFER_BYTES: usize = 4 << 20;
 
@@ -39,6 +42,8 @@ pub(super) struct Writer {
     options: LogOptions,
     /// The segment that is appended to.
     active: Arc<Segment>,
+    /// The one after it, once that is three quarters full.
+    spare: Option<Spare>,
     /// Where the next frame goes, counting what is still in the buffer.
     end: u64,
     /// Up to here the active segment is synced.
@@ -77,6 +82,7 @@ impl Writer {
             storage,
             options,
             active: recovered.active,
+            spare: None,
             end: recovered.end,
             synced: recovered.end,
             looked: env::now(),
@@ -128,6 +134,9 @@ impl Writer {
             return self.write_buffer();
         }
         self.flush(batch.last)?;
+        if !batch.last {
+            self.prepare_segment();
+        }
         if batch.closes && !self.closed_cleanly && self.end + FRAME_HEAD_LEN <= self.capacity() {
             self.put_here(Kind::Close, &[]);
             self.closed_cleanly = true;
@@ -210,17 +219,27 @@ impl Writer {
         self.active.header.capacity
     }
 
+    fn next_capacity(&self) -> u64 {
+        (self.capacity() * 2).max(FIRST_SEGMENT_BYTES).min(self.options.segment_bytes)
+    }
+
+    fn prepare_segment(&mut self) {
+        let (sequence, len) = (self.active.header.sequence + 1, self.next_capacity());
+        if self.spare.is_none() && len >= SPARE_BYTES && self.end > self.capacity() / 4 * 3 {
+            self.spare = Some(Spare::begin(self.storage.clone(), sequence, len));
+        }
+    }
+
     /// Syncs this segment and goes on in a new one that has room for a frame of `frame_len` bytes.
     fn start_segment(&mut self, frame_len: u64) -> io::Result<()> {
         // Nobody looks at it again before a purge, and without it the next one is worth nothing.
         self.flush(true)?;
         let sequence = self.active.header.sequence + 1;
-        let capacity = (self.capacity() * 2).max(FIRST_SEGMENT_BYTES);
-        let capacity = capacity.min(self.options.segment_bytes);
+        let capacity = self.next_capacity();
         let begun = env::now();
         let segment = loop {
-            let (storage, end) = (&*self.storage, self.end);
-            match Segment::create(storage, sequence, end, capacity, frame_len, &self.state) {
+            let (storage, end, spare) = (&*self.storage, self.end, self.spare.take());
+            match Segment::create(storage, sequence, end, capacity, frame_len, &self.state, spare) {
                 // The application may have taken all descriptors for a moment. Nothing hangs on this file yet.
                 Err(e)
                     if e.raw_os_error().is_some_and(is_too_many_files)
@@ -273,7 +292,7 @@ impl Writer {
                     .sync()
                     .or_else(|e| Mistake::IgnoreFailedSync.is_made().then_some(()).ok_or(e))?;
             }
-            self.shared.syncs.record(env::since(begun));
+            self.shared.synced(env::since(begun));
         }
         if last || self.synced < self.end && env::since(self.looked) >= LOOK {
             self.check_name(&self.active)?;

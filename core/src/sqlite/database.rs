@@ -227,7 +227,7 @@ impl Database {
 
     /// Why nothing may be written to the database any more, if that is so.
     pub(crate) fn failure(&self) -> Option<Error> {
-        self.shared.failed.lock().clone()
+        self.shared.has_failed.load(Ordering::Acquire).then(|| self.shared.failed.lock().clone())?
     }
 
     /// How many bytes its disk has room for, where that is known.

@@ -112,6 +112,7 @@ impl Inner {
             recorded.into_step(holds_after)
         };
         let (statements, steps): (Vec<_>, Vec<_>) = progress.recorded.into_iter().map(step).unzip();
+        let statements: Arc<[_]> = statements.into();
         let turn = progress.turn.as_ref().map_or(0, Turn::number);
         let result = core.commit(&statements, &steps, self.key.as_ref(), turn, deadline).await;
         if let Some(turn) = progress.turn {

@@ -10,7 +10,7 @@ use super::leader::{MAX_ATTEMPT, Request, maybe_applied, remaining_ms};
 use super::router::{deadline, replaced, too_late};
 use super::writes::check_size;
 use crate::cluster::ClusterCore;
-use crate::consensus::{MAX_COMMANDS, codec, time_on_the_way};
+use crate::consensus::{MAX_COMMANDS, Proposed, codec, time_on_the_way};
 use crate::env;
 use crate::error::{ErrorKind, Result};
 use crate::proto::{self, Method};
@@ -86,10 +86,9 @@ impl ClusterCore {
         let body = codec::encode(&proto::GroupRequest { commands: commands.clone(), timeout_ms });
         let local = || async {
             let room = self.consensus.room(bytes, 0).await;
-            self.consensus
-                .propose_together(commands.clone().into(), room)
-                .await
-                .map(|few| few.into_vec())
+            let commands = commands.iter().cloned().map(Proposed::from_proto);
+            let commands = commands.collect::<Result<_>>()?;
+            self.consensus.propose_together(commands, room).await.map(|few| few.into_vec())
         };
         let request = Request::new(Method::ExecuteGroup, body);
         self.on_leader(false, deadline, request, local, |body| {
@@ -109,9 +108,9 @@ impl ClusterCore {
         let mut refusals = Vec::with_capacity(commands.len());
         let mut accepted = Vec::with_capacity(commands.len());
         for command in commands {
-            codec::check_command(&command)?;
-            let texts = command.statements.iter().map(|s| s.sql.as_str());
-            match self.preflight(texts, deadline(timeout_ms)).await {
+            let command = Proposed::from_proto(command)?;
+            let compiled = self.preflight(command.texts(), deadline(timeout_ms)).await;
+            match compiled {
                 Ok(()) => {
                     accepted.push(command);
                     refusals.push(None);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use crate::cluster::ClusterCore;
-use crate::consensus::codec;
+use crate::consensus::{Proposed, codec};
 use crate::env;
 use crate::error::{Effect, Error, ErrorKind, Result};
 use crate::proto::{self, Method};
@@ -225,11 +225,10 @@ impl ClusterCore {
         let bytes = body.len();
         let request: proto::ExecuteRequest = codec::decode(body, "a write")?;
         let command = request.command.ok_or_else(|| codec::malformed("a write"))?;
-        codec::check_command(&command)?;
-        let texts = command.statements.iter().map(|s| s.sql.as_str());
+        let command = Proposed::from_proto(command)?;
         // An earlier leader may have proposed it.
         let late = |e: Error| if e.kind() == ErrorKind::Timeout { too_late() } else { e };
-        self.preflight(texts, deadline(request.timeout_ms)).await.map_err(late)?;
+        self.preflight(command.texts(), deadline(request.timeout_ms)).await.map_err(late)?;
         let proposed = async {
             let room = self.consensus.room(bytes, request.turn).await;
             self.consensus.propose(command, room).await

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::consensus::codec;
+use crate::consensus::{Proposed, codec};
 use crate::env::{self, Mistake};
 use crate::error::{Error, ErrorKind, Result};
 use crate::proto;
@@ -83,12 +83,28 @@ impl WriteIdentity {
     ) -> proto::Command {
         proto::Command {
             client: self.client.to_be_bytes().to_vec(),
+            statements: statements.iter().map(codec::statement_to_proto).collect(),
+            ..self.rest(steps, key)
+        }
+    }
+
+    /// As [`WriteIdentity::command`], where this node leads.
+    pub(in crate::cluster) fn proposed(
+        &self,
+        statements: Arc<[Statement]>,
+        steps: &[Step],
+        key: Option<&Key>,
+    ) -> Result<Proposed> {
+        Proposed::new(self.client, statements, self.rest(steps, key))
+    }
+
+    fn rest(&self, steps: &[Step], key: Option<&Key>) -> proto::Command {
+        proto::Command {
             sequence: self.sequence,
             acked_below: self.acked_below,
-            seed: 0,
-            statements: statements.iter().map(codec::statement_to_proto).collect(),
             steps: steps.iter().map(codec::step_to_proto).collect(),
             key: key.map(codec::key_to_proto),
+            ..Default::default()
         }
     }
 }

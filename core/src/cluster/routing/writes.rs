@@ -1,6 +1,7 @@
 //! Writes: carried out once, by whoever leads.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
@@ -28,20 +29,20 @@ pub(crate) const MAX_STATEMENTS: usize = 100_000;
 
 impl ClusterCore {
     /// Carries out a write exactly once; with a `key`, also where another client has begun it.
-    pub(crate) async fn execute(
+    pub(crate) fn execute(
         &self,
-        statements: &[Statement],
+        statements: &Arc<[Statement]>,
         key: Option<&Key>,
         deadline: Instant,
-    ) -> Result<Vec<ExecuteResult>> {
-        self.commit(statements, &[], key, 0, deadline).await
+    ) -> impl Future<Output = Result<Vec<ExecuteResult>>> {
+        self.commit(statements, &[], key, 0, deadline)
     }
 
     /// As [`ClusterCore::execute`], for the statements of a transaction that was tried; without `steps` they are
     /// ordinary ones. `turn`: in which turn; 0 for none.
     pub(crate) async fn commit(
         &self,
-        statements: &[Statement],
+        statements: &Arc<[Statement]>,
         steps: &[Step],
         key: Option<&Key>,
         turn: u64,
@@ -59,7 +60,7 @@ impl ClusterCore {
     /// What only some writes wait for is boxed: this future is made anew for each, as large as the largest that it holds.
     async fn commit_once(
         &self,
-        statements: &[Statement],
+        statements: &Arc<[Statement]>,
         steps: &[Step],
         key: Option<&Key>,
         turn: u64,
@@ -88,8 +89,13 @@ impl ClusterCore {
     }
 
     async fn propose(&self, write: &Write<'_>) -> Result<Vec<ExecuteResult>> {
+        let Write { identity, statements, steps, key, .. } = write;
         let room = self.consensus.room(write.bytes, write.turn).await;
-        self.consensus.propose(write.command(), room).await?
+        let proposed = {
+            let command = identity.proposed(Arc::clone(statements), steps, *key)?;
+            self.consensus.propose(command, room)
+        };
+        proposed.await?
     }
 
     /// Compiles what was not compiled before, off the runtime's threads.
@@ -149,7 +155,7 @@ impl ClusterCore {
 /// A command, however often it is sent.
 struct Write<'a> {
     identity: WriteIdentity,
-    statements: &'a [Statement],
+    statements: &'a Arc<[Statement]>,
     steps: &'a [Step],
     key: Option<&'a Key>,
     bytes: usize,

@@ -1,6 +1,7 @@
 //! [`Command`]: what is applied all or not at all, and how it is run within a transaction.
 
 use std::cell::Cell;
+use std::sync::Arc;
 
 use rusqlite::{Connection, ffi};
 
@@ -33,8 +34,8 @@ pub(crate) struct Command {
     pub acked_below: u64,
     /// Where `random()` starts.
     pub seed: u64,
-    /// The statements.
-    pub statements: Vec<Statement>,
+    /// The statements; on the leader they are the caller's own.
+    pub statements: Arc<[Statement]>,
     /// Of a transaction that was tried: what belongs to each statement. Empty for all others.
     pub steps: Vec<Step>,
     /// Its idempotency key, where it has one.

@@ -32,7 +32,7 @@ impl Written {
     /// To be called before the entry at `index` is published as applied.
     pub(in crate::sqlite) fn note(&mut self, index: u64, commands: &[Command]) {
         let mut before = "";
-        for statement in commands.iter().flat_map(|command| &command.statements) {
+        for statement in commands.iter().flat_map(|command| command.statements.iter()) {
             let sql = &*statement.sql;
             if std::mem::replace(&mut before, sql) == sql || sql.is_empty() {
                 continue;

@@ -302,7 +302,7 @@ fn try_out(dir: &Path, objects: Vec<(String, String, String)>) -> Result<()> {
             sequence: index,
             acked_below: index,
             seed: 0,
-            statements: vec![sql.into()],
+            statements: Arc::new([sql.into()]),
             steps,
             key: None,
         };

@@ -291,7 +291,7 @@ fn an_entry_with_huge_results_is_recorded_all_the_same() {
         .map(|n| command(n, 1, 0, if n % 2 == 0 { &rows[..] } else { &[] }))
         .map(|mut c| {
             if c.statements.is_empty() {
-                c.statements.push(Statement::from(wrong.as_str()));
+                c.statements = [Statement::from(wrong.as_str())].into();
             }
             c
         })

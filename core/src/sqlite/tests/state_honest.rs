@@ -9,7 +9,7 @@ fn run(r: &mut Replica, statement: Statement) {
     let index = r.writer.applied().index() + 1;
     let what = statement.sql.chars().take(80).collect::<String>();
     let mut command = command(u128::from(index) << 64, 1, 0, &[]);
-    command.statements = vec![statement];
+    command.statements = [statement].into();
     let begin = std::time::Instant::now();
     let result = r.apply(entry(index, vec![command])).remove(0);
     println!("{what}: {:?}", begin.elapsed());

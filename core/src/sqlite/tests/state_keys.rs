@@ -15,7 +15,7 @@ const INSERT: &str = "INSERT INTO t(a) VALUES ('x') RETURNING id";
 fn replica(keys: i64, bytes: i64) -> Replica {
     let mut r = Replica::with_limits(Limits { keys: Room { keys, bytes }, ..Limits::default() });
     let create = Statement::from("CREATE TABLE t(id INTEGER PRIMARY KEY, a, b)");
-    let create = Command { statements: vec![create], ..command(1, 1, 0, &[]) };
+    let create = Command { statements: [create].into(), ..command(1, 1, 0, &[]) };
     r.apply(timed(1, 0, vec![create])).remove(0).unwrap();
     r
 }
@@ -25,7 +25,11 @@ fn write(r: &mut Replica, time: i64, key: &str, sql: &str) -> CommandResult {
     let index = r.writer.applied().index() + 1;
     let statements = vec![Statement::from(sql)];
     let key = Some(Key::of_write(key, &statements).unwrap());
-    let command = Command { statements, key, ..command(u128::from(index) << 64, 1, 0, &[]) };
+    let command = Command {
+        statements: statements.into(),
+        key,
+        ..command(u128::from(index) << 64, 1, 0, &[])
+    };
     r.apply(timed(index, time, vec![command])).remove(0)
 }
 
@@ -154,7 +158,7 @@ fn a_late_copy_of_a_write_for_which_there_was_no_room_is_not_applied() {
     write(&mut r, 0, "a", INSERT).unwrap();
     let statements = vec![Statement::from(INSERT)];
     let key = Some(Key::of_write("b", &statements).unwrap());
-    let late = Command { statements, key, ..command(77, 1, 0, &[]) };
+    let late = Command { statements: statements.into(), key, ..command(77, 1, 0, &[]) };
     for (index, time) in [(3, SECOND), (4, HOUR)] {
         let result = r.apply(timed(index, time, vec![late.clone()])).remove(0);
         assert_eq!(code(&result), "BUSY_KEYS");

@@ -119,15 +119,15 @@ prop_compose! {
         key in prop::option::weighted(0.2, (1..5u8, 0..3u8)),
     ) -> Command {
         let key = key.map(|(name, request)| Key { name: [name; 16], request: [request; 16] });
-        let mut command = Command { client, sequence, acked_below, seed, statements, steps, key };
-        command.steps.truncate(command.statements.len());
-        if let [.., last] = &mut command.steps[..] && seed % 3 == 0 {
+        let (mut statements, mut steps) = (statements, steps);
+        steps.truncate(statements.len());
+        if let [.., last] = &mut steps[..] && seed % 3 == 0 {
             // What came before it is taken back, or kept.
             last.act = if seed % 2 == 0 { Act::Return } else { Act::Release };
-            command.steps.insert(0, Step { act: Act::Savepoint, ..Step::default() });
-            command.statements.insert(0, Statement::from(""));
+            steps.insert(0, Step { act: Act::Savepoint, ..Step::default() });
+            statements.insert(0, Statement::from(""));
         }
-        command
+        Command { client, sequence, acked_below, seed, statements: statements.into(), steps, key }
     }
 }
 

@@ -56,7 +56,7 @@ fn step((statement, tried): (&Statement, &Tried)) -> Step {
 }
 
 fn transaction(index: u64, statements: Vec<Statement>, steps: Vec<Step>) -> Command {
-    Command { statements, steps, ..command(u128::from(index) << 64, 1, 0, &[]) }
+    Command { statements: statements.into(), steps, ..command(u128::from(index) << 64, 1, 0, &[]) }
 }
 
 /// After an ANALYZE on trial SQLite does not find `sqlite_stat4` there, so a transaction that drops it meets a
@@ -82,7 +82,7 @@ proptest! {
         r.execute(SCHEMA).unwrap();
         for statement in before {
             let index = r.writer.applied().index() + 1;
-            let command = Command { statements: vec![statement], ..command(u128::from(index) << 64, 1, 0, &[]) };
+            let command = Command { statements: [statement].into(), ..command(u128::from(index) << 64, 1, 0, &[]) };
             _ = r.apply(entry(index, vec![command]));
         }
         for statements in transactions {

@@ -1,0 +1,121 @@
+use std::thread;
+use std::time::Duration;
+
+use tokio::sync::{mpsc, oneshot};
+
+use super::TaskGroup;
+
+#[tokio::test]
+async fn what_a_task_spawns_is_of_its_group_and_an_empty_group_begins_again() {
+    let group = TaskGroup::new();
+    assert!(TaskGroup::current().is_none());
+    for _ in 0..3 {
+        let (done, is_done) = oneshot::channel();
+        group.spawn(async move {
+            TaskGroup::current().unwrap().spawn(async move { done.send(()).unwrap() });
+        });
+        is_done.await.unwrap();
+        while tokio::runtime::Handle::current().metrics().num_alive_tasks() > 0 {
+            tokio::task::yield_now().await;
+        }
+    }
+    assert!(group.scope(async { TaskGroup::current().is_some() }).await);
+    assert!(TaskGroup::current().is_none());
+}
+
+/// The runtime has one thread, which waits for the helper: nobody else could have done it.
+#[tokio::test]
+async fn a_helper_runs_what_it_wakes_and_what_that_wakes() {
+    let group = TaskGroup::new();
+    let (news, hears) = oneshot::channel();
+    let (passes, gets) = oneshot::channel();
+    let (tells, mut told) = mpsc::unbounded_channel();
+    group.spawn(async move { passes.send(hears.await).unwrap() });
+    group.spawn(async move {
+        tells.send(None).unwrap();
+        gets.await.unwrap().unwrap();
+        tells.send(Some(thread::current().id())).unwrap();
+        // Timers work there.
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        tells.send(Some(thread::current().id())).unwrap();
+    });
+    assert_eq!(told.recv().await, Some(None));
+    let helper = thread::spawn(move || group.help(|| news.send(()).unwrap()));
+    let id = helper.thread().id();
+    helper.join().unwrap();
+    assert_eq!(told.try_recv(), Ok(Some(id)));
+    assert_eq!(told.recv().await, Some(Some(thread::current().id())));
+}
+
+#[tokio::test]
+async fn a_task_that_never_rests_keeps_neither_the_helper_nor_the_runtime() {
+    let group = TaskGroup::new();
+    let (start, starts) = oneshot::channel();
+    group.spawn(async move {
+        starts.await.unwrap();
+        std::future::poll_fn(|cx| {
+            cx.waker().wake_by_ref();
+            std::task::Poll::Pending
+        })
+        .await
+    });
+    let helped = group.clone();
+    thread::spawn(move || helped.help(|| start.send(()).unwrap())).join().unwrap();
+    let (done, is_done) = oneshot::channel();
+    group.spawn(async move {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        done.send(()).unwrap();
+    });
+    is_done.await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_wake_up_is_lost_between_helpers_and_the_runtime() {
+    let group = TaskGroup::new();
+    let ask = |helps: bool| {
+        let group = group.clone();
+        let (questions, mut asked) = mpsc::unbounded_channel::<oneshot::Sender<()>>();
+        group.spawn(async move {
+            while let Some(answer) = asked.recv().await {
+                answer.send(()).unwrap();
+            }
+        });
+        tokio::task::spawn_blocking(move || {
+            for _ in 0..5000 {
+                let (answer, answered) = oneshot::channel();
+                let tell = || questions.send(answer).unwrap();
+                if helps {
+                    group.help(tell)
+                } else {
+                    tell()
+                }
+                answered.blocking_recv().unwrap();
+            }
+        })
+    };
+    for asking in [ask(true), ask(true), ask(false)] {
+        tokio::time::timeout(Duration::from_secs(120), asking).await.unwrap().unwrap();
+    }
+}
+
+#[test]
+fn tasks_end_with_the_runtime() {
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let group = runtime.block_on(async { TaskGroup::new() });
+    let spawn = || {
+        let (held, watch) = oneshot::channel::<()>();
+        group.spawn(async move {
+            let _held = held;
+            std::future::pending().await
+        });
+        watch
+    };
+    let polled = spawn();
+    runtime.block_on(tokio::task::yield_now());
+    let waiting = spawn();
+    drop(runtime);
+    group.help(|| {});
+    for mut watch in [polled, waiting, spawn()] {
+        assert_eq!(watch.try_recv(), Err(oneshot::error::TryRecvError::Closed));
+    }
+}
