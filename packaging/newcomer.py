@@ -14,11 +14,13 @@ import zipfile
 from pathlib import Path
 
 import native
+import npm_registry
 import pages
 import project
 import roots
 from machine import Machine, kill
 from project import ROOT, WORK, PackagingError, run, say
+from targets import TARGETS
 
 SECONDS = 10
 # Those of the Python package's tests that need nothing but pytest.
@@ -60,6 +62,24 @@ def python(dist, root, is_emulated=False, env=None):
 def node(dist, root, is_emulated=False):
     with Machine(dist, root) as machine:
         return installed(pages.node(machine), is_emulated)
+
+
+def node_managers(dist):
+    """Each must choose the platform, and give the package the way to it."""
+    with Machine(dist) as machine, npm_registry.serve(dist / "npm") as url:
+        managers = {"npm": "npm@11", "pnpm": "pnpm@10", "yarn": "yarn@1"}
+        machine.run(f"npm install --prefix tools {' '.join(managers.values())}")
+        machine.env |= {"HOME": str(machine.home), "npm_config_registry": url, "YARN_REGISTRY": url}
+        for name in managers:
+            enter = f"mkdir -p {name} && cd {name}\n"
+            machine.run(f"{enter}npm init -y && ../tools/node_modules/.bin/{name} add quorumlite")
+            (machine.home / name / "hello.mjs").write_text(pages.Page("node").take("js node"))
+            pages.prints(machine, f"{enter}node hello.mjs", "1 ann\n")
+            # A lock file that lacks the others would fail on a colleague's machine.
+            lock = machine.run(f"{enter}cat *lock*")
+            if lacking := [target.npm for target in TARGETS.values() if target.npm not in lock]:
+                raise PackagingError(f"the lock file of {name} lacks {', '.join(lacking)}")
+    return ", ".join(managers.values())
 
 
 def on_arm(language, dist, name, package):
@@ -232,6 +252,7 @@ CASES = {
     "python-free-threaded": free_threaded,
     "node": lambda dist: node(dist, roots.debian("node", ["npm"])),
     "node-old-glibc": lambda dist: node(dist, roots.old_glibc("node", "nodejs=20")),
+    "node-managers": node_managers,
     "node-arm": lambda dist: on_arm(node, dist, "node", "npm"),
     "node-windows": node_under_wine,
     "musl-libraries": musl_libraries,

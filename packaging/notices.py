@@ -8,10 +8,18 @@ from datetime import datetime, timezone
 from pathlib import Path
 
 import project
-from toolchain import metadata
+from toolchain import metadata, zig_folder
 
 SHIPPED = {"quorumlite-cli", "quorumlite-node", "quorumlite-python", "quorumlite-uniffi"}
 LICENSE_FILE = re.compile(r"(?i)(un)?licen[cs]e|copying|copyright|notice")
+
+# What the linkers put in beside the crates, and where zig has its licence.
+RUNTIMES = {
+    "musl, in the static tool": "lib/libc/musl/COPYRIGHT",
+    "the runtime of zig, on Linux": "LICENSE",
+    "LLVM's libunwind, on Linux": "lib/libunwind/LICENSE.TXT",
+    "the runtime of mingw-w64, on Windows": "lib/libc/mingw/COPYING",
+}
 
 HEAD = """\
 Quorumlite's packages are compiled from the following works of others, or from a part of them, and
@@ -70,6 +78,9 @@ def licenses(targets):
             if LICENSE_FILE.match(path.name) and path.is_file():
                 text = path.read_text(errors="replace").strip()
                 texts.setdefault(" ".join(text.split()), (text, []))[1].append(name)
+    for name, file in RUNTIMES.items():
+        names.append(f"  {name}")
+        texts[name] = ((zig_folder() / file).read_text().strip(), [name])
     parts = [f"{'=' * 100}\n{', '.join(who)}\n\n{text}\n" for text, who in texts.values()]
     return "\n".join([HEAD, *names, "", *parts])
 

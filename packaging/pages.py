@@ -136,7 +136,6 @@ def node(machine):
     begin, enter = page.take("sh project"), "cd my-app\n"
     hello = page.take("js node")
     platform = machine.run("node -p 'process.platform + \"-\" + process.arch'").strip()
-    platform += "-gnu" if platform.startswith("linux") else ""
     seconds = 0
     with npm_registry.serve(machine.home / "dist/npm") as url:
         machine.env["npm_config_registry"] = url
@@ -144,7 +143,10 @@ def node(machine):
             machine.run(f"rm -rf my-app .npm\n{begin}")
             seconds = max(seconds, install(machine, enter, command))
             machine.run(f"{enter}npm ci")
-            prints(machine, f"{enter}ls node_modules/@quorumlite", f"{platform}\n")
+            # Before 11.11, npm takes the packages of both C libraries.
+            taken = machine.run(f"{enter}ls node_modules/@quorumlite").split()
+            if not taken or not all(name.startswith(platform) for name in taken):
+                raise PackagingError(f"for {platform}, npm has installed {taken}")
             if "hasInstallScript" in (app / "package-lock.json").read_text():
                 raise PackagingError("a package has an install script")
             (app / "hello.mjs").write_text(hello)

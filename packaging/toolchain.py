@@ -25,6 +25,10 @@ def sysroot():
     return Path(run("rustc", "--print", "sysroot", capture=True).strip())
 
 
+def zig_folder():
+    return Path(importlib.util.find_spec("ziglang").origin).parent
+
+
 def settings(target):
     """The options and the environment of cargo for `target`."""
     # Also where nothing unstable is used: the targets share their macros, which would be compiled
@@ -61,10 +65,9 @@ def linking(target):
     """The options of rustc for the crate that is linked."""
     if target.system != "darwin":
         return []
-    zig = Path(importlib.util.find_spec("ziglang").origin).parent
     system = framework_stubs(target) / "libSystem.tbd"
     # It names a kind of processor that lld does not know yet.
-    stub = (zig / "lib/libc/darwin" / system.name).read_text()
+    stub = (zig_folder() / "lib/libc/darwin" / system.name).read_text()
     system.write_text(re.sub(r"arm64e\.\w+-", "arm64e-", stub))
     flags = [f"-Clinker={ROOT / 'packaging/ld64.py'}", "-Clinker-flavor=ld64.lld"]
     # Otherwise the library would name the folder in which it was built.

@@ -45,7 +45,9 @@ for (const pair of positionals) {
   const file = `quorumlite.${platform}.node`;
   const description = `The native library of quorumlite for ${platform}`;
   const fits = { os: [os], cpu: [cpu], libc: libc && [libc === "gnu" ? "glibc" : libc] };
-  pack({ name, version, description, license, engines, ...fits, main: file }, (dir) => {
+  // The registry takes a package with a scope for a private one.
+  const rest = { main: file, publishConfig: { access: "public" } };
+  pack({ name, version, description, license, engines, ...fits, ...rest }, (dir) => {
     cpSync(library, join(dir, file));
     if (options.licenses) cpSync(options.licenses, join(dir, "THIRD-PARTY-LICENSES"));
   });
