@@ -25,16 +25,22 @@ def sysroot():
     return Path(run("rustc", "--print", "sysroot", capture=True).strip())
 
 
+def zig_folder():
+    return Path(importlib.util.find_spec("ziglang").origin).parent
+
+
 def settings(target):
     """The options and the environment of cargo for `target`."""
-    flags, env = [], {}
+    # Also where nothing unstable is used: the targets share their macros, which would be compiled
+    # anew, and all else after them, whenever this changes.
+    flags, env = [], {"RUSTC_BOOTSTRAP": "1"}
     # The last one that fits counts.
     folders = {ROOT: "quorumlite", TARGET: "target", CARGO_HOME: "cargo"}
     rustflags = []
     if not (sysroot() / "lib/rustlib" / target.triple / "lib").is_dir():
         sources = std_sources()
         flags.append("-Zbuild-std=std,panic_unwind")
-        env |= {"RUSTC_BOOTSTRAP": "1", "__CARGO_TESTS_ONLY_SRC_ROOT": str(sources)}
+        env["__CARGO_TESTS_ONLY_SRC_ROOT"] = str(sources)
         folders[sources] = "std"
     rustflags += [f"--remap-path-prefix={folder}=/{name}" for folder, name in folders.items()]
     if target.is_musl:
@@ -59,10 +65,9 @@ def linking(target):
     """The options of rustc for the crate that is linked."""
     if target.system != "darwin":
         return []
-    zig = Path(importlib.util.find_spec("ziglang").origin).parent
     system = framework_stubs(target) / "libSystem.tbd"
     # It names a kind of processor that lld does not know yet.
-    stub = (zig / "lib/libc/darwin" / system.name).read_text()
+    stub = (zig_folder() / "lib/libc/darwin" / system.name).read_text()
     system.write_text(re.sub(r"arm64e\.\w+-", "arm64e-", stub))
     flags = [f"-Clinker={ROOT / 'packaging/ld64.py'}", "-Clinker-flavor=ld64.lld"]
     # Otherwise the library would name the folder in which it was built.
