@@ -1,17 +1,19 @@
 //! [`Process`]: a database under test in a process of its own, and what can be seen from outside.
 
 use std::io::{BufRead, BufReader, Write};
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
-use load::{Error, Result};
-use serde_json::Value;
+use load::{Error, Result, status_field};
+use serde_json::{Value, json};
 
 /// A running database.
 pub struct Process {
     child: Child,
+    /// None once it is killed.
     input: Option<ChildStdin>,
     replies: Receiver<Value>,
     /// From its start until it was ready.
@@ -27,7 +29,9 @@ impl Process {
     /// Where it cannot be started, ends, or is not ready after `patience`.
     pub fn start(mut command: Command, patience: Duration) -> Result<Process> {
         let begin = Instant::now();
+        // A group of its own, so that the servers that it starts are killed with it.
         let mut child = command
+            .process_group(0)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -95,34 +99,30 @@ impl Process {
         }
     }
 
-    /// SIGKILL. Gives back what it had said and nobody had read yet.
+    /// SIGKILL, for its servers too. Gives back what it had said and nobody had read yet.
     pub fn kill(&mut self) -> Vec<Value> {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        if let Some(_open_until_it_is_dead) = self.input.take() {
+            // SAFETY: only a signal. The child has not been waited for, so the id is still its own.
+            unsafe { libc::killpg(self.child.id() as libc::pid_t, libc::SIGKILL) };
+            let _ = self.child.wait();
+            // They hold their ports and locks until their last thread has gone.
+            for server in self.holders() {
+                let status = || std::fs::read_to_string(format!("/proc/{server}/status"));
+                let gone =
+                    |s: &str| s.contains("zombie") && status_field(s, "Threads") == Some(1.0);
+                while status().is_ok_and(|status| !gone(&status)) {
+                    std::thread::sleep(Duration::from_millis(2));
+                }
+            }
+        }
         self.replies.iter().collect()
     }
 
-    /// Closes its input and waits until it has ended, which it does by itself.
-    pub fn end(mut self, patience: Duration) {
-        self.input = None;
-        let begin = Instant::now();
-        while begin.elapsed() < patience {
-            if !matches!(self.child.try_wait(), Ok(None)) {
-                return;
-            }
-            std::thread::sleep(Duration::from_millis(5));
-        }
-    }
-
-    /// Memory in MiB: all that is resident, and what of it is not a file's.
-    pub fn memory(&self) -> Option<(f64, f64)> {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).ok()?;
-        let mib = |name: &str| {
-            let line = status.lines().find(|line| line.starts_with(name))?;
-            let kib: f64 = line.split_whitespace().nth(1)?.parse().ok()?;
-            Some(kib / 1024.0)
-        };
-        Some((mib("VmRSS:")?, mib("RssAnon:")?))
+    /// The ids of the processes that hold its nodes: those of its servers, or its own.
+    pub fn holders(&self) -> Vec<u32> {
+        let servers = self.ready["servers"].as_array().into_iter().flatten();
+        let servers: Vec<_> = servers.filter_map(|id| Some(id.as_u64()? as u32)).collect();
+        if servers.is_empty() { vec![self.child.id()] } else { servers }
     }
 }
 
@@ -130,6 +130,16 @@ impl Drop for Process {
     fn drop(&mut self) {
         self.kill();
     }
+}
+
+/// The threads of a process and its memory in MiB: all that is resident, and what of it is not a file's.
+pub fn memory_of(id: u32) -> Value {
+    let status = std::fs::read_to_string(format!("/proc/{id}/status")).unwrap_or_default();
+    let mib = |name| status_field(&status, name).map(|kib| kib / 1024.0);
+    json!({
+        "resident_mib": mib("VmRSS"), "anonymous_mib": mib("RssAnon"),
+        "threads": status_field(&status, "Threads"),
+    })
 }
 
 /// The bytes that a directory takes on disk.

@@ -1,11 +1,14 @@
 //! Quorumlite beside plain SQLite, hiqlite and rqlite: prints a table and writes JSON.
 //!
-//! Every database runs in a process of its own ([`child`]); the nodes of a cluster are in one process
-//! and talk over loopback. `--help` lists the options.
+//! Every database runs in a process of its own ([`child`]); the nodes of a cluster talk over
+//! loopback. `--help` lists the options.
 
 mod child;
+mod instance;
+mod lasting;
 mod member;
 mod plain;
+mod recovery;
 mod results;
 mod rqlite;
 mod run;
@@ -24,24 +27,41 @@ use plain::Plain;
 use results::Results;
 use rqlite::Rqlite;
 use run::Run;
-use systems::{Kind, SYSTEMS};
+use systems::{Kind, Programs, SYSTEMS};
 
 const HELP: &str = "\
 quorumlite-benchmarks [options]
   --rounds N       rounds of every measurement; the medians count (3)
   --seconds S      the window of one measurement (1.0)
-  --parts LIST     of writes,batches,reads,transactions,memory,catch-up,snapshot,restart (all)
+  --parts LIST     of writes,batches,reads,transactions,memory,catch-up,long,million,size,snapshot,
+                   restart (all)
   --systems LIST   of those that the first line of a run names (all that are there)
   --callers LIST   callers that write at the same time (1,16,64,256)
   --sizes LIST     sizes in MB of a database that is killed (10,500)
-  --large          adds 5000 to these, for Quorumlite alone: takes minutes and 6 GB
+  --largest MB     the database that `size` compares with one of 10 MB (5000)
+  --large          kills one of that size too, for Quorumlite alone
+  --snapshot MB    the database that is sent whole (500)
+  --long S         the window of the long run (30)
+  --idle S         for how long an idle process is watched (4)
+  --writes N       after how many writes `million` looks at the memory (1000000)
   --hiqlite FILE   the program made in benchmarks/hiqlite; hiqlite is left out without it
   --dir DIR        where the databases are made (the system's directory for temporary files, which
                    must be on a disk)
   --json FILE      where the results go (results.json)";
 
-const PARTS: [&str; 8] =
-    ["writes", "batches", "reads", "transactions", "memory", "catch-up", "snapshot", "restart"];
+const PARTS: [&str; 11] = [
+    "writes",
+    "batches",
+    "reads",
+    "transactions",
+    "memory",
+    "catch-up",
+    "long",
+    "million",
+    "size",
+    "snapshot",
+    "restart",
+];
 
 fn main() -> ExitCode {
     let mut words = std::env::args().skip(1).peekable();
@@ -66,7 +86,7 @@ fn main() -> ExitCode {
 fn compare(words: impl Iterator<Item = String>) -> Result<()> {
     let known = [
         "rounds", "seconds", "parts", "systems", "callers", "sizes", "large", "hiqlite", "dir",
-        "json",
+        "json", "largest", "snapshot", "long", "idle", "writes",
     ];
     let arguments = Arguments::parse(words, &known)?;
     let hiqlite = arguments.text("hiqlite").map(PathBuf::from);
@@ -103,7 +123,7 @@ fn compare(words: impl Iterator<Item = String>) -> Result<()> {
     let root = tempfile::tempdir_in(&parent)?;
     let mut run = Run {
         root: root.path().to_owned(),
-        hiqlite: hiqlite.unwrap_or_default(),
+        programs: Programs { hiqlite: hiqlite.unwrap_or_default() },
         systems,
         parts,
         rounds: arguments.get("rounds", 3_usize)?.max(1),
@@ -111,6 +131,11 @@ fn compare(words: impl Iterator<Item = String>) -> Result<()> {
         callers: callers.into_iter().map(|n| n.clamp(1, 4096) as usize).collect(),
         sizes: sizes.into_iter().map(|mb| mb * 1_000_000).collect(),
         large: arguments.has("large"),
+        largest_bytes: arguments.get("largest", 5000_u64)? * 1_000_000,
+        snapshot_bytes: arguments.get("snapshot", 500_u64)? * 1_000_000,
+        long_seconds: arguments.get("long", 30.0_f64)?.clamp(0.1, 3600.0),
+        idle: Duration::from_secs_f64(arguments.get("idle", 4.0_f64)?.clamp(0.1, 3600.0)),
+        writes: arguments.get("writes", 1_000_000)?,
         results: Results::default(),
     };
     let names: Vec<_> = run.systems.iter().map(|s| s.name).collect();
@@ -120,7 +145,7 @@ fn compare(words: impl Iterator<Item = String>) -> Result<()> {
     }
     let machine = machine();
     let begin = Instant::now();
-    run.all()?;
+    run.all();
     let before: Vec<_> = SYSTEMS.iter().filter(|s| !s.durable).map(|s| s.name).collect();
     let not_found: Vec<_> = missing.iter().map(|(name, why)| format!("{name}: {why}")).collect();
     let json = [
@@ -179,12 +204,13 @@ fn machine() -> Value {
 
 /// Runs one database: the child.
 fn subject(words: impl Iterator<Item = String>) -> Result<()> {
-    let known = ["kind", "dir", "nodes", "sync", "ports", "fresh", "expect"];
+    let known = ["kind", "dir", "nodes", "sync", "ports", "fresh", "expect", "only"];
     let arguments = Arguments::parse(words, &known)?;
     let dir = arguments.get("dir", PathBuf::from("."))?;
     let ports: Vec<u16> = arguments.list("ports")?;
     let fresh = arguments.has("fresh");
     let expect: i64 = arguments.get("expect", 0)?;
+    let only = arguments.list("only")?.first().copied();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let served = runtime.block_on(async {
         match arguments.text("kind") {
@@ -192,7 +218,9 @@ fn subject(words: impl Iterator<Item = String>) -> Result<()> {
                 let synchronous = arguments.text("sync").unwrap_or("full");
                 serve(Plain::open(Path::new(&dir), synchronous)?, expect).await
             }
-            Some("quorumlite") => serve(Members::open(dir, &ports, fresh).await?, expect).await,
+            Some("quorumlite") => {
+                serve(Members::open(dir, &ports, only, fresh).await?, expect).await
+            }
             Some("rqlite") => serve(Rqlite::open(&dir, &ports).await?, expect).await,
             other => Err(format!("--kind: {other:?} is none").into()),
         }

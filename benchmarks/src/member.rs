@@ -1,5 +1,6 @@
-//! Quorumlite under test: a standalone node, or three on loopback in one process, over TLS.
+//! Quorumlite under test: a standalone node, or members of a cluster on loopback, over TLS.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -18,24 +19,32 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// How often a node that catches up is looked at.
 const POLL: Duration = Duration::from_millis(2);
 
-/// One node or three.
+/// The nodes that this process has, by their numbers.
 pub struct Members {
     dir: PathBuf,
     addresses: Vec<String>,
-    nodes: Mutex<Vec<Node>>,
+    /// The lowest number here.
+    first: usize,
+    nodes: Mutex<BTreeMap<usize, Node>>,
 }
 
 impl Members {
-    /// Opens them one after the other; without ports a standalone node.
-    pub async fn open(dir: PathBuf, ports: &[u16], fresh: bool) -> Result<Members> {
+    /// Opens them one after the other, or `only` one of them; without ports a standalone node.
+    pub async fn open(
+        dir: PathBuf,
+        ports: &[u16],
+        only: Option<usize>,
+        fresh: bool,
+    ) -> Result<Members> {
         let addresses: Vec<_> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-        let members = Members { dir, addresses, nodes: Mutex::default() };
-        for number in 0..members.addresses.len().max(1) {
+        let here = only.map_or(0..addresses.len().max(1), |only| only..only + 1);
+        let members = Members { dir, addresses, first: here.start, nodes: Mutex::default() };
+        for number in here {
             let node = Node::open(members.config(number)).await?;
-            members.nodes.lock().await.push(node);
-        }
-        if fresh {
-            members.node(0).await?.execute(CREATE, ()).await?;
+            if fresh && number == 0 {
+                node.execute(CREATE, ()).await?;
+            }
+            members.nodes.lock().await.insert(number, node);
         }
         Ok(members)
     }
@@ -56,12 +65,12 @@ impl Members {
 
     async fn node(&self, number: usize) -> Result<Node> {
         let nodes = self.nodes.lock().await;
-        nodes.get(number).cloned().ok_or_else(|| format!("there is no node {number}").into())
+        nodes.get(&number).cloned().ok_or_else(|| format!("there is no node {number}").into())
     }
 
     async fn number(&self, sql: &str, consistency: Consistency) -> Result<i64> {
         let options = ReadOptions { consistency: Some(consistency), ..ReadOptions::default() };
-        let rows = self.node(0).await?.query_with(Statement::from(sql), options).await?;
+        let rows = self.node(self.first).await?.query_with(Statement::from(sql), options).await?;
         match rows.iter().next().map(|row| row[0].clone()) {
             Some(Value::Integer(n)) => Ok(n),
             other => Err(format!("not a number: {other:?}").into()),
@@ -74,6 +83,10 @@ impl Subject for Members {
 
     async fn caller(&self, node: usize) -> Result<One> {
         Ok(One(self.node(node).await?, None))
+    }
+
+    async fn leads(&self, node: usize) -> Result<Option<bool>> {
+        Ok(Some(self.node(node).await?.status()?.state == "leader"))
     }
 
     async fn max_id(&self) -> Result<i64> {
@@ -100,9 +113,7 @@ impl Subject for Members {
             }
             tokio::time::sleep(POLL).await;
         }
-        if let Some(place) = self.nodes.lock().await.get_mut(node) {
-            *place = opened;
-        }
+        self.nodes.lock().await.insert(node, opened);
         Ok(())
     }
 

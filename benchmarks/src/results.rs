@@ -22,13 +22,27 @@ struct Record {
 impl Results {
     /// Adds what one round measured.
     pub fn add(&mut self, round: usize, what: Value, values: Value) {
-        let values = match values {
+        let mut values = match values {
             Value::Object(values) => values,
             other => Map::from_iter([("value".to_owned(), other)]),
         };
-        let shown: Vec<_> = values.iter().map(|(name, v)| format!("{name} {}", short(v))).collect();
+        values.shift_remove("counted");
+        let shown = values.iter().filter(|(_, v)| !v.is_array());
+        let shown: Vec<_> = shown.map(|(name, v)| format!("{name} {}", short(v))).collect();
         eprintln!("  {} {}", label(&what), shown.join("  "));
         self.records.push(Record { round, what, values });
+    }
+
+    /// The same for the processes of one system; where there are several, each is named by its node.
+    pub fn add_for_each_process(&mut self, round: usize, what: &Value, all: Vec<Value>) {
+        let several = all.len() > 1;
+        for (node, values) in all.into_iter().enumerate() {
+            let mut what = what.clone();
+            if several {
+                what["node"] = json!(node);
+            }
+            self.add(round, what, values);
+        }
     }
 
     /// Adds to every record of the round its ratio to the yardstick's, where that has the same number
@@ -72,6 +86,7 @@ impl Results {
             for (name, value) in &record.values {
                 match value {
                     Value::String(_) => drop(failures.insert(key.clone(), value)),
+                    Value::Array(_) => {}
                     // A percentile of no operations is null.
                     number => group.entry(name).or_default().extend(number.as_f64()),
                 }

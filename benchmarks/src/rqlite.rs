@@ -73,6 +73,10 @@ impl Subject for Rqlite {
         Ok(Http::new(address))
     }
 
+    fn servers(&self) -> Vec<u32> {
+        self.servers.iter().map(Child::id).collect()
+    }
+
     async fn max_id(&self) -> Result<i64> {
         let mut http = self.caller(0).await?;
         let values = http.query("linearizable", &json!([MAX_ID])).await?;

@@ -15,6 +15,8 @@ pub struct System {
     pub kind: Kind,
     /// How many nodes there are.
     pub nodes: usize,
+    /// Whether each node of Quorumlite has a process of its own.
+    pub apart: bool,
     /// `synchronous` of plain SQLite, `wal_sync` of hiqlite.
     sync: &'static str,
     /// The levels of consistency that it offers to reads.
@@ -48,7 +50,7 @@ const fn system(
     levels: &'static [&'static str],
     durable: bool,
 ) -> System {
-    System { name, kind, nodes, sync, levels, durable }
+    System { name, kind, nodes, apart: false, sync, levels, durable }
 }
 
 /// The yardstick.
@@ -59,6 +61,10 @@ pub const SYSTEMS: &[System] = &[
     system("rusqlite-normal", Kind::Plain, 1, "normal", &["none"], false),
     system("quorumlite-1", Kind::Quorumlite, 1, "", ALL_LEVELS, true),
     system("quorumlite-3", Kind::Quorumlite, 3, "", ALL_LEVELS, true),
+    System {
+        apart: true,
+        ..system("quorumlite-3-apart", Kind::Quorumlite, 3, "", ALL_LEVELS, true)
+    },
     system("hiqlite-1-fsync", Kind::Hiqlite, 1, "immediate", HIQLITE_LEVELS, true),
     system("hiqlite-3-fsync", Kind::Hiqlite, 3, "immediate", HIQLITE_LEVELS, true),
     system("hiqlite-1-default", Kind::Hiqlite, 1, "default", HIQLITE_LEVELS, false),
@@ -66,6 +72,13 @@ pub const SYSTEMS: &[System] = &[
     system("rqlite-1", Kind::Rqlite, 1, "", RQLITE_LEVELS, true),
     system("rqlite-3", Kind::Rqlite, 3, "", RQLITE_LEVELS, true),
 ];
+
+/// The programs of the other databases.
+#[derive(Debug, Default)]
+pub struct Programs {
+    /// That of `benchmarks/hiqlite`.
+    pub hiqlite: PathBuf,
+}
 
 /// Where one instance of a system lives.
 #[derive(Debug, Clone)]
@@ -97,9 +110,14 @@ impl Place {
 impl System {
     /// The command that starts it; `expect` is the number of rows that were acknowledged, none for a
     /// new database.
-    pub fn command(&self, place: &Place, hiqlite: &Path, expect: Option<i64>) -> Result<Command> {
+    pub fn command(
+        &self,
+        place: &Place,
+        programs: &Programs,
+        expect: Option<i64>,
+    ) -> Result<Command> {
         let mut command = match self.kind {
-            Kind::Hiqlite => Command::new(hiqlite),
+            Kind::Hiqlite => Command::new(&programs.hiqlite),
             kind => {
                 let mut command = Command::new(std::env::current_exe()?);
                 command.args(["subject", "--kind", &format!("{kind:?}").to_lowercase()]);

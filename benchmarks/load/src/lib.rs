@@ -7,12 +7,14 @@
 mod arguments;
 mod measure;
 mod serve;
+mod usage;
 
 use std::future::Future;
 
 pub use arguments::Arguments;
-pub use measure::{Latencies, closed_loop, closed_loop_during};
+pub use measure::{Measured, closed_loop, closed_loop_during};
 pub use serve::serve;
+pub use usage::{Meter, Usage, status_field};
 
 /// What can go wrong in a database under test, as text.
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -79,6 +81,14 @@ pub trait Subject: Send + Sync + 'static {
 
     /// A caller of the given node.
     fn caller(&self, node: usize) -> impl Future<Output = Result<Self::Caller>> + Send;
+    /// The processes that hold its nodes, where it is a server and this one only asks.
+    fn servers(&self) -> Vec<u32> {
+        Vec::new()
+    }
+    /// Whether a node leads now; none where there is no such thing.
+    fn leads(&self, _node: usize) -> impl Future<Output = Result<Option<bool>>> + Send {
+        async { Ok(None) }
+    }
     /// The largest id, from a linearizable read.
     fn max_id(&self) -> impl Future<Output = Result<i64>> + Send;
     /// The size of the database: its pages.

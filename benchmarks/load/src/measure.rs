@@ -1,63 +1,104 @@
-//! A closed loop of callers, and the latencies that it saw.
+//! A closed loop of callers, and what it saw.
 
 use std::future::Future;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::Result;
+use crate::{Meter, Result, Usage};
 
 /// Which part of a run is not counted: caches fill, batches find their size.
 const WARM_UP: f64 = 0.25;
+const LONGEST_WARM_UP: Duration = Duration::from_secs(1);
 /// Operations that never wait let the other callers run after so many.
 const YIELD_EVERY: u64 = 64;
 /// Longer than anything that is waited for.
 const NEVER: Duration = Duration::from_secs(86_400);
 
-/// Latencies of the operations that ended within a window.
-pub struct Latencies {
-    nanoseconds: Vec<u64>,
-    window: Duration,
+/// One operation that ended within the window.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Sample {
+    nanoseconds: u64,
+    /// From the window's begin to its answer.
+    at_ms: u32,
 }
 
-impl Latencies {
-    /// The latency below which `share` of the operations stayed.
-    fn percentile(&self, share: f64) -> f64 {
-        let last = self.nanoseconds.len().saturating_sub(1);
-        let at = (last as f64 * share).round() as usize;
-        self.nanoseconds.get(at).map_or(f64::NAN, |n| *n as f64 / 1000.0)
+/// What a loop has measured.
+pub struct Measured {
+    /// The fastest first.
+    samples: Vec<Sample>,
+    window: Duration,
+    /// Of the whole run with its warm-up: at its two ends nothing is under way.
+    usage: Usage,
+    /// The operations that `usage` is of.
+    all: u64,
+}
+
+/// The latency in microseconds below which `share` of the sorted samples stayed.
+fn percentile(samples: &[Sample], share: f64) -> f64 {
+    let at = (samples.len().saturating_sub(1) as f64 * share).round() as usize;
+    samples.get(at).map_or(f64::NAN, |sample| sample.nanoseconds as f64 / 1000.0)
+}
+
+impl Measured {
+    /// Throughput, latency and what the machine gave; `rows` of each operation count.
+    pub fn report(&self, rows: usize) -> Value {
+        let counted = self.all as f64 * rows as f64;
+        let mut report = self.usage.each(counted);
+        report["counted"] = json!(counted);
+        report["operations"] = json!(self.samples.len());
+        report["per_second"] =
+            json!((self.samples.len() * rows) as f64 / self.window.as_secs_f64());
+        report["p50_us"] = json!(percentile(&self.samples, 0.5));
+        report["p99_us"] = json!(percentile(&self.samples, 0.99));
+        report
     }
 
-    /// Throughput and latency; `rows` of each operation count.
-    pub fn report(&self, rows: usize) -> Value {
-        json!({
-            "operations": self.nanoseconds.len(),
-            "per_second": (self.nanoseconds.len() * rows) as f64 / self.window.as_secs_f64(),
-            "p50_us": self.percentile(0.5),
-            "p99_us": self.percentile(0.99),
-        })
+    /// The same with p99.9, and for each of so many slices of the window its middle in seconds, the
+    /// operations a second, p50, p99 and p99.9.
+    pub fn report_over_time(&self, slices: usize) -> Value {
+        let seconds = self.window.as_secs_f64() / slices as f64;
+        let mut sliced = vec![Vec::new(); slices];
+        for sample in &self.samples {
+            let slice = (f64::from(sample.at_ms) / 1000.0 / seconds) as usize;
+            sliced[slice.min(slices - 1)].push(*sample);
+        }
+        let point = |(number, samples): (usize, &Vec<Sample>)| {
+            let [p50, p99, p999] = [0.5, 0.99, 0.999].map(|s| percentile(samples, s).round());
+            let rate = (samples.len() as f64 / seconds).round();
+            json!([(number as f64 + 0.5) * seconds, rate, p50, p99, p999])
+        };
+        let mut report = self.report(1);
+        report["p999_us"] = json!(percentile(&self.samples, 0.999));
+        report["longest_us"] = json!(percentile(&self.samples, 1.0));
+        report["p99_over_p50"] =
+            json!(percentile(&self.samples, 0.99) / percentile(&self.samples, 0.5));
+        report["timeline"] = sliced.iter().enumerate().map(point).collect();
+        report
     }
 }
 
 /// Runs every caller's operation again and again for `duration` after a warm-up, each waiting for its
-/// answer.
+/// answer. What is used is that of the `servers`, or of this process where there are none.
 ///
 /// # Errors
 /// The first error of any caller.
 pub async fn closed_loop<C, F, Fut>(
     callers: Vec<C>,
+    servers: &[u32],
     duration: Duration,
     act: F,
-) -> Result<Latencies>
+) -> Result<Measured>
 where
     C: Send + 'static,
     F: Fn(C, u64) -> Fut + Clone + Send + 'static,
     Fut: Future<Output = Result<C>> + Send,
 {
-    let begin = Instant::now() + duration.mul_f64(WARM_UP);
-    run(callers, begin..begin + duration, Arc::default(), act).await
+    let begin = Instant::now() + duration.mul_f64(WARM_UP).min(LONGEST_WARM_UP);
+    run(callers, servers, begin..begin + duration, Arc::default(), act).await
 }
 
 /// The same for as long as `meanwhile` takes, without a warm-up.
@@ -66,9 +107,10 @@ where
 /// The first error of any caller, or that of `meanwhile`.
 pub async fn closed_loop_during<C, F, Fut>(
     callers: Vec<C>,
+    servers: &[u32],
     meanwhile: impl Future<Output = Result<()>>,
     act: F,
-) -> Result<Latencies>
+) -> Result<Measured>
 where
     C: Send + 'static,
     F: Fn(C, u64) -> Fut + Clone + Send + 'static,
@@ -76,31 +118,33 @@ where
 {
     let over = Arc::new(AtomicBool::new(false));
     let begin = Instant::now();
-    let calls = run(callers, begin..begin + NEVER, over.clone(), act);
+    let calls = run(callers, servers, begin..begin + NEVER, over.clone(), act);
     let meanwhile = async {
         let result = meanwhile.await;
         over.store(true, Ordering::Release);
         result
     };
-    let (latencies, result) = tokio::join!(calls, meanwhile);
+    let (measured, result) = tokio::join!(calls, meanwhile);
     result?;
-    let mut latencies = latencies?;
-    latencies.window = begin.elapsed();
-    Ok(latencies)
+    let mut measured = measured?;
+    measured.window = begin.elapsed();
+    Ok(measured)
 }
 
 async fn run<C, F, Fut>(
     callers: Vec<C>,
-    window: std::ops::Range<Instant>,
+    servers: &[u32],
+    window: Range<Instant>,
     over: Arc<AtomicBool>,
     act: F,
-) -> Result<Latencies>
+) -> Result<Measured>
 where
     C: Send + 'static,
     F: Fn(C, u64) -> Fut + Clone + Send + 'static,
     Fut: Future<Output = Result<C>> + Send,
 {
     let (begin, end) = (window.start, window.end);
+    let meter = Meter::start(servers);
     let mut tasks = tokio::task::JoinSet::new();
     let count = callers.len() as u64;
     for (number, mut caller) in callers.into_iter().enumerate() {
@@ -111,12 +155,13 @@ where
             loop {
                 let started = Instant::now();
                 if started >= end || over.load(Ordering::Acquire) {
-                    return crate::Result::Ok(seen);
+                    return crate::Result::Ok((seen, turn / count));
                 }
                 caller = act(caller, turn).await?;
                 let ended = Instant::now();
                 if (begin..=end).contains(&ended) {
-                    seen.push((ended - started).as_nanos() as u64);
+                    let nanoseconds = (ended - started).as_nanos() as u64;
+                    seen.push(Sample { nanoseconds, at_ms: (ended - begin).as_millis() as u32 });
                 }
                 turn += count;
                 if (turn / count).is_multiple_of(YIELD_EVERY) {
@@ -125,10 +170,41 @@ where
             }
         });
     }
-    let mut nanoseconds = Vec::new();
-    while let Some(seen) = tasks.join_next().await {
-        nanoseconds.extend(seen??);
+    let mut ended = Vec::new();
+    while let Some(one) = tasks.join_next().await {
+        ended.push(one??);
     }
-    nanoseconds.sort_unstable();
-    Ok(Latencies { nanoseconds, window: end - begin })
+    let usage = meter.read();
+    let all = ended.iter().map(|(_, turns)| turns).sum();
+    let mut samples: Vec<_> = ended.into_iter().flat_map(|(seen, _)| seen).collect();
+    samples.sort_unstable();
+    Ok(Measured { samples, window: end - begin, usage, all })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stall_shows_in_its_slice_and_usage_is_of_all_operations() {
+        let sample = |n: u32| Sample {
+            nanoseconds: if n < 990 { 1000 } else { 50_000 },
+            at_ms: if n < 990 { n } else { 2500 },
+        };
+        let measured = Measured {
+            samples: (0..1000).map(sample).collect(),
+            window: Duration::from_secs(3),
+            usage: Usage::from_json(&json!({"cpu_us": 2500.0})),
+            all: 1250,
+        };
+        let report = measured.report_over_time(3);
+        assert_eq!((&report["p50_us"], &report["p999_us"]), (&json!(1.0), &json!(50.0)));
+        assert_eq!(report["cpu_us"], 2.0);
+        let slices = json!([
+            [0.5, 990.0, 1.0, 1.0, 1.0],
+            [1.5, 0.0, null, null, null],
+            [2.5, 10.0, 50.0, 50.0, 50.0]
+        ]);
+        assert_eq!(report["timeline"], slices);
+    }
 }

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use crate::{
-    Caller, Error, INSERT, ROW_BYTES, Random, Result, Subject, closed_loop, closed_loop_during, row,
+    Caller, Error, INSERT, ROW_BYTES, Random, Result, Subject, Usage, closed_loop,
+    closed_loop_during, row,
 };
 
 /// Rows and bytes a row of one transaction while filling.
@@ -20,6 +21,7 @@ const FILL_ROWS: usize = 250;
 /// Where standard input or output fail.
 pub async fn serve<S: Subject>(subject: S, mut ready: Value) -> Result<()> {
     ready["ready"] = true.into();
+    ready["servers"] = subject.servers().into();
     say(&ready)?;
     let (sender, mut lines) = tokio::sync::mpsc::unbounded_channel();
     std::thread::spawn(move || {
@@ -31,7 +33,7 @@ pub async fn serve<S: Subject>(subject: S, mut ready: Value) -> Result<()> {
     });
     while let Some(line) = lines.recv().await {
         let reply = match serde_json::from_str(&line).map_err(Error::from) {
-            Ok(command) => obey(&subject, &command).await,
+            Ok(command) => obey_in_role(&subject, &command).await,
             Err(e) => Err(e),
         };
         say(&reply.unwrap_or_else(|e| json!({"error": e.to_string()})))?;
@@ -45,11 +47,30 @@ fn say(reply: &Value) -> Result<()> {
     Ok(out.flush()?)
 }
 
+/// A load that is meant for the leader, or for a follower (`leads`), counts only where its node was that
+/// before and after.
+async fn obey_in_role<S: Subject>(subject: &S, command: &Value) -> Result<Value> {
+    let check = || async {
+        let Some(wanted) = command["leads"].as_bool() else { return Ok(()) };
+        let node = command["node"].as_u64().unwrap_or(0) as usize;
+        match subject.leads(node).await? {
+            Some(false) if wanted => Err(Error::from(format!("node {node} does not lead"))),
+            Some(true) if !wanted => Err(Error::from(format!("node {node} is no follower"))),
+            _ => Ok(()),
+        }
+    };
+    check().await?;
+    let reply = obey(subject, command).await?;
+    check().await?;
+    Ok(reply)
+}
+
 async fn obey<S: Subject>(subject: &S, command: &Value) -> Result<Value> {
     let number = |name: &str, default: u64| command[name].as_u64().unwrap_or(default);
     let node = number("node", 0) as usize;
     let callers = number("callers", 1) as usize;
     let duration = Duration::from_secs_f64(command["seconds"].as_f64().unwrap_or(1.0));
+    let servers = &subject.servers();
     match command["do"].as_str().unwrap_or_default() {
         "write" => {
             let act = |mut caller: S::Caller, turn| async move {
@@ -58,11 +79,18 @@ async fn obey<S: Subject>(subject: &S, command: &Value) -> Result<Value> {
             };
             let callers = all(subject, node, callers).await?;
             Ok(match command["replace"].as_u64() {
-                None => closed_loop(callers, duration, act).await?.report(1),
+                None => {
+                    let measured = closed_loop(callers, servers, duration, act).await?;
+                    match number("slices", 0) {
+                        0 => measured.report(1),
+                        slices => measured.report_over_time(slices as usize),
+                    }
+                }
                 Some(replaced) => {
                     let started = Instant::now();
                     let replaced = subject.replace(replaced as usize);
-                    let mut report = closed_loop_during(callers, replaced, act).await?.report(1);
+                    let mut report =
+                        closed_loop_during(callers, servers, replaced, act).await?.report(1);
                     report["seconds"] = json!(started.elapsed().as_secs_f64());
                     report
                 }
@@ -75,7 +103,7 @@ async fn obey<S: Subject>(subject: &S, command: &Value) -> Result<Value> {
                 Result::Ok(caller)
             };
             let callers = all(subject, node, callers).await?;
-            Ok(closed_loop(callers, duration, act).await?.report(rows))
+            Ok(closed_loop(callers, servers, duration, act).await?.report(rows))
         }
         "read" => {
             let level: Arc<str> = command["level"].as_str().unwrap_or("none").into();
@@ -89,10 +117,12 @@ async fn obey<S: Subject>(subject: &S, command: &Value) -> Result<Value> {
                 }
             };
             let callers = all(subject, node, callers).await?;
-            Ok(closed_loop(callers, duration, act).await?.report(1))
+            Ok(closed_loop(callers, servers, duration, act).await?.report(1))
         }
         "count" => count(subject, command, callers, duration).await,
         "fill" => fill(subject, number("bytes", 0), number("row_bytes", 1000) as usize).await,
+        "writes" => writes(subject, callers, number("count", 0)).await,
+        "usage" => Ok(Usage::of_this_process().each(1.0)),
         "size" => Ok(json!({"database_bytes": subject.database_bytes().await?})),
         "max_id" => Ok(json!({"max_id": subject.max_id().await?})),
         "stop" => subject.stop(node).await.map(|()| json!({})),
@@ -136,7 +166,7 @@ async fn count<S: Subject>(
         }
         Result::Ok((caller, counter))
     };
-    Ok(closed_loop(all, duration, act).await?.report(1))
+    Ok(closed_loop(all, &subject.servers(), duration, act).await?.report(1))
 }
 
 async fn all<S: Subject>(subject: &S, node: usize, callers: usize) -> Result<Vec<S::Caller>> {
@@ -164,6 +194,21 @@ async fn fill<S: Subject>(subject: &S, bytes: u64, row_bytes: usize) -> Result<V
         seed += 1;
     }
     Ok(json!({"seconds": started.elapsed().as_secs_f64()}))
+}
+
+/// Writes so many rows one by one, and keeps no latencies, which would count as the database's memory.
+async fn writes<S: Subject>(subject: &S, callers: usize, count: u64) -> Result<Value> {
+    let mut tasks = tokio::task::JoinSet::new();
+    for (number, mut caller) in all(subject, 0, callers).await?.into_iter().enumerate() {
+        tasks.spawn(async move {
+            for turn in (number as u64..count).step_by(callers) {
+                caller.write(row(ROW_BYTES, turn)).await?;
+            }
+            Result::Ok(())
+        });
+    }
+    tasks.join_all().await.into_iter().collect::<Result<()>>()?;
+    Ok(json!({}))
 }
 
 /// Writes until the process is killed, and says of every acknowledged row how many there are.

@@ -1,0 +1,165 @@
+//! The parts in which something is lost: a follower that was away, a member's disk, a process.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use load::Result;
+use serde_json::{Value, json};
+
+use crate::child::{Process, disk_bytes, memory_of, settled_disk_bytes};
+use crate::instance::{Instance, LONG_PATIENCE, PATIENCE};
+use crate::run::{Run, failure};
+use crate::systems::{Kind, System};
+
+/// Callers that write while a process is killed, and for how long they do.
+const STORM: (usize, Duration) = (16, Duration::from_millis(500));
+/// How long writes are measured while no snapshot is sent.
+const SNAPSHOT_SECONDS: f64 = 3.0;
+
+impl Run {
+    /// Replaces a member of a large cluster by an empty one while it is written to.
+    pub fn snapshot(&mut self) {
+        let measured = |s: &&System| s.nodes > 1 && !s.apart && s.kind == Kind::Quorumlite;
+        for system in self.systems.clone().iter().filter(measured) {
+            eprintln!("snapshot of {} MB", self.snapshot_bytes / 1_000_000);
+            if let Err(e) = self.try_snapshot(system) {
+                let what = json!({"measure": "snapshot", "system": system.name});
+                self.results.add(0, what, failure(e));
+            }
+        }
+    }
+
+    fn try_snapshot(&mut self, system: &System) -> Result<()> {
+        let mut instance = self.start(system, "snapshot")?;
+        let process = &mut instance.processes[0];
+        process.ask(&json!({"do": "fill", "bytes": self.snapshot_bytes}), LONG_PATIENCE)?;
+        let sender = instance.place.dir.join("n0");
+        for round in 0..self.rounds {
+            let settled = settled_disk_bytes(&sender, PATIENCE);
+            let mut command = json!({
+                "do": "write", "callers": STORM.0, "seconds": SNAPSHOT_SECONDS,
+            });
+            let alone = process.ask(&command, PATIENCE)?;
+            command["replace"] = json!(2);
+            let before = process.ask(&json!({"do": "size"}), PATIENCE)?;
+            let (during, peak) = peak_of(&sender, || process.ask(&command, LONG_PATIENCE));
+            let mut values = during?;
+            let after = process.ask(&json!({"do": "size"}), PATIENCE)?;
+            let bytes = |of: &Value| of["database_bytes"].as_f64().unwrap_or(f64::NAN);
+            values["alone_p50_us"] = alone["p50_us"].clone();
+            values["alone_p99_us"] = alone["p99_us"].clone();
+            values["alone_per_second"] = alone["per_second"].clone();
+            for share in ["p50", "p99"] {
+                let of = |from: &Value| from[format!("{share}_us")].as_f64().unwrap_or(f64::NAN);
+                values[format!("{share}_ratio")] = json!(of(&values) / of(&alone));
+            }
+            // What the database itself has grown by meanwhile is not the snapshot's.
+            let growth = (bytes(&after) - bytes(&before)) / 1e6;
+            values["sender_peak_mb"] = json!((peak as f64 - settled as f64) / 1e6 - growth);
+            values["database_mb"] = json!(bytes(&before) / 1e6);
+            let what = json!({
+                "measure": "snapshot", "system": system.name, "bytes": self.snapshot_bytes,
+                "callers": STORM.0,
+            });
+            self.results.add(round, what, values);
+        }
+        Ok(())
+    }
+
+    /// Fills each database once, looks at the disk, then kills it in every round while it is written
+    /// to, and starts it again.
+    pub fn restart(&mut self, bytes: u64, measured: impl Fn(&System) -> bool) {
+        let mut filled = Vec::new();
+        for system in self.systems.clone().iter().filter(|s| s.nodes == 1 && measured(s)) {
+            let what = json!({"measure": "disk", "system": system.name, "bytes": bytes});
+            match self.filled(system, bytes) {
+                Ok((instance, values)) => {
+                    self.results.add(0, what, values);
+                    filled.push(instance);
+                }
+                Err(e) => self.results.add(0, what, failure(e)),
+            }
+        }
+        for round in 0..self.rounds {
+            filled.retain_mut(|instance| {
+                let name = instance.system.name;
+                let what = json!({"measure": "restart", "system": name, "bytes": bytes});
+                let values = self.kill_and_start(instance);
+                let runs = values.is_ok();
+                self.results.add(round, what, values.unwrap_or_else(failure));
+                runs
+            });
+        }
+    }
+
+    fn filled(&self, system: &System, bytes: u64) -> Result<(Instance, Value)> {
+        let mut instance = self.start(system, "restart")?;
+        let took = instance.ask(&json!({"do": "fill", "bytes": bytes}), LONG_PATIENCE)?;
+        let disk = settled_disk_bytes(&instance.place.dir, PATIENCE) as f64;
+        let size = instance.ask(&json!({"do": "size"}), PATIENCE)?;
+        let database = size["database_bytes"].as_f64().unwrap_or(f64::NAN);
+        let mut values = memory_of(instance.ids()[0]);
+        values["fill_seconds"] = took["seconds"].clone();
+        values["database_mb"] = json!(database / 1e6);
+        values["disk_mb"] = json!(disk / 1e6);
+        values["disk_ratio"] = json!(disk / database);
+        Ok((instance, values))
+    }
+
+    fn kill_and_start(&self, instance: &mut Instance) -> Result<Value> {
+        let process = &mut instance.processes[0];
+        let acknowledged = Some(kill(process)?);
+        let command = instance.system.command(&instance.place, &self.programs, acknowledged)?;
+        *process = Process::start(command, PATIENCE * 3)?;
+        let mut values = json!({"seconds": process.started.as_secs_f64()});
+        for name in ["first_answer_seconds", "first_answer_missed"] {
+            if process.ready[name].is_number() {
+                values[name] = process.ready[name].clone();
+            }
+        }
+        Ok(values)
+    }
+}
+
+/// The most bytes that a directory takes while `act` runs.
+fn peak_of<T>(dir: &Path, act: impl FnOnce() -> T) -> (T, u64) {
+    let over = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let peak = scope.spawn(|| {
+            let mut peak = disk_bytes(dir);
+            while !over.load(Ordering::Acquire) {
+                std::thread::sleep(Duration::from_millis(20));
+                peak = peak.max(disk_bytes(dir));
+            }
+            peak
+        });
+        let result = act();
+        over.store(true, Ordering::Release);
+        (result, peak.join().unwrap_or_default())
+    })
+}
+
+/// Kills a database in the middle of writes, and says how many rows it had acknowledged.
+fn kill(process: &mut Process) -> Result<i64> {
+    let before = process.ask(&json!({"do": "max_id"}), PATIENCE)?;
+    let before = before["max_id"].as_i64().ok_or("no number of rows")?;
+    process.ask(&json!({"do": "storm", "callers": STORM.0}), PATIENCE)?;
+    std::thread::sleep(STORM.1);
+    let said = process.kill();
+    let acknowledged = said.iter().filter_map(|line| line["acknowledged"].as_i64()).max();
+    Ok(before + acknowledged.ok_or("nothing was written")?)
+}
+
+/// Stops a follower, writes, and starts it again: how long until it has everything.
+pub fn catch_up(process: &mut Instance, bytes: u64) -> Result<Value> {
+    let begin = Instant::now();
+    process.ask(&json!({"do": "stop", "node": 2}), PATIENCE)?;
+    process.ask(&json!({"do": "fill", "bytes": bytes}), LONG_PATIENCE)?;
+    let caught_up = process.ask(&json!({"do": "start", "node": 2}), PATIENCE * 3)?;
+    let seconds = caught_up["seconds"].as_f64().unwrap_or(f64::NAN);
+    Ok(json!({
+        "seconds": seconds, "mb_per_second": bytes as f64 / 1e6 / seconds,
+        "whole_seconds": begin.elapsed().as_secs_f64(),
+    }))
+}
