@@ -27,7 +27,8 @@
 # make bench-apply        what applying costs against plain SQLite
 # make kotlin-flat        10,000 opens and 100,000 calls from Kotlin, with memory and descriptors
 # make bench              Quorumlite beside plain SQLite, hiqlite and rqlite, and the figures of
-#                         docs/performance.md (make bench-report); BENCH_FLAGS=--help for options
+#                         docs/performance.md (make bench-report); BENCH_FLAGS=--help for options,
+#                         BENCH_DISK=slow for a disk that syncs slowly
 # make bench-python       calls from Python beside sqlite3 and aiosqlite
 # make bench-backups      what a backup of 1 GB costs 64 writers, and its time; MEGABYTES=100 for less
 # make bench-load         what loading a file of 1 GB costs three nodes; MEGABYTES=100 for less
@@ -109,7 +110,17 @@ SECONDS ?= 600
 BENCH_FLAGS ?=
 BENCH_HIQLITE ?= yes
 BENCH_TARGET := $(abspath $(or $(CARGO_TARGET_DIR),target))
+# BENCH_DISK=slow adds SYNC_DELAY_US to every sync, and keeps its results in a file of their own.
+BENCH_DISK ?= fast
+SYNC_DELAY_US ?= 2000
+ifeq ($(BENCH_DISK),slow)
+BENCH_SHIM := $(BENCH_TARGET)/slow_disk.so
+BENCH_ENV := LD_PRELOAD=$(BENCH_SHIM) SYNC_DELAY_US=$(SYNC_DELAY_US)
+BENCH_RESULTS := benchmarks/results-slow.json
+else
+BENCH_ENV := SYNC_DELAY_US=0
 BENCH_RESULTS := benchmarks/results.json
+endif
 
 .PHONY: demo test setup lint fmt rust-lint rust-test python-lint python-test python-suites python-free-threaded \
 	conformance-test \
@@ -305,10 +316,15 @@ ifeq ($(BENCH_HIQLITE),yes)
 	cargo build $(CARGO_FLAGS) --release --manifest-path benchmarks/hiqlite/Cargo.toml
 endif
 
-bench: bench-build
-	$(BENCH_TARGET)/release/quorumlite-benchmarks --dir $(BENCH_TARGET)/benchmarks \
+$(BENCH_TARGET)/slow_disk.so: benchmarks/slow_disk.c
+	mkdir -p $(@D)
+	$(CC) -O2 -Wall -Wextra -shared -fPIC -o $@ $<
+
+bench: bench-build $(BENCH_SHIM)
+	$(BENCH_ENV) $(BENCH_TARGET)/release/quorumlite-benchmarks --dir $(BENCH_TARGET)/benchmarks \
 		$(if $(filter yes,$(BENCH_HIQLITE)),--hiqlite $(BENCH_TARGET)/release/hiqlite-subject) \
 		--json $(BENCH_RESULTS) $(BENCH_FLAGS)
+	$(PYTHON) benchmarks/report.py targets $(BENCH_RESULTS)
 	@echo "== make bench-report puts these figures into docs/performance.md"
 
 # Calls from Python beside the standard library's sqlite3.
@@ -335,7 +351,7 @@ bench-node: $(NODE_STAMPS)/package
 	node benchmarks/node/calls.mjs
 
 bench-report:
-	$(PYTHON) benchmarks/report.py write $(BENCH_RESULTS) docs
+	$(PYTHON) benchmarks/report.py write docs benchmarks/results.json $(wildcard benchmarks/results-slow.json)
 
 bench-lint: export CARGO_TARGET_DIR := $(BENCH_TARGET)
 bench-lint:

@@ -1,79 +1,21 @@
-"""Turns the results of `make bench` into the tables and the plot of docs/performance.md.
+"""Turns the results of `make bench` into the tables and the plots of docs/performance.md.
 
-python3 benchmarks/report.py tables RESULTS.json             prints the tables
-python3 benchmarks/report.py plot RESULTS.json               prints the plot (SVG)
-python3 benchmarks/report.py write RESULTS.json DOCS_FOLDER  puts both into the document
+python3 benchmarks/report.py targets RESULTS.json...           prints the targets, met or not
+python3 benchmarks/report.py tables RESULTS.json...            prints all tables
+python3 benchmarks/report.py write DOCS_FOLDER RESULTS.json... puts them and the plots into the page
+
+The first results are shown in full; further ones, of another disk, beside the targets and in short.
 """
 
-import json
 import sys
-import time
 from pathlib import Path
 
-YARDSTICK = "rusqlite-full"
-NAMES = {
-    "rusqlite-full": "rusqlite, FULL (the yardstick)",
-    "rusqlite-normal": "rusqlite, NORMAL ¹",
-    "quorumlite-1": "**Quorumlite, 1 node**",
-    "quorumlite-3": "**Quorumlite, 3 nodes**",
-    "hiqlite-1-fsync": "hiqlite, 1 node, fsync",
-    "hiqlite-3-fsync": "hiqlite, 3 nodes, fsync",
-    "hiqlite-1-default": "hiqlite, 1 node, default ¹",
-    "hiqlite-3-default": "hiqlite, 3 nodes, default ¹",
-    "rqlite-1": "rqlite, 1 node",
-    "rqlite-3": "rqlite, 3 nodes",
-}
-TIMES = "\u00d7"
-BEGIN, END = "<!-- figures: made by benchmarks/report.py -->\n", "<!-- end of figures -->\n"
+from figures import COSTS, NAMES, TIMES, YARDSTICK, Results, number, table
+from plots import over_callers, over_time
+from targets import targets
 
-
-def number(value):
-    """Three figures that count, with k for thousands."""
-    if value is None:
-        return ""
-    if value >= 99_950:
-        return f"{value / 1000:.0f}k"
-    if value >= 999.5:
-        return f"{value / 1000:.1f}k"
-    return f"{value:.0f}" if value >= 99.5 else f"{value:.1f}" if value >= 9.95 else f"{value:.2f}"
-
-
-class Results:
-    """The medians of one run."""
-
-    def __init__(self, path):
-        self.all = json.loads(Path(path).read_text(encoding="utf-8"))
-        self.medians = self.all["medians"]
-
-    def of(self, measure):
-        return [m for m in self.medians if m["measure"] == measure]
-
-    def find(self, measure, **what):
-        """The one measurement that has exactly these properties, or an empty one."""
-        optional = {"through", "callers", "level", "rows", "bytes", "counters", "idle"}
-        for m in self.of(measure):
-            present = {k: v for k, v in m.items() if k in optional or k == "system"}
-            if present == what:
-                return m
-        return {}
-
-    def systems(self, measure):
-        present = {m["system"] for m in self.of(measure)}
-        return [name for name in NAMES if name in present]
-
-    def values(self, measure, key):
-        return sorted({m[key] for m in self.of(measure) if key in m})
-
-    def fastest_rival(self, measure, names, **what):
-        """The highest throughput among some systems."""
-        rates = [self.find(measure, system=n, **what).get("per_second", 0) for n in names]
-        return max(rates, default=0)
-
-
-def table(head, rows):
-    lines = ["| " + " | ".join(head) + " |", "|---|" + "---:|" * (len(head) - 1)]
-    lines += ["| " + " | ".join(row) + " |" for row in rows]
-    return "\n".join(lines) + "\n"
+BEGIN, END = "<!-- {0}: made by benchmarks/report.py -->\n", "<!-- end of {0} -->\n"
+LONG_PLOT = "performance-long.svg"
 
 
 def cell(found, *names, form="{}"):
@@ -96,16 +38,25 @@ def grid(results, measure, key, values, form, *names, heading, **what):
     return table([heading, *(f"{v:,}" if isinstance(v, int) else v for v in values)], rows)
 
 
-def tables(results):
-    run, machine = results.all, results.all["machine"]
-    day = time.strftime("%Y-%m-%d %H:%M", time.gmtime(machine["unix_time"]))
-    yield (
-        f"*{day} UTC; {machine['cores']} cores ({machine['cpu']}), Linux {machine['kernel']}, load"
-        f" {machine['load_at_start']} before the start; medians of {run['rounds']} rounds, each"
-        f" measurement {run['seconds']} s.*\n"
-    )
+def tables(results, *others):
+    yield results.circumstances()
+    yield "### Wanted and measured\n"
+    yield "Y is the yardstick of the same run.\n"
+    yield targets([results, *others])
+    yield from one_run(results)
+    for other in others:
+        if callers := other.values("write", "callers"):
+            yield f"### On another disk: writes a second ({TIMES} its yardstick), p50 in µs\n"
+            yield other.circumstances()
+            names = ("per_second", "per_second_ratio", "p50_us")
+            form = "{} ({}" + TIMES + "), {}"
+            yield grid(other, "write", "callers", callers, form, *names, heading="callers")
+        yield from omissions(other)
+
+
+def one_run(results):
     yardstick = results.find("write", system=YARDSTICK, callers=1)
-    if yardstick:
+    if yardstick.get("per_second"):
         yield (
             f"The yardstick: {number(yardstick['per_second'])} writes a second, p50"
             f" {number(yardstick['p50_us'])} µs, p99 {number(yardstick['p99_us'])} µs.\n"
@@ -119,21 +70,21 @@ def tables(results):
         yield "### Writes: latency, p50 / p99 in microseconds\n"
         yield grid(results, "write", "callers", callers, "{} / {}", "p50_us", "p99_us",
                    heading="callers")  # fmt: skip
-        through = results.find("write", system="quorumlite-3", callers=64, through="follower")
-        if through:
-            yield (
-                f"Through a follower of three, 64 callers: {number(through['per_second'])} writes a"
-                f" second ({number(through['per_second_ratio'])}{TIMES}).\n"
-            )
+        yield from costs(results, "write", "a write", callers_of)
         yield from against_hiqlite(results)
+    yield from long_run(results)
     if results.of("batch"):
         yield "### Batches: rows a second, one caller, by rows in a transaction\n"
         yield grid(results, "batch", "rows", results.values("batch", "rows"), "{}", "per_second",
                    heading="rows")  # fmt: skip
+        yield from costs(results, "batch", "a row of a batch", lambda m: f"{m['rows']:,} rows")
     if results.of("read"):
         yield from reads(results)
+        yield from costs(results, "read", "a read", lambda m: f"`{m['level']}`, {callers_of(m)}")
     if results.of("transaction"):
         yield from transactions(results)
+        for measure, one in (("add", "an UPDATE"), ("transaction", "a transaction")):
+            yield from costs(results, measure, one, counters_of)
     if results.of("restart"):
         sizes = results.values("restart", "bytes")
         heading = "database of, in MB"
@@ -150,14 +101,8 @@ def tables(results):
         form = "{} ({}" + TIMES + ")"
         names = ("disk_mb", "disk_ratio")
         yield megabytes(grid(results, "disk", "bytes", sizes, form, *names, heading=heading))
-    if results.of("memory"):
-        yield "### Memory of the idle process, in MiB\n"
-        rows = [
-            [NAMES[m["system"]], number(m["resident_mib"]), number(m["anonymous_mib"])]
-            for system in results.systems("memory")
-            for m in [results.find("memory", system=system)]
-        ]
-        yield table(["", "resident", "of which anonymous"], rows)
+    yield from memory(results)
+    yield from small_and_large(results)
     if results.of("catch-up"):
         behind = results.values("catch-up", "bytes")
         yield "### A follower that was away, in seconds until it had everything\n"
@@ -165,7 +110,6 @@ def tables(results):
                              heading="MB missed"))  # fmt: skip
     for m in results.of("snapshot"):
         if "failed" in m:
-            yield f"Sending a snapshot failed: {m['failed']}.\n"
             continue
         yield "### Writes while a member receives everything\n"
         yield (
@@ -182,8 +126,85 @@ def tables(results):
                 ["ratio", *(number(m[f"{k}_ratio"]) + TIMES for k in ("p50", "p99")), ""],
             ],
         )
-    for missing in run["not_found"]:
+    yield from omissions(results)
+
+
+def omissions(results):
+    for missing in results.all["not_found"]:
         yield f"Not measured: {missing}.\n"
+    for m in results.medians:
+        if "failed" in m:
+            yield f"Failed: {m['measure']} of {m['system']}: {m['failed']}.\n"
+
+
+def callers_of(m):
+    words = "1 caller" if m["callers"] == 1 else f"{m['callers']:,} callers"
+    return words + (" at a follower" if "through" in m else "")
+
+
+def counters_of(m):
+    words = callers_of(m) + (", the same row" if m["counters"] == "one" else "")
+    return words + (f", {m['idle']} open transactions" if m["idle"] else "")
+
+
+def costs(results, measure, one, words):
+    """Every throughput with what it takes of the machine; long, and so folded."""
+    rows = [
+        [f"{NAMES[system]}: {words(m)}", *(number(m.get(name)) for name in COSTS)]
+        for system in results.systems(measure)
+        for m in results.of(measure)
+        if m["system"] == system and "cpu_us" in m
+    ]
+    if rows:
+        yield f"<details><summary>What {one} takes of the machine, on all nodes</summary>\n"
+        yield table(["", *COSTS.values()], rows)
+        yield "</details>\n"
+
+
+def long_run(results):
+    latencies = {"p50_us": "p50", "p99_us": "p99", "p999_us": "p99.9", "longest_us": "longest"}
+    if found := [m for m in results.of("long") if m.get("p50_us")]:
+        yield f"### Writes of 64 callers for {found[0]['seconds']:g} s; latencies in µs\n"
+        columns = latencies | COSTS
+        rows = [[NAMES[m["system"]], *(number(m.get(name)) for name in columns)] for m in found]
+        yield table(["", *columns.values()], rows)
+        yield f"![Latencies over time]({LONG_PLOT})\n"
+
+
+def memory(results):
+    """A line for each process that holds nodes."""
+    columns = {
+        "resident_mib": "resident",
+        "anonymous_mib": "of which anonymous",
+        "threads": "threads",
+    }
+    for measure, title, more in (
+        ("memory", "The idle process", {"wakeups_per_second": "wake-ups a second"}),
+        ("million", "After {writes:,} writes of 64 callers", {}),
+        ("disk", "After writing a database", {"database_mb": "MB of the database"}),
+    ):
+        if found := [m for m in results.of(measure) if "resident_mib" in m]:
+            yield f"### {title.format(**found[0])}: memory in MiB\n"
+            rows = [
+                [
+                    NAMES[m["system"]] + (f", number {m['node'] + 1}" if "node" in m else ""),
+                    *(number(m.get(name)) for name in columns | more),
+                ]
+                for m in found
+            ]
+            yield table(["", *(columns | more).values()], rows)
+
+
+def small_and_large(results):
+    for m in results.of("size"):
+        if "failed" not in m:
+            yield "### A small database and a large one\n"
+            names = ("per_second", "cpu_us", "read_p50_us")
+            rows = [
+                [f"{mb:,} MB", *(number(m[f"{size}_{name}"]) for name in names)]
+                for size, mb in (("small", 10), ("large", m["bytes"] // 1_000_000))
+            ]
+            yield table(["", "inserts a second, 64 callers", "µs of CPU", "read p50 in µs"], rows)
 
 
 def megabytes(text):
@@ -229,7 +250,7 @@ def reads(results):
         )
     plain = results.find("read", system=YARDSTICK, level="none", callers=1)
     ours = results.find("read", system="quorumlite-1", level="session", callers=1)
-    if plain and ours:
+    if plain.get("p50_us") and ours.get("p50_us"):
         yield (
             f"One local read (`session`) takes {number(ours['p50_us'])} µs, one of rusqlite with a"
             f" cached statement {number(plain['p50_us'])} µs:"
@@ -238,7 +259,7 @@ def reads(results):
     found = results.find(
         "read", system="quorumlite-3", level="linearizable", callers=1, through="follower"
     )
-    if found:
+    if found.get("p50_us"):
         yield (
             f"Linearizable, from a follower's own copy, one caller: {number(found['p50_us'])} µs.\n"
         )
@@ -274,106 +295,32 @@ def transactions(results):
             )
 
 
-# ---- the plot ----------------------------------------------------------------------------------
-
-LINES = [
-    ("quorumlite-1", "Quorumlite, 1 node", "#0b6e4f", ""),
-    ("quorumlite-3", "Quorumlite, 3 nodes", "#0b6e4f", "6 4"),
-    ("hiqlite-1-default", "hiqlite, 1 node, before fsync", "#e07a1f", ""),
-    ("hiqlite-3-default", "hiqlite, 3 nodes, before fsync", "#e07a1f", "6 4"),
-    ("hiqlite-1-fsync", "hiqlite, 1 node", "#a4243b", ""),
-    ("hiqlite-3-fsync", "hiqlite, 3 nodes", "#a4243b", "6 4"),
-    ("rqlite-1", "rqlite, 1 node", "#5b5f97", ""),
-    ("rqlite-3", "rqlite, 3 nodes", "#5b5f97", "6 4"),
-]
-WIDTH, HEIGHT, LEFT, RIGHT, TOP, BOTTOM = 820, 440, 60, 240, 46, 50
-
-
-def plot(results):
-    """Throughput over callers, both on logarithmic scales, so that ratios are distances."""
-    import math
-
-    callers = results.values("write", "callers")
-    curves = []
-    for system, label, color, dash in LINES:
-        points = [
-            (c, results.find("write", system=system, callers=c).get("per_second_ratio"))
-            for c in callers
-        ]
-        points = [(c, ratio) for c, ratio in points if ratio]
-        if points:
-            curves.append((label, color, dash, points))
-    ratios = [ratio for *_, points in curves for _, ratio in points] + [1.0]
-    low = math.floor(math.log10(min(ratios)))
-    high = math.log10(max(ratios)) + 0.1
-    first, last = math.log2(callers[0]), math.log2(callers[-1])
-
-    def x(c):
-        share = (math.log2(c) - first) / ((last - first) or 1)
-        return LEFT + (WIDTH - LEFT - RIGHT) * share
-
-    def y(ratio):
-        return TOP + (HEIGHT - TOP - BOTTOM) * (high - math.log10(ratio)) / (high - low)
-
-    def text(at_x, at_y, words, anchor="start", color="#333"):
-        place = f'x="{at_x:.1f}" y="{at_y:.1f}" text-anchor="{anchor}" fill="{color}"'
-        return f"<text {place}>{words}</text>"
-
-    yield (
-        f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {HEIGHT}"'
-        ' font-family="sans-serif" font-size="12">'
-    )
-    yield f'<rect width="{WIDTH}" height="{HEIGHT}" fill="white"/>'
-    yield text(LEFT, 22, "Writes a second, as a multiple of plain SQLite (FULL, one thread)")
-    for power in range(low, math.ceil(high) + 1):
-        for step in (1, 2, 5):
-            ratio = step * 10**power
-            if low <= math.log10(ratio) <= high:
-                color = "#888" if ratio == 1 else "#e4e4e4"
-                at = y(ratio)
-                yield (
-                    f'<line x1="{LEFT}" x2="{WIDTH - RIGHT}" y1="{at:.1f}" y2="{at:.1f}"'
-                    f' stroke="{color}"/>'
-                )
-                yield text(LEFT - 8, at + 4, f"{ratio:g}{TIMES}", "end")
-    for c in callers:
-        yield text(x(c), HEIGHT - BOTTOM + 20, f"{c}", "middle")
-    yield text(x(callers[0]), HEIGHT - 10, "callers, each waiting for its answer")
-    below = TOP
-    # Labels beside the ends of their lines, pushed apart.
-    for label, color, dash, points in sorted(curves, key=lambda curve: -curve[3][-1][1]):
-        path = " ".join(f"{x(c):.1f},{y(ratio):.1f}" for c, ratio in points)
-        style = f'stroke="{color}" stroke-width="2" stroke-dasharray="{dash}"'
-        yield f'<polyline points="{path}" fill="none" {style}/>'
-        for c, ratio in points:
-            yield f'<circle cx="{x(c):.1f}" cy="{y(ratio):.1f}" r="3" fill="{color}"/>'
-        below = max(below + 16, y(points[-1][1]) + 4)
-        words = f"{label}: {number(points[-1][1])}{TIMES}"
-        yield text(WIDTH - RIGHT + 12, below, words, color=color)
-    yield "</svg>"
-
-
-def write(results, folder):
-    document = folder / "performance.md"
-    text = document.read_text(encoding="utf-8")
-    before, found, rest = text.partition(BEGIN)
-    _, ended, after = rest.partition(END)
+def put(document, name, parts):
+    """Replaces what stands between the marks of this name."""
+    begin, end = BEGIN.format(name), END.format(name)
+    before, found, rest = document.read_text(encoding="utf-8").partition(begin)
+    _, ended, after = rest.partition(end)
     if not found or not ended:
-        sys.exit(f"{document}: the marks around the figures are gone")
-    figures = "\n".join(tables(results))
-    document.write_text(f"{before}{BEGIN}\n{figures}\n{END}{after}", encoding="utf-8")
-    plotted = "\n".join(plot(results)) + "\n"
-    (folder / "performance.svg").write_text(plotted, encoding="utf-8")
+        sys.exit(f"{document}: the marks around the {name} are gone")
+    text = "\n".join(parts)
+    document.write_text(f"{before}{begin}\n{text}\n{end}{after}", encoding="utf-8")
+
+
+def write(folder, results, *others):
+    put(folder / "performance.md", "figures", tables(results, *others))
+    for name, plot in (("performance.svg", over_callers), (LONG_PLOT, over_time)):
+        if plotted := plot(results):
+            (folder / name).write_text(plotted, encoding="utf-8")
 
 
 def main():
     match sys.argv[1:]:
-        case ["tables", path]:
-            print("\n".join(tables(Results(path))))
-        case ["plot", path]:
-            print("\n".join(plot(Results(path))))
-        case ["write", path, folder]:
-            write(Results(path), Path(folder))
+        case ["targets", *paths] if paths:
+            print(targets([Results(path) for path in paths]))
+        case ["tables", *paths] if paths:
+            print("\n".join(tables(*map(Results, paths))))
+        case ["write", folder, *paths] if paths:
+            write(Path(folder), *map(Results, paths))
         case _:
             sys.exit(__doc__)
 

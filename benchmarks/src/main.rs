@@ -6,6 +6,7 @@
 mod child;
 mod instance;
 mod lasting;
+mod machine;
 mod member;
 mod plain;
 mod recovery;
@@ -104,6 +105,9 @@ fn compare(words: impl Iterator<Item = String>) -> Result<()> {
                 missing.push((system.name, "--hiqlite not given"))
             }
             Kind::Rqlite if !has_rqlited => missing.push((system.name, "rqlited not found")),
+            Kind::Rqlite if machine::sync_delay_us() > 0 => {
+                missing.push((system.name, "its syncs cannot be slowed"))
+            }
             _ => systems.push(system.clone()),
         }
     }
@@ -143,7 +147,7 @@ fn compare(words: impl Iterator<Item = String>) -> Result<()> {
     for (name, why) in &missing {
         eprintln!("{name}: {why}");
     }
-    let machine = machine();
+    let machine = machine::describe(root.path())?;
     let begin = Instant::now();
     run.all();
     let before: Vec<_> = SYSTEMS.iter().filter(|s| !s.durable).map(|s| s.name).collect();
@@ -185,21 +189,6 @@ fn runs(program: &str, argument: &str) -> bool {
     let mut command = Command::new(program);
     command.arg(argument).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     command.status().is_ok()
-}
-
-/// What a reader of the figures has to know of the machine.
-fn machine() -> Value {
-    let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
-    let cpu = read("/proc/cpuinfo");
-    let cpu = cpu.lines().find_map(|l| l.strip_prefix("model name")?.split_once(": "));
-    let seconds = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    json!({
-        "cores": std::thread::available_parallelism().map_or(0, std::num::NonZero::get),
-        "cpu": cpu.map_or("unknown", |(_, name)| name),
-        "kernel": read("/proc/sys/kernel/osrelease").trim(),
-        "load_at_start": read("/proc/loadavg").split(' ').next().and_then(|l| l.parse::<f64>().ok()),
-        "unix_time": seconds.map_or(0, |d| d.as_secs()),
-    })
 }
 
 /// Runs one database: the child.

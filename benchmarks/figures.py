@@ -1,0 +1,92 @@
+"""The results of a run, and how figures are written."""
+
+import json
+import time
+from pathlib import Path
+
+YARDSTICK = "rusqlite-full"
+NAMES = {
+    "rusqlite-full": "rusqlite, FULL (the yardstick)",
+    "rusqlite-normal": "rusqlite, NORMAL ¹",
+    "quorumlite-1": "**Quorumlite, 1 node**",
+    "quorumlite-3": "**Quorumlite, 3 nodes**",
+    "quorumlite-3-apart": "**Quorumlite, 3 processes**",
+    "hiqlite-1-fsync": "hiqlite, 1 node, fsync",
+    "hiqlite-3-fsync": "hiqlite, 3 nodes, fsync",
+    "hiqlite-1-default": "hiqlite, 1 node, default ¹",
+    "hiqlite-3-default": "hiqlite, 3 nodes, default ¹",
+    "rqlite-1": "rqlite, 1 node",
+    "rqlite-3": "rqlite, 3 nodes",
+}
+TIMES = "\u00d7"
+NOT_MEASURED = "not measured"
+COSTS = {
+    "per_second": "a second",
+    "cpu_us": "µs of CPU",
+    "system_us": "of which system",
+    "wakeups": "wake-ups",
+    "preemptions": "preemptions",
+    "allocations": "allocations",
+}
+
+
+def number(value):
+    """Three figures that count, with k for thousands."""
+    if value is None:
+        return ""
+    if value >= 99_950:
+        return f"{value / 1000:.0f}k"
+    if value >= 999.5:
+        return f"{value / 1000:.1f}k"
+    return f"{value:.0f}" if value >= 99.5 else f"{value:.1f}" if value >= 9.95 else f"{value:.2f}"
+
+
+class Results:
+    """The medians of one run."""
+
+    def __init__(self, path):
+        self.all = json.loads(Path(path).read_text(encoding="utf-8"))
+        self.medians = self.all["medians"]
+
+    def of(self, measure):
+        return [m for m in self.medians if m["measure"] == measure]
+
+    def find(self, measure, **what):
+        """The one measurement that has exactly these properties, or an empty one."""
+        optional = {"through", "callers", "level", "rows", "bytes", "counters", "idle", "node"}
+        for m in self.of(measure):
+            present = {k: v for k, v in m.items() if k in optional or k == "system"}
+            if present == what:
+                return m
+        return {}
+
+    def systems(self, measure):
+        present = {m["system"] for m in self.of(measure)}
+        return [name for name in NAMES if name in present]
+
+    def values(self, measure, key):
+        return sorted({m[key] for m in self.of(measure) if key in m})
+
+    def disk(self):
+        """Which disk the run had."""
+        machine = self.all["machine"]
+        name = "slowed disk" if machine.get("sync_delay_us") else "disk"
+        if "sync_us" not in machine:
+            return name
+        return f"{name}, {number(machine['sync_us'] / 1000)} ms a sync"
+
+    def circumstances(self):
+        """When, where and how it was measured."""
+        run, machine = self.all, self.all["machine"]
+        day = time.strftime("%Y-%m-%d %H:%M", time.gmtime(machine["unix_time"]))
+        return (
+            f"*{day} UTC; {machine['cores']} cores ({machine['cpu']}), Linux {machine['kernel']},"
+            f" {self.disk()}, load {machine['load_at_start']} before the start; medians of"
+            f" {run['rounds']} rounds, each measurement {run['seconds']} s.*\n"
+        )
+
+
+def table(head, rows):
+    lines = ["| " + " | ".join(head) + " |", "|---|" + "---:|" * (len(head) - 1)]
+    lines += ["| " + " | ".join(row) + " |" for row in rows]
+    return "\n".join(lines) + "\n"

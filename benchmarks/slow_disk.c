@@ -1,0 +1,40 @@
+// Makes a slow disk of a fast one: with LD_PRELOAD, every sync that goes through the C library takes
+// SYNC_DELAY_US microseconds longer. Syncs of several threads wait at the same time, as on a disk at
+// the other end of a network.
+#define _GNU_SOURCE
+#include <errno.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+
+static struct timespec delay;
+
+__attribute__((constructor)) static void read_delay(void) {
+    const char *text = getenv("SYNC_DELAY_US");
+    long us = text ? atol(text) : 0;
+    delay = (struct timespec){us / 1000000, us % 1000000 * 1000};
+}
+
+static void wait_for_disk(void) {
+    struct timespec left = delay;
+    while (clock_nanosleep(CLOCK_MONOTONIC, 0, &left, &left) == EINTR) {
+    }
+}
+
+int fsync(int file) {
+    wait_for_disk();
+    return syscall(SYS_fsync, file);
+}
+
+int fdatasync(int file) {
+    wait_for_disk();
+    return syscall(SYS_fdatasync, file);
+}
+
+// hiqlite's log is a mapped file.
+int msync(void *start, size_t length, int flags) {
+    if (flags & MS_SYNC) wait_for_disk();
+    return syscall(SYS_msync, start, length, flags);
+}
