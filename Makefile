@@ -29,6 +29,7 @@
 # make bench              Quorumlite beside plain SQLite, hiqlite and rqlite, and the figures of
 #                         docs/performance.md (make bench-report); BENCH_FLAGS=--help for options,
 #                         BENCH_DISK=slow for a disk that syncs slowly
+# make bench-growth       how cost grows with data, callers, rows and nodes; BENCH_FLAGS='--points 2' for less
 # make bench-python       calls from Python beside sqlite3 and aiosqlite
 # make bench-backups      what a backup of 1 GB costs 64 writers, and its time; MEGABYTES=100 for less
 # make bench-load         what loading a file of 1 GB costs three nodes; MEGABYTES=100 for less
@@ -327,6 +328,14 @@ bench: bench-build $(BENCH_SHIM)
 	$(PYTHON) benchmarks/report.py targets $(BENCH_RESULTS)
 	@echo "== make bench-report puts these figures into docs/performance.md"
 
+.PHONY: bench-growth
+BENCH_GROWTH := benchmarks/growth.json
+bench-growth: $(BENCH_SHIM)
+	$(MAKE) bench-build BENCH_HIQLITE=no
+	$(BENCH_ENV) $(BENCH_TARGET)/release/quorumlite-benchmarks growth --dir $(BENCH_TARGET)/benchmarks \
+		--json $(BENCH_GROWTH) $(BENCH_FLAGS)
+	$(PYTHON) benchmarks/report.py growth $(BENCH_GROWTH)
+
 # Calls from Python beside the standard library's sqlite3.
 bench-python: $(STAMPS)/package
 	$(BIN)/python -m pip install --quiet aiosqlite
@@ -352,6 +361,7 @@ bench-node: $(NODE_STAMPS)/package
 
 bench-report:
 	$(PYTHON) benchmarks/report.py write docs benchmarks/results.json $(wildcard benchmarks/results-slow.json)
+	$(if $(wildcard $(BENCH_GROWTH)),$(PYTHON) benchmarks/report.py growth $(BENCH_GROWTH) docs)
 
 bench-lint: export CARGO_TARGET_DIR := $(BENCH_TARGET)
 bench-lint:

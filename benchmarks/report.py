@@ -3,6 +3,7 @@
 python3 benchmarks/report.py targets RESULTS.json...           prints the targets, met or not
 python3 benchmarks/report.py tables RESULTS.json...            prints all tables
 python3 benchmarks/report.py write DOCS_FOLDER RESULTS.json... puts them and the plots into the page
+python3 benchmarks/report.py growth GROWTH.json [DOCS_FOLDER]  the same for `make bench-growth`
 
 The first results are shown in full; further ones, of another disk, beside the targets and in short.
 """
@@ -11,6 +12,7 @@ import sys
 from pathlib import Path
 
 from figures import COSTS, NAMES, TIMES, YARDSTICK, Results, number, table
+from growth import growth
 from plots import over_callers, over_time
 from targets import targets
 
@@ -321,6 +323,10 @@ def main():
             print("\n".join(tables(*map(Results, paths))))
         case ["write", folder, *paths] if paths:
             write(Path(folder), *map(Results, paths))
+        case ["growth", path]:
+            print("\n".join(growth(Results(path))))
+        case ["growth", path, folder]:
+            put(Path(folder) / "performance.md", "growth", growth(Results(path)))
         case _:
             sys.exit(__doc__)
 

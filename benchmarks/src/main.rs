@@ -4,6 +4,7 @@
 //! loopback. `--help` lists the options.
 
 mod child;
+mod growth;
 mod instance;
 mod lasting;
 mod machine;
@@ -13,6 +14,7 @@ mod recovery;
 mod results;
 mod rqlite;
 mod run;
+mod shapes;
 mod systems;
 
 use std::collections::BTreeSet;
@@ -21,7 +23,7 @@ use std::process::{Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
 use load::{Arguments, Result, Subject};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use member::Members;
 use plain::Plain;
@@ -48,7 +50,8 @@ quorumlite-benchmarks [options]
   --hiqlite FILE   the program made in benchmarks/hiqlite; hiqlite is left out without it
   --dir DIR        where the databases are made (the system's directory for temporary files, which
                    must be on a disk)
-  --json FILE      where the results go (results.json)";
+  --json FILE      where the results go (results.json)
+quorumlite-benchmarks growth --help";
 
 const PARTS: [&str; 11] = [
     "writes",
@@ -71,6 +74,11 @@ fn main() -> ExitCode {
             println!("{HELP}");
             Ok(())
         }
+        Some("growth") if std::env::args().any(|word| word == "--help") => {
+            println!("{}", growth::HELP);
+            Ok(())
+        }
+        Some("growth") => growth::run(words.skip(1)),
         Some("subject") => subject(words.skip(1)),
         _ => compare(words),
     };
@@ -163,26 +171,13 @@ fn compare(words: impl Iterator<Item = String>) -> Result<()> {
         ("all", json!(run.results.rounds())),
     ];
     let file = arguments.get("json", String::from("results.json"))?;
-    std::fs::write(&file, lines(&json))?;
+    std::fs::write(&file, results::lines(&json))?;
     println!("{}", run.results.table());
     for (name, why) in &missing {
         println!("{name}: {why}");
     }
     println!("{} rounds in {:.0} s; written to {file}", run.rounds, begin.elapsed().as_secs_f64());
     Ok(())
-}
-
-/// JSON with one measurement a line, so that a difference between two runs can be read.
-fn lines(entries: &[(&str, Value)]) -> String {
-    let entry = |(name, value): &(&str, Value)| match value {
-        Value::Array(items) if items.iter().any(Value::is_object) => {
-            let items: Vec<_> = items.iter().map(|item| format!("    {item}")).collect();
-            format!("  {name:?}: [\n{}\n  ]", items.join(",\n"))
-        }
-        value => format!("  {name:?}: {value}"),
-    };
-    let entries: Vec<_> = entries.iter().map(entry).collect();
-    format!("{{\n{}\n}}\n", entries.join(",\n"))
 }
 
 fn runs(program: &str, argument: &str) -> bool {
@@ -193,13 +188,15 @@ fn runs(program: &str, argument: &str) -> bool {
 
 /// Runs one database: the child.
 fn subject(words: impl Iterator<Item = String>) -> Result<()> {
-    let known = ["kind", "dir", "nodes", "sync", "ports", "fresh", "expect", "only"];
+    let known = ["kind", "dir", "nodes", "sync", "ports", "fresh", "expect", "only", "learners"];
     let arguments = Arguments::parse(words, &known)?;
     let dir = arguments.get("dir", PathBuf::from("."))?;
     let ports: Vec<u16> = arguments.list("ports")?;
     let fresh = arguments.has("fresh");
     let expect: i64 = arguments.get("expect", 0)?;
-    let only = arguments.list("only")?.first().copied();
+    let nodes = arguments.get("nodes", 1_usize)?;
+    let voters = nodes.saturating_sub(arguments.get("learners", 0)?);
+    let here = arguments.list("only")?.first().map_or(0..nodes, |only: &usize| *only..only + 1);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let served = runtime.block_on(async {
         match arguments.text("kind") {
@@ -208,7 +205,7 @@ fn subject(words: impl Iterator<Item = String>) -> Result<()> {
                 serve(Plain::open(Path::new(&dir), synchronous)?, expect).await
             }
             Some("quorumlite") => {
-                serve(Members::open(dir, &ports, only, fresh).await?, expect).await
+                serve(Members::open(dir, &ports, voters, here, fresh).await?, expect).await
             }
             Some("rqlite") => serve(Rqlite::open(&dir, &ports).await?, expect).await,
             other => Err(format!("--kind: {other:?} is none").into()),

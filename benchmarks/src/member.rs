@@ -1,6 +1,7 @@
 //! Quorumlite under test: a standalone node, or members of a cluster on loopback, over TLS.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -9,7 +10,7 @@ use load::{
     SELECT_COUNTER, Subject, UPDATE_COUNTER,
 };
 use quorumlite::{
-    Config, Consistency, Node, ReadOptions, Rows, Statement, Transaction, TransactionOptions,
+    Config, Consistency, Node, ReadOptions, Role, Rows, Statement, Transaction, TransactionOptions,
     Value, params,
 };
 use tokio::sync::Mutex;
@@ -23,25 +24,28 @@ const POLL: Duration = Duration::from_millis(2);
 pub struct Members {
     dir: PathBuf,
     addresses: Vec<String>,
+    /// Members with higher numbers are learners.
+    voters: usize,
     /// The lowest number here.
     first: usize,
     nodes: Mutex<BTreeMap<usize, Node>>,
 }
 
 impl Members {
-    /// Opens them one after the other, or `only` one of them; without ports a standalone node.
+    /// Opens them one after the other, those whose numbers are `here`. Without ports they are standalone.
     pub async fn open(
         dir: PathBuf,
         ports: &[u16],
-        only: Option<usize>,
+        voters: usize,
+        here: Range<usize>,
         fresh: bool,
     ) -> Result<Members> {
         let addresses: Vec<_> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-        let here = only.map_or(0..addresses.len().max(1), |only| only..only + 1);
-        let members = Members { dir, addresses, first: here.start, nodes: Mutex::default() };
+        let members =
+            Members { dir, addresses, voters, first: here.start, nodes: Mutex::default() };
         for number in here {
             let node = Node::open(members.config(number)).await?;
-            if fresh && number == 0 {
+            if fresh && (number == 0 || ports.is_empty()) {
                 node.execute(CREATE, ()).await?;
             }
             members.nodes.lock().await.insert(number, node);
@@ -55,6 +59,7 @@ impl Members {
             config = config
                 .node_id(format!("n{number}"))
                 .listen(address)
+                .role(if number < self.voters { Role::Voter } else { Role::Learner })
                 .secret("a secret of the benchmarks");
         }
         match self.addresses.first() {
@@ -115,6 +120,11 @@ impl Subject for Members {
         }
         self.nodes.lock().await.insert(node, opened);
         Ok(())
+    }
+
+    async fn obey(&self, command: &serde_json::Value) -> Result<serde_json::Value> {
+        let nodes: Vec<_> = self.nodes.lock().await.values().cloned().collect();
+        crate::shapes::obey(&nodes, command).await
     }
 
     async fn replace(&self, node: usize) -> Result<()> {
@@ -182,9 +192,12 @@ impl Caller for One {
     }
 
     async fn stay_open(&mut self, counter: i64) -> Result<()> {
-        let idle_timeout = Duration::from_secs(600);
-        let transaction =
-            self.0.begin(TransactionOptions { idle_timeout, ..Default::default() })?;
+        let (idle_timeout, total_timeout) = (Duration::from_secs(600), Duration::from_secs(600));
+        let transaction = self.0.begin(TransactionOptions {
+            idle_timeout,
+            total_timeout,
+            ..Default::default()
+        })?;
         transaction.query(SELECT_COUNTER, params![counter]).await?;
         self.1 = Some(transaction);
         Ok(())

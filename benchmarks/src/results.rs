@@ -142,6 +142,19 @@ impl Results {
     }
 }
 
+/// JSON with one measurement a line, so that a difference between two runs can be read.
+pub fn lines(entries: &[(&str, Value)]) -> String {
+    let entry = |(name, value): &(&str, Value)| match value {
+        Value::Array(items) if items.iter().any(Value::is_object) => {
+            let items: Vec<_> = items.iter().map(|item| format!("    {item}")).collect();
+            format!("  {name:?}: [\n{}\n  ]", items.join(",\n"))
+        }
+        value => format!("  {name:?}: {value}"),
+    };
+    let entries: Vec<_> = entries.iter().map(entry).collect();
+    format!("{{\n{}\n}}\n", entries.join(",\n"))
+}
+
 fn label(what: &Value) -> String {
     let Value::Object(what) = what else { return String::new() };
     let words = what.iter().map(|(name, value)| match value {

@@ -17,6 +17,10 @@ pub struct System {
     pub nodes: usize,
     /// Whether each node of Quorumlite has a process of its own.
     pub apart: bool,
+    /// How many of the nodes do not vote.
+    pub learners: usize,
+    /// Whether the nodes know nothing of each other.
+    standalone: bool,
     /// `synchronous` of plain SQLite, `wal_sync` of hiqlite.
     sync: &'static str,
     /// The levels of consistency that it offers to reads.
@@ -50,7 +54,17 @@ const fn system(
     levels: &'static [&'static str],
     durable: bool,
 ) -> System {
-    System { name, kind, nodes, apart: false, sync, levels, durable }
+    System {
+        name,
+        kind,
+        nodes,
+        apart: false,
+        learners: 0,
+        standalone: nodes == 1,
+        sync,
+        levels,
+        durable,
+    }
 }
 
 /// The yardstick.
@@ -93,7 +107,7 @@ impl Place {
     pub fn new(system: &System, root: &Path, name: &str) -> Result<Place> {
         let count = match system.kind {
             Kind::Plain => 0,
-            Kind::Quorumlite if system.nodes == 1 => 0,
+            Kind::Quorumlite if system.standalone => 0,
             Kind::Quorumlite => system.nodes,
             Kind::Hiqlite | Kind::Rqlite => 2 * system.nodes,
         };
@@ -108,6 +122,17 @@ impl Place {
 }
 
 impl System {
+    /// So many standalone nodes of Quorumlite in one process.
+    pub fn standalone(nodes: usize) -> System {
+        System { standalone: true, ..system("standalone", Kind::Quorumlite, nodes, "", &[], true) }
+    }
+
+    /// A cluster of Quorumlite with a process for each member.
+    pub fn cluster(voters: usize, learners: usize) -> System {
+        let all = system("cluster", Kind::Quorumlite, voters + learners, "", &[], true);
+        System { apart: true, learners, standalone: false, ..all }
+    }
+
     /// The command that starts it; `expect` is the number of rows that were acknowledged, none for a
     /// new database.
     pub fn command(
@@ -126,6 +151,9 @@ impl System {
         };
         command.arg("--dir").arg(&place.dir);
         command.args(["--nodes", &self.nodes.to_string(), "--sync", self.sync]);
+        if self.learners > 0 {
+            command.args(["--learners", &self.learners.to_string()]);
+        }
         if !place.ports.is_empty() {
             let ports: Vec<_> = place.ports.iter().map(u16::to_string).collect();
             command.args(["--ports", &ports.join(",")]);

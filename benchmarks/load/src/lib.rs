@@ -11,6 +11,8 @@ mod usage;
 
 use std::future::Future;
 
+use serde_json::Value;
+
 pub use arguments::Arguments;
 pub use measure::{Measured, closed_loop, closed_loop_during};
 pub use serve::serve;
@@ -101,6 +103,10 @@ pub trait Subject: Send + Sync + 'static {
     /// others had when it began.
     fn replace(&self, node: usize) -> impl Future<Output = Result<()>> + Send {
         async move { Err(format!("node {node} cannot be replaced here").into()) }
+    }
+    /// Carries out a command that [`serve()`] does not know.
+    fn obey(&self, command: &Value) -> impl Future<Output = Result<Value>> + Send {
+        async move { Err(format!("{command}: no such command").into()) }
     }
 }
 

@@ -8,8 +8,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use crate::{
-    Caller, Error, INSERT, ROW_BYTES, Random, Result, Subject, Usage, closed_loop,
-    closed_loop_during, row,
+    Caller, Error, ROW_BYTES, Random, Result, Subject, Usage, closed_loop, closed_loop_during, row,
 };
 
 /// Rows and bytes a row of one transaction while filling.
@@ -132,7 +131,7 @@ async fn obey<S: Subject>(subject: &S, command: &Value) -> Result<Value> {
             Ok(json!({"seconds": started.elapsed().as_secs_f64()}))
         }
         "storm" => storm(subject, callers).await,
-        other => Err(format!("{other:?}: no such command ({INSERT} and so on)").into()),
+        _ => subject.obey(command).await,
     }
 }
 
@@ -149,12 +148,13 @@ async fn count<S: Subject>(
     let (own, transaction) = (flag("own"), flag("transaction"));
     let (nodes, idle) = (number("nodes", 1).max(1), number("idle", 0));
     subject.caller(0).await?.make_counters(callers as i64 + 1).await?;
-    let mut open = Vec::new();
+    // All at once: past a node's limit each waits a while before an older one gives way.
+    let mut opening = tokio::task::JoinSet::new();
     for number in 0..idle {
         let mut caller = subject.caller(number % nodes).await?;
-        caller.stay_open(0).await?;
-        open.push(caller);
+        opening.spawn(async move { caller.stay_open(0).await.map(|()| caller) });
     }
+    let _open = opening.join_all().await.into_iter().collect::<Result<Vec<_>>>()?;
     let mut all = Vec::new();
     for number in 0..callers {
         all.push((subject.caller(number % nodes).await?, if own { number as i64 + 1 } else { 0 }));
