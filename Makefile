@@ -26,7 +26,7 @@
 # make check-minimal      the core compiles without its optional features
 # make bench-apply        what applying costs against plain SQLite
 # make kotlin-flat        10,000 opens and 100,000 calls from Kotlin, with memory and descriptors
-# make bench              Quorumlite beside plain SQLite, hiqlite and rqlite, and the figures of
+# make bench              Quorumlite beside plain SQLite, hiqlite, rqlite and dqlite, and the figures of
 #                         docs/performance.md (make bench-report); BENCH_FLAGS=--help for options,
 #                         BENCH_DISK=slow for a disk that syncs slowly
 # make bench-growth       how cost grows with data, callers, rows and nodes; BENCH_FLAGS='--points 2' for less
@@ -106,8 +106,8 @@ FUZZ_STATEMENTS ?= 100000
 # For fuzz-sql: how long; QUORUMLITE_FUZZ_SQL_SEED=... repeats a run.
 SECONDS ?= 600
 
-# BENCH_HIQLITE=no leaves hiqlite out, which takes minutes to build; rqlite takes part where rqlited
-# is on the PATH.
+# BENCH_HIQLITE=no leaves hiqlite out, which takes minutes to build; rqlite and dqlite take part where
+# RQLITED and DQLITE_DEMO name their programs (docs/performance.md).
 BENCH_FLAGS ?=
 BENCH_HIQLITE ?= yes
 BENCH_TARGET := $(abspath $(or $(CARGO_TARGET_DIR),target))

@@ -17,6 +17,12 @@ NAMES = {
     "hiqlite-3-default": "hiqlite, 3 nodes, default ¹",
     "rqlite-1": "rqlite, 1 node",
     "rqlite-3": "rqlite, 3 nodes",
+    "rqlite-1-gathered": "rqlite, 1 node, gathered",
+    "rqlite-3-gathered": "rqlite, 3 nodes, gathered",
+    "rqlite-1-queued": "rqlite, 1 node, queued ¹",
+    "rqlite-3-queued": "rqlite, 3 nodes, queued ¹",
+    "dqlite-1": "dqlite, 1 node",
+    "dqlite-3": "dqlite, 3 nodes",
 }
 TIMES = "\u00d7"
 NOT_MEASURED = "not measured"

@@ -18,6 +18,10 @@ LINES = [
     ("hiqlite-3-fsync", "hiqlite, 3 nodes", RED, DASHED),
     ("rqlite-1", "rqlite, 1 node", BLUE, ""),
     ("rqlite-3", "rqlite, 3 nodes", BLUE, DASHED),
+    ("rqlite-1-gathered", "rqlite, 1 node, gathered", "#1f8ac0", ""),
+    ("rqlite-3-gathered", "rqlite, 3 nodes, gathered", "#1f8ac0", DASHED),
+    ("dqlite-1", "dqlite, 1 node", GREY, ""),
+    ("dqlite-3", "dqlite, 3 nodes", GREY, DASHED),
 ]
 
 

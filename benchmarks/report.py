@@ -132,8 +132,12 @@ def one_run(results):
 
 
 def omissions(results):
+    reasons = {}
     for missing in results.all["not_found"]:
-        yield f"Not measured: {missing}.\n"
+        system, _, reason = missing.partition(": ")
+        reasons.setdefault(reason, []).append(system)
+    for reason, systems in reasons.items():
+        yield f"Not measured ({reason}): {', '.join(systems)}.\n"
     for m in results.medians:
         if "failed" in m:
             yield f"Failed: {m['measure']} of {m['system']}: {m['failed']}.\n"

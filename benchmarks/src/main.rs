@@ -1,9 +1,10 @@
-//! Quorumlite beside plain SQLite, hiqlite and rqlite: prints a table and writes JSON.
+//! Quorumlite beside plain SQLite, hiqlite, rqlite and dqlite: prints a table and writes JSON.
 //!
 //! Every database runs in a process of its own ([`child`]); the nodes of a cluster talk over
 //! loopback. `--help` lists the options.
 
 mod child;
+mod dqlite;
 mod growth;
 mod instance;
 mod lasting;
@@ -14,23 +15,25 @@ mod recovery;
 mod results;
 mod rqlite;
 mod run;
+mod servers;
 mod shapes;
 mod systems;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode, Stdio};
+use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use load::{Arguments, Result, Subject};
 use serde_json::json;
 
+use dqlite::Dqlite;
 use member::Members;
 use plain::Plain;
 use results::Results;
 use rqlite::Rqlite;
 use run::Run;
-use systems::{Kind, Programs, SYSTEMS};
+use systems::{Programs, SYSTEMS};
 
 const HELP: &str = "\
 quorumlite-benchmarks [options]
@@ -51,6 +54,7 @@ quorumlite-benchmarks [options]
   --dir DIR        where the databases are made (the system's directory for temporary files, which
                    must be on a disk)
   --json FILE      where the results go (results.json)
+  rqlite and dqlite take part where RQLITED and DQLITE_DEMO name their programs.
 quorumlite-benchmarks growth --help";
 
 const PARTS: [&str; 11] = [
@@ -98,25 +102,18 @@ fn compare(words: impl Iterator<Item = String>) -> Result<()> {
         "json", "largest", "snapshot", "long", "idle", "writes",
     ];
     let arguments = Arguments::parse(words, &known)?;
-    let hiqlite = arguments.text("hiqlite").map(PathBuf::from);
+    let programs = Programs::named(arguments.text("hiqlite"));
     let mut missing = Vec::new();
     let chosen: Vec<String> = arguments.list("systems")?;
     if let Some(name) = chosen.iter().find(|name| !SYSTEMS.iter().any(|s| s.name == **name)) {
         return Err(format!("--systems: {name:?} is none").into());
     }
-    let has_rqlited = runs("rqlited", "-version");
     let mut systems = Vec::new();
     for system in SYSTEMS.iter().filter(|s| chosen.is_empty() || chosen.iter().any(|c| c == s.name))
     {
-        match system.kind {
-            Kind::Hiqlite if hiqlite.is_none() => {
-                missing.push((system.name, "--hiqlite not given"))
-            }
-            Kind::Rqlite if !has_rqlited => missing.push((system.name, "rqlited not found")),
-            Kind::Rqlite if machine::sync_delay_us() > 0 => {
-                missing.push((system.name, "its syncs cannot be slowed"))
-            }
-            _ => systems.push(system.clone()),
+        match programs.of(system.kind) {
+            Ok(_) => systems.push(system.clone()),
+            Err(why) => missing.push((system.name, why)),
         }
     }
     let mut parts: BTreeSet<String> = arguments.list("parts")?.into_iter().collect();
@@ -135,7 +132,7 @@ fn compare(words: impl Iterator<Item = String>) -> Result<()> {
     let root = tempfile::tempdir_in(&parent)?;
     let mut run = Run {
         root: root.path().to_owned(),
-        programs: Programs { hiqlite: hiqlite.unwrap_or_default() },
+        programs,
         systems,
         parts,
         rounds: arguments.get("rounds", 3_usize)?.max(1),
@@ -180,18 +177,14 @@ fn compare(words: impl Iterator<Item = String>) -> Result<()> {
     Ok(())
 }
 
-fn runs(program: &str, argument: &str) -> bool {
-    let mut command = Command::new(program);
-    command.arg(argument).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    command.status().is_ok()
-}
-
 /// Runs one database: the child.
 fn subject(words: impl Iterator<Item = String>) -> Result<()> {
-    let known = ["kind", "dir", "nodes", "sync", "ports", "fresh", "expect", "only", "learners"];
+    let known =
+        ["kind", "dir", "nodes", "sync", "ports", "fresh", "expect", "only", "learners", "program"];
     let arguments = Arguments::parse(words, &known)?;
     let dir = arguments.get("dir", PathBuf::from("."))?;
     let ports: Vec<u16> = arguments.list("ports")?;
+    let program = arguments.get("program", PathBuf::new())?;
     let fresh = arguments.has("fresh");
     let expect: i64 = arguments.get("expect", 0)?;
     let nodes = arguments.get("nodes", 1_usize)?;
@@ -207,7 +200,11 @@ fn subject(words: impl Iterator<Item = String>) -> Result<()> {
             Some("quorumlite") => {
                 serve(Members::open(dir, &ports, voters, here, fresh).await?, expect).await
             }
-            Some("rqlite") => serve(Rqlite::open(&dir, &ports).await?, expect).await,
+            Some("rqlite") => {
+                let way = arguments.text("sync").unwrap_or_default();
+                serve(Rqlite::open(&program, &dir, &ports, way).await?, expect).await
+            }
+            Some("dqlite") => serve(Dqlite::open(&program, &dir, &ports).await?, expect).await,
             other => Err(format!("--kind: {other:?} is none").into()),
         }
     });

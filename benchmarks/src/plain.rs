@@ -52,14 +52,6 @@ impl Subject for Plain {
         let sql = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size";
         Ok(self.reader()?.query_row(sql, [], |row| row.get::<_, i64>(0))? as u64)
     }
-
-    async fn stop(&self, _node: usize) -> Result<()> {
-        Err("plain SQLite has no nodes".into())
-    }
-
-    async fn start(&self, _node: usize) -> Result<()> {
-        Err("plain SQLite has no nodes".into())
-    }
 }
 
 /// The connections of the one caller.

@@ -1,67 +1,88 @@
 //! rqlite under test: `rqlited` processes that this one starts, asked over HTTP as their users do.
 
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::sync::Arc;
 
 use load::{CREATE, Caller, Error, INSERT, MAX_ID, Result, SELECT, Subject};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
+use tokio::sync::{Mutex, mpsc, oneshot};
 
-/// How long a start may take.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// How often a node that is not ready yet is asked again.
-const POLL: Duration = Duration::from_millis(20);
+use crate::servers::Servers;
 
-/// One `rqlited` or three; they end with this.
+/// Requests of gathered writes that are on their way at once: one is committed while the next is parsed.
+const GATHERERS: usize = 2;
+
+type Waiting = (Value, oneshot::Sender<std::result::Result<(), String>>);
+
+/// How the write of one caller gets to rqlite.
+#[derive(Clone)]
+enum Way {
+    /// In a request of its own.
+    Alone,
+    /// In one request and one transaction with all others that wait.
+    Gathered(mpsc::UnboundedSender<Waiting>),
+    /// Into rqlite's queue, which answers before it commits.
+    Queued,
+}
+
+/// One `rqlited` or three.
 pub struct Rqlite {
-    servers: Vec<Child>,
+    servers: Servers,
     addresses: Vec<String>,
+    way: Way,
 }
 
 impl Rqlite {
-    /// Starts them and waits until each is ready. Two ports for each node.
-    pub async fn open(dir: &Path, ports: &[u16]) -> Result<Rqlite> {
-        let mut rqlite = Rqlite { servers: Vec::new(), addresses: Vec::new() };
-        let join = ports.get(1).map(|port| format!("127.0.0.1:{port}"));
+    /// Starts them and waits until each is ready. Two ports for each node; the `way` of writes is
+    /// `gathered`, `queued`, or nothing.
+    pub async fn open(program: &Path, dir: &Path, ports: &[u16], way: &str) -> Result<Rqlite> {
+        let (mut servers, mut addresses) = (Servers::default(), Vec::new());
         for (number, pair) in ports.chunks_exact(2).enumerate() {
             let address = format!("127.0.0.1:{}", pair[0]);
-            let mut command = Command::new("rqlited");
+            let mut command = Command::new(program);
             command.args(["-node-id", &number.to_string(), "-http-addr", &address]);
             command.args(["-raft-addr", &format!("127.0.0.1:{}", pair[1])]);
-            if let (Some(join), true) = (&join, number > 0) {
-                command.args(["-join", join]);
+            if number > 0 {
+                command.args(["-join", &format!("127.0.0.1:{}", ports[1])]);
             }
-            command.arg(dir.join(format!("n{number}")));
-            command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-            rqlite.servers.push(command.spawn().map_err(|e| format!("rqlited: {e}"))?);
-            rqlite.addresses.push(address);
-            rqlite.wait_until_ready(number).await?;
+            servers.start(command.arg(dir.join(format!("n{number}"))))?;
+            let ready = async || match Http::new(&address).request("GET", "/readyz", "").await? {
+                (200, _) => Ok(()),
+                (status, _) => Err(format!("status {status}").into()),
+            };
+            servers.until(ready).await?;
+            addresses.push(address);
         }
-        rqlite.caller(0).await?.execute(&[json!([CREATE])]).await?;
-        Ok(rqlite)
-    }
-
-    async fn wait_until_ready(&self, number: usize) -> Result<()> {
-        let started = Instant::now();
-        loop {
-            let mut http = Http::new(&self.addresses[number]);
-            match http.request("GET", "/readyz", "").await {
-                Ok((200, _)) => return Ok(()),
-                _ if started.elapsed() > PATIENCE => return Err("rqlited is not ready".into()),
-                _ => tokio::time::sleep(POLL).await,
+        let first = addresses.first().ok_or("--ports: there are none")?;
+        Http::new(first).execute(&[json!([CREATE])]).await?;
+        let way = match way {
+            "gathered" => {
+                let (sender, waiting) = mpsc::unbounded_channel();
+                let waiting = Arc::new(Mutex::new(waiting));
+                for _ in 0..GATHERERS {
+                    tokio::spawn(gather(Http::new(first), waiting.clone()));
+                }
+                Way::Gathered(sender)
             }
-        }
+            "queued" => Way::Queued,
+            _ => Way::Alone,
+        };
+        Ok(Rqlite { servers, addresses, way })
     }
 }
 
-impl Drop for Rqlite {
-    fn drop(&mut self) {
-        for server in &mut self.servers {
-            let _ = server.kill();
-            let _ = server.wait();
+async fn gather(mut http: Http, waiting: Arc<Mutex<mpsc::UnboundedReceiver<Waiting>>>) {
+    loop {
+        let mut writes = Vec::new();
+        if waiting.lock().await.recv_many(&mut writes, usize::MAX).await == 0 {
+            return;
         }
+        let (statements, callers): (Vec<_>, Vec<_>) = writes.into_iter().unzip();
+        let result = http.execute(&statements).await.map_err(|e| e.to_string());
+        callers.into_iter().for_each(|caller| drop(caller.send(result.clone())));
     }
 }
 
@@ -70,11 +91,17 @@ impl Subject for Rqlite {
 
     async fn caller(&self, node: usize) -> Result<Http> {
         let address = self.addresses.get(node).ok_or("there is no such node")?;
-        Ok(Http::new(address))
+        Ok(Http { way: self.way.clone(), ..Http::new(address) })
     }
 
     fn servers(&self) -> Vec<u32> {
-        self.servers.iter().map(Child::id).collect()
+        self.servers.ids()
+    }
+
+    async fn leads(&self, node: usize) -> Result<Option<bool>> {
+        let (_, nodes) = self.caller(node).await?.request("GET", "/nodes", "").await?;
+        let nodes: Value = serde_json::from_slice(&nodes)?;
+        Ok(Some(nodes[node.to_string()]["leader"] == true))
     }
 
     async fn max_id(&self) -> Result<i64> {
@@ -88,25 +115,18 @@ impl Subject for Rqlite {
         let values = self.caller(0).await?.query("none", &json!([sql])).await?;
         values.as_u64().ok_or_else(|| "not a number".into())
     }
-
-    async fn stop(&self, _node: usize) -> Result<()> {
-        Err("not measured with rqlite".into())
-    }
-
-    async fn start(&self, _node: usize) -> Result<()> {
-        Err("not measured with rqlite".into())
-    }
 }
 
 /// One connection that is kept open, as every client library for HTTP does.
 pub struct Http {
     address: String,
     stream: Option<BufReader<TcpStream>>,
+    way: Way,
 }
 
 impl Http {
     fn new(address: &str) -> Http {
-        Http { address: address.to_owned(), stream: None }
+        Http { address: address.to_owned(), stream: None, way: Way::Alone }
     }
 
     /// The status and the body of the answer.
@@ -206,7 +226,16 @@ fn text(row: Vec<u8>) -> String {
 
 impl Caller for Http {
     async fn write(&mut self, row: Vec<u8>) -> Result<()> {
-        self.post("/db/execute", &[json!([INSERT, text(row)])]).await.map(drop)
+        let statement = json!([INSERT, text(row)]);
+        match &self.way {
+            Way::Alone => self.post("/db/execute", &[statement]).await.map(drop),
+            Way::Queued => self.post("/db/execute?queue", &[statement]).await.map(drop),
+            Way::Gathered(waiting) => {
+                let (caller, result) = oneshot::channel();
+                waiting.send((statement, caller))?;
+                Ok(result.await??)
+            }
+        }
     }
 
     async fn batch(&mut self, rows: Vec<Vec<u8>>) -> Result<()> {

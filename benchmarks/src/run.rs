@@ -89,7 +89,7 @@ impl Run {
         if self.wants("restart") {
             for bytes in self.sizes.clone() {
                 eprintln!("restart with {} MB", bytes / 1_000_000);
-                self.restart(bytes, |system| system.kind != Kind::Plain);
+                self.restart(bytes, |s| s.kind != Kind::Plain && !s.levels.is_empty());
             }
             if self.large {
                 eprintln!("restart with {} MB", self.largest_bytes / 1_000_000);
@@ -110,7 +110,7 @@ impl Run {
         let instance = &mut self.start(system, "load")?;
         let ours = system.kind == Kind::Quorumlite;
         let has_followers = ours && system.nodes > 1;
-        if self.wants("memory") {
+        if self.wants("memory") && !system.levels.is_empty() {
             // Plain SQLite has no threads that could do anything.
             let window = if system.kind == Kind::Plain { self.idle / 20 } else { self.idle };
             let what = json!({"measure": "memory", "system": system.name});

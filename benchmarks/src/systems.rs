@@ -6,6 +6,8 @@ use std::process::Command;
 
 use load::Result;
 
+use crate::machine::sync_delay_us;
+
 /// One database in one configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct System {
@@ -21,9 +23,10 @@ pub struct System {
     pub learners: usize,
     /// Whether the nodes know nothing of each other.
     standalone: bool,
-    /// `synchronous` of plain SQLite, `wal_sync` of hiqlite.
+    /// `synchronous` of plain SQLite, `wal_sync` of hiqlite, the way of writes to rqlite.
     sync: &'static str,
-    /// The levels of consistency that it offers to reads.
+    /// The levels of consistency that it offers to reads; none where only its single writes differ from
+    /// those of another system.
     pub levels: &'static [&'static str],
     /// Whether an acknowledged write is on disk.
     pub durable: bool,
@@ -40,6 +43,8 @@ pub enum Kind {
     Hiqlite,
     /// `rqlited`.
     Rqlite,
+    /// `dqlite-demo`.
+    Dqlite,
 }
 
 const ALL_LEVELS: &[&str] = &["none", "session", "weak", "linearizable", "strong"];
@@ -85,13 +90,47 @@ pub const SYSTEMS: &[System] = &[
     system("hiqlite-3-default", Kind::Hiqlite, 3, "default", HIQLITE_LEVELS, false),
     system("rqlite-1", Kind::Rqlite, 1, "", RQLITE_LEVELS, true),
     system("rqlite-3", Kind::Rqlite, 3, "", RQLITE_LEVELS, true),
+    system("rqlite-1-gathered", Kind::Rqlite, 1, "gathered", &[], true),
+    system("rqlite-3-gathered", Kind::Rqlite, 3, "gathered", &[], true),
+    system("rqlite-1-queued", Kind::Rqlite, 1, "queued", &[], false),
+    system("rqlite-3-queued", Kind::Rqlite, 3, "queued", &[], false),
+    // Its leader answers all reads from its own copy.
+    system("dqlite-1", Kind::Dqlite, 1, "", &["weak"], true),
+    system("dqlite-3", Kind::Dqlite, 3, "", &["weak"], true),
 ];
 
 /// The programs of the other databases.
 #[derive(Debug, Default)]
 pub struct Programs {
     /// That of `benchmarks/hiqlite`.
-    pub hiqlite: PathBuf,
+    hiqlite: Option<PathBuf>,
+    rqlite: Option<PathBuf>,
+    dqlite: Option<PathBuf>,
+}
+
+impl Programs {
+    /// Those that the environment names, and hiqlite's.
+    pub fn named(hiqlite: Option<&str>) -> Programs {
+        let named = |variable| std::env::var_os(variable).filter(|v| !v.is_empty()).map(Into::into);
+        let hiqlite = hiqlite.map(Into::into);
+        Programs { hiqlite, rqlite: named("RQLITED"), dqlite: named("DQLITE_DEMO") }
+    }
+
+    /// The one that a kind of system needs, if it needs one.
+    ///
+    /// # Errors
+    /// Why it cannot be measured.
+    pub fn of(&self, kind: Kind) -> Result<Option<&Path>> {
+        let (program, missing) = match kind {
+            Kind::Plain | Kind::Quorumlite => return Ok(None),
+            Kind::Hiqlite => (&self.hiqlite, "--hiqlite is not given"),
+            // Go makes its system calls itself, and dqlite writes with O_DSYNC.
+            _ if sync_delay_us() > 0 => return Err("its syncs cannot be slowed".into()),
+            Kind::Rqlite => (&self.rqlite, "RQLITED is not set"),
+            Kind::Dqlite => (&self.dqlite, "DQLITE_DEMO is not set"),
+        };
+        Ok(Some(program.as_deref().ok_or(missing)?))
+    }
 }
 
 /// Where one instance of a system lives.
@@ -109,7 +148,7 @@ impl Place {
             Kind::Plain => 0,
             Kind::Quorumlite if system.standalone => 0,
             Kind::Quorumlite => system.nodes,
-            Kind::Hiqlite | Kind::Rqlite => 2 * system.nodes,
+            Kind::Hiqlite | Kind::Rqlite | Kind::Dqlite => 2 * system.nodes,
         };
         let listeners: std::io::Result<Vec<_>> =
             (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect();
@@ -141,11 +180,14 @@ impl System {
         programs: &Programs,
         expect: Option<i64>,
     ) -> Result<Command> {
-        let mut command = match self.kind {
-            Kind::Hiqlite => Command::new(&programs.hiqlite),
-            kind => {
+        let mut command = match (self.kind, programs.of(self.kind)?) {
+            (Kind::Hiqlite, Some(program)) => Command::new(program),
+            (kind, program) => {
                 let mut command = Command::new(std::env::current_exe()?);
                 command.args(["subject", "--kind", &format!("{kind:?}").to_lowercase()]);
+                if let Some(program) = program {
+                    command.arg("--program").arg(program);
+                }
                 command
             }
         };

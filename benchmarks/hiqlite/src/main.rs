@@ -139,6 +139,11 @@ impl Subject for Cluster {
         Ok(One(self.client(node).await?))
     }
 
+    async fn leads(&self, node: usize) -> Result<Option<bool>> {
+        let metrics = self.client(node).await?.metrics_db().await?;
+        Ok(Some(metrics.current_leader == Some(metrics.id)))
+    }
+
     async fn max_id(&self) -> Result<i64> {
         let client = self.client(0).await?;
         let rows = client.query_consistent_map::<Number, _>(MAX_ID, Vec::new()).await?;

@@ -96,9 +96,13 @@ pub trait Subject: Send + Sync + 'static {
     /// The size of the database: its pages.
     fn database_bytes(&self) -> impl Future<Output = Result<u64>> + Send;
     /// Stops one node.
-    fn stop(&self, node: usize) -> impl Future<Output = Result<()>> + Send;
+    fn stop(&self, node: usize) -> impl Future<Output = Result<()>> + Send {
+        async move { Err(format!("node {node} cannot be stopped here").into()) }
+    }
     /// Starts it again; returns when it has applied what the others had when it began.
-    fn start(&self, node: usize) -> impl Future<Output = Result<()>> + Send;
+    fn start(&self, node: usize) -> impl Future<Output = Result<()>> + Send {
+        async move { Err(format!("node {node} cannot be started here").into()) }
+    }
     /// Stops one node, removes what it has, and starts it empty; returns when it has applied what the
     /// others had when it began.
     fn replace(&self, node: usize) -> impl Future<Output = Result<()>> + Send {
