@@ -24,6 +24,8 @@
 # make upgrade-test       three processes upgraded under load from the last commit, and back, in every
 #                         order; REV=... for another revision
 # make check-minimal      the core compiles without its optional features
+# make instructions       compares the instructions of writes and reads with those that are kept (part of
+#                         make test); make instructions-write keeps them anew
 # make bench-apply        what applying costs against plain SQLite
 # make kotlin-flat        10,000 opens and 100,000 calls from Kotlin, with memory and descriptors
 # make bench              Quorumlite beside plain SQLite, hiqlite, rqlite and dqlite, and the figures of
@@ -192,7 +194,7 @@ IN_TURN = MAKEFLAGS= MFLAGS= $(MAKE) $(MAKEOVERRIDES)
 .PHONY: test-rust test-python build-python build-others
 
 test-rust:
-	@$(IN_TURN) rust-lint rust-test
+	@$(IN_TURN) rust-lint rust-test instructions
 
 test-python:
 	@$(IN_TURN) python-lint conformance-test python-test example-test packaging-test
@@ -232,6 +234,15 @@ check-minimal:
 rust-test: $(STAMPS)/venv
 	@echo "== rust: tests"
 	cargo test $(CARGO_FLAGS) --workspace
+
+# With the flags of rust-test, so that nothing is compiled for it anew.
+.PHONY: instructions instructions-write
+instructions: $(STAMPS)/venv
+	@echo "== rust: counts of instructions"
+	$(BIN)/python benchmarks/instructions.py check $(CARGO_FLAGS) --workspace
+
+instructions-write: $(STAMPS)/venv check-valgrind
+	$(BIN)/python benchmarks/instructions.py write $(CARGO_FLAGS) --workspace
 
 .PHONY: sim sim-replay sim-mistakes
 SEEDS ?= 2000

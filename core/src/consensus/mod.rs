@@ -14,6 +14,8 @@ mod fuzz;
 mod held_back;
 pub(crate) mod history;
 mod incoming;
+#[cfg(test)]
+mod instructions;
 mod leadership;
 mod live_database;
 mod log_store;

@@ -1,0 +1,129 @@
+"""Counts the instructions of core/src/consensus/instructions.rs with callgrind.
+
+python3 benchmarks/instructions.py check CARGO_FLAGS...   fails where a count has risen too much
+python3 benchmarks/instructions.py write CARGO_FLAGS...   keeps the counts in instructions.json
+"""
+
+import json
+import os
+import platform
+import re
+import shutil
+import statistics
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+KEPT = Path(__file__).with_name("instructions.json")
+TOLERANCE = 0.05
+# Whatever disturbs a count adds to it, so one that is too high is taken again.
+TRIES = 3
+ANEW = "make instructions-write"
+CC = os.environ.get("CC", "cc").split()
+# With debug assertions openraft checks itself, which would be two thirds of a write.
+NOT_COUNTED = "<openraft::raft_state::RaftState<*> as validit::validate::Validate>::validate"
+
+
+def output(*command):
+    return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout
+
+
+def build(flags):
+    """The program of the core's unit tests, and all that its counts depend on beside our code."""
+    said = output(
+        "cargo", "test", "--lib", "--no-run", "--message-format=json-render-diagnostics", *flags
+    )
+    (made,) = (
+        message
+        for message in map(json.loads, said.splitlines())
+        if message.get("executable")
+        and Path(message["manifest_path"]).parent == KEPT.resolve().parent.parent / "core"
+    )
+    return made["executable"], {
+        "rustc": output("rustc", "--version").strip(),
+        "cc": output(*CC, "--version").splitlines()[0],
+        "libc": " ".join(platform.libc_ver()),
+        "machine": platform.machine(),
+        "opt_level": made["profile"]["opt_level"],
+        "debug_assertions": made["profile"]["debug_assertions"],
+        "rustflags": os.environ.get("RUSTFLAGS", ""),
+    }
+
+
+def count(program):
+    """For each piece of work the instructions of one operation, sample by sample."""
+    with tempfile.TemporaryDirectory() as folder:
+        clock = f"{folder}/slow_clock.so"
+        output(*CC, "-O2", "-shared", "-fPIC", "-o", clock, KEPT.with_name("slow_clock.c"), "-ldl")
+        said = output(
+            *("env", f"LD_PRELOAD={clock}", "valgrind", "--quiet", "--tool=callgrind"),
+            *(f"--toggle-collect={NOT_COUNTED}", "--collect-atstart=yes"),
+            *("--dump-before=quorumlite_counted", f"--callgrind-out-file={folder}/out"),
+            *(program, "consensus::instructions::work", "--exact", "--ignored", "--nocapture"),
+        )
+        marks = re.findall(r"counted (\d+) (.+)", said)
+        if not marks or len(marks) != len(list(Path(folder).glob("out.*"))):
+            sys.exit(f"callgrind has not counted each of {len(marks)} samples once:\n{said}")
+        samples = {}
+        for number, (operations, name) in enumerate(marks, start=1):
+            dump = Path(folder, f"out.{number}").read_text(errors="replace")
+            total = int(re.search(r"^totals: (\d+)", dump, re.MULTILINE)[1])
+            samples.setdefault(name, []).append(total / int(operations))
+    del samples["-"]
+    return samples
+
+
+def usual(samples):
+    """The lower quartile: threads do not meet in the same order every time."""
+    return round(statistics.quantiles(samples, n=4)[0])
+
+
+def write(program, made_with):
+    samples = count(program)
+    counts = {name: usual(all_of) for name, all_of in samples.items()}
+    for name, all_of in samples.items():
+        print(f"{name:42}{counts[name]:>12,}   of {min(all_of):,.0f} to {max(all_of):,.0f}")
+    if unsteady := [n for n in counts if statistics.median(samples[n]) > counts[n] * 1.02]:
+        sys.exit(f"not written, since these vary too much to be compared: {', '.join(unsteady)}")
+    KEPT.write_text(json.dumps({"made_with": made_with, "counts": counts}, indent=2) + "\n")
+
+
+def check(program, made_with):
+    kept = json.loads(KEPT.read_text())
+    if other := [name for name in made_with if made_with[name] != kept["made_with"].get(name)]:
+        for name in other:
+            print(f"{name}: {made_with[name]!r} here, {kept['made_with'].get(name)!r} kept")
+        print(f"== NOT COMPARED: counts of instructions (those kept are of another build: {ANEW})")
+        return
+    kept, least = kept["counts"], {}
+    for _ in range(TRIES):
+        for name, samples in count(program).items():
+            least[name] = min(usual(samples), least.get(name, sys.maxsize))
+        if least.keys() != kept.keys():
+            sys.exit(f"other work is counted than {KEPT.name} has: {ANEW}")
+        changes = {name: least[name] / kept[name] - 1 for name in kept}
+        if max(changes.values()) <= TOLERANCE:
+            break
+    for name, change in changes.items():
+        print(f"{name:42}{least[name]:>12,} {change:+7.1%}")
+    if max(changes.values()) > TOLERANCE:
+        sys.exit(f"more than {TOLERANCE:.0%} above {KEPT.name}; where that is meant: {ANEW}")
+    if min(changes.values()) < -TOLERANCE:
+        print(f"fewer than are kept; so that it stays so: {ANEW}")
+
+
+def main():
+    match sys.argv[1:]:
+        case ["check", *_] if not shutil.which("valgrind") and not os.environ.get("CI"):
+            print("== NOT TESTED: counts of instructions (valgrind is missing)")
+        case ["check", *flags]:
+            check(*build(flags))
+        case ["write", *flags]:
+            write(*build(flags))
+        case _:
+            sys.exit(__doc__)
+
+
+if __name__ == "__main__":
+    main()
