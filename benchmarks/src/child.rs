@@ -1,7 +1,6 @@
 //! [`Process`]: a database under test in a process of its own, and what can be seen from outside.
 
 use std::io::{BufRead, BufReader, Write};
-use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
@@ -29,9 +28,7 @@ impl Process {
     /// Where it cannot be started, ends, or is not ready after `patience`.
     pub fn start(mut command: Command, patience: Duration) -> Result<Process> {
         let begin = Instant::now();
-        // A group of its own, so that the servers that it starts are killed with it.
         let mut child = command
-            .process_group(0)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
@@ -102,8 +99,14 @@ impl Process {
     /// SIGKILL, for its servers too. Gives back what it had said and nobody had read yet.
     pub fn kill(&mut self) -> Vec<Value> {
         if let Some(_open_until_it_is_dead) = self.input.take() {
-            // SAFETY: only a signal. The child has not been waited for, so the id is still its own.
-            unsafe { libc::killpg(self.child.id() as libc::pid_t, libc::SIGKILL) };
+            // One that has ended by itself has taken its servers with it.
+            if matches!(self.child.try_wait(), Ok(None)) {
+                for holder in self.holders() {
+                    // SAFETY: only a signal. Nobody has waited for them, so the ids are still theirs.
+                    unsafe { libc::kill(holder as libc::pid_t, libc::SIGKILL) };
+                }
+            }
+            let _ = self.child.kill();
             let _ = self.child.wait();
             // They hold their ports and locks until their last thread has gone.
             for server in self.holders() {

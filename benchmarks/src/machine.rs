@@ -18,10 +18,12 @@ pub fn sync_delay_us() -> u64 {
 /// Where `dir` cannot be written, or the disk is to be slow and is not.
 pub fn describe(dir: &Path) -> Result<Value> {
     let sync_us = sync_us(dir)?;
-    if sync_us < sync_delay_us() {
-        return Err(format!("SYNC_DELAY_US is set, but a sync takes {sync_us} µs only").into());
-    }
     let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
+    // A busy disk may be that slow for a moment by itself.
+    let slowed = read("/proc/self/maps").contains("slow_disk") && sync_us >= sync_delay_us();
+    if sync_delay_us() > 0 && !slowed {
+        return Err("SYNC_DELAY_US is set, but slow_disk.so does not slow the syncs".into());
+    }
     let cpu = read("/proc/cpuinfo");
     let cpu = cpu.lines().find_map(|l| l.strip_prefix("model name")?.split_once(": "));
     Ok(json!({
