@@ -24,10 +24,14 @@
 # make upgrade-test       three processes upgraded under load from the last commit, and back, in every
 #                         order; REV=... for another revision
 # make check-minimal      the core compiles without its optional features
+# make instructions       compares the instructions of writes and reads with those that are kept (part of
+#                         make test); make instructions-write keeps them anew
 # make bench-apply        what applying costs against plain SQLite
 # make kotlin-flat        10,000 opens and 100,000 calls from Kotlin, with memory and descriptors
-# make bench              Quorumlite beside plain SQLite, hiqlite and rqlite, and the figures of
-#                         docs/performance.md (make bench-report); BENCH_FLAGS=--help for options
+# make bench              Quorumlite beside plain SQLite, hiqlite, rqlite and dqlite, and the figures of
+#                         docs/performance.md (make bench-report); BENCH_FLAGS=--help for options,
+#                         BENCH_DISK=slow for a disk that syncs slowly
+# make bench-growth       how cost grows with data, callers, rows and nodes; BENCH_FLAGS='--points 2' for less
 # make bench-python       calls from Python beside sqlite3 and aiosqlite
 # make bench-backups      what a backup of 1 GB costs 64 writers, and its time; MEGABYTES=100 for less
 # make bench-load         what loading a file of 1 GB costs three nodes; MEGABYTES=100 for less
@@ -104,12 +108,22 @@ FUZZ_STATEMENTS ?= 100000
 # For fuzz-sql: how long; QUORUMLITE_FUZZ_SQL_SEED=... repeats a run.
 SECONDS ?= 600
 
-# BENCH_HIQLITE=no leaves hiqlite out, which takes minutes to build; rqlite takes part where rqlited
-# is on the PATH.
+# BENCH_HIQLITE=no leaves hiqlite out, which takes minutes to build; rqlite and dqlite take part where
+# RQLITED and DQLITE_DEMO name their programs (docs/performance.md).
 BENCH_FLAGS ?=
 BENCH_HIQLITE ?= yes
 BENCH_TARGET := $(abspath $(or $(CARGO_TARGET_DIR),target))
+# BENCH_DISK=slow adds SYNC_DELAY_US to every sync, and keeps its results in a file of their own.
+BENCH_DISK ?= fast
+SYNC_DELAY_US ?= 2000
+ifeq ($(BENCH_DISK),slow)
+BENCH_SHIM := $(BENCH_TARGET)/slow_disk.so
+BENCH_ENV := LD_PRELOAD=$(BENCH_SHIM) SYNC_DELAY_US=$(SYNC_DELAY_US)
+BENCH_RESULTS := benchmarks/results-slow.json
+else
+BENCH_ENV := SYNC_DELAY_US=0
 BENCH_RESULTS := benchmarks/results.json
+endif
 
 .PHONY: demo test setup lint fmt rust-lint rust-test python-lint python-test python-suites python-free-threaded \
 	conformance-test \
@@ -180,7 +194,7 @@ IN_TURN = MAKEFLAGS= MFLAGS= $(MAKE) $(MAKEOVERRIDES)
 .PHONY: test-rust test-python build-python build-others
 
 test-rust:
-	@$(IN_TURN) rust-lint rust-test
+	@$(IN_TURN) rust-lint rust-test instructions
 
 test-python:
 	@$(IN_TURN) python-lint conformance-test python-test example-test packaging-test
@@ -220,6 +234,15 @@ check-minimal:
 rust-test: $(STAMPS)/venv
 	@echo "== rust: tests"
 	cargo test $(CARGO_FLAGS) --workspace
+
+# With the flags of rust-test, so that nothing is compiled for it anew.
+.PHONY: instructions instructions-write
+instructions: $(STAMPS)/venv
+	@echo "== rust: counts of instructions"
+	$(BIN)/python benchmarks/instructions.py check $(CARGO_FLAGS) --workspace
+
+instructions-write: $(STAMPS)/venv check-valgrind
+	$(BIN)/python benchmarks/instructions.py write $(CARGO_FLAGS) --workspace
 
 .PHONY: sim sim-replay sim-mistakes
 SEEDS ?= 2000
@@ -305,11 +328,24 @@ ifeq ($(BENCH_HIQLITE),yes)
 	cargo build $(CARGO_FLAGS) --release --manifest-path benchmarks/hiqlite/Cargo.toml
 endif
 
-bench: bench-build
-	$(BENCH_TARGET)/release/quorumlite-benchmarks --dir $(BENCH_TARGET)/benchmarks \
+$(BENCH_TARGET)/slow_disk.so: benchmarks/slow_disk.c
+	mkdir -p $(@D)
+	$(CC) -O2 -Wall -Wextra -shared -fPIC -o $@ $<
+
+bench: bench-build $(BENCH_SHIM)
+	$(BENCH_ENV) $(BENCH_TARGET)/release/quorumlite-benchmarks --dir $(BENCH_TARGET)/benchmarks \
 		$(if $(filter yes,$(BENCH_HIQLITE)),--hiqlite $(BENCH_TARGET)/release/hiqlite-subject) \
 		--json $(BENCH_RESULTS) $(BENCH_FLAGS)
+	$(PYTHON) benchmarks/report.py targets $(BENCH_RESULTS)
 	@echo "== make bench-report puts these figures into docs/performance.md"
+
+.PHONY: bench-growth
+BENCH_GROWTH := benchmarks/growth.json
+bench-growth: $(BENCH_SHIM)
+	$(MAKE) bench-build BENCH_HIQLITE=no
+	$(BENCH_ENV) $(BENCH_TARGET)/release/quorumlite-benchmarks growth --dir $(BENCH_TARGET)/benchmarks \
+		--json $(BENCH_GROWTH) $(BENCH_FLAGS)
+	$(PYTHON) benchmarks/report.py growth $(BENCH_GROWTH)
 
 # Calls from Python beside the standard library's sqlite3.
 bench-python: $(STAMPS)/package
@@ -335,7 +371,8 @@ bench-node: $(NODE_STAMPS)/package
 	node benchmarks/node/calls.mjs
 
 bench-report:
-	$(PYTHON) benchmarks/report.py write $(BENCH_RESULTS) docs
+	$(PYTHON) benchmarks/report.py write docs benchmarks/results.json $(wildcard benchmarks/results-slow.json)
+	$(if $(wildcard $(BENCH_GROWTH)),$(PYTHON) benchmarks/report.py growth $(BENCH_GROWTH) docs)
 
 bench-lint: export CARGO_TARGET_DIR := $(BENCH_TARGET)
 bench-lint:

@@ -1,47 +1,75 @@
-//! Quorumlite beside plain SQLite, hiqlite and rqlite: prints a table and writes JSON.
+//! Quorumlite beside plain SQLite, hiqlite, rqlite and dqlite: prints a table and writes JSON.
 //!
-//! Every database runs in a process of its own ([`child`]); the nodes of a cluster are in one process
-//! and talk over loopback. `--help` lists the options.
+//! Every database runs in a process of its own ([`child`]); the nodes of a cluster talk over
+//! loopback. `--help` lists the options.
 
 mod child;
+mod dqlite;
+mod growth;
+mod instance;
+mod lasting;
+mod machine;
 mod member;
 mod plain;
+mod recovery;
 mod results;
 mod rqlite;
 mod run;
+mod servers;
+mod shapes;
 mod systems;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode, Stdio};
+use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use load::{Arguments, Result, Subject};
-use serde_json::{Value, json};
+use serde_json::json;
 
+use dqlite::Dqlite;
 use member::Members;
 use plain::Plain;
 use results::Results;
 use rqlite::Rqlite;
 use run::Run;
-use systems::{Kind, SYSTEMS};
+use systems::{Programs, SYSTEMS};
 
 const HELP: &str = "\
 quorumlite-benchmarks [options]
   --rounds N       rounds of every measurement; the medians count (3)
   --seconds S      the window of one measurement (1.0)
-  --parts LIST     of writes,batches,reads,transactions,memory,catch-up,snapshot,restart (all)
+  --parts LIST     of writes,batches,reads,transactions,memory,catch-up,long,million,size,snapshot,
+                   restart (all)
   --systems LIST   of those that the first line of a run names (all that are there)
   --callers LIST   callers that write at the same time (1,16,64,256)
   --sizes LIST     sizes in MB of a database that is killed (10,500)
-  --large          adds 5000 to these, for Quorumlite alone: takes minutes and 6 GB
+  --largest MB     the database that `size` compares with one of 10 MB (5000)
+  --large          kills one of that size too, for Quorumlite alone
+  --snapshot MB    the database that is sent whole (500)
+  --long S         the window of the long run (30)
+  --idle S         for how long an idle process is watched (4)
+  --writes N       after how many writes `million` looks at the memory (1000000)
   --hiqlite FILE   the program made in benchmarks/hiqlite; hiqlite is left out without it
   --dir DIR        where the databases are made (the system's directory for temporary files, which
                    must be on a disk)
-  --json FILE      where the results go (results.json)";
+  --json FILE      where the results go (results.json)
+  rqlite and dqlite take part where RQLITED and DQLITE_DEMO name their programs.
+quorumlite-benchmarks growth --help";
 
-const PARTS: [&str; 8] =
-    ["writes", "batches", "reads", "transactions", "memory", "catch-up", "snapshot", "restart"];
+const PARTS: [&str; 11] = [
+    "writes",
+    "batches",
+    "reads",
+    "transactions",
+    "memory",
+    "catch-up",
+    "long",
+    "million",
+    "size",
+    "snapshot",
+    "restart",
+];
 
 fn main() -> ExitCode {
     let mut words = std::env::args().skip(1).peekable();
@@ -50,6 +78,11 @@ fn main() -> ExitCode {
             println!("{HELP}");
             Ok(())
         }
+        Some("growth") if std::env::args().any(|word| word == "--help") => {
+            println!("{}", growth::HELP);
+            Ok(())
+        }
+        Some("growth") => growth::run(words.skip(1)),
         Some("subject") => subject(words.skip(1)),
         _ => compare(words),
     };
@@ -66,25 +99,21 @@ fn main() -> ExitCode {
 fn compare(words: impl Iterator<Item = String>) -> Result<()> {
     let known = [
         "rounds", "seconds", "parts", "systems", "callers", "sizes", "large", "hiqlite", "dir",
-        "json",
+        "json", "largest", "snapshot", "long", "idle", "writes",
     ];
     let arguments = Arguments::parse(words, &known)?;
-    let hiqlite = arguments.text("hiqlite").map(PathBuf::from);
+    let programs = Programs::named(arguments.text("hiqlite"));
     let mut missing = Vec::new();
     let chosen: Vec<String> = arguments.list("systems")?;
     if let Some(name) = chosen.iter().find(|name| !SYSTEMS.iter().any(|s| s.name == **name)) {
         return Err(format!("--systems: {name:?} is none").into());
     }
-    let has_rqlited = runs("rqlited", "-version");
     let mut systems = Vec::new();
     for system in SYSTEMS.iter().filter(|s| chosen.is_empty() || chosen.iter().any(|c| c == s.name))
     {
-        match system.kind {
-            Kind::Hiqlite if hiqlite.is_none() => {
-                missing.push((system.name, "--hiqlite not given"))
-            }
-            Kind::Rqlite if !has_rqlited => missing.push((system.name, "rqlited not found")),
-            _ => systems.push(system.clone()),
+        match programs.of(system.kind) {
+            Ok(_) => systems.push(system.clone()),
+            Err(why) => missing.push((system.name, why)),
         }
     }
     let mut parts: BTreeSet<String> = arguments.list("parts")?.into_iter().collect();
@@ -103,7 +132,7 @@ fn compare(words: impl Iterator<Item = String>) -> Result<()> {
     let root = tempfile::tempdir_in(&parent)?;
     let mut run = Run {
         root: root.path().to_owned(),
-        hiqlite: hiqlite.unwrap_or_default(),
+        programs,
         systems,
         parts,
         rounds: arguments.get("rounds", 3_usize)?.max(1),
@@ -111,6 +140,11 @@ fn compare(words: impl Iterator<Item = String>) -> Result<()> {
         callers: callers.into_iter().map(|n| n.clamp(1, 4096) as usize).collect(),
         sizes: sizes.into_iter().map(|mb| mb * 1_000_000).collect(),
         large: arguments.has("large"),
+        largest_bytes: arguments.get("largest", 5000_u64)? * 1_000_000,
+        snapshot_bytes: arguments.get("snapshot", 500_u64)? * 1_000_000,
+        long_seconds: arguments.get("long", 30.0_f64)?.clamp(0.1, 3600.0),
+        idle: Duration::from_secs_f64(arguments.get("idle", 4.0_f64)?.clamp(0.1, 3600.0)),
+        writes: arguments.get("writes", 1_000_000)?,
         results: Results::default(),
     };
     let names: Vec<_> = run.systems.iter().map(|s| s.name).collect();
@@ -118,9 +152,9 @@ fn compare(words: impl Iterator<Item = String>) -> Result<()> {
     for (name, why) in &missing {
         eprintln!("{name}: {why}");
     }
-    let machine = machine();
+    let machine = machine::describe(root.path())?;
     let begin = Instant::now();
-    run.all()?;
+    run.all();
     let before: Vec<_> = SYSTEMS.iter().filter(|s| !s.durable).map(|s| s.name).collect();
     let not_found: Vec<_> = missing.iter().map(|(name, why)| format!("{name}: {why}")).collect();
     let json = [
@@ -134,7 +168,7 @@ fn compare(words: impl Iterator<Item = String>) -> Result<()> {
         ("all", json!(run.results.rounds())),
     ];
     let file = arguments.get("json", String::from("results.json"))?;
-    std::fs::write(&file, lines(&json))?;
+    std::fs::write(&file, results::lines(&json))?;
     println!("{}", run.results.table());
     for (name, why) in &missing {
         println!("{name}: {why}");
@@ -143,48 +177,19 @@ fn compare(words: impl Iterator<Item = String>) -> Result<()> {
     Ok(())
 }
 
-/// JSON with one measurement a line, so that a difference between two runs can be read.
-fn lines(entries: &[(&str, Value)]) -> String {
-    let entry = |(name, value): &(&str, Value)| match value {
-        Value::Array(items) if items.iter().any(Value::is_object) => {
-            let items: Vec<_> = items.iter().map(|item| format!("    {item}")).collect();
-            format!("  {name:?}: [\n{}\n  ]", items.join(",\n"))
-        }
-        value => format!("  {name:?}: {value}"),
-    };
-    let entries: Vec<_> = entries.iter().map(entry).collect();
-    format!("{{\n{}\n}}\n", entries.join(",\n"))
-}
-
-fn runs(program: &str, argument: &str) -> bool {
-    let mut command = Command::new(program);
-    command.arg(argument).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    command.status().is_ok()
-}
-
-/// What a reader of the figures has to know of the machine.
-fn machine() -> Value {
-    let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
-    let cpu = read("/proc/cpuinfo");
-    let cpu = cpu.lines().find_map(|l| l.strip_prefix("model name")?.split_once(": "));
-    let seconds = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    json!({
-        "cores": std::thread::available_parallelism().map_or(0, std::num::NonZero::get),
-        "cpu": cpu.map_or("unknown", |(_, name)| name),
-        "kernel": read("/proc/sys/kernel/osrelease").trim(),
-        "load_at_start": read("/proc/loadavg").split(' ').next().and_then(|l| l.parse::<f64>().ok()),
-        "unix_time": seconds.map_or(0, |d| d.as_secs()),
-    })
-}
-
 /// Runs one database: the child.
 fn subject(words: impl Iterator<Item = String>) -> Result<()> {
-    let known = ["kind", "dir", "nodes", "sync", "ports", "fresh", "expect"];
+    let known =
+        ["kind", "dir", "nodes", "sync", "ports", "fresh", "expect", "only", "learners", "program"];
     let arguments = Arguments::parse(words, &known)?;
     let dir = arguments.get("dir", PathBuf::from("."))?;
     let ports: Vec<u16> = arguments.list("ports")?;
+    let program = arguments.get("program", PathBuf::new())?;
     let fresh = arguments.has("fresh");
     let expect: i64 = arguments.get("expect", 0)?;
+    let nodes = arguments.get("nodes", 1_usize)?;
+    let voters = nodes.saturating_sub(arguments.get("learners", 0)?);
+    let here = arguments.list("only")?.first().map_or(0..nodes, |only: &usize| *only..only + 1);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let served = runtime.block_on(async {
         match arguments.text("kind") {
@@ -192,8 +197,14 @@ fn subject(words: impl Iterator<Item = String>) -> Result<()> {
                 let synchronous = arguments.text("sync").unwrap_or("full");
                 serve(Plain::open(Path::new(&dir), synchronous)?, expect).await
             }
-            Some("quorumlite") => serve(Members::open(dir, &ports, fresh).await?, expect).await,
-            Some("rqlite") => serve(Rqlite::open(&dir, &ports).await?, expect).await,
+            Some("quorumlite") => {
+                serve(Members::open(dir, &ports, voters, here, fresh).await?, expect).await
+            }
+            Some("rqlite") => {
+                let way = arguments.text("sync").unwrap_or_default();
+                serve(Rqlite::open(&program, &dir, &ports, way).await?, expect).await
+            }
+            Some("dqlite") => serve(Dqlite::open(&program, &dir, &ports).await?, expect).await,
             other => Err(format!("--kind: {other:?} is none").into()),
         }
     });

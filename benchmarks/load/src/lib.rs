@@ -7,12 +7,16 @@
 mod arguments;
 mod measure;
 mod serve;
+mod usage;
 
 use std::future::Future;
 
+use serde_json::Value;
+
 pub use arguments::Arguments;
-pub use measure::{Latencies, closed_loop, closed_loop_during};
+pub use measure::{Measured, closed_loop, closed_loop_during};
 pub use serve::serve;
+pub use usage::{Meter, Usage, status_field};
 
 /// What can go wrong in a database under test, as text.
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -79,18 +83,34 @@ pub trait Subject: Send + Sync + 'static {
 
     /// A caller of the given node.
     fn caller(&self, node: usize) -> impl Future<Output = Result<Self::Caller>> + Send;
+    /// The processes that hold its nodes, where it is a server and this one only asks.
+    fn servers(&self) -> Vec<u32> {
+        Vec::new()
+    }
+    /// Whether a node leads now; none where there is no such thing.
+    fn leads(&self, _node: usize) -> impl Future<Output = Result<Option<bool>>> + Send {
+        async { Ok(None) }
+    }
     /// The largest id, from a linearizable read.
     fn max_id(&self) -> impl Future<Output = Result<i64>> + Send;
     /// The size of the database: its pages.
     fn database_bytes(&self) -> impl Future<Output = Result<u64>> + Send;
     /// Stops one node.
-    fn stop(&self, node: usize) -> impl Future<Output = Result<()>> + Send;
+    fn stop(&self, node: usize) -> impl Future<Output = Result<()>> + Send {
+        async move { Err(format!("node {node} cannot be stopped here").into()) }
+    }
     /// Starts it again; returns when it has applied what the others had when it began.
-    fn start(&self, node: usize) -> impl Future<Output = Result<()>> + Send;
+    fn start(&self, node: usize) -> impl Future<Output = Result<()>> + Send {
+        async move { Err(format!("node {node} cannot be started here").into()) }
+    }
     /// Stops one node, removes what it has, and starts it empty; returns when it has applied what the
     /// others had when it began.
     fn replace(&self, node: usize) -> impl Future<Output = Result<()>> + Send {
         async move { Err(format!("node {node} cannot be replaced here").into()) }
+    }
+    /// Carries out a command that [`serve()`] does not know.
+    fn obey(&self, command: &Value) -> impl Future<Output = Result<Value>> + Send {
+        async move { Err(format!("{command}: no such command").into()) }
     }
 }
 
