@@ -26,7 +26,7 @@ impl Plain {
         Ok(writer)
     }
 
-    /// With the settings of Quorumlite's readers.
+    /// As fast as it gets: Quorumlite's readers map nothing.
     fn reader(&self) -> Result<Connection> {
         let reader = Connection::open_with_flags(
             &self.path,

@@ -88,7 +88,9 @@ impl Consensus {
     ) -> Result<Consensus> {
         let span = tracing::info_span!("consensus", node = node_id);
         let max_log_bytes = config.max_log_bytes;
-        let segment_bytes = (max_log_bytes / 4).min(LogOptions::default().segment_bytes);
+        // Two segments more lie on the disk than the log fills: one that is purged in part, and the next one.
+        let segment_bytes =
+            (max_log_bytes / 8).clamp(256 << 10, LogOptions::default().segment_bytes);
         let log_dir = dir.join("log");
         let state_dir = dir.to_owned();
         let levels = config.levels();

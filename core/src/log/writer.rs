@@ -42,7 +42,7 @@ pub(super) struct Writer {
     options: LogOptions,
     /// The segment that is appended to.
     active: Arc<Segment>,
-    /// The one after it, once that is three quarters full.
+    /// The one after it, once this is half full.
     spare: Option<Spare>,
     /// Where the next frame goes, counting what is still in the buffer.
     end: u64,
@@ -225,7 +225,7 @@ impl Writer {
 
     fn prepare_segment(&mut self) {
         let (sequence, len) = (self.active.header.sequence + 1, self.next_capacity());
-        if self.spare.is_none() && len >= SPARE_BYTES && self.end > self.capacity() / 4 * 3 {
+        if self.spare.is_none() && len >= SPARE_BYTES && self.end > self.capacity() / 2 {
             self.spare = Some(Spare::begin(self.storage.clone(), sequence, len));
         }
     }
