@@ -14,7 +14,7 @@ use super::codec;
 use super::held_back::voided_by;
 use super::types::{self, Entry, LogId, TypeConfig, Vote};
 use crate::env::simulation::{self, Observed, observe};
-use crate::env::{Mistake, TaskGroup};
+use crate::env::{Mistake, TaskGroup, blocking};
 use crate::log::{Log, LogPosition, Record};
 use crate::proto;
 use crate::sqlite::{Database, Position};
@@ -42,6 +42,19 @@ impl LogStore {
         let records = self.log.read(range, max_bytes)?.into_iter();
         // The node stops for that, not for what Raft makes of it.
         records.map(record_to_entry).collect::<io::Result<_>>().inspect_err(|e| self.log.give_up(e))
+    }
+
+    /// What has to come from the disk is read on another thread: heartbeats would wait for it.
+    async fn read_aside(
+        &self,
+        range: std::ops::Range<u64>,
+        max_bytes: usize,
+    ) -> io::Result<Vec<Entry>> {
+        if !self.log.is_on_disk_only(range.start) {
+            return self.read(range, max_bytes);
+        }
+        let store = self.clone();
+        blocking::run(move || store.read(range, max_bytes)).await.map_err(io::Error::other)?
     }
 }
 
@@ -104,7 +117,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         &mut self,
         range: RB,
     ) -> Result<Vec<Entry>, io::Error> {
-        self.read(to_range(range), usize::MAX)
+        self.read_aside(to_range(range), usize::MAX).await
     }
 
     async fn limited_get_log_entries(
@@ -112,7 +125,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
-        self.read(start..end, MAX_REPLICATION_BYTES)
+        self.read_aside(start..end, MAX_REPLICATION_BYTES).await
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {

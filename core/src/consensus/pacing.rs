@@ -21,6 +21,8 @@ const PLACES: u32 = 4;
 const NEAR: Duration = Duration::from_millis(10);
 /// A faster disk is not waited for: the runtime's timers have no finer steps.
 const SLOW: Duration = Duration::from_millis(1);
+/// A sync that took seconds says nothing of the next one.
+const LONGEST_WAIT: Duration = Duration::from_millis(10);
 /// After so many entries at the latest is tried again whether callers come back.
 const MOST_SKIPPED: u32 = 256;
 
@@ -38,14 +40,16 @@ pub(super) struct Answered {
 }
 
 impl Answered {
-    /// Whether two thirds of its time were syncs: its own, and that of the entry before it.
+    /// Whether two thirds of its time were syncs: its own, and that of the entry before it. One that took far less
+    /// than a sync was committed by the followers, whose disks are faster.
     fn was_bound_by_disk(&self) -> bool {
-        self.sync >= SLOW && self.sync * (1 + u32::from(self.was_behind)) * 3 >= self.took * 2
+        (SLOW..=self.took * 2).contains(&self.sync)
+            && self.sync * (1 + u32::from(self.was_behind)) * 3 >= self.took * 2
     }
 
     /// Until when its callers are waited for.
     pub(super) fn back_until(&self) -> Instant {
-        self.at + self.sync / 2
+        self.at + (self.sync / 2).min(LONGEST_WAIT)
     }
 }
 
@@ -158,9 +162,17 @@ mod tests {
         assert_eq!(at_once(after(4300, true, 2000)), 1);
         assert_eq!(at_once(after(4300, false, 2000)), 2);
         assert_eq!(at_once(after(350, true, 150)), 2);
+        // This node's disk is the slowest.
+        assert_eq!(at_once(after(2500, false, 200_000)), 2);
         // A disk that turns, and with it a member on another continent.
         assert_eq!(at_once(after(31_000, true, 15_000)), 1);
         assert_eq!(at_once(after(80_000, true, 15_000)), 4);
+    }
+
+    #[test]
+    fn a_disk_that_has_stalled_once_holds_nobody_up_afterwards() {
+        let last = after(4_100_000, false, 4_000_000).last().unwrap();
+        assert!(last.back_until() - last.at <= Duration::from_millis(10));
     }
 
     #[test]

@@ -197,6 +197,8 @@ impl Future for Host {
         let mut state = group.0.state.lock();
         if state.new.is_empty() && state.tasks.as_ref().is_some_and(Tasks::is_empty) {
             state.is_hosted = false;
+            // The tasks remember their waker, which would keep the group for ever, and that the runtime's descriptors.
+            let _wakers = (state.tasks.replace(Tasks::new()), state.host.take());
             drop(state);
             self.0 = None;
             return Poll::Ready(());
@@ -217,7 +219,8 @@ impl Drop for Host {
         state.has_ended = true;
         shared.returned.wait_while(&mut state, |state| state.tasks.is_none());
         // Dropped without the lock: they wake each other.
-        let _all = (state.tasks.replace(Tasks::new()), std::mem::take(&mut state.new));
+        let new = std::mem::take(&mut state.new);
+        let _all = (state.tasks.replace(Tasks::new()), new, state.host.take());
         drop(state);
     }
 }

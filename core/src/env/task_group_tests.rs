@@ -21,6 +21,7 @@ async fn what_a_task_spawns_is_of_its_group_and_an_empty_group_begins_again() {
     }
     assert!(group.scope(async { TaskGroup::current().is_some() }).await);
     assert!(TaskGroup::current().is_none());
+    assert_eq!(std::sync::Arc::strong_count(&group.0), 1, "it keeps itself alive");
 }
 
 /// The runtime has one thread, which waits for the helper: nobody else could have done it.

@@ -41,9 +41,12 @@ impl Cache {
     }
 
     /// Drops old records until the others take at most `limit` bytes, but none that `written` does
-    /// not know to be on disk.
+    /// not know to be on disk, nor the last one: it is about to be sent and applied, however large.
     pub(super) fn evict(&mut self, limit: usize, written: impl Fn(u64) -> bool) {
-        while self.bytes > limit && self.records.front().is_some_and(|first| written(first.index)) {
+        while self.bytes > limit
+            && self.records.len() > 1
+            && self.records.front().is_some_and(|first| written(first.index))
+        {
             self.bytes -= self.records.pop_front().as_ref().map_or(0, cost);
         }
     }

@@ -85,7 +85,7 @@ pub(crate) struct Record {
 pub(crate) struct LogOptions {
     /// Length of a full-grown segment file in bytes, from 1 KiB to 1 GiB. The first ones are smaller.
     pub segment_bytes: u64,
-    /// Memory for recent records in bytes. Records that are not written yet are kept beyond it.
+    /// Memory for recent records in bytes. The last one, and those that are not written yet, are kept beyond it.
     pub cache_bytes: usize,
     /// Whose log it will be where there is none yet.
     pub owner: Option<Owner>,
@@ -260,6 +260,15 @@ impl Log {
     /// `InvalidData` where a record on disk is damaged; otherwise the disk fails or the log is closed.
     pub(crate) fn read(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<Record>> {
         self.0.shared.read(range, max_bytes)
+    }
+
+    /// Whether reading from `index` on would wait for the disk.
+    pub(crate) fn is_on_disk_only(&self, index: u64) -> bool {
+        let core = self.0.shared.core.lock();
+        core.index.first().is_some_and(|first| {
+            let index = index.max(first);
+            core.index.get(index).is_some() && core.cache.get(index).is_none()
+        })
     }
 
     /// The term of the record at `index`, or of the last one purged, where that was it.

@@ -27,8 +27,9 @@ impl Spare {
         let name = draft_name(sequence);
         let (folder, draft) = (storage.clone(), name.clone());
         let make = move || {
-            let file = folder.create(&draft, len)?;
-            file.sync().map(|()| file)
+            let made = folder.create(&draft, len).and_then(|file| file.sync().map(|()| file));
+            // On a full disk it has taken the last of the room.
+            made.inspect_err(|_| drop(folder.remove(&draft)))
         };
         Spare { storage, name, len, making: threads::spawn("quorumlite-log", make).ok() }
     }

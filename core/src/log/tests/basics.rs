@@ -333,3 +333,44 @@ fn a_place_that_cannot_be_used_is_an_error_that_says_so() {
     assert!(!error.retryable());
     assert!(error.message().contains(&file.display().to_string()), "{error}");
 }
+
+#[test]
+#[cfg_attr(miri, ignore = "megabytes take hours there")]
+fn the_next_segment_is_made_beforehand_and_nothing_hangs_on_it() {
+    let options = LogOptions { segment_bytes: 4 << 20, ..LogOptions::default() };
+    let dir = tempfile::tempdir().unwrap();
+    let log = Log::open(dir.path(), options).unwrap();
+    let mut written = Vec::new();
+    let mut write = |bytes: usize| {
+        let index = written.len() as u64 + 1;
+        written.push(Record { term: 1, index, payload: vec![index as u8; bytes].into() });
+        append(&log, written[written.len() - 1..].to_vec());
+    };
+    let draft = || segment_files(dir.path()).into_iter().find(|name| name.ends_with(".new"));
+    let wait_for = |name: &str| {
+        let path = dir.path().join(name);
+        let begun = crate::env::now();
+        while path.metadata().map_or(true, |file| file.len() < options.segment_bytes) {
+            assert!(crate::env::since(begun).as_secs() < 60, "{name} is not made");
+            std::thread::yield_now();
+        }
+        path
+    };
+    // The first segments have 1 and 2 MiB.
+    (0..5).for_each(|_| write(500_000));
+    let third = crate::host::folder::FileId::at(&wait_for("00000000000000000003.new")).unwrap();
+    (0..2).for_each(|_| write(500_000));
+    let segment = dir.path().join("00000000000000000003.log");
+    assert_eq!(crate::host::folder::FileId::at(&segment).unwrap(), third);
+
+    // One that somebody has tidied away, one that is too small, and one that is not needed.
+    (0..4).for_each(|_| write(500_000));
+    std::fs::remove_file(wait_for("00000000000000000004.new")).unwrap();
+    (0..8).for_each(|_| write(500_000));
+    wait_for("00000000000000000005.new");
+    write(5_000_000);
+    wait_for("00000000000000000006.new");
+    log.close().unwrap();
+    assert_eq!(draft(), None);
+    assert_eq!(all(&Log::open(dir.path(), options).unwrap()), written);
+}
