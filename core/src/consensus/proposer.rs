@@ -70,6 +70,7 @@ pub(crate) struct Room {
     _units: Option<OwnedSemaphorePermit>,
 }
 
+#[expect(clippy::large_enum_variant, reason = "nearly all are proposals")]
 enum Asked {
     Propose(Proposal),
     Turn(TurnRequest),
