@@ -31,13 +31,13 @@ def output(*command):
 
 def build(flags):
     """The program of the core's unit tests, and all that its counts depend on beside our code."""
-    said = output(
-        "cargo", "test", "--lib", "--no-run", "--message-format=json-render-diagnostics", *flags
-    )
+    # Not --lib, which would build tests of the bindings' libraries that nobody else needs.
+    said = output("cargo", "test", "--no-run", "--message-format=json-render-diagnostics", *flags)
     (made,) = (
         message
         for message in map(json.loads, said.splitlines())
         if message.get("executable")
+        and message["target"]["kind"] == ["lib"]
         and Path(message["manifest_path"]).parent == KEPT.resolve().parent.parent / "core"
     )
     return made["executable"], {
