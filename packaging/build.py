@@ -27,7 +27,7 @@ def python(targets, out, third_party):
         host = TARGETS.get(f"{platform.machine()}-unknown-linux-gnu")
         if host in targets and (interpreter := native.free_threaded_python()):
             native.wheel(host, out, interpreter)
-        else:
+        elif host in targets:
             say("NOT BUILT: the free-threaded wheel, for which python3.14t must be here")
     finally:
         native.WHEEL_LICENSES.unlink()

@@ -27,7 +27,7 @@ SECONDS = 10
 TESTS = ["conformance", "values", "rows", "transactions", "sessions", "streams", "locks"]
 
 
-def python_tests(machine):
+def python_tests(machine, tests=TESTS):
     """Runs them on the package that the page has installed."""
     shutil.copytree(ROOT / "conformance", machine.home / "conformance")
     shutil.copytree(ROOT / "bindings-python/tests", machine.home / "python/tests")
@@ -43,7 +43,7 @@ def python_tests(machine):
         "tomli",
         "typing_extensions",
     )
-    files = " ".join(f"python/tests/test_{name}.py" for name in TESTS)
+    files = " ".join(f"python/tests/test_{name}.py" for name in tests)
     command = f"PYTHONPATH=$PWD/pytest my-app/.venv/bin/python -m pytest -q {files}"
     return machine.run(command, seconds=3600).splitlines()[-1]
 
@@ -55,8 +55,10 @@ def installed(seconds, is_emulated=False):
 
 
 def python(dist, root, is_emulated=False, env=None):
+    # All of them would keep qemu busy for a quarter of an hour.
+    tests = ["conformance"] if is_emulated else TESTS
     with Machine(dist, root, env) as machine:
-        return f"{installed(pages.python(machine), is_emulated)}; {python_tests(machine)}"
+        return f"{installed(pages.python(machine), is_emulated)}; {python_tests(machine, tests)}"
 
 
 def node(dist, root, is_emulated=False):
