@@ -31,16 +31,16 @@ def zig_folder():
 
 def settings(target):
     """The options and the environment of cargo for `target`."""
-    # Also where nothing unstable is used: the targets share their macros, which would be compiled
-    # anew, and all else after them, whenever this changes.
-    flags, env = [], {"RUSTC_BOOTSTRAP": "1"}
+    flags, env = [], {}
+    # With the time of the commit, each commit would compile all C anew, and all that uses it.
+    env["SOURCE_DATE_EPOCH"] = "0"
     # The last one that fits counts.
     folders = {ROOT: "quorumlite", TARGET: "target", CARGO_HOME: "cargo"}
     rustflags = []
     if not (sysroot() / "lib/rustlib" / target.triple / "lib").is_dir():
         sources = std_sources()
         flags.append("-Zbuild-std=std,panic_unwind")
-        env["__CARGO_TESTS_ONLY_SRC_ROOT"] = str(sources)
+        env |= {"RUSTC_BOOTSTRAP": "1", "__CARGO_TESTS_ONLY_SRC_ROOT": str(sources)}
         folders[sources] = "std"
     rustflags += [f"--remap-path-prefix={folder}=/{name}" for folder, name in folders.items()]
     if target.is_musl:
