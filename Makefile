@@ -532,7 +532,7 @@ $(PACKAGING)/stamp: packaging/requirements.txt | check-tools
 	$(PACKAGING)/bin/python -m pip install --quiet --requirement $<
 	touch $@
 
-WHICH_PACKAGES = $(if $(TARGETS),--targets $(TARGETS)) $(if $(KINDS),--kinds $(KINDS))
+WHICH_PACKAGES = $(if $(TARGETS),--targets $(TARGETS)) $(if $(KINDS),--kinds $(KINDS)) $(if $(JOBS),--jobs $(JOBS))
 
 packages: $(PACKAGING)/stamp $(NODE_STAMPS)/tools
 	$(PACKAGING)/bin/python packaging/build.py $(WHICH_PACKAGES)

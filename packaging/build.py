@@ -17,47 +17,57 @@ from native import NATIVE
 from project import ROOT, TARGET, PackagingError, run, say
 from targets import TARGETS
 
+HOST_GLIBC = TARGETS.get(f"{platform.machine()}-unknown-linux-gnu")
+HOST_MUSL = TARGETS.get(f"{platform.machine()}-unknown-linux-musl")
 
-def python(targets, out, third_party):
-    native.WHEEL_LICENSES.write_text(third_party)
-    try:
-        for target in targets:
-            native.wheel(target, out)
 
-        host = TARGETS.get(f"{platform.machine()}-unknown-linux-gnu")
-        if host in targets and (interpreter := native.free_threaded_python()):
-            native.wheel(host, out, interpreter)
-        elif host in targets:
-            say("NOT BUILT: the free-threaded wheel, for which python3.14t must be here")
-    finally:
-        native.WHEEL_LICENSES.unlink()
+def compile_all(targets, kinds, jobs, wheels):
+    """Compiles what the packages of `kinds` are made of. A wheel is whole with that."""
+
+    def work(compiler):
+        target = compiler.target
+        if "python" in kinds:
+            compiler.wheel(wheels)
+        if "python" in kinds and target == HOST_GLIBC:
+            if interpreter := native.free_threaded_python():
+                compiler.wheel(wheels, interpreter)
+            else:
+                say("NOT BUILT: the free-threaded wheel, for which python3.14t must be here")
+        if "npm" in kinds:
+            compiler.node()
+        if "maven" in kinds or ("swift" in kinds and target.is_glibc):
+            compiler.uniffi()
+        if "tool" in kinds and target.is_musl:
+            compiler.tool()
+
+    native.side_by_side(targets, jobs, work)
+    # The manual pages of any tool come from one that runs here.
+    if "tool" in kinds and HOST_MUSL not in targets and any(each.is_musl for each in targets):
+        native.side_by_side([HOST_MUSL], 1, native.Compiler.tool)
+
+
+def python(_targets, out, _):
     say("the source distribution")
     run("maturin", "sdist", "--out", out, cwd=ROOT / "bindings-python")
 
 
 def npm(targets, out, _):
-    libraries = []
-    for target in targets:
-        native.node(target)
-        library = NATIVE / target.triple / target.library("quorumlite_node")
-        libraries.append(f"{target.npm}={library}")
     say("the packages for npm")
+    libraries = [
+        f"{target.npm}={native.folder(target) / target.library('quorumlite_node')}"
+        for target in targets
+    ]
     options = ["--out", out, "--licenses", NATIVE / "THIRD-PARTY-LICENSES"]
     run("node", "bindings-node/scripts/release.mjs", *options, *libraries)
 
 
-def maven(targets, out, _):
-    for target in targets:
-        native.uniffi(target)
+def maven(_targets, out, _):
     say("the jar")
     run("bindings-uniffi/kotlin/scripts/package.sh", NATIVE, out)
 
 
 def swift(targets, out, _):
-    linked = [target for target in targets if target.triple.endswith("linux-gnu")]
-    for target in linked:
-        native.uniffi(target)
-    if linked:
+    if any(target.is_glibc for target in targets):
         say("the Swift package")
         run("bindings-uniffi/swift/package.sh", NATIVE, out)
 
@@ -74,9 +84,8 @@ def crates(_targets, out, _):
 def tool(targets, out, third_party):
     for target in targets:
         if target.is_musl:
-            # Its manual pages come from the program itself.
-            runnable = native.tool(TARGETS[f"{platform.machine()}-unknown-linux-musl"])
-            tool_packages.pack(target, native.tool(target), runnable, third_party, out)
+            program, runnable = (native.folder(each) / "quorumlite" for each in (target, HOST_MUSL))
+            tool_packages.pack(target, program, runnable, third_party, out)
 
 
 # Each has a folder of its name in dist/.
@@ -100,7 +109,12 @@ def main():
     parser.add_argument("--targets", nargs="+", choices=TARGETS, default=list(TARGETS))
     parser.add_argument("--kinds", nargs="+", choices=KINDS, default=list(KINDS))
     parser.add_argument("--out", type=Path, default=ROOT / "dist")
+    parser.add_argument(
+        "--jobs", type=int, default=os.cpu_count(), help="targets at a time; each needs 3 GB"
+    )
     args = parser.parse_args()
+    if args.jobs < 1:
+        parser.error("--jobs is at least 1")
     if sys.platform != "linux":
         raise PackagingError(
             "the packages of all platforms are built on Linux: see docs/platforms.md"
@@ -122,6 +136,12 @@ def main():
     for kind in args.kinds:
         shutil.rmtree(dist / kind, ignore_errors=True)
         (dist / kind).mkdir(parents=True)
+    native.WHEEL_LICENSES.write_text(third_party)
+    try:
+        compile_all(targets, args.kinds, args.jobs, dist / "python")
+    finally:
+        native.WHEEL_LICENSES.unlink()
+    for kind in args.kinds:
         KINDS[kind](targets, dist / kind, third_party)
     (dist / "quorumlite.cdx.json").write_text(notices.sbom(TARGETS.values()))
     warning = "" if native.PROFILE == "dist" else f"NO RELEASE: built as {native.PROFILE}.\n\n"

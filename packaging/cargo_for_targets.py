@@ -31,7 +31,7 @@ def main():
         asked = filter(None, os.environ.get("CARGO_ENCODED_RUSTFLAGS", "").split("\x1f"))
         args += [*([] if "--" in args else ["--"]), *asked, *toolchain.linking(target)]
     command = ["cargo", verb] if target.system == "win32" else ["cargo-zigbuild", BY_ZIG[verb]]
-    if target.triple.endswith("linux-gnu"):
+    if target.is_glibc:
         args[place] += f".{OLDEST_GLIBC}"
     os.execvpe(command[0], [*command, *flags, *args], os.environ | env)
 

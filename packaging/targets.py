@@ -20,6 +20,10 @@ class Target:
         return self.npm.split("-")[0]
 
     @property
+    def is_glibc(self):
+        return self.triple.endswith("linux-gnu")
+
+    @property
     def is_musl(self):
         return self.triple.endswith("musl")
 
