@@ -3,43 +3,49 @@
 import Foundation
 import PackageDescription
 
-// Generated/ has the native library, its C header, and the Swift that UniFFI generates: build.sh makes
-// it, and a released package comes with it. Before Swift 6.2 a binary target cannot be a library
-// on Linux, so the linker is told where it is; SwiftPM allows that to a dependency by path.
+// Generated/ has the Swift that UniFFI generates, and an artifact bundle with the native library and
+// its C header: build.sh makes it, and a released package comes with it.
+let bundle = "Generated/QuorumliteFFIFFI.artifactbundle"
+// For Apple's platforms xcframework.sh puts libraries and header into an XCFramework instead.
+let framework = "QuorumliteFFIFFI.xcframework"
+
 #if arch(arm64)
     let machine = "aarch64"
 #else
     let machine = "x86_64"
 #endif
 
-// For Apple's platforms xcframework.sh puts libraries and header into an XCFramework instead.
-let framework = "QuorumliteFFIFFI.xcframework"
 #if os(macOS)
     let triple = "\(machine)-apple-darwin"
     let hasFramework = FileManager.default.fileExists(
         atPath: "\(Context.packageDirectory)/\(framework)")
+    let binary: String? = hasFramework ? framework : nil
 #else
     let triple = "\(machine)-unknown-linux-gnu"
-    let hasFramework = false
+    // Before, a binary target could not be a library on Linux.
+    #if compiler(>=6.2)
+        let binary: String? = bundle
+    #else
+        let binary: String? = nil
+    #endif
 #endif
 
-let native: Target =
-    hasFramework
-    ? .binaryTarget(name: "QuorumliteFFIFFI", path: framework)
-    : .systemLibrary(name: "QuorumliteFFIFFI", path: "Generated/QuorumliteFFIFFI")
-
-let linking: [LinkerSetting] =
-    hasFramework
-    ? [.linkedFramework("Security"), .linkedFramework("CoreFoundation")]
-    : [
-        .unsafeFlags(["-L\(Context.packageDirectory)/Generated/lib/\(triple)"]),
+let native: Target
+var linking: [LinkerSetting] = []
+if let binary {
+    native = .binaryTarget(name: "QuorumliteFFIFFI", path: binary)
+} else {
+    // The linker is told where the library is, which SwiftPM allows only to a dependency by path.
+    native = .systemLibrary(name: "QuorumliteFFIFFI", path: "\(bundle)/include")
+    linking = [
+        .unsafeFlags(["-L\(Context.packageDirectory)/\(bundle)/\(triple)"]),
         .linkedLibrary("quorumlite_uniffi"),
-        .linkedLibrary("m", .when(platforms: [.linux])),
-        .linkedLibrary("dl", .when(platforms: [.linux])),
-        .linkedLibrary("pthread", .when(platforms: [.linux])),
-        .linkedFramework("Security", .when(platforms: [.macOS])),
-        .linkedFramework("CoreFoundation", .when(platforms: [.macOS])),
     ]
+}
+linking += ["m", "dl", "pthread"].map { .linkedLibrary($0, .when(platforms: [.linux])) }
+linking += ["Security", "CoreFoundation"].map {
+    .linkedFramework($0, .when(platforms: [.macOS, .iOS]))
+}
 
 let package = Package(
     name: "Quorumlite",

@@ -11,11 +11,12 @@
 # mounted, whatever happens, so deleting the directory can never reach the source tree.
 #
 #   QUORUMLITE_SWIFT_ROOT   where that system is (default: swift-toolchain in cargo's target directory)
+#   QUORUMLITE_SWIFT_SUITE  the Debian that it is made of (default: trixie, with Swift 6.0; sid has 6.2 or later)
 #   QUORUMLITE_SWIFT_BIND   further directories that commands see, separated by colons
 set -euo pipefail
 
-readonly SUITE=trixie
-readonly PACKAGES="swiftlang libc6-dev libstdc++-14-dev ca-certificates"
+readonly SUITE=${QUORUMLITE_SWIFT_SUITE:-trixie}
+readonly PACKAGES="swiftlang libc6-dev libstdc++-14-dev ca-certificates git"
 readonly DEFAULT_MIRROR=http://deb.debian.org/debian
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Makes QuorumliteFFIFFI.xcframework, with which the package works on iOS, the iOS simulator and macOS:
 # the static library for each, with the C header. Then Package.swift takes it instead of
-# Generated/lib. Needs macOS with Xcode, and Rust; adds the targets to Rust by itself. For a release, copy it
+# the artifact bundle. Needs macOS with Xcode, and Rust; adds the targets to Rust by itself. For a release, copy it
 # into the folder NATIVE of package.sh.
 #
 # NOT RUN ON LINUX, where there is no xcodebuild: nor by the tests of this repository.
@@ -53,7 +53,7 @@ lipo -create "$(library aarch64-apple-ios-sim)" "$(library x86_64-apple-ios)" \
 lipo -create "$(library aarch64-apple-darwin)" "$(library x86_64-apple-darwin)" \
     -output "$made/macos/libquorumlite_uniffi.a"
 # In a folder: Xcode copies the headers of all XCFrameworks to one place, where two module maps would collide.
-cp -R "$here/Generated/QuorumliteFFIFFI" "$made/headers/"
+cp -R "$here/Generated/QuorumliteFFIFFI.artifactbundle/include" "$made/headers/QuorumliteFFIFFI"
 
 rm -rf "$framework"
 xcodebuild -create-xcframework \

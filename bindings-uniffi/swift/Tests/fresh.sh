@@ -60,3 +60,23 @@ SWIFT
 build
 prints "1 1 false" "1 ann" SQLITE_CONSTRAINT_PRIMARYKEY 70 -- run "$app"
 prints "2 1 false" "1 ann" "2 ann" SQLITE_CONSTRAINT_PRIMARYKEY 40 -- run "$app"
+
+# Which SwiftPM refuses to a package that gives the linker a flag.
+if [ $# -gt 1 ] && run swiftc --version 2>&1 | grep -qE 'Swift version (6\.([2-9]|[1-9][0-9])|[7-9]|[1-9][0-9])'; then
+    echo "== as a dependency by version"
+    (
+        cd ../quorumlite-swift
+        git init --quiet && git add --all
+        git -c user.name=test -c user.email=test@example.org commit --quiet --message=release
+        git tag 1.0.0
+    )
+    blocks manifest |
+        sed "s|name: \"Quorumlite\", path: \"[^\"]*\"|url: \"file://$project/quorumlite-swift\", from: \"1.0.0\"|
+             s|package: \"Quorumlite\"|package: \"quorumlite-swift\"|" >Package.swift
+    blocks node >Sources/app/main.swift
+    rm -r data
+    # Neither the repository nor its commit is that of the last run.
+    run swift build --scratch-path "$project/built" --disable-dependency-cache --security-path "$project/seen"
+    grep -q '"version" : "1.0.0"' Package.resolved || fail "the package was not taken by its version"
+    prints "1 ann" -- run "$project/built/debug/app"
+fi
