@@ -71,8 +71,13 @@ def linking(target):
     system.write_text(re.sub(r"arm64e\.\w+-", "arm64e-", stub))
     flags = [f"-Clinker={ROOT / 'packaging/ld64.py'}", "-Clinker-flavor=ld64.lld"]
     # Otherwise the library would name the folder in which it was built.
-    name = "-Clink-arg=-Wl,-install_name,@rpath/libquorumlite.dylib"
-    return [*flags, name, f"-Lnative={system.parent}"]
+    flags.append("-Clink-arg=-Wl,-install_name,@rpath/libquorumlite.dylib")
+    # Who bundles a library gives it another name, which needs room.
+    flags.append("-Clink-arg=-Wl,-headerpad_max_install_names")
+    # lld strips. rustc's objcopy may misalign the table of names, which a newer dyld refuses
+    # (rust-lang/rust#157750).
+    flags += ["-Cstrip=none", "-Clink-arg=-Wl,-x,-S"]
+    return [*flags, f"-Lnative={system.parent}"]
 
 
 @functools.cache
