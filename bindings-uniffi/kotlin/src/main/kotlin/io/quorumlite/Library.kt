@@ -62,9 +62,12 @@ private fun memoryMaps(): String? =
 
 private fun loadFromJar(resource: String) {
     val isCopy = Node::class.java.getResource(resource)?.protocol != "file"
-    val file = Native.extractFromResourcePath(resource, Node::class.java.classLoader)
+    val advice = "where its folder is read-only or allows no programs (noexec), name another one with -Djna.tmpdir"
+    // JNA first loads a library of its own, from the same folder.
+    val loader = Node::class.java.classLoader
+    val file = advising("A native library", advice) { Native.extractFromResourcePath(resource, loader) }
     try {
-        load(file, "where that folder allows no programs (noexec), name another one with -Djna.tmpdir")
+        load(file, advice)
     } finally {
         // Now, since a process that is killed cleans nothing up. Windows deletes no library that is loaded: JNA does
         // at a later start, where it finds this mark.
@@ -75,11 +78,17 @@ private fun loadFromJar(resource: String) {
 private fun load(file: File, advice: String) {
     System.setProperty(GENERATED_LIBRARY, file.absolutePath)
     try {
-        uniffiEnsureInitialized()
-    } catch (e: LinkageError) {
-        val why = e.message ?: e.cause?.message
-        throw UnsatisfiedLinkError("Quorumlite's native library $file could not be loaded; $advice. $why").initCause(e)
+        advising("Quorumlite's native library $file", advice) { uniffiEnsureInitialized() }
     } finally {
         System.clearProperty(GENERATED_LIBRARY)
     }
 }
+
+private fun <T> advising(library: String, advice: String, load: () -> T): T =
+    try {
+        load()
+    } catch (e: Throwable) {
+        if (e !is LinkageError && e !is IOException) throw e
+        val why = e.message ?: e.cause?.message
+        throw UnsatisfiedLinkError("$library could not be loaded; $advice. $why").initCause(e)
+    }

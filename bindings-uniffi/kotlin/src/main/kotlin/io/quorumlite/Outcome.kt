@@ -30,10 +30,8 @@ internal val prepared: Unit by lazy {
     // where two threads initialize them at the same time.
     closeAll(0.0)
     // The runtime's threads stay attached to the JVM, as daemons: attaching for each call is slow.
-    Native.setCallbackThreadInitializer(
-        uniffiRustFutureContinuationCallbackImpl,
-        CallbackThreadInitializer(true, false, "quorumlite"),
-    )
+    // They get no name: JNA would copy it by a function that musl lacks, and the JVM would crash.
+    Native.setCallbackThreadInitializer(uniffiRustFutureContinuationCallbackImpl, CallbackThreadInitializer(true, false))
     val close = Runnable { if (Quorumlite.closeAtExit) closeAll(EXIT_BOUND) }
     Runtime.getRuntime().addShutdownHook(Thread(close, "quorumlite-exit"))
 }

@@ -1,10 +1,16 @@
 package io.quorumlite
 
+import com.sun.jna.Native
+import com.sun.jna.Platform
 import java.nio.file.Path
+import kotlin.io.path.createFile
+import kotlin.io.path.writeText
 import org.junit.jupiter.api.Assertions.assertEquals
 import org.junit.jupiter.api.Assertions.assertTrue
 import org.junit.jupiter.api.Test
 import org.junit.jupiter.api.assertThrows
+import org.junit.jupiter.api.condition.EnabledOnOs
+import org.junit.jupiter.api.condition.OS
 import org.junit.jupiter.api.io.TempDir
 
 internal class LibraryTest {
@@ -37,6 +43,28 @@ internal class LibraryTest {
         val ended = jvm(OpenOnce::class.java.name, "$dir/n", options = listOf("-Dquorumlite.library=$missing")).run()
         assertEquals(1, ended.status, ended.output)
         assertTrue("native library $missing could not be loaded" in ended.output, ended.output)
+    }
+
+    @Test
+    fun `a temporary folder that is of no use is told what to do`() {
+        val folder = dir.resolve("file").createFile().resolve("folder")
+        val ended = jvm(OpenOnce::class.java.name, "$dir/n", options = listOf("-Djna.tmpdir=$folder")).run()
+        assertEquals(1, ended.status, ended.output)
+        assertTrue("name another one with -Djna.tmpdir" in ended.output, ended.output)
+    }
+
+    /** JNA's library is built for glibc, and loads on musl though that has no `__strdup`. */
+    @Test
+    @EnabledOnOs(OS.LINUX)
+    fun `JNA is asked for nothing that musl lacks`() {
+        val name = "libjnidispatch.so"
+        val resource = Native::class.java.getResource("${Platform.RESOURCE_PREFIX}/$name")!!
+        val library = resource.readText(Charsets.ISO_8859_1)
+        assertTrue("__strdup" in library, "this tests nothing any more")
+        dir.resolve(name).writeText(library.replace("__strdup", "__absent"), Charsets.ISO_8859_1)
+        val options = listOf("-Djna.boot.library.path=$dir", "-Djna.nounpack=true")
+        val ended = jvm(OpenOnce::class.java.name, "$dir/n", options = options).run()
+        assertEquals(0, ended.status, ended.output)
     }
 }
 
