@@ -81,7 +81,8 @@ SWIFT_RUN := $(SWIFT)/toolchain.sh run
 SWIFT_OUT := $(abspath $(or $(CARGO_TARGET_DIR),target))/swift
 
 # What the native half of the Swift package is built from.
-SWIFT_SOURCES := Cargo.toml Cargo.lock $(SWIFT)/build.sh $(SWIFT)/generate.sh bindings-uniffi/uniffi.toml \
+SWIFT_SOURCES := Cargo.toml Cargo.lock $(SWIFT)/build.sh $(SWIFT)/generate.sh $(SWIFT)/rename-sqlite.sh \
+	bindings-uniffi/uniffi.toml \
 	$(shell find core bindings-uniffi -type f \( -name '*.rs' -o -name 'Cargo.toml' \) \
 	-not -path '*/tests/*' -not -path 'core/sim/*' -not -path '*/benches/*' -not -path '*/target/*')
 

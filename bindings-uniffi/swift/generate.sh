@@ -21,7 +21,8 @@ put() {
 "$here/../bindgen/generate.sh" "$2" swift "$made"
 sums= variants=
 while [ $# -gt 0 ]; do
-    put "$2" "$bundle/$1/libquorumlite_uniffi.a"
+    "$here/rename-sqlite.sh" "$2" "$made/library.a"
+    put "$made/library.a" "$bundle/$1/libquorumlite_uniffi.a"
     # Debian's Swift has another name for the vendor. Where no variant fits, SwiftPM does not say so.
     triples=$(printf '"%s"\n' "$1" "${1/-unknown-/-pc-}" | uniq | paste -s -d , -)
     variants+="${variants:+,}

@@ -29,7 +29,7 @@ triples=(
     aarch64-apple-darwin x86_64-apple-darwin     # macOS
 )
 rustup target add "${triples[@]}"
-library() { echo "$target/$1/release/libquorumlite_uniffi.a"; }
+built() { echo "$target/$1/release/libquorumlite_uniffi.a"; }
 for triple in "${triples[@]}"; do
     # As in Package.swift: SQLite and ring are compiled for these too. Never both, of which clang would choose.
     case $triple in
@@ -41,10 +41,16 @@ done
 
 # The Swift and the header, which are the same for all.
 "$here/generate.sh" "$here/Generated" \
-    aarch64-apple-darwin "$(library aarch64-apple-darwin)" x86_64-apple-darwin "$(library x86_64-apple-darwin)"
+    aarch64-apple-darwin "$(built aarch64-apple-darwin)" x86_64-apple-darwin "$(built x86_64-apple-darwin)"
 
 made=$(mktemp -d)
 trap 'rm -rf "$made"' EXIT
+
+library() { echo "$made/$1/libquorumlite_uniffi.a"; }
+for triple in "${triples[@]}"; do
+    mkdir "$made/$triple"
+    "$here/rename-sqlite.sh" "$(built "$triple")" "$(library "$triple")"
+done
 
 # One library for each platform: those of its two machines put into one file.
 mkdir -p "$made/simulator" "$made/macos" "$made/headers"

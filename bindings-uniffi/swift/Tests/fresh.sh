@@ -48,6 +48,9 @@ echo "== the fragments, in a process that ends without shutdown"
     cat <<'SWIFT'
 import Quorumlite
 
+// As if the application had an SQLite of its own: the node must neither collide with it nor call it.
+@_cdecl("sqlite3_open_v2") public func anotherSQLite() -> Int32 { fatalError("not the node's") }
+
 struct TooLittle: Error {}
 let node = try await Quorumlite.open(Config(directory: "data/fragments"))
 try await node.execute("CREATE TABLE IF NOT EXISTS t(id INTEGER PRIMARY KEY, name TEXT)")
