@@ -105,6 +105,23 @@ test("the types need none of Node.js, and no settings", async (t) => {
   assert.doesNotMatch(stdout, /@types\/node/);
 });
 
+test("the types are found by a TypeScript that reads no exports", async (t) => {
+  const dir = project(t);
+  writeFileSync(
+    join(dir, "a.ts"),
+    `import Database from "quorumlite/compat";
+     import { DatabaseSync } from "quorumlite/sqlite";
+     export const both = [new Database(), new DatabaseSync("d")];`,
+  );
+  const tsc = join(PACKAGE, "node_modules", "typescript", "lib", "tsc.js");
+  const options = "--strict --noEmit --esModuleInterop --target es2022 --module commonjs";
+  const { stdout, status } = await run(process.execPath, [tsc, ...options.split(" "), "a.ts"], {
+    cwd: dir,
+    timeout: 300_000,
+  });
+  assert.equal(status, 0, stdout);
+});
+
 for (const [page, printed] of [
   ["getting-started-node.md", "1 ann\n"],
   ["node.md", "[ { id: 1, name: 'ann' }, { id: 2, name: 'bob' } ]\n"],

@@ -413,6 +413,25 @@ function isBundled(): boolean {
   return !__filename.endsWith(join("dist", "native.js")) || !existsSync(__filename);
 }
 
+/**
+ * The library from the package of a platform, if that is installed. Each name is written out for
+ * the tools that trace which files a server needs (Next.js, Nitro, Vercel).
+ */
+function prebuilt(platform: string): Native | undefined {
+  try {
+    if (platform === "linux-x64-gnu") return require("@quorumlite/linux-x64-gnu");
+    if (platform === "linux-x64-musl") return require("@quorumlite/linux-x64-musl");
+    if (platform === "linux-arm64-gnu") return require("@quorumlite/linux-arm64-gnu");
+    if (platform === "linux-arm64-musl") return require("@quorumlite/linux-arm64-musl");
+    if (platform === "darwin-arm64") return require("@quorumlite/darwin-arm64");
+    if (platform === "darwin-x64") return require("@quorumlite/darwin-x64");
+    if (platform === "win32-x64") return require("@quorumlite/win32-x64");
+  } catch (e) {
+    if ((e as NodeJS.ErrnoException).code !== "MODULE_NOT_FOUND") throw e;
+  }
+  return undefined;
+}
+
 function load(): Native {
   if (isBundled()) {
     throw new Error(
@@ -421,28 +440,15 @@ function load(): Native {
         "Vite: ssr.external)",
     );
   }
-  const require = createRequire(__filename);
   const name = platform();
-  const candidates = [
-    join(__dirname, "..", "native", `quorumlite.${name}.node`),
-    `@quorumlite/${name}`,
-  ];
-  const missing: unknown[] = [];
-  for (const candidate of candidates) {
-    try {
-      return require(candidate) as Native;
-    } catch (e) {
-      const code = (e as NodeJS.ErrnoException).code;
-      if (code !== "MODULE_NOT_FOUND") throw e;
-      missing.push(e);
-    }
-  }
+  const own = join(__dirname, "..", "native", `quorumlite.${name}.node`);
+  const library = existsSync(own) ? (createRequire(__filename)(own) as Native) : prebuilt(name);
+  if (library !== undefined) return library;
   const builder = JSON.stringify(join(__dirname, "..", "scripts", "native.mjs"));
   throw new Error(
     `quorumlite has no native library for ${name}. If node_modules was made on another platform ` +
       "or with --omit=optional, install it anew here. Where no prebuilt library exists, install Rust " +
       `(https://rustup.rs) and a C compiler, then run: node ${builder}`,
-    { cause: missing },
   );
 }
 
