@@ -12,6 +12,7 @@ from toolchain import metadata, zig_folder
 
 SHIPPED = {"quorumlite-cli", "quorumlite-node", "quorumlite-python", "quorumlite-uniffi"}
 LICENSE_FILE = re.compile(r"(?i)(un)?licen[cs]e|copying|copyright|notice")
+STANDARD_TEXTS = Path(__file__).parent / "licenses"
 
 # What the linkers put in beside the crates, and where zig has its licence.
 RUNTIMES = {
@@ -24,7 +25,8 @@ RUNTIMES = {
 HEAD = """\
 Quorumlite's packages are compiled from the following works of others, or from a part of them, and
 from Rust's standard library (MIT OR Apache-2.0). SQLite, which is in libsqlite3-sys, and the time
-zone database are in the public domain.
+zone database are in the public domain. The crates are used unchanged, and the source of each is
+at https://crates.io/crates/NAME/VERSION.
 """
 
 
@@ -66,6 +68,33 @@ def expression(package):
     return re.sub(r"\s*/\s*", " OR ", package["license"])
 
 
+def own_texts(package):
+    """Those in its folders too: they are of code that it has taken from others."""
+    return [
+        path.read_text(errors="replace")
+        for path in sorted(Path(package["manifest_path"]).parent.rglob("*"))
+        if LICENSE_FILE.match(path.name) and path.is_file() and path.suffix != ".rs"
+    ]
+
+
+def standard_text(package):
+    """For a crate that names its licence and has no text of it."""
+    choices = expression(package).split(" OR ")
+    if "Apache-2.0" in choices:
+        return (project.ROOT / "LICENSE-APACHE").read_text()
+    if "MIT" in choices:
+        ours = (project.ROOT / "LICENSE-MIT").read_text()
+        terms = ours[ours.index("Permission is hereby granted") :]
+        holders = ", ".join(package["authors"]) or f"the authors of {package['repository']}"
+        return f"Copyright (c) {holders}\n\n{terms}"
+    for choice in choices:
+        if (path := STANDARD_TEXTS / f"{choice}.txt").exists():
+            return path.read_text()
+    raise project.PackagingError(
+        f"{package['name']} has no text of its licence: put one as {path} if it may be shipped"
+    )
+
+
 def licenses(targets):
     """The text that goes into every package: each licence once, below those who grant it."""
     names, texts = [], {}
@@ -74,10 +103,10 @@ def licenses(targets):
             continue
         name = f"{package['name']} {package['version']}"
         names.append(f"  {name}: {expression(package)}")
-        for path in sorted(Path(package["manifest_path"]).parent.iterdir()):
-            if LICENSE_FILE.match(path.name) and path.is_file():
-                text = path.read_text(errors="replace").strip()
-                texts.setdefault(" ".join(text.split()), (text, []))[1].append(name)
+        for text in own_texts(package) or [standard_text(package)]:
+            who = texts.setdefault(" ".join(text.split()), (text.strip(), []))[1]
+            if name not in who:
+                who.append(name)
     for name, file in RUNTIMES.items():
         names.append(f"  {name}")
         texts[name] = ((zig_folder() / file).read_text().strip(), [name])
