@@ -544,7 +544,8 @@ packages-again: $(PACKAGING)/stamp
 newcomer: $(PACKAGING)/stamp
 	$(PACKAGING)/bin/python packaging/newcomer.py $(if $(CASES),--cases $(CASES))
 
-TESTS ?= --lib --test sql --test cluster --test storage
+# All of the SQL logic tests would take wine more than half an hour; those of the cluster stay.
+TESTS ?= --lib --test sql --test cluster --test storage -- --skip sql_logic::standalone
 test-windows:
 	$(PYTHON) packaging/cargo_for_targets.py test --locked --no-fail-fast --profile dist-trial \
 		--target x86_64-pc-windows-gnu -p quorumlite $(TESTS)

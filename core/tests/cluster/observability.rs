@@ -274,12 +274,14 @@ async fn calls_are_counted_in_text_and_for_the_applications_recorder() {
         (told.map(|name| recorded.get(name, "counted")) == [Some(3.0), Some(1.0)]).then_some(())
     })
     .await;
-    // It stops, and nobody closes it.
-    std::fs::remove_dir_all(dir.path()).unwrap();
-    eventually("that it does not serve any more", || async {
-        (recorded.get("quorumlite_serving", "counted") == Some(0.0)).then_some(())
-    })
-    .await;
-    assert!(node.status().unwrap().not_serving.is_some());
+    // It stops, and nobody closes it. Windows lets nobody remove its directory.
+    if cfg!(unix) {
+        std::fs::remove_dir_all(dir.path()).unwrap();
+        eventually("that it does not serve any more", || async {
+            (recorded.get("quorumlite_serving", "counted") == Some(0.0)).then_some(())
+        })
+        .await;
+        assert!(node.status().unwrap().not_serving.is_some());
+    }
     node.close().await.unwrap();
 }

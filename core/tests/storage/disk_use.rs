@@ -134,7 +134,8 @@ async fn hot_readers_do_not_let_the_write_ahead_log_grow_without_bound() {
                        SELECT count(*) FROM n WHERE EXISTS (SELECT 1 FROM t)";
             let options = ReadOptions {
                 consistency: Some(Consistency::None),
-                timeout: Some(Duration::from_secs(120)),
+                // Longer than the slowest machine takes to write what ends it.
+                timeout: Some(Duration::from_secs(1800)),
                 ..Default::default()
             };
             node.query_with(Statement::from(sql), options).await

@@ -30,8 +30,12 @@ async fn a_store_that_is_gone_is_told_and_filled_again() {
     run(&node, "CREATE TABLE t(a)").await;
     backed_up(&node).await;
     let events = node.events().unwrap();
-    std::fs::remove_dir_all(dir.join("store")).unwrap();
-    std::fs::write(dir.join("store"), "no folder").unwrap();
+    // The node may be at work in it, and Windows removes nothing that is open.
+    eventually("a file in the place of the store", || async {
+        let _ = std::fs::remove_dir_all(dir.join("store"));
+        std::fs::write(dir.join("store"), "no folder").ok()
+    })
+    .await;
     run(&node, "INSERT INTO t VALUES (1)").await;
     assert!(failure(&node).await.starts_with("STORE_FAILED: "));
     for pause in ["in 1 s", "in 2 s"] {
