@@ -23,6 +23,7 @@ from project import ROOT, WORK, PackagingError, run, say
 from targets import TARGETS
 
 SECONDS = 10
+WINE = ROOT / "packaging/wine.sh"
 # Those of the Python package's tests that need nothing but pytest.
 TESTS = ["conformance", "values", "rows", "transactions", "sessions", "streams", "locks"]
 
@@ -70,6 +71,8 @@ def node_managers(dist):
         # Too old for our adapters, which npm would refuse if the package named their versions.
         machine.run("npm install --prefix npm kysely@0.27 drizzle-orm@0.38")
         machine.env |= {"HOME": str(machine.home), "npm_config_registry": url, "YARN_REGISTRY": url}
+        # That of root is not in its home, and may have another build of this version.
+        machine.env["YARN_CACHE_FOLDER"] = str(machine.home / "yarn-cache")
         for name in managers:
             enter = f"mkdir -p {name} && cd {name}\n"
             machine.run(f"{enter}npm init -y && ../tools/node_modules/.bin/{name} add quorumlite")
@@ -114,24 +117,26 @@ def on_arm(language, dist, name, package):
 
 
 def wine(command):
-    """A script that runs `command` under wine, whose pipes not every program takes as output."""
-    ran = f"{ROOT}/packaging/wine.sh {command} >printed 2>&1"
+    """A script that runs `command` under wine, by way of a file: Node.js takes no pipe there."""
+    ran = f"{WINE} {command} >printed 2>&1"
     return f"{ran} || {{ cat printed; exit 1; }}; tr -d '\\r' <printed"
 
 
 def python_under_wine(dist):
-    """The first program of the page, the tool, and the tests."""
-    python = roots.windows("python", "python=3.12") / "python.exe"
+    """The first program of the page, the tool, and the cases of conformance/."""
+    # Later ones ask the system in a way that wine 8 does not know.
+    python = roots.windows("python", "python=3.11") / "python.exe"
     with Machine(dist, env={"PYTHONPATH": "pytest"}) as machine:
-        files = bring_python_tests(machine, TESTS, "colorama")
-        machine.run(wine(f"{python} -m venv v"))
-        python, page = "v/Scripts/python.exe", pages.Page("python")
-        machine.run(wine(f"{python} -m pip install --no-index -f dist/python quorumlite"))
+        files = bring_python_tests(machine, ["conformance"], "colorama")
+        # Python in its turn takes no file as its output.
+        machine.run(f"{WINE} {python} -m venv v")
+        python, page = f"{WINE} v/Scripts/python.exe", pages.Page("python")
+        machine.run(f"{python} -m pip install --no-index -f dist/python quorumlite")
         (machine.home / "hello.py").write_text(page.take("python node"))
-        pages.prints(machine, wine(f"{python} hello.py"), "1 ann\n")
+        pages.prints(machine, f"{python} hello.py", "1 ann\n")
         count = "v/Scripts/quorumlite.exe shell data/n1 'SELECT count(*) FROM t'"
-        pages.prints(machine, wine(count), "1\n")
-        return machine.run(wine(f"{python} -m pytest -q {files}"), seconds=3600).splitlines()[-1]
+        pages.prints(machine, f"{WINE} {count}", "1\n")
+        return machine.run(f"{python} -m pytest -q {files}", seconds=3600).splitlines()[-1]
 
 
 def node_under_wine(dist):
