@@ -52,6 +52,10 @@ fn client(options: &ClientOptions) -> Result<reqwest::Client, Failure> {
     Ok(client.build()?)
 }
 
+#[allow(
+    deprecated,
+    reason = "ring has no post-quantum algorithms; aws-lc-rs is far larger to build"
+)]
 fn tls() -> Result<ClientConfig, Failure> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder =

@@ -40,6 +40,10 @@ pub(super) struct Configs {
 }
 
 /// Named explicitly: with two providers in one process rustls' default panics.
+#[allow(
+    deprecated,
+    reason = "ring has no post-quantum algorithms; aws-lc-rs is far larger to build"
+)]
 pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
