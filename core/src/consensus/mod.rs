@@ -3,6 +3,7 @@
 
 mod addresses;
 pub(crate) mod agreement;
+mod apply_loop;
 mod clock;
 mod closing;
 pub(crate) mod codec;

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::agreement::read_error;
 use super::raft::Consensus;
 use super::types::{self, EntryData};
-use super::{codec, state_machine};
+use super::{apply_loop, codec};
 use crate::error::Result;
 use crate::sqlite;
 
@@ -42,7 +42,7 @@ impl Shipped {
     pub(crate) fn to_apply(&self) -> Result<sqlite::Entry> {
         let payload = codec::payload_from_bytes(self.payload.clone())?;
         let entry = types::Entry { log_id: types::log_id(self.term, self.index), payload };
-        state_machine::decode(entry).map(|(entry, _)| entry)
+        apply_loop::decode(entry).map(|(entry, _)| entry)
     }
 }
 

@@ -12,6 +12,7 @@ mod clock;
 #[cfg_attr(windows, path = "windows/local_socket.rs")]
 pub(crate) mod local_socket;
 mod mistake;
+mod park;
 pub(crate) mod random;
 pub(crate) mod runtime;
 pub mod simulation;
@@ -25,5 +26,6 @@ pub(crate) use clock::{
     wall_clock,
 };
 pub(crate) use mistake::Mistake;
+pub(crate) use park::{Unparked, park_until};
 pub(crate) use task_group::TaskGroup;
 pub(crate) use tasks::{Spawner, spawn, spawn_in, spawn_tracked};

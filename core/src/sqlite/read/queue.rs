@@ -1,11 +1,7 @@
 //! [`Queue`]: who may read now. First come, first served.
 
-use std::future::Future;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::task::{Context, Poll, Wake, Waker};
-use std::thread::Thread;
 use std::time::Instant;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -58,7 +54,7 @@ impl Queue {
     /// As [`Queue::place`], on a thread that waits.
     #[cfg(test)]
     pub(super) fn wait(&self) -> Option<Place> {
-        let permit = park_until(self.places.clone().acquire_owned(), None, || false).ok()?;
+        let permit = env::park_until(self.places.clone().acquire_owned(), None, || false).ok()?;
         Some(Place { _permit: permit.ok()? })
     }
 }
@@ -69,49 +65,5 @@ struct Waiting<'a>(&'a AtomicU64);
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-struct Unpark(Thread);
-
-impl Wake for Unpark {
-    fn wake(self: Arc<Self>) {
-        self.0.unpark();
-    }
-}
-
-/// Why [`park_until`] did not wait any longer.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum Unparked {
-    MustEnd,
-    Late,
-}
-
-/// Waits for `future` on this thread, until `deadline`, or until the thread is unparked and `must_end`
-/// says so.
-pub(super) fn park_until<T>(
-    future: impl Future<Output = T>,
-    deadline: Option<Instant>,
-    must_end: impl Fn() -> bool,
-) -> Result<T, Unparked> {
-    let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
-    let mut cx = Context::from_waker(&waker);
-    let mut future = pin!(future);
-    loop {
-        if let Poll::Ready(value) = future.as_mut().poll(&mut cx) {
-            return Ok(value);
-        }
-        if must_end() {
-            return Err(Unparked::MustEnd);
-        }
-        let Some(deadline) = deadline else {
-            std::thread::park();
-            continue;
-        };
-        let left = deadline.saturating_duration_since(env::now());
-        if left.is_zero() {
-            return Err(Unparked::Late);
-        }
-        std::thread::park_timeout(left);
     }
 }

@@ -11,12 +11,12 @@ use rusqlite::Connection;
 use tokio::sync::mpsc;
 
 use crate::cancel::{Cancel, CancelOnDrop};
-use crate::env::{self, threads};
+use crate::env::{self, Unparked, park_until, threads};
 use crate::error::{Error, ErrorKind, Result};
 use crate::sqlite::apply::execute;
 use crate::sqlite::error::Failure;
 use crate::sqlite::read::pool::timeout;
-use crate::sqlite::read::queue::{Place, Unparked, park_until};
+use crate::sqlite::read::queue::Place;
 use crate::sqlite::read::readers::Readers;
 use crate::sqlite::read::running::Running;
 use crate::sqlite::read::snapshot::Guest;
