@@ -4,11 +4,17 @@
 //! behind that, and with them every write. Nothing is durable by this; the file still has to be synced.
 
 use std::io;
+use std::time::{Duration, Instant};
 
 use super::files::File;
+use crate::env;
 
 /// So many bytes go at once.
 const PIECE: u64 = 1 << 20;
+/// And so many where a log is written meanwhile: they keep a fast disk busy for as long as one of its syncs.
+const SMALL_PIECE: u64 = 256 << 10;
+/// For how long a [`Trickle`] goes on.
+const TRICKLING: Duration = Duration::from_millis(50);
 
 /// See the module's documentation. For one file, which is written from its beginning on.
 #[derive(Default)]
@@ -25,11 +31,55 @@ impl WriteBack {
     /// The disk has failed, which a later sync would not tell again.
     pub(crate) fn wrote(&mut self, file: &File, bytes: usize, is_shared: bool) -> io::Result<()> {
         self.written += bytes as u64;
-        let Some(file) = file.on_disk().filter(|_| self.written - self.sent >= PIECE) else {
+        let piece = if is_shared { SMALL_PIECE } else { PIECE };
+        let Some(file) = file.on_disk().filter(|_| self.written - self.sent >= piece) else {
             return Ok(());
         };
         let from = std::mem::replace(&mut self.sent, self.written);
         send(file, from, self.written - from, is_shared)
+    }
+}
+
+/// Sends what one task has written to the disk in small pieces, each when the one before is there. Only on Linux: elsewhere
+/// no part of a file can be named. And only for a while: a disk that takes long for each would not keep up.
+#[derive(Clone, Copy)]
+pub(crate) struct Trickle {
+    until: Instant,
+    unsent: u64,
+}
+
+impl Trickle {
+    pub(crate) fn begin() -> Trickle {
+        Trickle { until: env::now() + TRICKLING, unsent: 0 }
+    }
+
+    fn goes_on(&self) -> bool {
+        cfg!(target_os = "linux") && env::now() < self.until
+    }
+
+    /// Sends what is new in the first `len` bytes of `file`.
+    ///
+    /// # Errors
+    /// As [`WriteBack::wrote`].
+    pub(crate) fn send_range(&self, file: &std::fs::File, len: u64) -> io::Result<()> {
+        let mut pieces = (0..len).step_by(SMALL_PIECE as usize).take_while(|_| self.goes_on());
+        pieces.try_for_each(|from| send(file, from, SMALL_PIECE, true))
+    }
+
+    /// `bytes` more were written, anywhere in a file. Whether it is time for [`Trickle::send_all`].
+    pub(crate) fn wrote(&mut self, bytes: u64) -> bool {
+        let unsent = self.unsent + bytes;
+        self.unsent = unsent % SMALL_PIECE;
+        unsent >= SMALL_PIECE && self.goes_on()
+    }
+
+    /// Sends all that is new in `file`.
+    ///
+    /// # Errors
+    /// As [`WriteBack::wrote`].
+    pub(crate) fn send_all(file: &std::fs::File) -> io::Result<()> {
+        // No length means all.
+        send(file, 0, 0, true)
     }
 }
 
@@ -40,15 +90,15 @@ fn send(file: &std::fs::File, from: u64, bytes: u64, waits: bool) -> io::Result<
     let (from, bytes, flags) =
         (from.cast_signed(), bytes.cast_signed(), libc::SYNC_FILE_RANGE_WRITE | wait);
     // SAFETY: the descriptor is open, and no memory is named.
-    if unsafe { libc::sync_file_range(file.as_raw_fd(), from, bytes, flags) } == 0 {
+    let call = |flags| unsafe { libc::sync_file_range(file.as_raw_fd(), from, bytes, flags) } == 0;
+    if call(flags) {
         return Ok(());
     }
     let error = io::Error::last_os_error();
-    match error.raw_os_error() {
-        // A sandbox or a file system that does not have it.
-        Some(libc::ENOSYS | libc::EPERM | libc::EINVAL | libc::EOPNOTSUPP) => Ok(()),
-        _ => Err(error),
-    }
+    // A sandbox or a file system that does not have it refuses it without flags, too. A disk may fail with the same numbers.
+    let refusals = [libc::ENOSYS, libc::EPERM, libc::EINVAL, libc::EOPNOTSUPP];
+    let is_lacking = error.raw_os_error().is_some_and(|e| refusals.contains(&e)) && !call(0);
+    if is_lacking { Ok(()) } else { Err(error) }
 }
 
 /// There a plain fsync is just this: it hands the file to the drive, and does not empty the drive's cache.

@@ -10,6 +10,7 @@ use crate::env::Mistake;
 use crate::host::folder::{FileId, Folder, check_descriptor};
 use crate::host::fork::Own;
 use crate::host::system::FileExt;
+use crate::host::write_back::Trickle;
 use crate::private;
 
 /// A new file is filled in pieces of so many bytes. Linux keeps it in memory in pieces as large as those that were written,
@@ -94,6 +95,7 @@ impl Storage for Directory {
             file.write_all_at(piece, offset)?;
             offset += piece.len() as u64;
         }
+        Trickle::begin().send_range(&file, len)?;
         Ok(Arc::new(DiskFile::new(file)?))
     }
 

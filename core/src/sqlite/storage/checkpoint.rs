@@ -17,6 +17,7 @@ use crate::sqlite::database::{Database, Shared};
 use crate::sqlite::error::code_name;
 use crate::sqlite::internal::node_error;
 use crate::sqlite::read::gate::ReaderGate;
+use crate::sqlite::storage::background::Background;
 use crate::sqlite::storage::image::ImageFile;
 
 /// How many checkpoints precede the one that empties the write-ahead log, at most...
@@ -113,6 +114,7 @@ impl Checkpointer {
         shared.names.check().map_err(|e| shared.fail(e))?;
         // Read before the checkpoint looks at the log, so a complete one covers it.
         let position = shared.applied_position();
+        let _background = Background::begin();
         let outcome = self.run(Mode::Passive).map_err(|e| fail(shared, e))?.unwrap_or_default();
         if outcome.complete {
             shared.publish_synced(position)?;
@@ -198,6 +200,7 @@ impl Database {
         let applied = self.applied();
         let conn = checkpointer.connection()?;
         if !Mistake::PurgeWithoutBarrier.is_made() {
+            let _background = Background::begin();
             sync(conn, ffi::SQLITE_FCNTL_JOURNAL_POINTER).map_err(|e| fail(&self.shared, e))?;
         }
         self.shared.publish_synced(applied.position)?;

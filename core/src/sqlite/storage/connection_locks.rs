@@ -19,7 +19,7 @@ use crate::host::fork::Whole;
 #[cfg(unix)]
 use crate::sqlite::storage::descriptors;
 use crate::sqlite::storage::disk_full::{self, Watched};
-use crate::sqlite::storage::new_names;
+use crate::sqlite::storage::{background, new_names};
 use crate::sync::Mutex;
 
 const NONE: c_int = ffi::SQLITE_LOCK_NONE;
@@ -133,6 +133,7 @@ impl Drop for ConnectionLock {
 /// `methods` with ours in the place of those about locks.
 pub(in crate::sqlite) fn methods(methods: ffi::sqlite3_io_methods) -> ffi::sqlite3_io_methods {
     ffi::sqlite3_io_methods {
+        xWrite: Some(background::write),
         xLock: Some(lock),
         xUnlock: Some(unlock),
         xCheckReservedLock: Some(check_reserved),

@@ -4,6 +4,9 @@
 //! number. SQLite would go on in that file, and give up its write-ahead log for what nobody finds again.
 
 use std::ffi::{CStr, OsStr, c_int, c_void};
+use std::fs::File;
+use std::mem::ManuallyDrop;
+use std::os::fd::FromRawFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
@@ -91,4 +94,21 @@ pub(in crate::sqlite) unsafe fn is_ours(file: *mut ffi::sqlite3_file) -> bool {
     let opened = OPENED.lock();
     let known = opened.iter().find(|other| other.number == number && other.process == process);
     known.is_none_or(|known| FileId::of_descriptor(number).is_ok_and(|now| now == known.id))
+}
+
+/// Calls `f` with the descriptor of `file`; not where that is not known.
+///
+/// # Safety
+/// As [`note`], and it stays open meanwhile.
+pub(super) unsafe fn borrow<T>(
+    file: *mut ffi::sqlite3_file,
+    f: impl FnOnce(&File) -> T,
+) -> Option<T> {
+    // SAFETY: promised by the caller.
+    let number = unsafe { number_of(file) };
+    let whole = Whole::new();
+    let is_known = OPENED.lock().iter().any(|other| other.number == number);
+    drop(whole);
+    // SAFETY: it is SQLite's, and open; and it is not closed here.
+    is_known.then(|| f(&ManuallyDrop::new(unsafe { File::from_raw_fd(number) })))
 }

@@ -1,6 +1,7 @@
 //! The files: checkpoints and when they are made, SQLite's write-ahead log, page images, plain copies and what a full disk looks like.
 
 pub(super) mod adopt;
+mod background;
 pub(super) mod check;
 pub(super) mod checkpoint;
 pub(super) mod checkpoint_policy;

@@ -13,6 +13,7 @@ use std::slice;
 
 use rusqlite::ffi;
 
+use crate::sqlite::storage::background;
 #[cfg(unix)]
 use crate::sqlite::storage::descriptors;
 use crate::sqlite::storage::disk_full::{self, Watched};
@@ -183,7 +184,11 @@ unsafe extern "C" fn truncate(file: *mut ffi::sqlite3_file, size: i64) -> c_int 
 unsafe extern "C" fn sync(file: *mut ffi::sqlite3_file, flags: c_int) -> c_int {
     // SAFETY: SQLite passes one of our files.
     unsafe {
-        let code = flush(file);
+        let mut size = 0;
+        let code = match file_size(file, &raw mut size) {
+            ffi::SQLITE_OK => background::before_sync(file, size.unsigned_abs()),
+            code => code,
+        };
         match original(file).xSync {
             Some(sync) if code == ffi::SQLITE_OK => sync(file, flags),
             Some(_) => code,
