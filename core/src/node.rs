@@ -267,7 +267,10 @@ impl Node {
     }
 
     pub(crate) fn saw(&self, index: u64) {
-        self.handle.session.fetch_max(index, Ordering::AcqRel);
+        // Reads on other cores need not fetch it anew where it stays.
+        if index > self.seen() {
+            self.handle.session.fetch_max(index, Ordering::AcqRel);
+        }
     }
 
     /// Runs one write: it is durable on a majority of the voters, and applied, when this returns.
@@ -538,12 +541,12 @@ impl Node {
         }
         core.check_staleness(consistency, options.max_staleness)?;
         let readers = core.consensus.database().readers();
-        let _kept = self.handle.reads.token();
         let cancel = options.cancel.as_ref().unwrap_or(&self.handle.closing);
         let answer = match readers.read_quickly(statement, self.timeout(options.timeout), cancel) {
             Some(answer) => Ok(answer),
             None if !may_take_long => return Ok(None),
             None => {
+                let _kept = self.handle.reads.token();
                 let Some(place) = readers.try_place() else { return Ok(None) };
                 let (read, _standard) = (self.begin_read(options), StandardFloats::new());
                 readers.read(statement, read.deadline, &read.cancel, place)

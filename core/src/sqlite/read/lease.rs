@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::thread::{self, ThreadId};
 use std::time::Instant;
 
 use rusqlite::InterruptHandle;
@@ -17,6 +18,10 @@ use crate::sqlite::read::pool::{Reader, Turn, timeout};
 use crate::sqlite::read::readers::Readers;
 use crate::sqlite::read::running::Running;
 use crate::sync::Mutex;
+
+thread_local! {
+    static THREAD: ThreadId = thread::current().id();
+}
 
 /// While it lives, what ends a lease interrupts its statement; never a later one.
 struct Armed {
@@ -93,8 +98,12 @@ impl Readers {
         if pool.gates > 0 || pool.closed || cancel.ended() || Running::is_active() {
             return None;
         }
-        let at = pool.idle.iter().rposition(|idle| idle.switches == switches && fits(idle))?;
-        let reader = pool.idle.remove(at);
+        let fits = |idle: &Reader| idle.switches == switches && fits(idle);
+        let thread = THREAD.try_with(|id| *id).ok();
+        let own = pool.idle.iter().rposition(|idle| idle.thread == thread && fits(idle));
+        let at = own.or_else(|| pool.idle.iter().rposition(fits))?;
+        let mut reader = pool.idle.remove(at);
+        reader.thread = thread;
         pool.running += 1;
         pool.leased += 1;
         pool.most_leased = pool.most_leased.max(pool.leased);

@@ -1,8 +1,10 @@
 //! [`Pool`]: the read-only connections, who has them, and what happens where no more can be opened.
 
+use std::mem::ManuallyDrop;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::thread::ThreadId;
 use std::time::{Duration, Instant};
 
 use rusqlite::{Connection, InterruptHandle};
@@ -18,7 +20,7 @@ use crate::sqlite::connection::open_reader;
 use crate::sqlite::error;
 use crate::sqlite::overlay::changed::AllChanged;
 use crate::sqlite::overlay::trial::Trial;
-use crate::sqlite::read::queue::Queue;
+use crate::sqlite::read::queue::{Place, Queue};
 use crate::sqlite::read::quick::Quick;
 use crate::sqlite::read::running::{PROGRESS_INSTRUCTIONS, Running};
 use crate::sqlite::read::temporary::tables::AllTemporary;
@@ -61,6 +63,8 @@ pub(super) struct Shared {
     /// The files that connections must find.
     pub(super) names: OnceLock<Arc<FileNames>>,
     pub(super) quick: Quick,
+    /// The connections that may have a large page cache.
+    pub(super) large_caches: Queue,
     pub(super) reads: Queue,
     /// Of the reads, those that may wait for callbacks.
     pub(super) calling: Queue,
@@ -118,11 +122,15 @@ pub(super) struct Shortage {
 /// A connection, and what interrupts it.
 pub(super) struct Reader {
     /// Goes first: it reads the state that the connection holds.
-    pub(super) trial: Option<Trial>,
+    pub(super) trial: Option<Box<Trial>>,
     pub(super) conn: Connection,
     pub(super) handle: Arc<InterruptHandle>,
     /// Those that are in force on it.
     pub(super) switches: Switches,
+    /// The thread of its last quick read, whose processor may still have it in its caches.
+    pub(super) thread: Option<ThreadId>,
+    /// Where it has a large page cache.
+    pub(super) large_cache: Option<Place>,
 }
 
 impl Reader {
@@ -160,7 +168,14 @@ impl Shared {
         let must_end = move || interrupt.load(Ordering::Relaxed) || Running::must_end();
         conn.progress_handler(PROGRESS_INSTRUCTIONS, Some(must_end)).map_err(error::internal)?;
         let handle = Arc::new(conn.get_interrupt_handle());
-        Ok(Reader { trial: None, conn, handle, switches: Switches::default() })
+        Ok(Reader {
+            trial: None,
+            conn,
+            handle,
+            switches: Switches::default(),
+            thread: None,
+            large_cache: None,
+        })
     }
 
     /// Waits for a moment, or until `on` is notified.
@@ -328,13 +343,11 @@ impl<'a> Turn<'a> {
         // Where many are needed at once, opening them takes longer than what they are for.
         if !pool.closed && kept && pool.idle.len() < pool.most_leased.max(self.shared.max_idle) {
             pool.idle.push(reader);
+            ManuallyDrop::new(self).end(pool);
         }
     }
-}
 
-impl Drop for Turn<'_> {
-    fn drop(&mut self) {
-        let mut pool = self.shared.pool.lock();
+    fn end(&self, mut pool: MutexGuard<'_, Pool>) {
         pool.running -= 1;
         if self.has_connection {
             pool.leased -= 1;
@@ -347,5 +360,11 @@ impl Drop for Turn<'_> {
             drop(pool);
             self.shared.changed.notify_all();
         }
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        self.end(self.shared.pool.lock());
     }
 }

@@ -34,6 +34,11 @@ impl Queue {
         Some(Place { _permit: permit })
     }
 
+    /// Whether a place is free, and nobody waits for it.
+    pub(super) fn has_room(&self) -> bool {
+        self.places.available_permits() > 0
+    }
+
     /// Waits for a place in the order of these calls. None: the deadline has passed.
     pub(crate) async fn place(&self, deadline: Instant) -> Option<Place> {
         if let Some(place) = self.try_place() {

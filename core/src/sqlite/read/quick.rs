@@ -13,6 +13,9 @@ use crate::host::floats::StandardFloats;
 use crate::sqlite::apply::budget::Budget;
 use crate::sqlite::apply::execute;
 use crate::sqlite::error::Failure;
+use crate::sqlite::internal;
+use crate::sqlite::read::pool::Reader;
+use crate::sqlite::read::queue::Place;
 use crate::sqlite::read::readers::Readers;
 use crate::statement::{Rows, Statement};
 
@@ -23,6 +26,16 @@ const PATIENCE: Duration = Duration::from_micros(500);
 const STEPS: u64 = 4000;
 /// What takes one instruction may take long with more bytes of text and parameters than these.
 pub(in crate::sqlite) const SMALL: usize = 4 << 10;
+
+/// A third of such a read is getting its page from the system. So a few connections keep up to 16 MiB of pages in place of
+/// SQLite's 2 MB, until the next write.
+const LARGE_CACHE: &str = "PRAGMA cache_size = -16384";
+pub(super) const LARGE_CACHES: usize = 2;
+
+thread_local! {
+    /// Such a read is over too soon to be cancelled, and counting references to what all threads share would slow them down.
+    static NEVER: Cancel = Cancel::new();
+}
 
 /// See the module's documentation. A text has one place, from which it pushes out another one.
 pub(super) struct Quick {
@@ -61,8 +74,12 @@ impl Readers {
             return None;
         }
         let until = env::now() + PATIENCE;
-        let _place = self.0.reads.try_place()?;
-        let lease = self.try_lease(|_| true, until, cancel)?;
+        // It overtakes nobody, and is over too soon to keep a place from anybody.
+        if !self.0.reads.has_room() || cancel.ended() {
+            return None;
+        }
+        let mut lease = NEVER.try_with(|never| self.try_lease(|_| true, until, never)).ok()??;
+        self.enlarge_cache(&mut lease.reader);
         let _bounds = (StandardFloats::new(), Budget::begin(STEPS, true));
         let applied = self.0.applied.load(Ordering::Acquire);
         let rows = execute::read(&lease.reader.conn, statement);
@@ -73,5 +90,13 @@ impl Readers {
             lease.give_back();
         }
         Some((rows.ok().filter(|_| !Budget::is_spent())?, applied))
+    }
+
+    fn enlarge_cache(&self, reader: &mut Reader) {
+        let free = &self.0.large_caches;
+        if reader.large_cache.is_none() && free.has_room() {
+            let enlarge = |_: &Place| internal::batch(&reader.conn, LARGE_CACHE).is_ok();
+            reader.large_cache = free.try_place().filter(enlarge);
+        }
     }
 }

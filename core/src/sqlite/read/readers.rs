@@ -24,7 +24,7 @@ use crate::sqlite::read::counted::Counted;
 use crate::sqlite::read::describe::{StatementInfo, describe};
 use crate::sqlite::read::pool::{Pool, Shared};
 use crate::sqlite::read::queue::{Place, Queue};
-use crate::sqlite::read::quick::Quick;
+use crate::sqlite::read::quick::{LARGE_CACHES, Quick};
 use crate::sqlite::storage::file_names::FileNames;
 use crate::statement::{Rows, Statement};
 use crate::sync::{Condvar, Mutex};
@@ -72,6 +72,7 @@ impl Readers {
             opening: Mutex::default(),
             names: OnceLock::new(),
             quick: Quick::new(),
+            large_caches: Queue::new(LARGE_CACHES),
             reads: Queue::new(places),
             calling: Queue::new(places.div_ceil(2)),
             streams: Queue::new(places),

@@ -225,8 +225,9 @@ impl Readers {
         if reader.trial.is_none() {
             let interrupt = self.0.interrupt.clone();
             let must_end = move || interrupt.load(Ordering::Relaxed) || Running::must_end();
-            reader.trial =
-                Some(Trial::open(&self.0.path, &reader.conn, self.0.all_changed.one(), must_end)?);
+            reader.trial = Some(
+                Trial::open(&self.0.path, &reader.conn, self.0.all_changed.one(), must_end)?.into(),
+            );
             self.0.check_names()?;
         }
         reader.trial.as_mut().map_or(Ok(log), |trial| trial.begin(&reader.conn, statistics))
@@ -538,7 +539,7 @@ impl Held {
         let Lent { reader, is_sound, place } = lent;
         let mut reader = is_sound.then_some(reader);
         if let Some(Reader { trial, conn, .. }) = &mut reader {
-            let trial = trial.as_mut().map_or(Ok(()), Trial::roll_back);
+            let trial = trial.as_deref_mut().map_or(Ok(()), Trial::roll_back);
             if let Err(error) = trial.and_then(|()| internal::run(conn, "ROLLBACK")) {
                 tracing::warn!(%error, "a connection is closed, as its transaction does not end");
                 reader = None;
