@@ -1,6 +1,6 @@
 //! [`Identities`]: what tells one write from every other, so that it is applied once however often it is sent.
 
-use std::collections::BTreeSet;
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::consensus::{Proposed, codec};
@@ -20,8 +20,10 @@ pub(crate) struct Identities {
 
 struct Open {
     client: u128,
-    next: u64,
-    unanswered: BTreeSet<u64>,
+    /// All writes below this are answered.
+    floor: u64,
+    /// Whether those from there on are; the first is not.
+    answered: VecDeque<bool>,
 }
 
 /// A write that has no answer after so many later ones keeps its number for itself: replicas remember the answers of one
@@ -48,7 +50,7 @@ impl Identities {
             )
         })?;
         let client = u128::from_be_bytes(client);
-        let open = Open { client, next: 1, unanswered: BTreeSet::new() };
+        let open = Open { client, floor: 1, answered: VecDeque::new() };
         Ok(Arc::new(Identities { instance: client, open: Mutex::new(open) }))
     }
 
@@ -59,15 +61,14 @@ impl Identities {
 
     pub(in crate::cluster) fn begin(self: &Arc<Self>) -> WriteIdentity {
         let mut open = self.open.lock();
-        if open.unanswered.first().is_some_and(|first| open.next - first >= AHEAD) {
+        if open.answered.len() as u64 >= AHEAD {
             let client = open.client.wrapping_add(1);
-            *open = Open { client, next: 1, unanswered: BTreeSet::new() };
+            *open = Open { client, floor: 1, answered: VecDeque::new() };
         }
-        let (client, sequence) = (open.client, open.next);
-        open.next += 1;
-        open.unanswered.insert(sequence);
-        let first = open.unanswered.first().filter(|_| !Mistake::AcknowledgeOpenWrites.is_made());
-        let acked_below = first.copied().unwrap_or(sequence);
+        let (client, sequence) = (open.client, open.floor + open.answered.len() as u64);
+        open.answered.push_back(false);
+        let acked_below =
+            if Mistake::AcknowledgeOpenWrites.is_made() { sequence } else { open.floor };
         drop(open);
         WriteIdentity { identities: self.clone(), client, sequence, acked_below }
     }
@@ -113,7 +114,12 @@ impl Drop for WriteIdentity {
     fn drop(&mut self) {
         let mut open = self.identities.open.lock();
         if open.client == self.client {
-            open.unanswered.remove(&self.sequence);
+            let at = (self.sequence - open.floor) as usize;
+            open.answered[at] = true;
+            while open.answered.front() == Some(&true) {
+                open.answered.pop_front();
+                open.floor += 1;
+            }
         }
     }
 }
@@ -137,5 +143,18 @@ mod tests {
         let later = identities.begin();
         assert_eq!(later.acked_below, later.sequence, "nothing of another client holds it back");
         assert_eq!(identities.instance(), instance);
+    }
+
+    #[test]
+    fn nothing_is_acknowledged_beyond_the_first_write_without_an_answer() {
+        let identities = Identities::new().unwrap();
+        let [first, second, third] = [(); 3].map(|()| identities.begin());
+        drop(second);
+        assert_eq!(identities.begin().acked_below, first.sequence);
+        drop(first);
+        assert_eq!(identities.begin().acked_below, third.sequence);
+        drop(third);
+        let sixth = identities.begin();
+        assert_eq!((sixth.sequence, sixth.acked_below), (6, 6));
     }
 }

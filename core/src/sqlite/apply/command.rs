@@ -237,11 +237,16 @@ impl Running<'_> {
         let _context = context::enter(CommandContext { timestamp_us, seed: command.seed });
         let all_blank = command.statements.iter().all(text::is_blank);
         let mut last: Option<(&str, bool)> = None;
+        let mut held = None;
         for (i, statement) in command.statements.iter().enumerate() {
+            let repeated = last.filter(|(sql, _)| *sql == statement.sql);
+            if repeated.is_none() || self.repairs.is_some() {
+                held = None;
+            }
             self.come_to(i)?;
-            let outlives = match last {
-                Some((sql, known)) if sql == statement.sql => known,
-                _ => !is_ordinary(&statement.sql) && analyze::outlives(statement),
+            let outlives = match repeated {
+                Some((_, known)) => known,
+                None => !is_ordinary(&statement.sql) && analyze::outlives(statement),
             };
             let last = last.replace((&statement.sql, outlives));
             if !all_blank && text::is_blank(statement) {
@@ -255,8 +260,9 @@ impl Running<'_> {
                 _ => Ok(()),
             }
             .and_then(|()| {
-                leases::run_claim(conn, statement, index, timestamp_us)
-                    .unwrap_or_else(|| execute::run(conn, statement, result_left))
+                leases::run_claim(conn, statement, index, timestamp_us).unwrap_or_else(|| {
+                    execute::run_holding(conn, statement, result_left, &mut held)
+                })
             });
             match outcome {
                 Ok(o) => {

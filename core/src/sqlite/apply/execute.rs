@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::cell::RefCell;
 
 use rusqlite::types::ValueRef;
-use rusqlite::{Connection, ffi};
+use rusqlite::{CachedStatement, Connection, ffi};
 
 use crate::error::{Error, ErrorKind};
 use crate::sqlite::apply::alter;
@@ -93,6 +93,23 @@ pub(crate) fn run(
     statement: &Statement,
     result_limit: usize,
 ) -> Result<StatementOutcome, Failure> {
+    run_holding(conn, statement, result_limit, &mut None)
+}
+
+/// What is compiled of a text that comes again at once. To put it into the cache and find it there takes half as long as
+/// to insert a row.
+pub(super) type Held<'conn> = Option<CachedStatement<'conn>>;
+
+/// As [`run`]. `held` is what the call before has left there, if that had the same text and nothing has run since; else none.
+///
+/// # Errors
+/// As [`run`].
+pub(super) fn run_holding<'conn>(
+    conn: &'conn Connection,
+    statement: &Statement,
+    result_limit: usize,
+    held: &mut Held<'conn>,
+) -> Result<StatementOutcome, Failure> {
     let is_ordinary = is_ordinary(&statement.sql);
     if !is_ordinary && let Some(outcome) = run_own(conn, statement, result_limit) {
         return outcome;
@@ -101,7 +118,7 @@ pub(crate) fn run(
     let rowid_before = conn.last_insert_rowid();
     let watch = RowidWatch::begin(rowid_before);
     disk_full::forget();
-    let result = step_all(conn, statement, Role::Writer, result_limit);
+    let result = step_all(conn, statement, Role::Writer, result_limit, held);
     if !is_ordinary {
         analyze::forget_compiled(conn, statement);
     }
@@ -168,7 +185,8 @@ pub(in crate::sqlite) fn read(conn: &Connection, statement: &Statement) -> Resul
         Some(Ok(Request::Set(..))) => return Err(Failure::Statement(refusals::write_in_query())),
         Some(Ok(look)) => return settings::run(conn, look).map_err(Failure::Node),
     }
-    let read = || step_all(conn, statement, Role::Reader, RESULT_LIMIT).map(|(rows, _)| rows);
+    let read =
+        || step_all(conn, statement, Role::Reader, RESULT_LIMIT, &mut None).map(|(rows, _)| rows);
     if first_keyword(&statement.sql).eq_ignore_ascii_case("EXPLAIN") {
         return with_deep_stack(read).map_err(error::failure)?;
     }
@@ -208,7 +226,7 @@ pub(in crate::sqlite) fn read_each(
     statement: &Statement,
     each: EachRow<'_>,
 ) -> Result<Columns, Failure> {
-    with_stack(|| step_each(conn, statement, Role::Reader, RESULT_LIMIT, each))
+    with_stack(|| step_each(conn, statement, Role::Reader, RESULT_LIMIT, &mut None, each))
 }
 
 /// The names of a result's columns, and the types that they were declared with.
@@ -218,16 +236,17 @@ pub(in crate::sqlite) type Columns = (Vec<String>, DeclaredTypes);
 pub(in crate::sqlite) type EachRow<'a> =
     &'a mut dyn FnMut(&rusqlite::Statement<'_>, Vec<Value>, usize) -> Result<(), Failure>;
 
-fn step_all(
-    conn: &Connection,
+fn step_all<'conn>(
+    conn: &'conn Connection,
     statement: &Statement,
     role: Role,
     result_limit: usize,
+    held: &mut Held<'conn>,
 ) -> Result<(Rows, usize), Failure> {
     let mut values = Vec::new();
     let mut size = 0;
     let (columns, types) =
-        step_each(conn, statement, role, result_limit, &mut |_, line, bytes| {
+        step_each(conn, statement, role, result_limit, held, &mut |_, line, bytes| {
             size += bytes;
             if size > result_limit {
                 return Err(Failure::Statement(result_too_large(role)));
@@ -255,11 +274,12 @@ impl Drop for Forgetting<'_> {
     }
 }
 
-fn step_each(
-    conn: &Connection,
+fn step_each<'conn>(
+    conn: &'conn Connection,
     statement: &Statement,
     role: Role,
     row_limit: usize,
+    held: &mut Held<'conn>,
     each: EachRow<'_>,
 ) -> Result<Columns, Failure> {
     let sql = trim(&statement.sql);
@@ -300,8 +320,11 @@ fn step_each(
         conn.flush_prepared_statement_cache();
         Sampling::begin(conn)
     });
-    let mut _forgetting = None;
-    let mut prepared = compile(conn, sql, role, &user)?;
+    let mut forgetting = None;
+    let mut prepared = match held.take() {
+        Some(prepared) => prepared,
+        None => compile(conn, sql, role, &user)?,
+    };
     if role == Role::Writer && full_text::may_tell(conn, &user).map_err(Failure::Node)? {
         if !Budget::is_decisive() {
             // The whole command runs again, on a connection that remembers nothing.
@@ -309,7 +332,7 @@ fn step_each(
             budget::come_close();
             return Err(Failure::Statement(compile::too_complex()));
         }
-        _forgetting = Some(Forgetting(conn));
+        forgetting = Some(Forgetting(conn));
     }
     // EXPLAIN only shows the program. Of the pragmas the authorizer lets through those that look;
     // SQLite says of some of them that they could write.
@@ -371,6 +394,8 @@ fn step_each(
     // A pragma in the cache would not ask the authorizer again.
     if sql.len() > CACHED_SQL || keyword.eq_ignore_ascii_case("PRAGMA") {
         prepared.discard();
+    } else if role == Role::Writer && forgetting.is_none() && is_ordinary(&statement.sql) {
+        *held = Some(prepared);
     }
     if role == Role::Writer {
         user.pause();

@@ -16,11 +16,20 @@ use crate::statement::Statement;
 /// The one that applying the command would give.
 pub(crate) fn refuse_early(statements: &[Statement]) -> Result<()> {
     for (i, statement) in statements.iter().enumerate() {
-        if let Some(error) = refusal(statement) {
+        // Only of a pragma may the parameters matter.
+        let is_known =
+            i > 0 && statements[i - 1].sql == statement.sql && is_about_rows(&statement.sql);
+        if !is_known && let Some(error) = refusal(statement) {
             return Err(carried::located(statements, i, error));
         }
     }
     Ok(())
+}
+
+fn is_about_rows(sql: &str) -> bool {
+    let keyword = first_keyword(sql);
+    let words = ["INSERT", "UPDATE", "DELETE", "REPLACE", "WITH", "SELECT"];
+    words.iter().any(|word| keyword.eq_ignore_ascii_case(word))
 }
 
 fn refusal(statement: &Statement) -> Option<Error> {
@@ -28,7 +37,7 @@ fn refusal(statement: &Statement) -> Option<Error> {
     let keyword = first_keyword(sql);
     let is = |words: &[&str]| words.iter().any(|word| keyword.eq_ignore_ascii_case(word));
     // Most of them.
-    if is(&["INSERT", "UPDATE", "DELETE", "REPLACE", "WITH", "SELECT"]) {
+    if is_about_rows(sql) {
         return only_statement(sql).err();
     }
     if carried::carried(statement).is_some() {
