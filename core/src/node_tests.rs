@@ -75,6 +75,28 @@ async fn only_the_leader_answers_at_once_what_it_must_know_by_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_follower_and_its_leader_need_no_third_for_a_read_index() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let written = nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap().index;
+    for node in &nodes {
+        node.query_with("SELECT 1".into(), at(Consistency::Linearizable, 30_000)).await.unwrap();
+    }
+    let [leader, follower, third] = nodes.each_ref().map(|node| &node.core_of_test().consensus);
+    let witness = follower.witness().unwrap();
+    assert!(leader.read_index_with(witness).await >= Some(written));
+    assert_eq!(third.read_index_with(witness).await, None, "it does not lead");
+    // What was said in one term says nothing in the next.
+    nodes[0].transfer_leadership("n3", None).await.unwrap();
+    let written = nodes[1].execute("INSERT INTO t VALUES (1)", ()).await.unwrap().index;
+    assert_eq!(leader.read_index_with(witness).await, None);
+    assert_eq!(third.read_index_with(witness).await, None);
+    nodes[1].query("SELECT a FROM t", ()).await.unwrap();
+    assert!(third.read_index_with(follower.witness().unwrap()).await >= Some(written));
+    close(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_session_sees_the_row_that_was_in_its_way() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;

@@ -1,7 +1,7 @@
 //! [`ApplyLoop`]: the apply thread, which owns SQLite's only writer.
 
 use openraft::storage::ApplyResponder;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 
 use super::agreement;
 use super::codec::{self, Decoded};
@@ -9,6 +9,7 @@ use super::held_back::{self, HeldBack};
 use super::log_store::observed;
 use super::own_batches::OwnBatches;
 use super::replica_hashes::ReplicaHashes;
+use super::shortcuts::Inbox;
 use super::state_machine::{ApplyFailure, ToApply, Work};
 use super::types::{self, Payload, TypeConfig};
 use crate::env::simulation::{Observed, observe};
@@ -19,7 +20,7 @@ use crate::sqlite::{self, Applied, Database, EntryKind, Position, Writer};
 /// See the module's documentation.
 pub(super) struct ApplyLoop {
     pub(super) writer: Writer,
-    pub(super) queue: mpsc::Receiver<Work>,
+    pub(super) inbox: Inbox,
     pub(super) applied: watch::Sender<u64>,
     pub(super) failure: ApplyFailure,
     pub(super) database: Database,
@@ -31,20 +32,14 @@ pub(super) struct ApplyLoop {
 
 impl ApplyLoop {
     pub(super) fn run(mut self) {
-        let mut next = self.queue.blocking_recv();
-        while let Some(work) = next.take() {
+        while let Some(work) = self.inbox.next() {
             match work {
                 Work::Apply(mut entries) => {
                     // Whatever else is queued joins the same transaction.
-                    while entries.len() < self.transaction_entries {
-                        match self.queue.try_recv() {
-                            Ok(Work::Apply(more)) => entries.extend(more),
-                            Ok(other) => {
-                                next = Some(other);
-                                break;
-                            }
-                            Err(_) => break,
-                        }
+                    while entries.len() < self.transaction_entries
+                        && let Some(more) = self.inbox.more_entries()
+                    {
+                        entries.extend(more);
                     }
                     while !entries.is_empty() {
                         let later = entries.split_off(entries.len().min(self.transaction_entries));
@@ -52,6 +47,8 @@ impl ApplyLoop {
                         entries = later;
                     }
                 }
+                Work::ApplyAhead(entry) => self.apply_ahead(entry),
+                Work::WriteLog => self.held_back.log().write_queued(),
                 Work::State(reply) => {
                     let _ = reply.send(self.guarded(|writer| Ok(writer.applied())));
                 }
@@ -75,9 +72,6 @@ impl ApplyLoop {
                 }
                 #[cfg(test)]
                 Work::Panic => panic!("a test wants it"),
-            }
-            if next.is_none() {
-                next = self.queue.blocking_recv();
             }
         }
         if self.failure.get().is_none() {
@@ -107,6 +101,34 @@ impl ApplyLoop {
         }
         if !entries.is_empty() {
             self.apply(entries);
+        }
+    }
+
+    /// Applies an entry before Raft hands it over, and commits it then. Where that does not come about nothing has happened.
+    fn apply_ahead(&mut self, entry: types::Entry) {
+        let id = entry.log_id;
+        if id.index != self.database.applied_index() + 1
+            || self.database.halted().is_some()
+            || self.failure.get().is_some()
+        {
+            return;
+        }
+        let Ok((entry, false)) = self.decode(entry) else { return };
+        let _span = tracing::info_span!("apply", index = id.index).entered();
+        let mut committed = None;
+        let result = self.writer.apply_ahead(entry, &mut || {
+            committed = committed.take().or_else(|| {
+                let handed_over = self.inbox.committed(&id)?;
+                observe(|| Observed::Applying(observed(&handed_over.0)));
+                Some(handed_over)
+            });
+            committed.is_some()
+        });
+        if let (Ok(Some(results)), Some((_, responder))) = (self.guarded(|_| result), committed) {
+            self.applied.send_replace(id.index);
+            if let Some(responder) = responder {
+                responder.send(results);
+            }
         }
     }
 

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use openraft::Instant as _;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::metrics::RaftServerMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
 
 use super::types::{self, LogId, Metrics, TypeConfig};
@@ -190,11 +191,23 @@ const PAUSE: Duration = Duration::from_millis(250);
 pub(crate) async fn watch(
     freshness: std::sync::Arc<Freshness>,
     mut metrics: WatchReceiverOf<TypeConfig, Metrics>,
+    mut server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
 ) {
     while metrics.changed().await.is_ok() {
-        freshness.lead(&metrics.borrow_watched());
-        // They change several times with every write, and with each answer to a heartbeat.
-        env::sleep(PAUSE).await;
+        let leads = {
+            let metrics = metrics.borrow_watched();
+            freshness.lead(&metrics);
+            metrics.state == ServerState::Leader
+        };
+        // They change several times with every write, and with each heartbeat.
+        if leads {
+            env::sleep(PAUSE).await;
+        }
+        while !leads && server.borrow_and_update().state != ServerState::Leader {
+            if server.changed().await.is_err() {
+                return;
+            }
+        }
     }
 }
 

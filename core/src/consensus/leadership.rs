@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use super::agreement::DirectoryId;
 use super::raft::Consensus;
+use super::shortcuts::Shortcuts;
 use super::types::{Metrics, NodeId, Raft, TypeConfig, Vote};
 use super::{MemberEntry, MemberInfo};
 use crate::env::{self, Mistake};
@@ -268,7 +269,7 @@ fn is_namesake(listed: &MemberInfo, directory: DirectoryId) -> bool {
 /// And lets it stand for election only while the membership means this `directory`. Raft knows members by their names, and a
 /// node that has replaced one of its name goes through all old memberships while it catches up: in the first of them it may be
 /// the only voter, and would elect itself. Elections begin switched off, so this cannot come too late.
-pub(super) async fn follow_membership(raft: Raft, directory: DirectoryId) {
+pub(super) async fn follow_membership(raft: Raft, directory: DirectoryId, shortcuts: Shortcuts) {
     let mut metrics = raft.server_metrics();
     loop {
         let (alone, is_meant) = {
@@ -280,6 +281,7 @@ pub(super) async fn follow_membership(raft: Raft, directory: DirectoryId) {
             let alone = now.state == ServerState::Leader && membership.nodes().count() == 1;
             (alone, listed.is_some_and(|listed| !is_namesake(listed, directory)))
         };
+        shortcuts.set_alone(alone);
         raft.runtime_config().tick(!alone);
         raft.runtime_config().elect(is_meant);
         if metrics.changed().await.is_err() {

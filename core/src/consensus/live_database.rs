@@ -1,9 +1,18 @@
 //! [`LiveDatabase`]: what openraft holds for a snapshot that nobody receives yet.
 
+use std::time::Duration;
+
 use super::snapshot::blocking;
 use super::state_machine::ApplyQueue;
+use crate::env;
 use crate::error::{ErrorKind, Result};
 use crate::sqlite::{Database, Image};
+
+/// With this after each chunk, some 60 MB are sent in a second.
+const REST: Duration = Duration::from_millis(3);
+/// The write-ahead log grows all the while, and the image is given up where that is too large. From a quarter of the way on,
+/// there is no more rest.
+const RESTS_BELOW: u64 = 256 << 20;
 
 /// The database as it goes on being written. openraft asks for a snapshot before it knows whether the
 /// receiver is there, and takes an error for the end of the node: so this costs nothing and cannot fail.
@@ -17,6 +26,17 @@ pub(crate) struct LiveDatabase {
 impl LiveDatabase {
     pub(super) fn new(database: Database, queue: ApplyQueue, index: u64) -> LiveDatabase {
         LiveDatabase { database, queue, index }
+    }
+
+    /// To be awaited after each chunk of `image` that is sent. Where something was written since the one before, which found
+    /// the applied index `seen`, the transfer leaves the processor and the disk to the writes for a moment.
+    pub(super) async fn give_way(&self, image: &Image, seen: &mut u64) {
+        let applied = self.database.applied_index();
+        if std::mem::replace(seen, applied) != applied
+            && self.database.wal_bytes() < RESTS_BELOW.max(image.len() / 4)
+        {
+            env::sleep(REST).await;
+        }
     }
 
     /// Its pages as they are now, or after the write that is being applied. The log after the index that

@@ -12,6 +12,8 @@ use prost::Message;
 
 use super::codec;
 use super::held_back::voided_by;
+use super::shortcuts::Shortcuts;
+use super::state_machine::Work;
 use super::types::{self, Entry, LogId, TypeConfig, Vote};
 use crate::env::simulation::{self, Observed, observe};
 use crate::env::{Mistake, TaskGroup, blocking};
@@ -28,14 +30,20 @@ pub(crate) struct LogStore {
     log: Log,
     database: Database,
     tasks: TaskGroup,
+    shortcuts: Shortcuts,
     /// Appends that are not durable yet.
     appending: Arc<AtomicUsize>,
 }
 
 impl LogStore {
     /// `database`: where the entries are applied. `tasks`: Raft's.
-    pub(crate) fn new(log: Log, database: Database, tasks: TaskGroup) -> Self {
-        LogStore { log, database, tasks, appending: Arc::default() }
+    pub(super) fn new(
+        log: Log,
+        database: Database,
+        tasks: TaskGroup,
+        shortcuts: Shortcuts,
+    ) -> Self {
+        LogStore { log, database, tasks, shortcuts, appending: Arc::default() }
     }
 
     fn read(&self, range: std::ops::Range<u64>, max_bytes: usize) -> io::Result<Vec<Entry>> {
@@ -219,7 +227,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 Observed::Appended { entry: observed(entry), previous_term }
             });
         });
-        let records = entries.map(entry_to_record).collect();
+        let entries: Vec<Entry> = entries.collect();
+        let shortcut =
+            self.shortcuts.find(&entries, self.database.applied_index(), self.log.last_sync());
+        let records = entries.into_iter().map(entry_to_record).collect();
         if Mistake::AcknowledgeBeforeSync.is_made() {
             return self
                 .log
@@ -229,13 +240,21 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let (tasks, appending) = (self.tasks.clone(), self.appending.clone());
         appending.fetch_add(1, Ordering::Relaxed);
         let done = move |result: io::Result<()>| {
-            // The log's writer would go to sleep, and wake another thread for what takes less time than that.
+            // This thread would go to sleep, and wake another thread for what takes less time than that.
             if appending.fetch_sub(1, Ordering::Relaxed) == 1 && result.is_ok() {
                 return tasks.help(|| callback.io_completed(result));
             }
             callback.io_completed(result);
         };
-        self.log.append(records, Box::new(done))
+        match shortcut {
+            Some(work @ Work::WriteLog) => {
+                self.log.append_delegating(records, Box::new(done), || self.shortcuts.offer(work))
+            }
+            Some(work) => {
+                self.log.append(records, Box::new(done)).map(|()| _ = self.shortcuts.offer(work))
+            }
+            None => self.log.append(records, Box::new(done)),
+        }
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> Result<(), io::Error> {

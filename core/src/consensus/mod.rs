@@ -36,6 +36,7 @@ mod replica_hashes;
 mod runtime;
 mod service;
 mod shipping;
+mod shortcuts;
 mod snapshot;
 mod start;
 mod state_machine;
@@ -43,6 +44,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 mod types;
+mod witness;
 
 pub(crate) use addresses::Addresses;
 pub(crate) use agreement::DirectoryId;
@@ -57,3 +59,4 @@ pub(crate) use raft::Consensus;
 pub(crate) use read_barrier::ReadBarrier;
 pub(crate) use shipping::Shipped;
 pub(crate) use state_machine::TRANSACTION_ENTRIES;
+pub(crate) use witness::Witness;

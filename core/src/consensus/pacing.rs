@@ -23,6 +23,8 @@ const NEAR: Duration = Duration::from_millis(10);
 const SLOW: Duration = Duration::from_millis(1);
 /// A sync that took seconds says nothing of the next one.
 const LONGEST_WAIT: Duration = Duration::from_millis(10);
+/// Others are let go first until so much time has passed: on a runtime that is busy one more would always have come.
+const GATHER: Duration = Duration::from_micros(500);
 /// After so many entries at the latest is tried again whether callers come back.
 const MOST_SKIPPED: u32 = 256;
 
@@ -122,6 +124,20 @@ impl Pacing {
     pub(super) fn begin(&self, place: Place) -> Flight {
         let was_behind = !self.is_alone(&place);
         Flight { last: self.last.clone(), begun: env::now(), was_behind, _place: place }
+    }
+}
+
+/// Lets other tasks run for as long as that makes more of them wait, up to `enough`. Callers that were answered together ask
+/// again together, and where they are many, the runtime comes back here before it has polled all.
+pub(super) async fn let_come(enough: usize, waiting: impl Fn() -> usize) {
+    let begun = env::now();
+    while let before = waiting()
+        && before < enough
+    {
+        tokio::task::yield_now().await;
+        if waiting() == before || env::since(begun) >= GATHER {
+            break;
+        }
     }
 }
 

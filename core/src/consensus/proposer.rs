@@ -15,7 +15,7 @@ use super::clock::Clock;
 use super::failure::Failure;
 use super::leadership::not_leader;
 use super::own_batches::OwnBatches;
-use super::pacing::{Pacing, Place};
+use super::pacing::{Pacing, Place, let_come};
 use super::proposed::{Proposed, ProposedBatch};
 use super::types::{Raft, TypeConfig};
 use crate::env::{self, TaskGroup};
@@ -27,8 +27,6 @@ use crate::sqlite::{CommandResult, Database};
 pub(crate) const MAX_COMMANDS: usize = 512;
 /// Bytes after which no further command joins an entry.
 pub(crate) const MAX_BYTES: usize = 1024 * 1024;
-/// Others are let go first until so much time has passed: on a runtime that is busy one more write would always have come.
-const GATHER: Duration = Duration::from_micros(500);
 /// Commands that may wait to be proposed.
 const QUEUE: usize = 4096;
 /// What they may take together, in units of [`UNIT`] bytes: 64 MiB.
@@ -238,15 +236,8 @@ impl ProposerTask {
         if let Some(patience) = self.pacing.patience() {
             self.wait_for_callers(place, patience).await;
         }
-        // Callers that were answered together ask again together. Where they are many, the runtime comes back here before it
-        // has polled all.
-        let begun = env::now();
-        while self.gathered > 1 && self.waiting.len() + self.proposals.len() < MAX_COMMANDS {
-            let before = self.proposals.len();
-            tokio::task::yield_now().await;
-            if self.proposals.len() == before || env::since(begun) >= GATHER {
-                break;
-            }
+        if self.gathered > 1 {
+            let_come(MAX_COMMANDS, || self.waiting.len() + self.proposals.len()).await;
         }
     }
 

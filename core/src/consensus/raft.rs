@@ -141,7 +141,9 @@ impl Consensus {
             transfers: transfers.clone(),
         };
         let tasks = TaskGroup::new();
-        let mut log_store = LogStore::new(log.clone(), database.clone(), tasks.clone());
+        let shortcuts = machine.shortcuts();
+        let mut log_store =
+            LogStore::new(log.clone(), database.clone(), tasks.clone(), shortcuts.clone());
         // What stopped the state machine or the log says more than that Raft did not start.
         let stopped = |e: &dyn std::fmt::Display| failure.get().unwrap_or_else(|| start_failed(e));
         let state = log_store.get_log_state().await.map_err(|e| stopped(&e))?;
@@ -176,8 +178,8 @@ impl Consensus {
         };
         let maintenance = span.in_scope(|| Maintenance::start(maintained));
         env::spawn(failure.clone().watch_raft(raft.metrics(), raft.server_metrics()));
-        env::spawn(leadership::follow_membership(raft.clone(), directory_id));
-        env::spawn(freshness::watch(freshness.clone(), raft.metrics()));
+        env::spawn(leadership::follow_membership(raft.clone(), directory_id, shortcuts));
+        env::spawn(freshness::watch(freshness.clone(), raft.metrics(), raft.server_metrics()));
         let membership_change = Arc::<tokio::sync::Mutex<()>>::default();
         env::spawn(membership::complete_changes(raft.clone(), membership_change.clone()));
         let service = RaftService::new(

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use futures_util::future::BoxFuture;
 use tokio::sync::{mpsc, oneshot};
 
+use super::pacing::let_come;
 use crate::env;
 use crate::error::{Error, Result};
 
@@ -42,17 +43,24 @@ impl ReadBarrier {
         let (shared, under_way) = (round.clone(), rounds.clone());
         env::spawn(async move {
             while let Some(first) = queue.recv().await {
-                // Only reads that began before the round may use its answer.
-                let mut sharing = vec![first];
-                while let Ok(next) = queue.try_recv() {
-                    sharing.push(next);
-                }
                 under_way.fetch_add(1, Ordering::Relaxed);
-                let one = UnderWay(&under_way);
-                let answer = shared().await;
-                drop(one);
-                for waiter in sharing {
-                    let _ = waiter.send(answer.clone());
+                let _one = UnderWay(&under_way);
+                let mut sharing = vec![first];
+                loop {
+                    // Only reads that began before the round may use its answer.
+                    sharing.extend(std::iter::from_fn(|| queue.try_recv().ok()));
+                    if sharing.is_empty() {
+                        break;
+                    }
+                    let answer = shared().await;
+                    let expected = sharing.len() + queue.len();
+                    for waiter in sharing.drain(..) {
+                        let _ = waiter.send(answer.clone());
+                    }
+                    // Callers who stay in two groups each wait for the other's round as well.
+                    if expected > 1 {
+                        let_come(expected, || queue.len()).await;
+                    }
                 }
             }
         });
@@ -84,6 +92,31 @@ mod tests {
     use super::*;
     use std::sync::atomic::AtomicU64;
     use tokio::sync::Semaphore;
+
+    #[tokio::test]
+    async fn callers_who_ask_again_and_again_come_to_be_in_one_round() {
+        let rounds = Arc::new(AtomicU64::new(0));
+        let counted = rounds.clone();
+        let barrier = ReadBarrier::start(move || {
+            let round = counted.fetch_add(1, Ordering::SeqCst);
+            Box::pin(async move {
+                tokio::time::sleep(std::time::Duration::from_millis(2)).await;
+                Ok(round)
+            })
+        });
+        let mut callers = tokio::task::JoinSet::new();
+        for _ in 0..16 {
+            let barrier = barrier.clone();
+            callers.spawn(async move {
+                for _ in 0..20 {
+                    barrier.index().await.unwrap();
+                }
+            });
+        }
+        callers.join_all().await;
+        // In two groups they would take 40.
+        assert!(rounds.load(Ordering::SeqCst) <= 24, "{rounds:?}");
+    }
 
     #[tokio::test]
     async fn reads_share_the_next_round_and_never_the_one_under_way() {

@@ -89,6 +89,10 @@ impl RaftService {
         self.admitted.store(true, Ordering::Release);
     }
 
+    pub(super) fn is_admitted(&self) -> bool {
+        self.admitted.load(Ordering::Acquire)
+    }
+
     /// Why this node cannot receive a snapshot, where that is its own trouble.
     pub(crate) fn snapshot_trouble(&self) -> Option<Error> {
         self.incoming.trouble()
@@ -122,7 +126,7 @@ impl RaftService {
     }
 
     fn check_admitted(&self) -> Result<()> {
-        if self.admitted.load(Ordering::Acquire) || Mistake::EmptyNodeVotes.is_made() {
+        if self.is_admitted() || Mistake::EmptyNodeVotes.is_made() {
             return Ok(());
         }
         Err(Error::new(

@@ -172,7 +172,7 @@ pub(crate) async fn send(
         directory: directory_to_proto(directory),
     };
     let progress = transfers.begin(target, image.len());
-    let link = Link { client, address, target, transfer, image, progress };
+    let link = Link { client, address, target, transfer, live, image, progress };
     let read = time_to_read(link.image.len());
     let answer = link.post(Method::SnapshotBegin, codec::encode(&begin), read).await?;
     let answer: proto::SnapshotBeginResponse =
@@ -200,25 +200,31 @@ struct Link<'a> {
     address: &'a str,
     target: &'a str,
     transfer: u64,
+    live: LiveDatabase,
     image: Arc<Image>,
     progress: Transfer,
 }
 
-/// Chunks on their way, the oldest first, with the bytes of each.
+/// Chunks on their way.
 #[derive(Default)]
-struct InFlight(VecDeque<(usize, PendingCall)>);
+struct InFlight {
+    /// The oldest first, with the bytes of each.
+    chunks: VecDeque<(usize, PendingCall)>,
+    /// The applied index when the last one was sent.
+    applied: u64,
+}
 
 impl InFlight {
     /// How long the answer to a message of so many bytes may take, which goes behind these.
     fn timeout(&self, bytes: usize) -> Duration {
-        let before: usize = self.0.iter().map(|(bytes, _)| bytes).sum();
+        let before: usize = self.chunks.iter().map(|(bytes, _)| bytes).sum();
         CHUNK_TIMEOUT + time_on_the_way(before + bytes)
     }
 
     /// Waits until there is room for one more.
     async fn room(&mut self) -> Result<(), CallError> {
-        if self.0.len() >= WINDOW
-            && let Some((_, oldest)) = self.0.pop_front()
+        if self.chunks.len() >= WINDOW
+            && let Some((_, oldest)) = self.chunks.pop_front()
         {
             oldest.wait().await?;
         }
@@ -226,7 +232,7 @@ impl InFlight {
     }
 
     async fn finish(self) -> Result<(), CallError> {
-        for (_, call) in self.0 {
+        for (_, call) in self.chunks {
             call.wait().await?;
         }
         Ok(())
@@ -360,7 +366,8 @@ impl Link<'_> {
         let length = body.len();
         self.progress.advance(0, length as u64);
         let call = self.post(Method::SnapshotChunk, body, in_flight.timeout(length)).await?;
-        in_flight.0.push_back((length, call));
+        in_flight.chunks.push_back((length, call));
+        self.live.give_way(&self.image, &mut in_flight.applied).await;
         Ok(())
     }
 }

@@ -24,6 +24,7 @@ use super::held_back::{self, HeldBack};
 use super::live_database::LiveDatabase;
 use super::own_batches::OwnBatches;
 use super::replica_hashes::ReplicaHashes;
+use super::shortcuts::{Inbox, Shortcuts};
 use super::snapshot::{ReadyImage, SnapshotData};
 use super::types::{self, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::env::simulation::{Observed, observe};
@@ -48,6 +49,10 @@ pub(super) type ToApply = (types::Entry, Option<ApplyResponder<TypeConfig>>);
 
 pub(super) enum Work {
     Apply(Vec<ToApply>),
+    /// An entry that is being synced; see [`Shortcuts`].
+    ApplyAhead(types::Entry),
+    /// An entry waits to be written to the log; see there.
+    WriteLog,
     /// Reports the applied state once everything queued before is applied.
     State(oneshot::Sender<Result<Applied>>),
     /// Replaces the database by a verified image.
@@ -126,7 +131,7 @@ impl StateMachine {
         let (hashes, own_batches) = (ReplicaHashes::default(), OwnBatches::default());
         let apply = ApplyLoop {
             writer,
-            queue,
+            inbox: Inbox::new(queue),
             applied: applied_tx,
             failure: failure.clone(),
             database: database.clone(),
@@ -176,6 +181,11 @@ impl StateMachine {
     /// The way to ask the apply thread; it does not keep that alive.
     pub(crate) fn queue(&self) -> ApplyQueue {
         ApplyQueue(self.work.downgrade())
+    }
+
+    /// What the log can ask of the apply thread.
+    pub(super) fn shortcuts(&self) -> Shortcuts {
+        Shortcuts::new(self.work.downgrade())
     }
 
     /// The hashes that this replica made because the log asked for them.

@@ -39,7 +39,12 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Guard> for Builder {
         let (machine, thread) =
             StateMachine::start(database.clone(), writer, &log, incoming, TRANSACTION_ENTRIES)
                 .expect("an apply thread");
-        let store = LogStore::new(log.clone(), database.clone(), crate::env::TaskGroup::new());
+        let store = LogStore::new(
+            log.clone(),
+            database.clone(),
+            crate::env::TaskGroup::new(),
+            machine.shortcuts(),
+        );
         Ok((Guard { log, database, _thread: thread, _dir: dir }, store, machine))
     }
 }

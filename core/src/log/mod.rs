@@ -50,7 +50,7 @@ use cache::Cache;
 use in_memory::InMemory;
 use shared::{Shared, Work};
 use storage::{Directory, Storage};
-use writer::Writer;
+use writer::{SharedWriter, Writer};
 
 /// The longest vote or committed position that is kept, in bytes.
 const MAX_STATE_BYTES: usize = 64 << 10;
@@ -107,7 +107,7 @@ pub(crate) struct LogState {
 }
 
 /// What a call does once its effect is durable. It is called exactly once, in the order of the calls,
-/// on the writer's thread; with an error where the effect may be lost, and at once, on the caller's
+/// on the thread that writes; with an error where the effect may be lost, and at once, on the caller's
 /// thread, where the call itself returns an error. It must not block.
 pub(crate) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
@@ -120,8 +120,9 @@ pub(crate) struct Log(Arc<Handle>);
 
 struct Handle {
     shared: Arc<Shared>,
+    writer: Arc<SharedWriter>,
     thread: Mutex<Option<JoinHandle<()>>>,
-    writer: ThreadId,
+    thread_id: ThreadId,
 }
 
 impl Log {
@@ -158,10 +159,12 @@ impl Log {
         let mut recovered = recovery::recover(&*storage, options)?;
         let shared = Arc::new(Shared::new(&mut recovered, options, storage.path("")));
         let writer = Writer::new(shared.clone(), storage.clone(), options, recovered);
-        let thread = threads::spawn("quorumlite-log", move || writer.run())
+        let writer = Arc::new(SharedWriter::new(writer));
+        let (running, queue) = (writer.clone(), shared.clone());
+        let thread = threads::spawn("quorumlite-log", move || running.run(&queue))
             .map_err(threads::none_to_be_had)?;
-        let writer = thread.thread().id();
-        Ok(Log(Arc::new(Handle { shared, thread: Mutex::new(Some(thread)), writer })))
+        let thread_id = thread.thread().id();
+        Ok(Log(Arc::new(Handle { shared, writer, thread: Mutex::new(Some(thread)), thread_id })))
     }
 
     /// The ends of the log.
@@ -209,6 +212,29 @@ impl Log {
     /// otherwise the log is closed or has failed.
     pub(crate) fn append(&self, records: Vec<Record>, done: Done) -> io::Result<()> {
         self.0.shared.submit(done, |core| core.append(records))
+    }
+
+    /// As [`Log::append`], but the writer's thread is woken only where `delegate` says false. Otherwise that has seen to it
+    /// that another thread calls [`Log::write_queued`].
+    ///
+    /// # Errors
+    /// As [`Log::append`].
+    pub(crate) fn append_delegating(
+        &self,
+        records: Vec<Record>,
+        done: Done,
+        delegate: impl FnOnce() -> bool,
+    ) -> io::Result<()> {
+        self.0.shared.queue(done, |core| core.append(records))?;
+        if !delegate() {
+            self.0.shared.wake_writer();
+        }
+        Ok(())
+    }
+
+    /// Writes and syncs what is queued and calls back, all on this thread. Blocks; not to be called from a [`Done`].
+    pub(crate) fn write_queued(&self) {
+        self.0.writer.write_queued();
     }
 
     /// Saves the vote, in order with the appends.
@@ -322,7 +348,8 @@ impl Log {
     }
 
     /// Writes and syncs what is queued and ends the writer; later calls fail. Calling it again does
-    /// nothing. Blocks, except when called from a [`Done`].
+    /// nothing. Blocks, except when called from a [`Done`] on the log's own thread; one that [`Log::write_queued`] calls must
+    /// not call this.
     ///
     /// # Errors
     /// The error of the log, where it has failed.
@@ -335,7 +362,7 @@ impl Handle {
     fn close(&self) -> io::Result<()> {
         self.shared.begin_close();
         // The last handle may live in a callback: the writer cannot wait for itself, and ends anyway.
-        if thread::current().id() != self.writer {
+        if thread::current().id() != self.thread_id {
             let mut thread = self.thread.lock();
             if let Some(thread) = thread.take() {
                 // The writer turns its own panics into the error that is reported below.

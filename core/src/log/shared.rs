@@ -213,13 +213,24 @@ impl Shared {
         done: Done,
         change: impl FnOnce(&mut Core) -> io::Result<Work>,
     ) -> io::Result<()> {
+        self.queue(done, change).map(|()| self.wake_writer())
+    }
+
+    pub(super) fn wake_writer(&self) {
+        self.wake.notify_one();
+    }
+
+    /// As [`Shared::submit`], but the writer may sleep on.
+    pub(super) fn queue(
+        &self,
+        done: Done,
+        change: impl FnOnce(&mut Core) -> io::Result<Work>,
+    ) -> io::Result<()> {
         let mut core = self.core.lock();
         match core.check().and_then(|()| change(&mut core)) {
             Ok(work) => {
                 self.evict(&mut core);
                 core.queue.push(Operation { work, done });
-                drop(core);
-                self.wake.notify_one();
                 Ok(())
             }
             Err(error) => {
@@ -307,7 +318,7 @@ impl Shared {
     }
 
     /// Waits until there is something to write, or the log is to be closed.
-    pub(super) fn next_batch(&self) -> Batch {
+    pub(super) fn wait_for_work(&self) {
         let mut core = self.core.lock();
         // What was just written is soon committed: that may come without a wake-up.
         let mut expected = Some(env::now() + COMMITTED_DELAY);
@@ -330,6 +341,11 @@ impl Shared {
                 }
             }
         }
+    }
+
+    /// All that there is to write now.
+    pub(super) fn take_batch(&self) -> Batch {
+        let mut core = self.core.lock();
         let committed = core.committed_since.take().and_then(|_| core.committed.clone());
         Batch {
             operations: std::mem::take(&mut core.queue),

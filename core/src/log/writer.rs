@@ -1,4 +1,5 @@
-//! The writer thread: drains the queue, writes once, syncs once, then calls back in order.
+//! The writer: drains the queue, writes once, syncs once, then calls back in order. It has a thread of its own, and
+//! another one may take its place.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -18,6 +19,7 @@ use super::{Done, LogOptions, LogPosition, Record};
 use crate::disk::is_too_many_files;
 use crate::env::{self, Mistake};
 use crate::host::folder::replaced;
+use crate::sync::Mutex;
 
 /// Capacity of the first segment in bytes; each further one is twice as large, up to the option.
 pub(super) const FIRST_SEGMENT_BYTES: u64 = 1 << 20;
@@ -34,6 +36,32 @@ const LOOK: Duration = Duration::from_millis(100);
 const PATIENCE: Duration = Duration::from_secs(10);
 /// So many of the bytes that were written last are looked at again.
 const TAIL: usize = 64;
+
+/// The one [`Writer`] of a log, for one thread at a time.
+pub(super) struct SharedWriter(Mutex<Option<Box<Writer>>>);
+
+impl SharedWriter {
+    pub(super) fn new(writer: Writer) -> SharedWriter {
+        SharedWriter(Mutex::new(Some(Box::new(writer))))
+    }
+
+    /// Writes what is queued, on this thread. False once the log is closed or has failed.
+    pub(super) fn write_queued(&self) -> bool {
+        let mut writer = self.0.lock();
+        *writer = writer.take().and_then(Writer::write_queued);
+        writer.is_some()
+    }
+
+    /// Works until then.
+    pub(super) fn run(&self, shared: &Shared) {
+        loop {
+            shared.wait_for_work();
+            if !self.write_queued() {
+                return;
+            }
+        }
+    }
+}
 
 /// Owns the end of the log.
 pub(super) struct Writer {
@@ -98,18 +126,17 @@ impl Writer {
         }
     }
 
-    /// Works until the log is closed or fails.
-    pub(super) fn run(mut self) {
-        loop {
-            let batch = self.shared.next_batch();
-            let last = batch.last;
-            let result = catch_unwind(AssertUnwindSafe(|| self.process(batch)))
-                .unwrap_or_else(|_| Err(io::Error::other("the log's writer panicked")));
-            if let Err(error) = result {
-                return self.fail(&error);
-            }
-            if last {
-                return;
+    /// Writes what is queued. None once the log is closed or has failed.
+    fn write_queued(mut self: Box<Self>) -> Option<Box<Writer>> {
+        let batch = self.shared.take_batch();
+        let last = batch.last;
+        let result = catch_unwind(AssertUnwindSafe(|| self.process(batch)))
+            .unwrap_or_else(|_| Err(io::Error::other("the log's writer panicked")));
+        match result {
+            Ok(()) => (!last).then_some(self),
+            Err(error) => {
+                self.fail(&error);
+                None
             }
         }
     }

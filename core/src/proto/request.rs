@@ -98,6 +98,19 @@ pub(crate) struct BarrierRequest {
     pub timeout_ms: u64,
 }
 
+/// A [`BarrierRequest`] for a read index. A leader that does not know the rest asks the other voters.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct ReadIndexRequest {
+    #[prost(uint64, tag = "1")]
+    pub timeout_ms: u64,
+    /// The term of the node that asks, after the read began.
+    #[prost(uint64, tag = "2")]
+    pub term: u64,
+    /// The id of its data directory; empty where it says nothing of itself.
+    #[prost(bytes = "vec", tag = "3")]
+    pub directory: Vec<u8>,
+}
+
 /// The log index that a read must have applied.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct BarrierResponse {

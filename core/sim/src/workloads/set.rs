@@ -43,7 +43,9 @@ pub async fn step(client: &Client) -> Option<()> {
 
 async fn add(client: &Client) {
     let number = histories().set.ledger.begin();
-    let result = client.write(insert(number)).await;
+    // A node that is alone applies a long entry while it is synced.
+    let comment = if number % 3 == 0 { "-".repeat(5000) } else { String::new() };
+    let result = client.write(insert(number) + &comment).await;
     histories().set.ledger.end(number, Fate::of(&result));
 }
 

@@ -11,6 +11,7 @@ use super::leader::{Request, remaining_ms};
 use crate::cancel::Cancel;
 use crate::cluster::ClusterCore;
 use crate::consensus::codec;
+use crate::consensus::member::directory_to_proto;
 use crate::env::{self, Mistake, blocking};
 use crate::error::{Effect, Error, ErrorKind, Result};
 use crate::proto::{self, Method};
@@ -150,7 +151,12 @@ impl ClusterCore {
 
     /// The log index that covers everything acknowledged before this call.
     pub(crate) async fn read_index(&self, deadline: Instant) -> Result<u64> {
-        let request = proto::BarrierRequest { timeout_ms: remaining_ms(deadline) };
+        let witness = self.consensus.witness();
+        let request = proto::ReadIndexRequest {
+            timeout_ms: remaining_ms(deadline),
+            term: witness.map_or(0, |witness| witness.term),
+            directory: directory_to_proto(witness.map(|witness| witness.directory)),
+        };
         let local = || self.consensus.read_index();
         self.index_from_leader(deadline, Method::ReadIndex, codec::encode(&request), local)
             .await

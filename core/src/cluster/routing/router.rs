@@ -7,7 +7,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
 use crate::cluster::ClusterCore;
-use crate::consensus::{Proposed, codec};
+use crate::consensus::member::directory_from_proto;
+use crate::consensus::{Proposed, Witness, codec};
 use crate::env;
 use crate::error::{Effect, Error, ErrorKind, Result};
 use crate::proto::{self, Method};
@@ -216,8 +217,18 @@ impl ClusterCore {
     }
 
     async fn answer_read_index(&self, body: Bytes) -> Result<Bytes> {
-        let request: proto::BarrierRequest = codec::decode(body, "a read")?;
-        let index = within(request.timeout_ms, self.consensus.read_index()).await?;
+        let request: proto::ReadIndexRequest = codec::decode(body, "a read")?;
+        let witness = directory_from_proto(&request.directory)?
+            .map(|directory| Witness { term: request.term, directory });
+        let index = async {
+            if let Some(witness) = witness
+                && let Some(index) = self.consensus.read_index_with(witness).await
+            {
+                return Ok(index);
+            }
+            self.consensus.read_index().await
+        };
+        let index = within(request.timeout_ms, index).await?;
         Ok(codec::encode(&proto::BarrierResponse { index }))
     }
 

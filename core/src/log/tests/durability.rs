@@ -32,6 +32,38 @@ fn many_appends_share_one_sync() {
 }
 
 #[test]
+fn another_thread_writes_in_the_place_of_the_writer() {
+    let disk = Disk::default();
+    let log = open(&disk);
+    // Awake it would take what it finds.
+    while !log.0.shared.core.lock().asleep {
+        std::thread::yield_now();
+    }
+    let (sender, called_on) = channel();
+    let done = move |result: io::Result<()>| {
+        sender.send((result.is_ok(), std::thread::current().id())).unwrap();
+    };
+    let syncs = disk.file_syncs();
+    log.append_delegating(records(1, 1..=1), Box::new(done), || true).unwrap();
+    log.write_queued();
+    assert_eq!(called_on.try_recv(), Ok((true, std::thread::current().id())));
+    assert_eq!(disk.file_syncs(), syncs + 1);
+
+    let (done, refused) = outcome();
+    log.append_delegating(records(1, 2..=2), done, || false).unwrap();
+    refused.wait().unwrap();
+
+    disk.die();
+    let (done, failed) = outcome();
+    log.append_delegating(records(1, 3..=3), done, || true).unwrap();
+    log.write_queued();
+    failed.wait().unwrap_err();
+    log.close().unwrap_err();
+    disk.restart();
+    assert_eq!(all(&open(&disk)), records(1, 1..=2));
+}
+
+#[test]
 fn a_committed_position_is_written_without_a_sync() {
     let disk = Disk::default();
     let log = open(&disk);

@@ -145,7 +145,12 @@ enum Attempt {
     Unprotected,
     /// One of its entries was voided meanwhile.
     TakenBack,
+    /// It was applied ahead of the log, which has not committed it; the transaction is still open.
+    Uncommitted,
 }
+
+/// Is asked before a transaction is committed, maybe more than once, whether the log has committed its entries.
+pub(crate) type IsCommitted<'a> = &'a mut dyn FnMut() -> bool;
 
 /// Commands that are known to take the transaction with them, by entry and slot.
 type Doomed = HashMap<(usize, usize), Verdict>;
@@ -188,11 +193,29 @@ impl Writer {
     pub(crate) fn apply(&mut self, entries: Vec<Entry>) -> Result<Vec<Vec<CommandResult>>> {
         self.shared.check()?;
         self.check_levels(&entries).map_err(|e| self.shared.fail(e))?;
-        self.apply_all(&entries).map_err(|e| {
-            let cause = self.shared.fail_in_files(e);
-            self.mark.failed(&cause);
-            cause
-        })
+        self.apply_all(&entries).map_err(|e| self.failed(e))
+    }
+
+    /// As [`Writer::apply`], for an entry of commands that the log is about to commit. None where that did not: then all is as
+    /// before.
+    ///
+    /// # Errors
+    /// This node must stop.
+    pub(crate) fn apply_ahead(
+        &mut self,
+        entry: Entry,
+        is_committed: IsCommitted<'_>,
+    ) -> Result<Option<Vec<CommandResult>>> {
+        let entries = [entry];
+        self.shared.check()?;
+        self.check_levels(&entries).map_err(|e| self.shared.fail(e))?;
+        Ok(self.apply_if(&entries, is_committed).map_err(|e| self.failed(e))?.pop())
+    }
+
+    fn failed(&mut self, error: Error) -> Error {
+        let cause = self.shared.fail_in_files(error);
+        self.mark.failed(&cause);
+        cause
     }
 
     /// From here on this node applies what is of these levels. A database without commands may be of any.
@@ -283,6 +306,14 @@ impl Writer {
         &mut self,
         entries: &[Entry],
     ) -> Result<Vec<Vec<CommandResult>>> {
+        self.apply_if(entries, &mut || true)
+    }
+
+    fn apply_if(
+        &mut self,
+        entries: &[Entry],
+        is_committed: IsCommitted<'_>,
+    ) -> Result<Vec<Vec<CommandResult>>> {
         let shared = self.shared.clone();
         let _write = shared.write_lock.lock();
         let mut results = Vec::with_capacity(entries.len());
@@ -292,7 +323,7 @@ impl Writer {
             if entries.get(range.start).is_some_and(|e| self.mark.is_suspect(e.position.index)) {
                 range.end = range.start + 1;
             }
-            let attempt = match self.transaction(entries, range.clone(), &doomed) {
+            let attempt = match self.transaction(entries, range.clone(), &doomed, is_committed) {
                 Ok(committed @ Attempt::Committed(_)) => Ok(committed),
                 other => match self.shared.brake.rolled_back() {
                     RolledBack::ByItself => other,
@@ -320,15 +351,12 @@ impl Writer {
                         range.end = entry;
                     }
                 }
-                Ok(Attempt::TakenBack) => {
-                    self.recent.rolled_back();
-                    let conn = connection(&self.conn)?;
-                    if !conn.is_autocommit() {
-                        // An R*Tree keeps one of its own under way, and with it the interrupt.
-                        internal::reset_statements(conn);
-                        internal::run(conn, "ROLLBACK")?;
-                    }
-                    (self.stale_statistics, self.stale_settings) = (true, true);
+                Ok(Attempt::TakenBack) => self.take_back()?,
+                Ok(Attempt::Uncommitted) => {
+                    self.take_back()?;
+                    self.mark.ended(self.applied.index());
+                    self.mark.clear();
+                    break;
                 }
                 Ok(Attempt::Unprotected) => {
                     self.recent.rolled_back();
@@ -351,6 +379,19 @@ impl Writer {
         Ok(results)
     }
 
+    /// Rolls the open transaction back, and trusts nothing that the connection remembers of it.
+    fn take_back(&mut self) -> Result<()> {
+        self.recent.rolled_back();
+        let conn = connection(&self.conn)?;
+        if !conn.is_autocommit() {
+            // An R*Tree keeps one of its own under way, and with it the interrupt.
+            internal::reset_statements(conn);
+            internal::run(conn, "ROLLBACK")?;
+        }
+        (self.stale_statistics, self.stale_settings) = (true, true);
+        Ok(())
+    }
+
     /// `entries` were rolled back: what the planner made of them is not.
     fn check_statistics(&mut self, entries: &[Entry]) -> Result<()> {
         // See `command`.
@@ -367,6 +408,7 @@ impl Writer {
         entries: &[Entry],
         range: std::ops::Range<usize>,
         doomed: &Doomed,
+        is_committed: IsCommitted<'_>,
     ) -> Result<Attempt> {
         let mut applied = self.applied.clone();
         let mut results = Vec::with_capacity(range.len());
@@ -475,6 +517,10 @@ impl Writer {
         let conn = connection(&self.conn)?;
         let carried = self.recent.store(conn, &applied)?;
         applied.store(&self.applied, carried, conn)?;
+        // First: what is committed meanwhile may take it back.
+        if !is_committed() {
+            return Ok(Attempt::Uncommitted);
+        }
         if !self.shared.brake.may_commit()? {
             return Ok(Attempt::TakenBack);
         }

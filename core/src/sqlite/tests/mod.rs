@@ -21,6 +21,7 @@ mod engine_streams;
 mod engine_strings;
 mod engine_texts;
 mod engine_wal_writes;
+mod state_ahead;
 mod state_alter;
 mod state_apply;
 mod state_byte_level;
