@@ -8,6 +8,7 @@ YARDSTICK = "rusqlite-full"
 NAMES = {
     "rusqlite-full": "rusqlite, FULL (the yardstick)",
     "rusqlite-normal": "rusqlite, NORMAL ¹",
+    "rusqlite-grouped": "rusqlite, FULL, grouped",
     "quorumlite-1": "**Quorumlite, 1 node**",
     "quorumlite-3": "**Quorumlite, 3 nodes**",
     "quorumlite-3-apart": "**Quorumlite, 3 processes**",

@@ -5,6 +5,7 @@
 
 mod child;
 mod dqlite;
+mod grouped;
 mod growth;
 mod instance;
 mod lasting;
@@ -28,6 +29,7 @@ use load::{Arguments, Result, Subject};
 use serde_json::json;
 
 use dqlite::Dqlite;
+use grouped::Grouped;
 use member::Members;
 use plain::Plain;
 use results::Results;
@@ -197,6 +199,7 @@ fn subject(words: impl Iterator<Item = String>) -> Result<()> {
                 let synchronous = arguments.text("sync").unwrap_or("full");
                 serve(Plain::open(Path::new(&dir), synchronous)?, expect).await
             }
+            Some("grouped") => serve(Grouped::open(&dir)?, expect).await,
             Some("quorumlite") => {
                 serve(Members::open(dir, &ports, voters, here, fresh).await?, expect).await
             }

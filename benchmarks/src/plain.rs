@@ -19,7 +19,8 @@ impl Plain {
         Ok(plain)
     }
 
-    fn writer(&self) -> Result<Connection> {
+    /// A connection that writes.
+    pub fn writer(&self) -> Result<Connection> {
         let writer = Connection::open(&self.path)?;
         writer.pragma_update(None, "journal_mode", "wal")?;
         writer.pragma_update(None, "synchronous", &self.synchronous)?;

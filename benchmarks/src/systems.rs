@@ -37,6 +37,8 @@ pub struct System {
 pub enum Kind {
     /// rusqlite alone.
     Plain,
+    /// rusqlite behind a queue.
+    Grouped,
     /// Quorumlite.
     Quorumlite,
     /// The program in `benchmarks/hiqlite`.
@@ -78,6 +80,7 @@ pub const YARDSTICK: System = system("rusqlite-full", Kind::Plain, 1, "full", &[
 /// All that is compared with it.
 pub const SYSTEMS: &[System] = &[
     system("rusqlite-normal", Kind::Plain, 1, "normal", &["none"], false),
+    system("rusqlite-grouped", Kind::Grouped, 1, "full", &[], true),
     system("quorumlite-1", Kind::Quorumlite, 1, "", ALL_LEVELS, true),
     system("quorumlite-3", Kind::Quorumlite, 3, "", ALL_LEVELS, true),
     System {
@@ -122,7 +125,7 @@ impl Programs {
     /// Why it cannot be measured.
     pub fn of(&self, kind: Kind) -> Result<Option<&Path>> {
         let (program, missing) = match kind {
-            Kind::Plain | Kind::Quorumlite => return Ok(None),
+            Kind::Plain | Kind::Grouped | Kind::Quorumlite => return Ok(None),
             Kind::Hiqlite => (&self.hiqlite, "--hiqlite is not given"),
             // Go makes its system calls itself, and dqlite writes with O_DSYNC.
             _ if sync_delay_us() > 0 => return Err("its syncs cannot be slowed".into()),
@@ -145,7 +148,7 @@ impl Place {
     /// A directory below `root` and ports that are free now.
     pub fn new(system: &System, root: &Path, name: &str) -> Result<Place> {
         let count = match system.kind {
-            Kind::Plain => 0,
+            Kind::Plain | Kind::Grouped => 0,
             Kind::Quorumlite if system.standalone => 0,
             Kind::Quorumlite => system.nodes,
             Kind::Hiqlite | Kind::Rqlite | Kind::Dqlite => 2 * system.nodes,
