@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { open, real, sql } from "quorumlite";
@@ -68,6 +68,26 @@ test("code that was moved into a bundle says so", async (t) => {
   const bundle = join(directory(t), "bundle.cjs");
   copyFileSync(join(PACKAGE, "dist", "native.js"), bundle);
   assert.match((await run(process.execPath, [bundle])).stderr, /--external:quorumlite/);
+});
+
+test("a platform's package that is missing, or of another version, is named", async (t) => {
+  const modules = join(directory(t), "node_modules");
+  const put = (file, text) => {
+    mkdirSync(dirname(join(modules, file)), { recursive: true });
+    writeFileSync(join(modules, file), text);
+  };
+  put("quorumlite/dist/native.js", readFileSync(join(PACKAGE, "dist", "native.js")));
+  put("quorumlite/package.json", '{ "version": "2.0.0" }');
+  const load = async () =>
+    (await run(process.execPath, [join(modules, "quorumlite/dist/native.js")])).stderr;
+  const missing = await load();
+  const [, platform] = missing.match(/Error: quorumlite has no native library for (\S+)\./);
+  assert.match(missing, /\[cause\]: Error: Cannot find module '@quorumlite\//);
+  put(`@quorumlite/${platform}/index.js`, "exports.shutdown = () => {};");
+  put(`@quorumlite/${platform}/package.json`, '{ "version": "1.0.0" }');
+  assert.match(await load(), /quorumlite 2\.0\.0 has found @quorumlite\/\S+ 1\.0\.0/);
+  put(`@quorumlite/${platform}/package.json`, '{ "version": "2.0.0" }');
+  assert.equal(await load(), "");
 });
 
 test("to load the package asks no DNS, and leaves the settings of reports alone", async () => {

@@ -414,22 +414,28 @@ function isBundled(): boolean {
 }
 
 /**
- * The library from the package of a platform, if that is installed. Each name is written out for
+ * The library from the package of a platform, if there is such a package. Each name is written out for
  * the tools that trace which files a server needs (Next.js, Nitro, Vercel).
  */
 function prebuilt(platform: string): Native | undefined {
-  try {
-    if (platform === "linux-x64-gnu") return require("@quorumlite/linux-x64-gnu");
-    if (platform === "linux-x64-musl") return require("@quorumlite/linux-x64-musl");
-    if (platform === "linux-arm64-gnu") return require("@quorumlite/linux-arm64-gnu");
-    if (platform === "linux-arm64-musl") return require("@quorumlite/linux-arm64-musl");
-    if (platform === "darwin-arm64") return require("@quorumlite/darwin-arm64");
-    if (platform === "darwin-x64") return require("@quorumlite/darwin-x64");
-    if (platform === "win32-x64") return require("@quorumlite/win32-x64");
-  } catch (e) {
-    if ((e as NodeJS.ErrnoException).code !== "MODULE_NOT_FOUND") throw e;
-  }
+  if (platform === "linux-x64-gnu") return require("@quorumlite/linux-x64-gnu");
+  if (platform === "linux-x64-musl") return require("@quorumlite/linux-x64-musl");
+  if (platform === "linux-arm64-gnu") return require("@quorumlite/linux-arm64-gnu");
+  if (platform === "linux-arm64-musl") return require("@quorumlite/linux-arm64-musl");
+  if (platform === "darwin-arm64") return require("@quorumlite/darwin-arm64");
+  if (platform === "darwin-x64") return require("@quorumlite/darwin-x64");
+  if (platform === "win32-x64") return require("@quorumlite/win32-x64");
   return undefined;
+}
+
+/** A library of another version has other calls. */
+function checkVersion(platform: string): void {
+  const version = (of: string) => createRequire(__filename)(`${of}/package.json`).version as string;
+  const [ours, theirs] = [version(".."), version(`@quorumlite/${platform}`)];
+  if (ours === theirs) return;
+  throw new Error(
+    `quorumlite ${ours} has found @quorumlite/${platform} ${theirs}: install the same version of both`,
+  );
 }
 
 function load(): Native {
@@ -442,13 +448,25 @@ function load(): Native {
   }
   const name = platform();
   const own = join(__dirname, "..", "native", `quorumlite.${name}.node`);
-  const library = existsSync(own) ? (createRequire(__filename)(own) as Native) : prebuilt(name);
-  if (library !== undefined) return library;
+  if (existsSync(own)) return createRequire(__filename)(own) as Native;
+  let library: Native | undefined;
+  let cause: unknown;
+  try {
+    library = prebuilt(name);
+  } catch (e) {
+    if ((e as NodeJS.ErrnoException).code !== "MODULE_NOT_FOUND") throw e;
+    cause = e;
+  }
+  if (library !== undefined) {
+    checkVersion(name);
+    return library;
+  }
   const builder = JSON.stringify(join(__dirname, "..", "scripts", "native.mjs"));
   throw new Error(
     `quorumlite has no native library for ${name}. If node_modules was made on another platform ` +
       "or with --omit=optional, install it anew here. Where no prebuilt library exists, install Rust " +
       `(https://rustup.rs) and a C compiler, then run: node ${builder}`,
+    { cause },
   );
 }
 
