@@ -1,6 +1,8 @@
 """The static command line tool as an archive and as a Debian package."""
 
+import email.utils
 import gzip
+import hashlib
 import os
 import shutil
 import tarfile
@@ -30,6 +32,22 @@ Description: shell and tools for Quorumlite, a replicated SQLite
  Quorumlite is SQLite that lives inside an application and keeps a quorum of
  copies. This program has a shell, makes and restores backups, checks data
  directories, and runs nodes without an application.
+"""
+
+CHANGELOG = """\
+quorumlite ({version}) unstable; urgency=medium
+
+  * What has changed is in NEWS.gz.
+
+ -- {maintainer}  {date}
+"""
+
+LINTIAN = """\
+# One file for every distribution.
+quorumlite: statically-linked-binary
+# The file is that of the archive as well, which goes to other systems.
+quorumlite: copyright-file-contains-full-apache-2-license
+quorumlite: copyright-not-using-common-license-for-apache2
 """
 
 
@@ -72,7 +90,7 @@ def pack(target, program, runnable, third_party, out):
         texts = [path.read_text() for path in LICENSES]
         either = "Quorumlite is licensed under either of these two, at your option.\n"
         write(documents / "copyright", "\n".join([either, *texts, third_party]).encode())
-        write(documents / "changelog.gz", packed((ROOT / "CHANGELOG.md").read_bytes()))
+        write(documents / "NEWS.gz", packed((ROOT / "CHANGELOG.md").read_bytes()))
 
         name = f"quorumlite-{version}-{target.triple}"
         with (
@@ -80,15 +98,24 @@ def pack(target, program, runnable, third_party, out):
             tarfile.open(fileobj=file, mode="w") as archive,
         ):
             archive.add(usr, name, filter=neutral)
+        pack_deb(tree, DEBIAN[target.processor], out)
 
-        architecture = DEBIAN[target.processor]
-        control = CONTROL.format(
-            # So that 1.0.0-rc.1 comes before 1.0.0.
-            version=version.replace("-", "~"),
-            architecture=architecture,
-            maintainer=os.environ.get("DEB_MAINTAINER", "Quorumlite <team@quorumlite.example>"),
-            kilobytes=sum(path.stat().st_size for path in usr.rglob("*") if path.is_file()) // 1024,
-        )
-        write(tree / "DEBIAN/control", control.encode())
-        deb = out / f"quorumlite_{version}_{architecture}.deb"
-        run("dpkg-deb", "--root-owner-group", "-Zxz", "--build", tree, deb, capture=True)
+
+def pack_deb(tree, architecture, out):
+    version, usr = project.version(), tree / "usr"
+    facts = {
+        # So that 1.0.0-rc.1 comes before 1.0.0.
+        "version": version.replace("-", "~"),
+        "maintainer": os.environ.get("DEB_MAINTAINER", "Quorumlite <team@quorumlite.example>"),
+    }
+    changelog = CHANGELOG.format(**facts, date=email.utils.formatdate(project.epoch()))
+    write(usr / "share/doc/quorumlite/changelog.gz", packed(changelog.encode()))
+    write(usr / "share/lintian/overrides/quorumlite", LINTIAN.encode())
+    files = sorted(path for path in usr.rglob("*") if path.is_file())
+    kilobytes = sum(path.stat().st_size for path in files) // 1024
+    control = CONTROL.format(**facts, architecture=architecture, kilobytes=kilobytes)
+    write(tree / "DEBIAN/control", control.encode())
+    sums = (f"{hashlib.md5(f.read_bytes()).hexdigest()}  {f.relative_to(tree)}\n" for f in files)
+    write(tree / "DEBIAN/md5sums", "".join(sums).encode())
+    deb = out / f"quorumlite_{version}_{architecture}.deb"
+    run("dpkg-deb", "--root-owner-group", "-Zxz", "--build", tree, deb, capture=True)
