@@ -9,6 +9,7 @@ import os
 import re
 import shutil
 import sys
+import threading
 import time
 import zipfile
 from pathlib import Path
@@ -101,12 +102,15 @@ def next_standalone(dist):
             "mv .next/standalone ../deployed && rm -r ../app"
         )
         server = machine.start("cd deployed && exec node server.js")
+        patience = threading.Timer(180, kill, [server])
+        patience.start()
         try:
             next((line for line in server.stdout if "Ready" in line), None)
             notes = "curl --silent --fail-with-body 127.0.0.1:7001/notes"
             machine.run(f"""{notes} --json '{{"text": "a"}}'""")
             pages.prints(machine, notes, '[{"id":1,"text":"a"}]')
         finally:
+            patience.cancel()
             kill(server)
     return "writes and reads"
 
@@ -243,6 +247,12 @@ def swift(dist, suite=None):
         name = f"swift-{suite}"
         env = {"QUORUMLITE_SWIFT_SUITE": suite, "QUORUMLITE_SWIFT_ROOT": WORK / name}
     run("bindings-uniffi/swift/toolchain.sh", "ensure", env=env)
+    said = run(
+        "bindings-uniffi/swift/toolchain.sh", "run", "swift", "--version", env=env, capture=True
+    )
+    version = tuple(map(int, re.search(r"Swift version (\d+)\.(\d+)", said).groups()))
+    if suite and version < (6, 2):
+        raise PackagingError(f"a binary target needs Swift 6.2, and on the PATH is {said}")
     run("bindings-uniffi/swift/Tests/fresh.sh", WORK / f"{name}-built", tarball, env=env)
     return "the page holds"
 
