@@ -11,6 +11,7 @@ pub(super) mod carried;
 mod client;
 pub(super) mod command;
 pub(super) mod compile;
+pub(super) mod dispatch;
 pub(super) mod execute;
 pub(super) mod explain;
 #[cfg(debug_assertions)]
