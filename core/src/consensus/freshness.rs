@@ -9,11 +9,8 @@ use std::time::{Duration, Instant};
 
 use openraft::Instant as _;
 use openraft::ServerState;
-use openraft::async_runtime::watch::WatchReceiver;
-use openraft::metrics::RaftServerMetrics;
-use openraft::type_config::alias::WatchReceiverOf;
 
-use super::types::{self, LogId, Metrics, TypeConfig};
+use super::types::{self, LogId, Metrics};
 use crate::env::{self, asleep};
 use crate::sync::{Mutex, MutexGuard};
 
@@ -180,33 +177,6 @@ impl Freshness {
             && let Some(at) = env::now().checked_sub(quorum_age)
         {
             self.heard(committed.index, at);
-        }
-    }
-}
-
-/// So much older may the data of a follower seem than it is.
-const PAUSE: Duration = Duration::from_millis(250);
-
-/// Follows the metrics of a node while it leads, until Raft has stopped.
-pub(crate) async fn watch(
-    freshness: std::sync::Arc<Freshness>,
-    mut metrics: WatchReceiverOf<TypeConfig, Metrics>,
-    mut server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
-) {
-    while metrics.changed().await.is_ok() {
-        let leads = {
-            let metrics = metrics.borrow_watched();
-            freshness.lead(&metrics);
-            metrics.state == ServerState::Leader
-        };
-        // They change several times with every write, and with each heartbeat.
-        if leads {
-            env::sleep(PAUSE).await;
-        }
-        while !leads && server.borrow_and_update().state != ServerState::Leader {
-            if server.changed().await.is_err() {
-                return;
-            }
         }
     }
 }

@@ -263,10 +263,9 @@ fn is_namesake(listed: &MemberInfo, directory: DirectoryId) -> bool {
     listed.directory.is_some_and(|other| other != directory) && !Mistake::NamesakeStands.is_made()
 }
 
-/// Lets Raft's clock run only where there is another member: who is alone hears from nobody, and has nobody
-/// to hold back from an election.
+/// Tells `shortcuts` whether there is another member.
 ///
-/// And lets it stand for election only while the membership means this `directory`. Raft knows members by their names, and a
+/// And lets Raft stand for election only while the membership means this `directory`. Raft knows members by their names, and a
 /// node that has replaced one of its name goes through all old memberships while it catches up: in the first of them it may be
 /// the only voter, and would elect itself. Elections begin switched off, so this cannot come too late.
 pub(super) async fn follow_membership(raft: Raft, directory: DirectoryId, shortcuts: Shortcuts) {
@@ -282,7 +281,6 @@ pub(super) async fn follow_membership(raft: Raft, directory: DirectoryId, shortc
             (alone, listed.is_some_and(|listed| !is_namesake(listed, directory)))
         };
         shortcuts.set_alone(alone);
-        raft.runtime_config().tick(!alone);
         raft.runtime_config().elect(is_meant);
         if metrics.changed().await.is_err() {
             return;

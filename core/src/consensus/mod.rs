@@ -29,6 +29,7 @@ mod pacing;
 mod progress;
 mod proposed;
 mod proposer;
+mod pulse;
 mod raft;
 mod read_barrier;
 pub(crate) mod repair;

@@ -20,7 +20,7 @@ use super::clock::Clock;
 use super::closing::{Patience, release};
 use super::codec;
 use super::failure::{Failure, stopped, stopped_maybe_applied};
-use super::freshness::{self, Freshness};
+use super::freshness::Freshness;
 use super::history::{self, History};
 use super::incoming::Incoming;
 use super::leadership::{self, not_leader};
@@ -32,6 +32,7 @@ use super::network::Network;
 use super::progress::Transfers;
 use super::proposed::Proposed;
 use super::proposer::{Few, Proposer, Room, TurnGuard};
+use super::pulse::Pulse;
 use super::replica_hashes::ReplicaHashes;
 use super::runtime::PATIENCE;
 use super::service::RaftService;
@@ -179,7 +180,6 @@ impl Consensus {
         let maintenance = span.in_scope(|| Maintenance::start(maintained));
         env::spawn(failure.clone().watch_raft(raft.metrics(), raft.server_metrics()));
         env::spawn(leadership::follow_membership(raft.clone(), directory_id, shortcuts));
-        env::spawn(freshness::watch(freshness.clone(), raft.metrics(), raft.server_metrics()));
         let membership_change = Arc::<tokio::sync::Mutex<()>>::default();
         env::spawn(membership::complete_changes(raft.clone(), membership_change.clone()));
         let service = RaftService::new(
@@ -191,6 +191,9 @@ impl Consensus {
             transfers.clone(),
             levels,
         );
+        let pulse =
+            Pulse { raft: raft.clone(), freshness: freshness.clone(), contact: service.contacts() };
+        tasks.spawn(failure.clone().guard("the pulse", pulse.run()));
         if !fresh {
             service.admit();
         }

@@ -23,7 +23,7 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(2);
 /// So it hears of its leader before it would stand for election.
 const PATIENCE_WITH_HEARTBEATS: Duration = Duration::from_millis(800);
 
-/// How often Raft looks at least whether a heartbeat or an election is due.
+/// How often Raft looks at least whether an election is due, while its clock runs: see [`super::pulse`].
 const TICK: Duration = Duration::from_millis(100);
 
 /// A shorter sleep is none between two ticks.

@@ -47,6 +47,8 @@ mistakes! {
     KeepLeadingAfterRestart,
     /// Answers are waited for only until the next heartbeat is due.
     ImpatientHeartbeats,
+    /// A follower does not notice that its leader is silent.
+    SleepThroughSilence,
     /// A linearizable read is answered without the barrier.
     ReadWithoutBarrier,
     /// The leader names the read index without asking whether it still leads.
