@@ -60,6 +60,12 @@ pub(crate) fn block_for(duration: Duration) {
     std::thread::sleep(duration);
 }
 
+/// Holds the calling thread up while others wait for its processor.
+#[inline]
+pub(crate) fn let_others_run() {
+    std::thread::yield_now();
+}
+
 /// How long the machine has slept since it was started, which [`now`] leaves out. Zero where the system
 /// does not tell, and on Windows, where [`now`] goes on meanwhile.
 pub(crate) fn asleep() -> Duration {

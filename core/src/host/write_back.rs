@@ -13,6 +13,8 @@ use crate::env;
 const PIECE: u64 = 1 << 20;
 /// And so many where a log is written meanwhile: they keep a fast disk busy for as long as one of its syncs.
 const SMALL_PIECE: u64 = 256 << 10;
+/// After so many bytes that were only handed to the system, the processor is offered to others.
+const BETWEEN_TURNS: u64 = 32 << 10;
 /// For how long a [`Trickle`] goes on.
 const TRICKLING: Duration = Duration::from_millis(50);
 
@@ -42,6 +44,8 @@ impl WriteBack {
 
 /// Sends what one task has written to the disk in small pieces, each when the one before is there. Only on Linux: elsewhere
 /// no part of a file can be named. And only for a while: a disk that takes long for each would not keep up.
+///
+/// It gives way on the processor too: a write that is woken behind it would wait for the end of its time slice.
 #[derive(Clone, Copy)]
 pub(crate) struct Trickle {
     until: Instant,
@@ -57,6 +61,13 @@ impl Trickle {
         cfg!(target_os = "linux") && env::now() < self.until
     }
 
+    /// Lets the threads that wait for this processor go first.
+    pub(crate) fn give_way(&self) {
+        if self.goes_on() {
+            env::let_others_run();
+        }
+    }
+
     /// Sends what is new in the first `len` bytes of `file`.
     ///
     /// # Errors
@@ -69,6 +80,9 @@ impl Trickle {
     /// `bytes` more were written, anywhere in a file. Whether it is time for [`Trickle::send_all`].
     pub(crate) fn wrote(&mut self, bytes: u64) -> bool {
         let unsent = self.unsent + bytes;
+        if unsent / BETWEEN_TURNS > self.unsent / BETWEEN_TURNS {
+            self.give_way();
+        }
         self.unsent = unsent % SMALL_PIECE;
         unsent >= SMALL_PIECE && self.goes_on()
     }
@@ -94,11 +108,15 @@ fn send(file: &std::fs::File, from: u64, bytes: u64, waits: bool) -> io::Result<
     if call(flags) {
         return Ok(());
     }
-    let error = io::Error::last_os_error();
-    // A sandbox or a file system that does not have it refuses it without flags, too. A disk may fail with the same numbers.
+    unless_lacking(io::Error::last_os_error(), || call(0))
+}
+
+/// A sandbox or a file system that does not have the call refuses it without flags, too. A disk may fail with the same numbers.
+#[cfg(target_os = "linux")]
+fn unless_lacking(error: io::Error, works_without_flags: impl FnOnce() -> bool) -> io::Result<()> {
     let refusals = [libc::ENOSYS, libc::EPERM, libc::EINVAL, libc::EOPNOTSUPP];
-    let is_lacking = error.raw_os_error().is_some_and(|e| refusals.contains(&e)) && !call(0);
-    if is_lacking { Ok(()) } else { Err(error) }
+    let is_refusal = error.raw_os_error().is_some_and(|e| refusals.contains(&e));
+    if is_refusal && !works_without_flags() { Ok(()) } else { Err(error) }
 }
 
 /// There a plain fsync is just this: it hands the file to the drive, and does not empty the drive's cache.
@@ -110,4 +128,34 @@ fn send(file: &std::fs::File, _: u64, _: u64, waits: bool) -> io::Result<()> {
 #[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
 fn send(_: &std::fs::File, _: u64, _: u64, _: bool) -> io::Result<()> {
     Ok(())
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    /// Whatever is sent of it fails.
+    fn pipe() -> std::fs::File {
+        std::os::fd::OwnedFd::from(io::pipe().unwrap().1).into()
+    }
+
+    #[test]
+    fn a_trickle_sends_after_each_piece_and_tells_failures_until_its_time_is_over() {
+        let mut trickle = Trickle { until: env::now() + Duration::from_secs(3600), unsent: 0 };
+        let due = [(); 4].map(|()| trickle.wrote(SMALL_PIECE / 2));
+        assert_eq!(due, [false, true, false, true]);
+        assert_eq!(trickle.send_range(&pipe(), 1).unwrap_err().raw_os_error(), Some(libc::ESPIPE));
+        trickle.until = env::now();
+        assert!(!trickle.wrote(SMALL_PIECE));
+        assert!(trickle.send_range(&pipe(), 1).is_ok(), "nothing is sent any more");
+    }
+
+    #[test]
+    fn only_a_call_that_is_not_there_is_no_failure() {
+        let is_ok =
+            |number, works| unless_lacking(io::Error::from_raw_os_error(number), || works).is_ok();
+        assert!(is_ok(libc::ENOSYS, false) && is_ok(libc::EPERM, false));
+        assert!(!is_ok(libc::EINVAL, true), "the call is there, so the disk has said that");
+        assert!(!is_ok(libc::EIO, false) && !is_ok(libc::ENOSPC, false));
+    }
 }

@@ -89,11 +89,12 @@ impl Storage for Directory {
         // Written zeros, not a hole and not unwritten extents: both would make each later sync
         // wait for the file system's own bookkeeping.
         let zeros = vec![0; len.min(ZEROS) as usize];
-        let mut offset = 0;
+        let (mut offset, filling) = (0, Trickle::begin());
         while offset < len {
             let piece = &zeros[..(len - offset).min(zeros.len() as u64) as usize];
             file.write_all_at(piece, offset)?;
             offset += piece.len() as u64;
+            filling.give_way();
         }
         Trickle::begin().send_range(&file, len)?;
         Ok(Arc::new(DiskFile::new(file)?))

@@ -55,14 +55,14 @@ pub(super) unsafe extern "C" fn write(
     unsafe { send(file, Trickle::send_all) }
 }
 
-/// To be called before a write-ahead log of `size` bytes is synced. Gives a code of SQLite's.
+/// To be called before a write-ahead log is synced. Gives a code of SQLite's.
 ///
 /// # Safety
 /// The default VFS has opened `file`.
-pub(super) unsafe fn before_sync(file: *mut ffi::sqlite3_file, size: u64) -> c_int {
+pub(super) unsafe fn before_sync(file: *mut ffi::sqlite3_file) -> c_int {
     let Some(trickle) = TRICKLE.get() else { return ffi::SQLITE_OK };
     // SAFETY: promised by the caller.
-    unsafe { send(file, |file| trickle.send_range(file, size)) }
+    unsafe { send(file, |file| trickle.send_range(file, file.metadata()?.len())) }
 }
 
 /// A failure here is one of the sync, which would not tell it again.

@@ -184,9 +184,8 @@ unsafe extern "C" fn truncate(file: *mut ffi::sqlite3_file, size: i64) -> c_int 
 unsafe extern "C" fn sync(file: *mut ffi::sqlite3_file, flags: c_int) -> c_int {
     // SAFETY: SQLite passes one of our files.
     unsafe {
-        let mut size = 0;
-        let code = match file_size(file, &raw mut size) {
-            ffi::SQLITE_OK => background::before_sync(file, size.unsigned_abs()),
+        let code = match flush(file) {
+            ffi::SQLITE_OK => background::before_sync(file),
             code => code,
         };
         match original(file).xSync {
