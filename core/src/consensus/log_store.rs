@@ -12,7 +12,7 @@ use prost::Message;
 
 use super::codec;
 use super::held_back::voided_by;
-use super::shortcuts::Shortcuts;
+use super::shortcuts::{Shortcut, Shortcuts};
 use super::state_machine::Work;
 use super::types::{self, Entry, LogId, TypeConfig, Vote};
 use crate::env::simulation::{self, Observed, observe};
@@ -247,11 +247,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             callback.io_completed(result);
         };
         match shortcut {
-            Some(work @ Work::WriteLog) => {
-                self.log.append_delegating(records, Box::new(done), || self.shortcuts.offer(work))
+            Some(Shortcut::WriteLog) => {
+                let delegate = || self.shortcuts.offer(Work::WriteLog);
+                self.log.append_delegating(records, Box::new(done), delegate)
             }
-            Some(work) => {
-                self.log.append(records, Box::new(done)).map(|()| _ = self.shortcuts.offer(work))
+            Some(Shortcut::ApplyAhead(entry)) => {
+                self.log.append(records, Box::new(done))?;
+                self.shortcuts.offer(Work::ApplyAhead(entry));
+                Ok(())
             }
             None => self.log.append(records, Box::new(done)),
         }

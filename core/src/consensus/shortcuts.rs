@@ -27,6 +27,13 @@ const SLOW: Duration = Duration::from_millis(10);
 /// Nor for longer than this, whatever happens.
 const PATIENCE: Duration = Duration::from_secs(1);
 
+/// What the apply thread can do for an entry.
+#[derive(Debug)]
+pub(super) enum Shortcut {
+    WriteLog,
+    ApplyAhead(Entry),
+}
+
 /// See the module's documentation. Clones are one, and do not keep the apply thread alive.
 #[derive(Clone)]
 pub(super) struct Shortcuts {
@@ -46,15 +53,15 @@ impl Shortcuts {
 
     /// What the apply thread can do for `entries`, which are being appended. `applied`: how far it has come. `sync`: how
     /// long the log's last one has taken.
-    pub(super) fn find(&self, entries: &[Entry], applied: u64, sync: Duration) -> Option<Work> {
+    pub(super) fn find(&self, entries: &[Entry], applied: u64, sync: Duration) -> Option<Shortcut> {
         let [entry @ Entry { payload: Payload::Normal(data), .. }] = entries else { return None };
         if !self.is_alone.load(Ordering::Relaxed) || !codec::is_commands(data) {
             return None;
         }
         if data.0.len() >= LARGE && sync < SLOW {
-            return Some(Work::ApplyAhead(entry.clone()));
+            return Some(Shortcut::ApplyAhead(entry.clone()));
         }
-        (entry.log_id.index == applied + 1).then_some(Work::WriteLog)
+        (entry.log_id.index == applied + 1).then_some(Shortcut::WriteLog)
     }
 
     /// Gives `work` to the apply thread, if that has room for it.
@@ -124,6 +131,7 @@ impl Inbox {
 mod tests {
     use super::*;
     use crate::consensus::types::log_id;
+    use crate::proto;
 
     fn blank(term: u64, index: u64) -> Entry {
         Entry { log_id: log_id(term, index), payload: Payload::Blank }
@@ -148,6 +156,34 @@ mod tests {
             _ => "other".to_owned(),
         });
         (found, left.collect())
+    }
+
+    #[test]
+    fn only_lone_commands_of_a_node_alone_take_a_shortcut_and_by_their_size() {
+        let (sender, _queue) = mpsc::channel(1);
+        let shortcuts = Shortcuts::new(sender.downgrade());
+        let entry = |data| Entry { log_id: log_id(1, 5), payload: Payload::Normal(data) };
+        let of = |bytes: usize| {
+            let statements = vec![codec::statement_to_proto(&"x".repeat(bytes).into())];
+            let command = proto::Command { client: vec![0; 16], statements, ..Default::default() };
+            let batch = proto::CommandBatch { commands: vec![command], ..Default::default() };
+            entry(codec::batch_to_entry(&batch))
+        };
+        let find = |entries: &[Entry], applied, sync| match shortcuts.find(entries, applied, sync) {
+            None => "none",
+            Some(Shortcut::WriteLog) => "write",
+            Some(Shortcut::ApplyAhead(_)) => "ahead",
+        };
+        let fast = SLOW / 2;
+        assert_eq!([find(&[of(1)], 4, fast), find(&[of(LARGE)], 4, fast)], ["none"; 2]);
+        shortcuts.set_alone(true);
+        assert_eq!(find(&[of(1)], 4, fast), "write");
+        assert_eq!(find(&[of(1)], 3, fast), "none", "the apply thread has other work");
+        assert_eq!(find(&[of(LARGE)], 4, fast), "ahead");
+        assert_eq!(find(&[of(LARGE)], 4, SLOW), "write", "reads would wait for the sync");
+        assert_eq!(find(&[of(1), of(1)], 4, fast), "none");
+        assert_eq!(find(&[blank(1, 5)], 4, fast), "none");
+        assert_eq!(find(&[entry(codec::void_to_entry(3))], 4, fast), "none");
     }
 
     #[test]

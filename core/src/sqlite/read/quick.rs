@@ -100,3 +100,58 @@ impl Readers {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::sqlite::connection::open_writer;
+    use crate::sqlite::read::lease::Lease;
+
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    /// With so many idle connections.
+    fn readers(dir: &tempfile::TempDir, idle: usize) -> (Readers, rusqlite::Connection) {
+        let path = dir.path().join("quick.replica");
+        let writer = open_writer(&path).unwrap();
+        writer.execute_batch("CREATE TABLE _quorumlite_meta(key, value)").unwrap();
+        let readers = Readers::new(&path, Arc::default());
+        let lease = |_| readers.lease(env::now() + HOUR, &Cancel::new()).unwrap().keep();
+        let all: Vec<_> = (0..idle).map(lease).collect();
+        all.into_iter().for_each(|reader| readers.let_go(Some(reader)));
+        (readers, writer)
+    }
+
+    fn take(readers: &Readers) -> Lease<'_> {
+        readers.try_lease(|_| true, env::now() + HOUR, &Cancel::new()).unwrap()
+    }
+
+    #[test]
+    fn only_a_few_connections_have_a_large_cache_and_one_that_is_closed_passes_it_on() {
+        let dir = tempfile::tempdir().unwrap();
+        let (readers, _writer) = readers(&dir, LARGE_CACHES + 1);
+        let enlarged = |reader: &mut Reader| {
+            readers.enlarge_cache(reader);
+            let size =
+                |s: &mut rusqlite::CachedStatement<'_>| s.query_row([], |r| r.get::<_, i64>(0));
+            internal::with(&reader.conn, "PRAGMA cache_size", size).unwrap() == -16384
+        };
+        let mut all: Vec<_> = (0..=LARGE_CACHES).map(|_| take(&readers).keep()).collect();
+        assert_eq!(all.iter_mut().map(enlarged).collect::<Vec<_>>(), [true, true, false]);
+        drop(all.remove(0));
+        assert_eq!(all.iter_mut().map(enlarged).collect::<Vec<_>>(), [true, true]);
+    }
+
+    #[test]
+    fn a_thread_gets_the_connection_that_it_had() {
+        let dir = tempfile::tempdir().unwrap();
+        let (readers, _writer) = readers(&dir, 2);
+        let mine = take(&readers).keep();
+        let handle = mine.handle.clone();
+        let other = std::thread::scope(|s| s.spawn(|| take(&readers).keep()).join().unwrap());
+        // The other one lies on top.
+        [mine, other].into_iter().for_each(|reader| readers.let_go(Some(reader)));
+        assert!(Arc::ptr_eq(&take(&readers).reader.handle, &handle));
+    }
+}
