@@ -159,6 +159,25 @@ pub fn disk_bytes(dir: &Path) -> u64 {
         .sum()
 }
 
+/// Reads the files below `dir`, so that the system has them in its page cache where there is room. Some virtual machines
+/// empty that by themselves, and a read would then show the disk.
+pub fn warm(dir: &Path) {
+    for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
+        match entry.file_type() {
+            Ok(kind) if kind.is_dir() => warm(&entry.path()),
+            // One that has gone meanwhile is not read by anybody.
+            Ok(kind) if kind.is_file() => {
+                let read = |file| {
+                    let mut file = std::io::BufReader::with_capacity(1 << 20, file);
+                    std::io::copy(&mut file, &mut std::io::sink())
+                };
+                _ = std::fs::File::open(entry.path()).and_then(read);
+            }
+            _ => {}
+        }
+    }
+}
+
 /// Waits until a directory keeps its size, and gives it.
 pub fn settled_disk_bytes(dir: &Path, patience: Duration) -> u64 {
     let begin = Instant::now();

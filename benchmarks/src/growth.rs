@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use load::{Arguments, Result};
 use serde_json::{Value, json};
 
-use crate::child::{memory_of, settled_disk_bytes};
+use crate::child::{memory_of, settled_disk_bytes, warm};
 use crate::instance::{Instance, LONG_PATIENCE, PATIENCE};
 use crate::machine;
 use crate::results::{self, Results};
@@ -151,6 +151,7 @@ impl Growth {
             }
         };
         let size = instance.ask(&json!({"do": "size"}), PATIENCE)?;
+        warm(&instance.place.dir);
         let read = self.timed(&mut instance, json!({"do": "read-keyed", "random": random}))?;
         let write = json!({"do": "write-keyed", "callers": CALLERS, "random": random});
         let mut values = self.timed(&mut instance, write)?;

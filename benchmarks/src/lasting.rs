@@ -5,7 +5,7 @@ use std::time::Duration;
 use load::{ROW_BYTES, Result};
 use serde_json::{Value, json};
 
-use crate::child::{memory_of, settled_disk_bytes};
+use crate::child::{memory_of, settled_disk_bytes, warm};
 use crate::instance::{Instance, LONG_PATIENCE, PATIENCE};
 use crate::run::{Run, failure};
 use crate::systems::{Kind, System};
@@ -94,6 +94,7 @@ impl Run {
     }
 
     fn read_and_write(&self, instance: &mut Instance) -> Result<Value> {
+        warm(&instance.place.dir);
         let read = json!({"do": "read", "level": "session", "seconds": self.seconds});
         let read = instance.ask(&read, PATIENCE)?;
         let write = json!({"do": "write", "callers": CALLERS, "seconds": self.seconds});
