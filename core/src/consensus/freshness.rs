@@ -169,14 +169,13 @@ impl Freshness {
         }
     }
 
-    /// Takes over what a leader of `term` said that it had committed, and how long before that a
-    /// quorum had followed it: a leader that was replaced does not know what is committed since.
-    pub(crate) fn follow(&self, term: u64, leader_commit: Option<&LogId>, quorum_age: Duration) {
+    /// Takes over what a leader of `term` said that it had committed. `followed`: when a quorum had last
+    /// followed it before it said so: a leader that was replaced does not know what is committed since.
+    pub(crate) fn follow(&self, term: u64, leader_commit: Option<&LogId>, followed: Instant) {
         if let Some(committed) = leader_commit
             && types::term_of(committed) == term
-            && let Some(at) = env::now().checked_sub(quorum_age)
         {
-            self.heard(committed.index, at);
+            self.heard(committed.index, followed);
         }
     }
 }

@@ -8,6 +8,7 @@ mod clock;
 mod closing;
 pub(crate) mod codec;
 mod decisions;
+mod echo;
 mod failure;
 mod freshness;
 #[cfg(test)]

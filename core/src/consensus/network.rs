@@ -20,6 +20,7 @@ use openraft::raft::{TransferLeaderRequest, TransferLeaderResponse};
 use super::addresses::Addresses;
 use super::agreement::DirectoryId;
 use super::codec;
+use super::echo::Echo;
 use super::freshness::Freshness;
 use super::history::History;
 use super::member::directory_to_proto;
@@ -74,6 +75,7 @@ impl Network {
             transfers: self.transfers.clone(),
             fallback: info.address.clone(),
             directory: info.directory,
+            echo: Echo::default(),
             target,
             lane,
         }
@@ -106,6 +108,7 @@ pub(crate) struct PeerNetwork {
     transfers: Transfers,
     fallback: String,
     directory: Option<DirectoryId>,
+    echo: Echo,
     target: NodeId,
     lane: Lane,
 }
@@ -194,8 +197,10 @@ impl InFlight {
     fn finish(
         self,
         answer: Result<bytes::Bytes, CallError>,
+        echo: &Echo,
     ) -> (RpcResult<StreamAppendResult<TypeConfig>>, bool) {
-        let response = match answer.map_err(rpc_error).and_then(append_response) {
+        let response = match answer.map_err(rpc_error).and_then(|body| append_response(body, echo))
+        {
             Ok(response) => response,
             Err(e) => return (Err(e), false),
         };
@@ -212,9 +217,13 @@ impl InFlight {
     }
 }
 
-fn append_response(body: bytes::Bytes) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
+fn append_response(
+    body: bytes::Bytes,
+    echo: &Echo,
+) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
     let decode = || {
         let response: proto::AppendResponse = codec::decode(body, "the answer to an append")?;
+        echo.hear(response.stamp);
         Ok(match response.outcome {
             0 => AppendEntriesResponse::Success,
             1 => AppendEntriesResponse::PartialSuccess(
@@ -266,6 +275,7 @@ where
                 })
                 .collect(),
             quorum_age_ms: Some(milliseconds(self.network.freshness.quorum_age())),
+            echo: Some(self.network.echo.to_proto()),
             prev_checksum,
             directory: directory_to_proto(self.network.directory),
             earlier_levels_upto: match rpc.entries[..] {
@@ -304,7 +314,7 @@ where
             let full = self.input_ended || self.in_flight.len() + 1 >= WINDOW;
             let rpc = tokio::select! {
                 biased;
-                answer = &mut oldest.answer => return Some(oldest.finish(answer)),
+                answer = &mut oldest.answer => return Some(oldest.finish(answer, &self.network.echo)),
                 rpc = self.input.next(), if !full => rpc,
             };
             self.in_flight.push_front(oldest);
@@ -348,7 +358,9 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             Pipeline { network: self, input, input_ended: true, in_flight: VecDeque::new() };
         pipeline.send(rpc).await?;
         match pipeline.in_flight.pop_front() {
-            Some(only) => append_response(only.answer.await.map_err(rpc_error)?),
+            Some(only) => {
+                append_response(only.answer.await.map_err(rpc_error)?, &pipeline.network.echo)
+            }
             None => Err(RPCError::Unreachable(Unreachable::from_string("the append was not sent"))),
         }
     }

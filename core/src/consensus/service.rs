@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use super::agreement::DirectoryId;
 use super::codec;
+use super::echo::Stamps;
 use super::freshness::Freshness;
 use super::history::History;
 use super::incoming::Incoming;
@@ -35,6 +36,7 @@ pub(crate) struct RaftService {
     /// When a leader was last heard. Changes, for those who watch, when one is heard again after a while.
     contact: watch::Sender<Option<Instant>>,
     freshness: Arc<Freshness>,
+    stamps: Stamps,
     history: Arc<History>,
     transfers: Transfers,
     /// What this build can apply.
@@ -78,6 +80,7 @@ impl RaftService {
             admitted: AtomicBool::new(false),
             contact: watch::Sender::new(None),
             freshness,
+            stamps: Stamps::new(),
             history,
             transfers,
             levels,
@@ -227,12 +230,16 @@ impl RaftService {
         }
         let (term, leader_commit) = (rpc.vote.leader_id.term, rpc.leader_commit);
         let quorum_age = Duration::from_millis(request.quorum_age_ms.unwrap_or(0));
+        let followed = self.stamps.sent(request.echo).and_then(|at| at.checked_sub(quorum_age));
         let response = self.raft.append_entries(rpc).await.map_err(fatal)?;
         if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
             self.heard_leader();
-            self.freshness.follow(term, leader_commit.as_ref(), quorum_age);
+            if let Some(followed) = followed {
+                self.freshness.follow(term, leader_commit.as_ref(), followed);
+            }
         }
-        let mut out = proto::AppendResponse::default();
+        let mut out =
+            proto::AppendResponse { stamp: Some(self.stamps.now()), ..Default::default() };
         match response {
             AppendEntriesResponse::Success => {}
             AppendEntriesResponse::PartialSuccess(upto) => {

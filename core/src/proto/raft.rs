@@ -118,6 +118,20 @@ pub(crate) struct AppendRequest {
     /// As in [`VoteRequest`].
     #[prost(bytes = "vec", tag = "8")]
     pub directory: Vec<u8>,
+    /// When it was sent; older nodes do not tell.
+    #[prost(message, optional, tag = "9")]
+    pub echo: Option<Echo>,
+}
+
+/// A reading of a follower's clock that comes back to it; see `consensus/echo.rs`.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct Echo {
+    /// That of its last answer, where there was one lately.
+    #[prost(fixed64, optional, tag = "1")]
+    pub stamp: Option<u64>,
+    /// For how long the leader has had it.
+    #[prost(uint64, tag = "2")]
+    pub held_us: u64,
 }
 
 /// The answer to AppendEntries.
@@ -130,6 +144,9 @@ pub(crate) struct AppendResponse {
     pub log_id: Option<LogId>,
     #[prost(message, optional, tag = "3")]
     pub vote: Option<Vote>,
+    /// To be sent back in an [`Echo`]; older nodes have none.
+    #[prost(fixed64, optional, tag = "4")]
+    pub stamp: Option<u64>,
 }
 
 /// Raft's RequestVote, and the Pre-Vote (Raft thesis 9.6).
