@@ -142,6 +142,8 @@ impl ClusterCore {
         self.refuse_other_clusters(wanted, deadline).await?;
         self.consensus.elect().await?;
         self.wait_ready(deadline).await?;
+        // It may have become ready only within the grace.
+        let deadline = deadline.max(env::now() + GRACE);
         // See `say_where_later`.
         if self.is_behind() { Ok(()) } else { self.say_where(wanted, deadline).await }
     }
