@@ -23,11 +23,18 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(2);
 /// So it hears of its leader before it would stand for election.
 const PATIENCE_WITH_HEARTBEATS: Duration = Duration::from_millis(800);
 
-/// How often Raft looks at least whether an election is due, while its clock runs: see [`super::pulse`].
+/// How often, on average, Raft looks whether an election is due, while its clock runs: see [`super::pulse`].
 const TICK: Duration = Duration::from_millis(100);
 
 /// A shorter sleep is none between two ticks.
 const SHORTEST: Duration = Duration::from_millis(1);
+
+/// The time until the next tick. By chance: the clocks of all followers are started by the same silence, and those that ticked
+/// together would stand against each other.
+fn tick() -> Duration {
+    let share = f64::from(env::random::u32().unwrap_or(u32::MAX / 2)) / f64::from(u32::MAX);
+    TICK.mul_f64(0.5 + share)
+}
 
 /// See the module's documentation.
 #[derive(Debug)]
@@ -91,7 +98,11 @@ impl AsyncRuntime for Runtime {
             return Either::Left(ready(()));
         }
         let is_tick = deadline > now + SHORTEST;
-        Either::Right(Inner::sleep_until(if is_tick { deadline.max(now + TICK) } else { deadline }))
+        Either::Right(Inner::sleep_until(if is_tick {
+            deadline.max(now + tick())
+        } else {
+            deadline
+        }))
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(
