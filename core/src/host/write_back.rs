@@ -114,7 +114,7 @@ fn send(file: &std::fs::File, from: u64, bytes: u64, waits: bool) -> io::Result<
 /// A sandbox or a file system that does not have the call refuses it without flags, too. A disk may fail with the same numbers.
 #[cfg(target_os = "linux")]
 fn unless_lacking(error: io::Error, works_without_flags: impl FnOnce() -> bool) -> io::Result<()> {
-    let refusals = [libc::ENOSYS, libc::EPERM, libc::EINVAL, libc::EOPNOTSUPP];
+    let refusals = [libc::ENOSYS, libc::EPERM, libc::EACCES, libc::EINVAL, libc::EOPNOTSUPP];
     let is_refusal = error.raw_os_error().is_some_and(|e| refusals.contains(&e));
     if is_refusal && !works_without_flags() { Ok(()) } else { Err(error) }
 }
