@@ -34,6 +34,12 @@ use crate::sync::Mutex;
 pub(in crate::sqlite) struct FileLock {
     /// The lock goes with it. None for a file in memory, which nobody else can open.
     file: Option<(Own<File>, FileId)>,
+    /// The one that has taken it: a child must not end it.
+    #[cfg_attr(
+        not(any(target_os = "linux", target_os = "android", target_vendor = "apple")),
+        expect(dead_code)
+    )]
+    process: u32,
 }
 
 /// Files that were found in use. To close one would take the locks of whoever uses it in this process, and nobody
@@ -54,12 +60,12 @@ impl FileLock {
     /// # Errors
     /// `CONFIG_DATABASE_IN_USE` where somebody has; otherwise the file cannot be opened.
     pub(in crate::sqlite) fn take(path: &Path) -> Result<FileLock> {
+        let process = std::process::id();
         if MemoryFolder::holds(path) {
-            return Ok(FileLock { file: None });
+            return Ok(FileLock { file: None, process });
         }
         // A child that was forked in between would keep the lock, or wait for ever for the list.
         let _whole = Whole::new();
-        let process = std::process::id();
         let open = || {
             let file = open_above(|| File::options().read(true).write(true).open(path))?;
             let file = Own::new(file)?;
@@ -86,7 +92,7 @@ impl FileLock {
                  this file while the node is open"
             ),
         }
-        Ok(FileLock { file: Some((found.file, found.id)) })
+        Ok(FileLock { file: Some((found.file, found.id)), process })
     }
 
     /// # Errors
@@ -103,6 +109,14 @@ impl Drop for FileLock {
     fn drop(&mut self) {
         // As in `take`.
         let _whole = Whole::new();
+        // A child that was just forked has the descriptor until it first runs, and with that the lock.
+        #[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
+        if let Some((file, id)) = &self.file
+            && self.process == std::process::id()
+            && id.is_of(file)
+        {
+            _ = set(file, libc::F_UNLCK as _, 0, 0);
+        }
         self.file.take();
     }
 }
@@ -207,6 +221,17 @@ mod tests {
         assert_eq!(FileLock::take(&path).unwrap_err().code(), "CONFIG_DATABASE_IN_USE");
         drop(lock);
         read_lock(&open(&path), 0x4000_0000, 1).unwrap();
+        FileLock::take(&path).unwrap();
+    }
+
+    #[test]
+    fn the_lock_ends_though_a_copy_of_its_descriptor_is_left_as_in_a_new_child() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("database");
+        std::fs::write(&path, "").unwrap();
+        let lock = FileLock::take(&path).unwrap();
+        let _copy = lock.file.as_ref().unwrap().0.try_clone().unwrap();
+        drop(lock);
         FileLock::take(&path).unwrap();
     }
 
