@@ -372,7 +372,7 @@ bench-node: $(NODE_STAMPS)/package
 	node benchmarks/node/calls.mjs
 
 bench-report:
-	$(PYTHON) benchmarks/report.py write docs benchmarks/results.json $(wildcard benchmarks/results-slow.json)
+	$(PYTHON) benchmarks/report.py write docs benchmarks/results.json $(sort $(wildcard benchmarks/results-*.json))
 	$(if $(wildcard $(BENCH_GROWTH)),$(PYTHON) benchmarks/report.py growth $(BENCH_GROWTH) docs)
 
 bench-lint: export CARGO_TARGET_DIR := $(BENCH_TARGET)

@@ -48,7 +48,7 @@ def tables(results, *others):
     yield from one_run(results)
     for other in others:
         if callers := other.values("write", "callers"):
-            yield f"### On another disk: writes a second ({TIMES} its yardstick), p50 in µs\n"
+            yield f"### Another run: writes a second ({TIMES} its yardstick), p50 in µs\n"
             yield other.circumstances()
             names = ("per_second", "per_second_ratio", "p50_us")
             form = "{} ({}" + TIMES + "), {}"
