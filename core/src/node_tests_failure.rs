@@ -260,3 +260,37 @@ async fn who_does_not_wait_for_the_end_of_close_does_not_stop_it() {
     // That is refused as long as a node has the directory open.
     crate::check(dir.path()).unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_heartbeat_that_has_waited_does_not_make_the_data_fresh() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let [leader, other, follower] = &nodes;
+    let index = leader.execute("CREATE TABLE t(a)", ()).await.unwrap().index;
+    follower.core_of_test().wait_applied(index, Instant::now() + PATIENCE).await.unwrap();
+    let term = leader.status().unwrap().term;
+    // From here on it hears only what this test sends, and nobody is elected.
+    for gone in [other, leader] {
+        gone.core_of_test().consensus.end_raft().await;
+    }
+    let consensus = &follower.core_of_test().consensus;
+    let heartbeat = async |stamp| {
+        let append = codec::encode(&proto::AppendRequest {
+            vote: Some(proto::Vote { term, node_id: "n1".to_owned(), committed: true }),
+            prev_log_id: Some(proto::LogId { term, index }),
+            leader_commit: Some(proto::LogId { term, index }),
+            echo: Some(proto::Echo { stamp, held_us: 0 }),
+            ..Default::default()
+        });
+        let answer = consensus.append(append).await.unwrap();
+        codec::decode::<proto::AppendResponse>(answer, "an answer").unwrap().stamp
+    };
+    let old = heartbeat(None).await;
+    let waited = Duration::from_millis(300);
+    tokio::time::sleep(waited).await;
+    let since = Instant::now();
+    let new = heartbeat(old).await;
+    assert!(consensus.staleness().unwrap() >= waited);
+    heartbeat(new).await;
+    assert!(consensus.staleness().unwrap() <= since.elapsed());
+}

@@ -4,7 +4,6 @@
 //! carries a reading of the follower's clock, and the leader sends the last one back with the time for which it has had it, as
 //! RTCP does (RFC 3550, 6.4.1). Their sum is never later than the sending, and earlier by the way of that answer.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::env;
@@ -41,9 +40,9 @@ impl Stamps {
     }
 }
 
-/// The last stamp of one follower, on its leader. Clones are one.
-#[derive(Clone, Default)]
-pub(super) struct Echo(Arc<Mutex<Option<(u64, Instant)>>>);
+/// The last stamp of one follower, on its leader.
+#[derive(Default)]
+pub(super) struct Echo(Mutex<Option<(u64, Instant)>>);
 
 impl Echo {
     /// An answer has come.

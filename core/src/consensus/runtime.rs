@@ -137,3 +137,24 @@ impl AsyncRuntime for Runtime {
         self.0.block_on(future)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn clocks_that_are_started_together_do_not_tick_together() {
+        let tick = |_| {
+            let now = <Runtime as AsyncRuntime>::Instant::now();
+            match Runtime::sleep_until(now + TICK / 4) {
+                Either::Right(sleep) => sleep.deadline().into_std() - env::now(),
+                // This thread was held up until then.
+                Either::Left(_) => TICK,
+            }
+        };
+        let ticks: Vec<_> = (0..200).map(tick).collect();
+        assert!(ticks.iter().any(|tick| *tick > TICK * 5 / 4), "{ticks:?}");
+        assert!(ticks.iter().any(|tick| *tick < TICK * 3 / 4), "{ticks:?}");
+        assert!(ticks.iter().all(|tick| *tick <= TICK * 3 / 2), "{ticks:?}");
+    }
+}
