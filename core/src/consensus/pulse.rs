@@ -83,7 +83,7 @@ impl Pulse {
             }
             Duty::Lead => {
                 while self.raft.trigger().heartbeat().await.is_ok() {
-                    env::sleep(HEARTBEAT).await;
+                    env::sleep(env::in_step(HEARTBEAT)).await;
                     self.note_freshness();
                 }
             }

@@ -35,6 +35,19 @@ pub(crate) fn sleep_until(deadline: Instant) -> Sleep {
     tokio::time::sleep_until(deadline.into())
 }
 
+/// A wait of `at_most`, or of as little as half of it, that ends together with others: at a whole second of the date, or,
+/// for less than a second, at a multiple of itself. So what is due from time to time wakes a machine once, not once each.
+pub(crate) fn in_step(at_most: Duration) -> Duration {
+    in_step_at(wall_clock().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default(), at_most)
+}
+
+fn in_step_at(date: Duration, at_most: Duration) -> Duration {
+    let step = at_most.min(Duration::from_secs(1)).as_nanos().max(1);
+    let beyond = Duration::from_nanos((date.saturating_add(at_most).as_nanos() % step) as u64);
+    // Not less: the date may stand still.
+    (at_most - beyond).max(at_most / 2)
+}
+
 /// `work`, given up after `bound`.
 #[inline]
 pub(crate) fn timeout<F: Future>(bound: Duration, work: F) -> Timeout<F> {
@@ -83,4 +96,25 @@ fn read(clock: libc::clockid_t) -> Duration {
     // SAFETY: the place is valid for the answer; an unknown clock is an error, and leaves it.
     unsafe { libc::clock_gettime(clock, &raw mut time) };
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waits_fall_into_step_whenever_they_begin_and_are_never_longer_than_asked() {
+        for period in [200, 2_000, 5_000].map(Duration::from_millis) {
+            for begin in
+                (0..1_000).map(|i| Duration::from_micros(1_700_000_000_000_000 + i * 1_013))
+            {
+                let first = in_step_at(begin, period);
+                let second = in_step_at(begin + first, period);
+                assert!([first, second].iter().all(|wait| (period / 2..=period).contains(wait)));
+                let end = (begin + first + second).as_micros();
+                assert_eq!(end % period.as_micros().min(1_000_000), 0, "{period:?} from {begin:?}");
+            }
+        }
+        assert_eq!(in_step_at(Duration::from_secs(1), Duration::ZERO), Duration::ZERO);
+    }
 }

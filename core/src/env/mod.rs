@@ -22,8 +22,8 @@ mod tasks;
 pub(crate) mod threads;
 
 pub(crate) use clock::{
-    Elapsed, asleep, block_for, interval, let_others_run, now, since, sleep, sleep_until, timeout,
-    timeout_at, wall_clock,
+    Elapsed, asleep, block_for, in_step, interval, let_others_run, now, since, sleep, sleep_until,
+    timeout, timeout_at, wall_clock,
 };
 pub(crate) use mistake::Mistake;
 pub(crate) use park::{Unparked, park_until};

@@ -9,7 +9,7 @@ pub(crate) struct Limits {
     pub hello: Duration,
     /// For TCP, TLS and the hello together, on the dialling side.
     pub connect: Duration,
-    /// A side that has written nothing for this long writes a ping.
+    /// A side that has written nothing for this long, at most, writes a ping.
     pub keep_alive: Duration,
     /// A peer from which nothing came for this long is disconnected; several times `keep_alive`.
     pub silence: Duration,

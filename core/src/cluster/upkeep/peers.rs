@@ -95,7 +95,7 @@ pub(in crate::cluster) fn start(core: &Arc<ClusterCore>) {
             core.compare_clocks();
             drop(core);
             tokio::select! {
-                () = env::sleep(INTERVAL) => {}
+                () = env::sleep(env::in_step(INTERVAL)) => {}
                 () = ask.notified() => env::sleep(TOGETHER).await,
             }
         }
