@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::kept_log::{Kept, KeptLog};
 use super::snapshot::blocking;
 use super::state_machine::ApplyQueue;
 use crate::env;
@@ -19,13 +20,19 @@ const RESTS_BELOW: u64 = 256 << 20;
 pub(crate) struct LiveDatabase {
     database: Database,
     queue: ApplyQueue,
+    log: KeptLog,
     /// The index that openraft was told.
     index: u64,
 }
 
 impl LiveDatabase {
-    pub(super) fn new(database: Database, queue: ApplyQueue, index: u64) -> LiveDatabase {
-        LiveDatabase { database, queue, index }
+    pub(super) fn new(database: Database, queue: ApplyQueue, log: KeptLog, index: u64) -> Self {
+        LiveDatabase { database, queue, log, index }
+    }
+
+    /// Keeps the log that the receiver will be sent next. None where that has gone since openraft asked.
+    pub(super) fn keep_log(&self) -> Option<Kept> {
+        self.log.keep_after(self.index)
     }
 
     /// To be awaited after each chunk of `image` that is sent. Where something was written since the one before, which found
@@ -39,8 +46,7 @@ impl LiveDatabase {
         }
     }
 
-    /// Its pages as they are now, or after the write that is being applied. The log after the index that
-    /// openraft was told stays as long as the image lives.
+    /// Its pages as they are now, or after the write that is being applied.
     ///
     /// # Errors
     /// `Closed`, or the disk failed.
@@ -53,11 +59,7 @@ impl LiveDatabase {
                 Err(e) if e.kind() == ErrorKind::Busy => {
                     tracing::debug!(error = %e, "a snapshot waits");
                 }
-                Ok(image) => {
-                    image.keep_log_after(self.index);
-                    return Ok(image);
-                }
-                Err(e) => return Err(e),
+                result => return result,
             }
         }
     }

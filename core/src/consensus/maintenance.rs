@@ -13,6 +13,7 @@ use tracing::Instrument;
 
 use super::addresses::Addresses;
 use super::failure::Failure;
+use super::kept_log::KeptLog;
 use super::leadership::hand_over;
 use super::types::Raft;
 use crate::env::{self, Mistake};
@@ -39,6 +40,7 @@ pub(super) struct MaintenanceTask {
     pub(super) raft: Raft,
     pub(super) client: Client,
     pub(super) log: Log,
+    pub(super) kept_log: KeptLog,
     pub(super) database: Database,
     pub(super) failure: Failure,
     pub(super) addresses: Addresses,
@@ -111,7 +113,7 @@ impl MaintenanceTask {
                     let due = checkpoints.checkpoint(&self.database).await;
                     self.purge(keep_from.load(Ordering::Relaxed), &mut asked).await;
                     at_rest = checkpoints.nothing_left;
-                    let due = if at_rest { REST } else { due };
+                    let due = if at_rest { env::in_step(REST) } else { due };
                     look = env::now() + due;
                 }
             }
@@ -154,6 +156,7 @@ impl MaintenanceTask {
         if let Some(index) = self.database.image_needs_log_after() {
             upto = upto.min(index);
         }
+        upto = self.kept_log.limit(upto);
         if let Some(halted) = self.database.halted() {
             upto = upto.min(halted.index - 1);
         }
@@ -164,7 +167,7 @@ impl MaintenanceTask {
             (index(metrics.snapshot), index(metrics.purged))
         };
         let trigger = self.raft.trigger();
-        let purge = match durable.min(upto) {
+        let purge = match self.kept_log.release(durable.min(upto)) {
             may_go if may_go > purged => {
                 *asked = may_go;
                 trigger.purge_log(may_go).await

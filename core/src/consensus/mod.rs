@@ -18,6 +18,7 @@ pub(crate) mod history;
 mod incoming;
 #[cfg(test)]
 mod instructions;
+mod kept_log;
 mod leadership;
 mod live_database;
 mod log_store;

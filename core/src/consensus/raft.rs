@@ -126,6 +126,7 @@ impl Consensus {
         let hashes = machine.hashes();
         let own_batches = machine.own_batches();
         let apply_queue = machine.queue();
+        let kept_log = machine.kept_log();
         env::spawn(watch_pace(database.pace(), machine.handed_over(), machine.applied()));
         let handed_over = machine.handed_over();
 
@@ -171,6 +172,7 @@ impl Consensus {
             raft: raft.clone(),
             client: client.clone(),
             log: log.clone(),
+            kept_log,
             database: database.clone(),
             failure: failure.clone(),
             addresses: addresses.clone(),

@@ -147,15 +147,15 @@ pub(crate) async fn send(
     vote: &Vote,
     snapshot: Snapshot,
 ) -> Result<Vote, CallError> {
-    let SnapshotData::Live(live) = snapshot.snapshot else {
-        return Err(CallError::NotSent(Error::new(
-            ErrorKind::Unavailable,
-            "SNAPSHOT_NOT_READY",
-            "no snapshot is ready to be sent yet",
-        )));
+    let not_ready = || {
+        let message = "no snapshot is ready to be sent yet";
+        CallError::NotSent(Error::new(ErrorKind::Unavailable, "SNAPSHOT_NOT_READY", message))
     };
+    let SnapshotData::Live(live) = snapshot.snapshot else { return Err(not_ready()) };
     let ping = Method::Ping as u32;
     client.call(address, Some(target), Lane::Bulk, ping, Bytes::new(), ANSWER_TIMEOUT).await?;
+    // A node that was suspended answers seconds later. It would receive all of this, only to need another one.
+    let _kept = live.keep_log().ok_or_else(not_ready)?;
     let image = Arc::new(live.image().await.map_err(CallError::NotSent)?);
     let meta = state_machine::meta(image.applied()).map_err(CallError::NotSent)?;
     let page_size = image.page_size() as usize;
@@ -187,8 +187,6 @@ pub(crate) async fn send(
     let reply = link.post(Method::SnapshotEnd, codec::encode(&end), read).await?;
     let reply = reply.wait().await?;
     link.progress.complete();
-    // Until here the image kept the log that the receiver needs next from being purged.
-    drop(link);
     let response: proto::SnapshotResponse =
         codec::decode(reply, "the answer to a snapshot").map_err(CallError::Remote)?;
     codec::vote_from_proto(response.vote).map_err(CallError::Remote)

@@ -44,6 +44,7 @@ async fn nothing_is_held_still_for_a_node_that_does_not_answer() {
         dialled = silent.accept() => drop(dialled.unwrap()),
     }
     assert_eq!(database.image_needs_log_after(), None);
+    assert_eq!(machine.kept_log().limit(7), 7);
     let snapshot = machine.get_current_snapshot().await.unwrap().unwrap();
     let SnapshotData::Live(live) = snapshot.snapshot else { panic!("it is the live database") };
     let image = live.image().await.unwrap();

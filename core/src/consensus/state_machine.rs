@@ -21,6 +21,7 @@ use super::apply_loop::ApplyLoop;
 use super::codec;
 use super::failure::panicked;
 use super::held_back::{self, HeldBack};
+use super::kept_log::KeptLog;
 use super::live_database::LiveDatabase;
 use super::own_batches::OwnBatches;
 use super::replica_hashes::ReplicaHashes;
@@ -93,6 +94,7 @@ pub(crate) struct StateMachine {
     incoming: PathBuf,
     hashes: ReplicaHashes,
     own_batches: OwnBatches,
+    kept_log: KeptLog,
     events: Events,
 }
 
@@ -158,6 +160,7 @@ impl StateMachine {
             incoming,
             hashes,
             own_batches,
+            kept_log: KeptLog::default(),
             events: Events::default(),
         };
         Ok((machine, ApplyThread(thread)))
@@ -196,6 +199,11 @@ impl StateMachine {
     /// Where a proposer keeps what it has put into the log.
     pub(super) fn own_batches(&self) -> OwnBatches {
         self.own_batches.clone()
+    }
+
+    /// What of the log its snapshots need.
+    pub(super) fn kept_log(&self) -> KeptLog {
+        self.kept_log.clone()
     }
 
     /// Follows why nothing is applied any more, if that is so.
@@ -393,7 +401,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             super::snapshot::blocking(move || database.image()).await.map_err(storage_error)?;
         }
         let applied = self.database.applied();
-        let live = LiveDatabase::new(self.database.clone(), self.queue(), applied.index());
+        let live = LiveDatabase::new(
+            self.database.clone(),
+            self.queue(),
+            self.kept_log(),
+            applied.index(),
+        );
         let meta = meta(&applied).map_err(storage_error)?;
         Ok(Some(Snapshot { meta, snapshot: SnapshotData::Live(live) }))
     }

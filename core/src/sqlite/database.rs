@@ -332,11 +332,11 @@ impl Database {
         self.shared.files.incoming.clone()
     }
 
-    /// The index after which the log is still needed by whoever receives the image that is being read,
-    /// if there is one.
+    /// The index after which the log is still needed to go on from the image that is being read, if there is one.
     pub(crate) fn image_needs_log_after(&self) -> Option<u64> {
-        // Not waiting for a checkpoint: no new image appears while one runs.
-        Some(self.shared.checkpointer.try_lock()?.image.upgrade()?.log_after())
+        // Not waiting for a sync or a checkpoint: until that is over, all may be needed.
+        let Some(checkpointer) = self.shared.checkpointer.try_lock() else { return Some(0) };
+        Some(checkpointer.image.upgrade()?.index())
     }
 
     /// A hash of the logical content (SHA-256, hexadecimal) and the applied index it belongs to. It

@@ -7,7 +7,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::ptr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use rusqlite::config::DbConfig;
@@ -50,8 +50,6 @@ pub(in crate::sqlite) struct ImageFile {
     /// other means would drop the locks that SQLite holds on it in this process.
     conn: Mutex<Option<Connection>>,
     applied: Applied,
-    /// The receiver needs the log after this index.
-    log_after: AtomicU64,
     len: u64,
     page_size: u32,
     wal: PathBuf,
@@ -129,11 +127,6 @@ impl Image {
         &self.0.applied
     }
 
-    /// Keeps the log after `index` as long as the image lives. Without this, what comes after the image.
-    pub(crate) fn keep_log_after(&self, index: u64) {
-        self.0.log_after.fetch_min(index, Ordering::Relaxed);
-    }
-
     /// The size in bytes; a multiple of the page size.
     pub(crate) fn len(&self) -> u64 {
         self.0.len
@@ -196,9 +189,8 @@ impl ImageFile {
         read_main(&conn, 0, &mut header)?;
         let page_size = check_header(&header, len)?;
         let (wal, held_up) = (files.wal.clone(), held_up.max(len));
-        let log_after = AtomicU64::new(applied.index());
         let (conn, is_over) = (Mutex::new(Some(conn)), AtomicBool::new(false));
-        Ok(ImageFile { conn, applied, log_after, len, page_size, wal, held_up, is_over })
+        Ok(ImageFile { conn, applied, len, page_size, wal, held_up, is_over })
     }
 
     /// The file is about to change: returns when nobody reads it, and nobody will.
@@ -213,8 +205,9 @@ impl ImageFile {
         *self.conn.lock() = None;
     }
 
-    pub(in crate::sqlite) fn log_after(&self) -> u64 {
-        self.log_after.load(Ordering::Relaxed)
+    /// The log index up to which it contains everything.
+    pub(in crate::sqlite) fn index(&self) -> u64 {
+        self.applied.index()
     }
 }
 
