@@ -277,8 +277,7 @@ pub(super) async fn follow_membership(raft: Raft, directory: DirectoryId, shortc
             // One that is not listed any more may still have to see its removal committed.
             let committed = || now.committed_membership_config.membership().get_node(&now.id);
             let listed = membership.get_node(&now.id).or_else(committed);
-            let alone = now.state == ServerState::Leader && membership.nodes().count() == 1;
-            (alone, listed.is_some_and(|listed| !is_namesake(listed, directory)))
+            (leads_alone(&now), listed.is_some_and(|listed| !is_namesake(listed, directory)))
         };
         shortcuts.set_alone(alone);
         raft.runtime_config().elect(is_meant);
@@ -286,6 +285,11 @@ pub(super) async fn follow_membership(raft: Raft, directory: DirectoryId, shortc
             return;
         }
     }
+}
+
+/// Whether this node leads, and there is no other member.
+pub(super) fn leads_alone(now: &RaftServerMetrics<TypeConfig>) -> bool {
+    now.state == ServerState::Leader && now.membership_config.membership().nodes().count() == 1
 }
 
 /// The voter that is most up to date, of those that this leader reaches and has not `asked` before.

@@ -13,6 +13,7 @@ use openraft::metrics::RaftServerMetrics;
 use tokio::sync::watch;
 
 use super::freshness::Freshness;
+use super::leadership::leads_alone;
 use super::start::HEARTBEAT;
 use super::types::{NodeId, Raft, TypeConfig};
 use crate::env::{self, Mistake};
@@ -46,7 +47,7 @@ impl Duty {
         let is_followed =
             |leader: &NodeId| leader != &now.id && membership.voter_ids().any(|v| v == *leader);
         match now.state {
-            ServerState::Leader if membership.nodes().count() == 1 => Duty::Alone,
+            _ if leads_alone(now) => Duty::Alone,
             ServerState::Leader => Duty::Lead,
             _ if now.current_leader.as_ref().is_some_and(is_followed) => Duty::Follow,
             _ => Duty::Elect,

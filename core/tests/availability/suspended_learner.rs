@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use quorumlite::{Consistency, ErrorKind, Node, Role, params};
+use quorumlite::{Consistency, ErrorKind, Node, ReadOptions, Role, params};
 use tokio::task::{JoinHandle, block_in_place};
 
 use crate::MACHINE;
@@ -34,6 +34,7 @@ const PACE: Duration = Duration::from_millis(20);
 /// Three writers make at most 150 of these a second.
 const LATER_WRITES: i64 = 450;
 const INSERT: &str = "INSERT INTO t(writer, seq, ballast) VALUES (?, ?, ?)";
+const COUNT: &str = "SELECT count(*) FROM t WHERE writer <> 'phone'";
 
 // ---- the learner -------------------------------------------------------------------------------
 
@@ -56,10 +57,10 @@ fn child_node() {
         let answer = runtime.block_on(async {
             match line.as_str() {
                 "count" => {
-                    let sql = "SELECT count(*) FROM t WHERE writer <> 'phone'";
-                    integer(&query(&node, sql, Consistency::Linearizable).await.expect("a read"))
+                    integer(&query(&node, COUNT, Consistency::Linearizable).await.expect("a read"))
                         .to_string()
                 }
+                "fresh count" => fresh_count(&node).await.to_string(),
                 "index" => node.status().expect("a status").last_log_index.to_string(),
                 "stop writing" => {
                     stop.store(true, Ordering::Relaxed);
@@ -77,6 +78,21 @@ fn child_node() {
         println!("phone: {answer}");
     }
     runtime.block_on(node.close()).expect("the learner closes");
+}
+
+/// The first answer that claims to be no older than a second.
+async fn fresh_count(node: &Node) -> i64 {
+    let options = ReadOptions {
+        consistency: Some(Consistency::None),
+        max_staleness: Some(Duration::from_secs(1)),
+        ..ReadOptions::default()
+    };
+    loop {
+        match node.query_with(COUNT.into(), options.clone()).await {
+            Ok(rows) => return integer(&rows),
+            Err(e) => assert!(e.retryable(), "{e:?}"),
+        }
+    }
 }
 
 /// Writes through the leader until it is stopped; returns how many writes were acknowledged, and of
@@ -132,9 +148,13 @@ impl Phone {
         block_in_place(|| self.lines.recv_timeout(PATIENCE)).expect("the learner answers")
     }
 
-    fn ask(&mut self, what: &str) -> String {
+    fn tell(&mut self, what: &str) {
         let stdin = self.stdin.as_mut().expect("its input");
         writeln!(stdin, "{what}").expect("the learner lives");
+    }
+
+    fn ask(&mut self, what: &str) -> String {
+        self.tell(what);
         self.line()
     }
 
@@ -251,7 +271,9 @@ async fn suspend(name: &str, log_bytes: u64, ballast: usize, purged: bool) {
 
     phone.signal("STOP");
     let began = Instant::now();
-    tokio::time::sleep(suspension()).await;
+    tokio::time::sleep(suspension() / 2).await;
+    let long_ago = others.acknowledged.load(Ordering::Relaxed);
+    tokio::time::sleep(suspension() / 2).await;
     if purged {
         support::eventually("a purged log", || async {
             // Far enough that it cannot have been received before the stop, after `seen` was asked.
@@ -262,8 +284,12 @@ async fn suspend(name: &str, log_bytes: u64, ballast: usize, purged: bool) {
     let missed = leader.status().expect("a status").commit_index - seen;
     let acknowledged = others.acknowledged.load(Ordering::Relaxed);
     let was_away = began.elapsed();
+    phone.tell("fresh count");
     phone.signal("CONT");
     let resumed = Instant::now();
+    // What has lain in its sockets meanwhile is no news of the leader.
+    let fresh: i64 = phone.line().parse().expect("a count");
+    assert!(fresh >= long_ago, "{fresh} of {long_ago}");
     // All that was written before, by the first read: it need not be told, nor tried again.
     let counted: i64 = phone.ask("count").parse().expect("a count");
     let caught_up = resumed.elapsed();
@@ -289,6 +315,9 @@ async fn suspend(name: &str, log_bytes: u64, ballast: usize, purged: bool) {
     let (by_phone, unknown): (i64, i64) = (by_phone.parse().unwrap(), unknown.parse().unwrap());
     let (acknowledged, longest, led) = others.stop().await;
     assert_eq!(led.len(), 1, "it disturbed the others: {led:?}");
+    let metrics = leader.metrics_text().expect("metrics");
+    let sent = metrics.lines().find(|line| line.starts_with("quorumlite_snapshots_sent_total"));
+    assert_eq!(sent.and_then(|line| line.rsplit(' ').next()), Some(if purged { "1" } else { "0" }));
     let count = |writers: &'static str| {
         let sql = format!("SELECT count(*) FROM t WHERE writer {writers} 'phone'");
         async move { integer(&query(leader, &sql, Consistency::Linearizable).await.unwrap()) }
