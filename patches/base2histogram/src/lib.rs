@@ -5,6 +5,9 @@
 //! the memory of an idle node, and a good part of the time in which it opens. This one needs none. It is
 //! built into the packages for other languages, and into everything in this repository; a Rust program that
 //! depends on `quorumlite` gets the original, unless its own `Cargo.toml` patches it alike.
+//!
+//! It can go when the original (0.2.4 at the time of writing) makes each table at its first use: with a `OnceLock` for each
+//! width in `LogScale::get` a program with one histogram has 2 MB in place of 28, and the crate's own tests pass.
 
 use std::fmt;
 use std::marker::PhantomData;
