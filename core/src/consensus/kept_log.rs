@@ -1,7 +1,8 @@
-//! [`KeptLog`]: the part of the log that members need after the snapshots that they are sent.
+//! [`KeptLog`]: the part of the log that members need after the snapshots that they are sent, and the part that they
+//! cannot have any more.
 //!
 //! openraft goes on after the index that a snapshot had when it asked for it, and sends another one where that is purged. It
-//! puts a purge off for entries that it sends, but not for those that it is going to send.
+//! puts a purge off for entries that it sends, however long that takes, but not for those that it is going to send.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,6 +22,8 @@ pub(super) struct KeptLog(Arc<Mutex<State>>);
 struct State {
     /// Up to here the log is purged, or will be.
     released: u64,
+    /// Up to here it is not sent any more.
+    abandoned: u64,
     /// The index of each [`Kept`].
     held: Vec<u64>,
     /// Of those that have gone, and until when they count.
@@ -65,6 +68,16 @@ impl KeptLog {
         let upto = state.limit(upto, env::now());
         state.released = state.released.max(upto);
         upto
+    }
+
+    /// Entries up to `index`, which Raft has been asked to purge, are not to be sent any more, so that it does.
+    pub(super) fn abandon(&self, index: u64) {
+        self.0.lock().abandoned = index;
+    }
+
+    /// Whether who lacks the entry `index` has to do with a snapshot.
+    pub(super) fn is_abandoned(&self, index: u64) -> bool {
+        (1..=self.0.lock().abandoned).contains(&index)
     }
 }
 

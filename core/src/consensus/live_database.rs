@@ -35,6 +35,11 @@ impl LiveDatabase {
         self.log.keep_after(self.index)
     }
 
+    /// Keeps the log after `image`. That is shared by all who receive it, and so may be older than what openraft was told.
+    pub(super) fn keep_log_for(&self, image: &Image) -> Option<Kept> {
+        self.log.keep_after(image.applied().index())
+    }
+
     /// To be awaited after each chunk of `image` that is sent. Where something was written since the one before, which found
     /// the applied index `seen`, the transfer leaves the processor and the disk to the writes for a moment.
     pub(super) async fn give_way(&self, image: &Image, seen: &mut u64) {

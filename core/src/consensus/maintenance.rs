@@ -27,6 +27,17 @@ const REST: Duration = Duration::from_secs(5);
 
 /// For what is not backed up yet the log may grow to so many times its bound.
 const FOR_BACKUPS: u64 = 8;
+/// And for a member that takes it more slowly than it is written. That one is then sent a snapshot.
+const FOR_SLOW_MEMBERS: u64 = 8;
+
+/// What one purge remembers for the next.
+#[derive(Default)]
+struct Purges {
+    /// How far Raft was last asked to purge.
+    asked: u64,
+    /// The most bytes that were kept for a snapshot since the log was within its bound.
+    backlog: u64,
+}
 
 /// The background task of one node.
 pub(crate) struct Maintenance {
@@ -80,7 +91,7 @@ impl MaintenanceTask {
         let mut metrics = self.raft.server_metrics();
         let mut checkpoints = CheckpointPolicy::default();
         let mut look = env::now();
-        let (mut at_rest, mut asked) = (false, 0);
+        let (mut at_rest, mut purges) = (false, Purges::default());
         loop {
             tokio::select! {
                 biased;
@@ -111,7 +122,7 @@ impl MaintenanceTask {
                     }
                     self.applied.mark_unchanged();
                     let due = checkpoints.checkpoint(&self.database).await;
-                    self.purge(keep_from.load(Ordering::Relaxed), &mut asked).await;
+                    self.purge(keep_from.load(Ordering::Relaxed), &mut purges).await;
                     at_rest = checkpoints.nothing_left;
                     let due = if at_rest { env::in_step(REST) } else { due };
                     look = env::now() + due;
@@ -132,9 +143,11 @@ impl MaintenanceTask {
 
     /// Purges the log once it is too large, or lacks a file: first the state machine makes what it has applied
     /// durable, then everything before that may go, except for what lagging followers may need.
-    ///
-    /// `asked`: how far Raft was last asked to purge.
-    async fn purge(&self, for_backups: u64, asked: &mut u64) {
+    async fn purge(&self, for_backups: u64, purges: &mut Purges) {
+        if self.waits_for_a_member(purges) {
+            return;
+        }
+        let asked = &mut purges.asked;
         // A later build may not know any more what entries of an earlier level mean.
         let mut upto = self.database.last_of_other_levels();
         if self.log.size_bytes() > self.max_log_bytes && !Mistake::NeverPurge.is_made() {
@@ -178,6 +191,40 @@ impl MaintenanceTask {
         if let Err(e) = purge.and(record) {
             tracing::debug!(error = %e, "the log was not purged");
         }
+    }
+
+    /// Whether the last purge is put off for a member that is still sent those entries, and may be. Raft purges all that it is
+    /// asked to or nothing: were it asked for more and more, it would never purge beside a member that stays behind.
+    fn waits_for_a_member(&self, purges: &mut Purges) -> bool {
+        let size = self.log.size_bytes();
+        purges.backlog = match self.kept_log.limit(u64::MAX) {
+            _ if size <= self.max_log_bytes => 0,
+            u64::MAX => purges.backlog,
+            kept => purges.backlog.max(self.log.bytes_after(kept)),
+        };
+        let asked = purges.asked;
+        if self.log.state().purged.map_or(0, |purged| purged.index) >= asked {
+            return false;
+        }
+        let behind: Vec<_> = {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            let members = metrics.replication.iter().flatten();
+            let behind = members.filter(|(_, has)| has.map_or(0, |id| id.index) < asked);
+            behind.map(|(member, _)| member.as_str().to_owned()).collect()
+        };
+        if behind.is_empty() {
+            return false;
+        }
+        // While one that is faster than the writes takes its backlog, less than as much again is written.
+        if size.saturating_sub(2 * purges.backlog) / FOR_SLOW_MEMBERS <= self.max_log_bytes {
+            return true;
+        }
+        if !self.kept_log.is_abandoned(asked) {
+            tracing::warn!(members = ?behind, "the log is not kept for members that are so far behind: they get a snapshot");
+            self.kept_log.abandon(asked);
+        }
+        false
     }
 }
 

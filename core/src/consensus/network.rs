@@ -23,6 +23,7 @@ use super::codec;
 use super::echo::Echo;
 use super::freshness::Freshness;
 use super::history::History;
+use super::kept_log::KeptLog;
 use super::member::directory_to_proto;
 use super::progress::Transfers;
 use super::runtime::PATIENCE;
@@ -62,6 +63,7 @@ pub(crate) struct Network {
     pub(crate) freshness: Arc<Freshness>,
     pub(crate) history: Arc<History>,
     pub(crate) transfers: Transfers,
+    pub(super) kept_log: KeptLog,
 }
 
 impl Network {
@@ -73,6 +75,7 @@ impl Network {
             freshness: self.freshness.clone(),
             history: self.history.clone(),
             transfers: self.transfers.clone(),
+            kept_log: self.kept_log.clone(),
             fallback: info.address.clone(),
             directory: info.directory,
             echo: Echo::default(),
@@ -106,6 +109,7 @@ pub(crate) struct PeerNetwork {
     freshness: Arc<Freshness>,
     history: Arc<History>,
     transfers: Transfers,
+    kept_log: KeptLog,
     fallback: String,
     directory: Option<DirectoryId>,
     echo: Echo,
@@ -250,6 +254,9 @@ where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
 {
     async fn send(&mut self, rpc: AppendEntriesRequest<TypeConfig>) -> RpcResult<()> {
+        if rpc.entries.first().is_some_and(|e| self.network.kept_log.is_abandoned(e.log_id.index)) {
+            return Err(RPCError::Network(NetworkError::from_string("it is too far behind")));
+        }
         let prev = rpc.prev_log_id;
         let last = rpc.entries.last().map(|e| e.log_id).or(prev);
         // Followers may hear of it before this node's own log does.

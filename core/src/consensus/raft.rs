@@ -141,6 +141,7 @@ impl Consensus {
             freshness: freshness.clone(),
             history: history.clone(),
             transfers: transfers.clone(),
+            kept_log: kept_log.clone(),
         };
         let tasks = TaskGroup::new();
         let shortcuts = machine.shortcuts();

@@ -157,6 +157,7 @@ pub(crate) async fn send(
     // A node that was suspended answers seconds later. It would receive all of this, only to need another one.
     let _kept = live.keep_log().ok_or_else(not_ready)?;
     let image = Arc::new(live.image().await.map_err(CallError::NotSent)?);
+    let _kept_too = live.keep_log_for(&image);
     let meta = state_machine::meta(image.applied()).map_err(CallError::NotSent)?;
     let page_size = image.page_size() as usize;
     let transfer = random_u64().map_err(CallError::NotSent)?;

@@ -114,6 +114,12 @@ impl Index {
         Some(index)
     }
 
+    /// Bytes that the records after `index` take on disk.
+    pub(super) fn bytes_after(&self, index: u64) -> u64 {
+        let before = self.slot(index).map_or(0, |slot| slot.saturating_add(1));
+        self.bytes() - self.entries.iter().take(before).map(Entry::frame_len).sum::<u64>()
+    }
+
     /// The last record that was written to the segment `sequence` or one before it.
     pub(super) fn last_up_to(&self, sequence: u64) -> Option<u64> {
         let older = |entry: &Entry| entry.written().is_some_and(|(segment, _)| segment <= sequence);

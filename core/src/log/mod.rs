@@ -309,6 +309,11 @@ impl Log {
         self.0.shared.core.lock().index.bytes()
     }
 
+    /// As [`Log::size_bytes`], of the records after `index`.
+    pub(crate) fn bytes_after(&self, index: u64) -> u64 {
+        self.0.shared.core.lock().index.bytes_after(index)
+    }
+
     /// The smallest index such that the records from it on take at most `bytes` on disk. One more
     /// than the last index where not even the last record fits; None where there is no record.
     pub(crate) fn index_to_keep(&self, bytes: u64) -> Option<u64> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorumlite::{EventKind, Node, Statement, WriteOptions, params};
+use quorumlite::{EventKind, Node, Role, Statement, WriteOptions, params};
 use rusqlite::Connection;
 
 use crate::support::proxy::Proxy;
@@ -60,6 +60,43 @@ async fn a_copy_of_the_database_reaches_a_node_behind_a_very_slow_link_at_once()
         }
     }
     assert_eq!(begun, 1, "it began again");
+    far.close().await.unwrap();
+    leader.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_log_does_not_grow_without_bound_for_a_member_that_is_slower_than_the_writes() {
+    const LOG_BYTES: u64 = 1 << 20;
+    const VALUE: u64 = 200_000;
+    let dir = tempfile::tempdir().unwrap();
+    let [first, listen] = [free_address(), free_address()];
+    let leader = member(dir.path(), "n1", &first, &[]).max_log_bytes(LOG_BYTES);
+    let leader = Node::open(leader).await.unwrap();
+    leader.execute("CREATE TABLE t AS SELECT x'' AS a", ()).await.unwrap();
+    let proxy = Proxy::slow(listen.clone(), 2 * RATE).await;
+    let far = member(dir.path(), "n2", &listen, &[&first]).advertise(proxy.address());
+    let far = Node::open(far.role(Role::Learner)).await.unwrap();
+    let events = leader.events().unwrap();
+    // Until it has been given up, which is all that keeps the log small. Its link goes on taking entries meanwhile.
+    let snapshot = async {
+        while events.next().await.expect("the node is open").kind != EventKind::SnapshotInstalled {}
+    };
+    let writes = async {
+        for round in 0..2_000 {
+            let value = vec![round as u8; VALUE as usize];
+            leader.execute("UPDATE t SET a = ?", params![value]).await.unwrap();
+            let status = leader.status().unwrap();
+            let kept = (status.last_log_index - status.purged_index) * VALUE;
+            // What is on its way when it is given up takes some seconds more.
+            assert!(kept < 150 * LOG_BYTES, "{kept} bytes after {round} writes");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::select! {
+        () = snapshot => {}
+        () = writes => panic!("it has kept up with the writes"),
+    }
+    equal_content(&[&leader, &far]).await;
     far.close().await.unwrap();
     leader.close().await.unwrap();
 }

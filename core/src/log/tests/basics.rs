@@ -262,6 +262,10 @@ fn the_index_to_keep_matches_the_size() {
     assert_eq!(log.index_to_keep(size - 1), Some(11));
     assert_eq!(log.index_to_keep(size / 2), Some(35));
     assert_eq!(log.index_to_keep(0), Some(60));
+    assert_eq!(
+        [0, 9, 34, 59, 99].map(|index| log.bytes_after(index)),
+        [size, size, size / 2, 0, 0]
+    );
     purge(&log, at(1, 34));
     assert_eq!(log.size_bytes(), size / 2);
 }
