@@ -21,7 +21,7 @@ use super::progress::{Transfer, Transfers};
 use super::types::{Snapshot, Vote};
 use super::{codec, incoming, state_machine};
 use crate::disk::{self, Cause};
-use crate::env::blocking;
+use crate::env::{self, blocking};
 use crate::error::{Error, ErrorKind, Result};
 use crate::host::descriptors::above_standard;
 use crate::proto::{self, Method};
@@ -41,6 +41,8 @@ pub(super) const PAGES_AT_ONCE: usize = 1024;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the receiver may take for one chunk, once its bytes are over.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often is looked whether a transfer holds too much up.
+const LOOK: Duration = Duration::from_secs(1);
 /// The rate, in bytes a second, at which the receiver's disk can be read at the least.
 const SLOWEST_DISK: u64 = 10_000_000;
 
@@ -159,7 +161,6 @@ pub(crate) async fn send(
     let image = Arc::new(live.image().await.map_err(CallError::NotSent)?);
     let _kept_too = live.keep_log_for(&image);
     let meta = state_machine::meta(image.applied()).map_err(CallError::NotSent)?;
-    let page_size = image.page_size() as usize;
     let transfer = random_u64().map_err(CallError::NotSent)?;
     let begin = proto::SnapshotBegin {
         vote: Some(codec::vote_to_proto(vote)),
@@ -168,29 +169,31 @@ pub(crate) async fn send(
         membership: Some(codec::membership_to_proto(meta.last_membership.membership())),
         length: image.len(),
         transfer,
-        page_size: page_size as u32,
+        page_size: image.page_size(),
         level: if image.applied().has_level() { image.applied().level() } else { 0 },
         directory: directory_to_proto(directory),
     };
     let progress = transfers.begin(target, image.len());
     let link = Link { client, address, target, transfer, live, image, progress };
-    let read = time_to_read(link.image.len());
-    let answer = link.post(Method::SnapshotBegin, codec::encode(&begin), read).await?;
-    let answer: proto::SnapshotBeginResponse =
-        codec::decode(answer.wait().await?, "the answer to a snapshot")
-            .map_err(CallError::Remote)?;
-    if answer.compare {
-        link.send_difference(page_size).await?;
-    } else {
-        link.send_all().await?;
-    }
-    let end = proto::SnapshotEnd { transfer };
-    let reply = link.post(Method::SnapshotEnd, codec::encode(&end), read).await?;
-    let reply = reply.wait().await?;
+    let reply = tokio::select! {
+        biased;
+        reply = link.send(&begin) => reply?,
+        e = held_up(&link.image) => return Err(CallError::NotSent(e)),
+    };
     link.progress.complete();
     let response: proto::SnapshotResponse =
         codec::decode(reply, "the answer to a snapshot").map_err(CallError::Remote)?;
     codec::vote_from_proto(response.vote).map_err(CallError::Remote)
+}
+
+/// Returns when `image` has to go. Reading it says so too, but a receiver whose disk hangs is waited for without that.
+async fn held_up(image: &Image) -> Error {
+    loop {
+        env::sleep(LOOK).await;
+        if let Err(e) = image.check_held_up() {
+            return e;
+        }
+    }
 }
 
 /// One transfer, on the sender's side.
@@ -246,6 +249,22 @@ struct Asked {
 }
 
 impl Link<'_> {
+    /// All of the transfer; gives the answer of the receiver when it has installed it.
+    async fn send(&self, begin: &proto::SnapshotBegin) -> Result<Bytes, CallError> {
+        let read = time_to_read(self.image.len());
+        let answer = self.post(Method::SnapshotBegin, codec::encode(begin), read).await?;
+        let answer: proto::SnapshotBeginResponse =
+            codec::decode(answer.wait().await?, "the answer to a snapshot")
+                .map_err(CallError::Remote)?;
+        if answer.compare {
+            self.send_difference(begin.page_size as usize).await?;
+        } else {
+            self.send_all().await?;
+        }
+        let end = proto::SnapshotEnd { transfer: self.transfer };
+        self.post(Method::SnapshotEnd, codec::encode(&end), read).await?.wait().await
+    }
+
     async fn post(
         &self,
         method: Method,

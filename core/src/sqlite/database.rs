@@ -35,6 +35,7 @@ use crate::sqlite::storage::checkpoint::Checkpointer;
 use crate::sqlite::storage::copy::{LEFT, beside};
 use crate::sqlite::storage::file_lock::FileLock;
 use crate::sqlite::storage::file_names::FileNames;
+use crate::sqlite::storage::image::ImageFile;
 use crate::sqlite::storage::soundness::KnownSound;
 use crate::status::Halted;
 use crate::sync::Mutex;
@@ -73,6 +74,8 @@ pub(super) struct Shared {
     /// Held while a write transaction is open, and by those who need that there is none.
     pub write_lock: Mutex<()>,
     pub checkpointer: Mutex<Checkpointer>,
+    /// The page image that is being read; the main file must not change meanwhile. Set only by who holds `checkpointer`.
+    pub image: Mutex<Weak<ImageFile>>,
     /// The local failure that stopped this node, if there was one.
     failed: Mutex<Option<Error>>,
     has_failed: AtomicBool,
@@ -130,6 +133,7 @@ impl Database {
             durable: Mutex::new(None),
             write_lock: Mutex::new(()),
             checkpointer: Mutex::new(checkpointer),
+            image: Mutex::default(),
             failed: Mutex::new(None),
             has_failed: AtomicBool::new(false),
             halted: Mutex::new(None),
@@ -334,9 +338,7 @@ impl Database {
 
     /// The index after which the log is still needed to go on from the image that is being read, if there is one.
     pub(crate) fn image_needs_log_after(&self) -> Option<u64> {
-        // Not waiting for a sync or a checkpoint: until that is over, all may be needed.
-        let Some(checkpointer) = self.shared.checkpointer.try_lock() else { return Some(0) };
-        Some(checkpointer.image.upgrade()?.index())
+        Some(self.shared.image()?.index())
     }
 
     /// A hash of the logical content (SHA-256, hexadecimal) and the applied index it belongs to. It
@@ -385,6 +387,11 @@ impl Database {
 }
 
 impl Shared {
+    /// The page image that is being read, if there is one.
+    pub(super) fn image(&self) -> Option<Arc<ImageFile>> {
+        self.image.lock().upgrade()
+    }
+
     /// # Errors
     /// The failure that stopped this node.
     pub(super) fn check(&self) -> Result<()> {

@@ -4,7 +4,6 @@
 use std::ffi::c_int;
 use std::path::Path;
 use std::ptr;
-use std::sync::Weak;
 use std::time::Duration;
 
 use rusqlite::{Connection, ffi};
@@ -18,7 +17,6 @@ use crate::sqlite::error::code_name;
 use crate::sqlite::internal::node_error;
 use crate::sqlite::read::gate::ReaderGate;
 use crate::sqlite::storage::background::Background;
-use crate::sqlite::storage::image::ImageFile;
 
 /// How many checkpoints precede the one that empties the write-ahead log, at most...
 const PASSES: u32 = 4;
@@ -40,8 +38,6 @@ pub(crate) struct CheckpointOutcome {
 /// Owns the connection that makes checkpoints.
 pub(in crate::sqlite) struct Checkpointer {
     conn: Option<Connection>,
-    /// The page image that is being read; the main file must not change meanwhile.
-    pub image: Weak<ImageFile>,
 }
 
 /// What a checkpoint may do (<https://www.sqlite.org/c3ref/wal_checkpoint_v2.html>).
@@ -61,7 +57,7 @@ pub(in crate::sqlite) enum Mode {
 impl Checkpointer {
     pub(in crate::sqlite) fn open(path: &Path) -> Result<Checkpointer> {
         let conn = connection::open_checkpointer(path)?;
-        Ok(Checkpointer { conn: Some(conn), image: Weak::new() })
+        Ok(Checkpointer { conn: Some(conn) })
     }
 
     pub(in crate::sqlite) fn close(&mut self) {
@@ -179,7 +175,7 @@ impl Database {
         self.shared.check()?;
         let checkpointer = self.shared.checkpointer.lock();
         checkpointer.check_open()?;
-        if checkpointer.image.strong_count() > 0 {
+        if self.shared.image.lock().strong_count() > 0 {
             return Ok(CheckpointOutcome::default());
         }
         checkpointer.passive(&self.shared)
@@ -241,7 +237,7 @@ impl Database {
         self.shared.check()?;
         let checkpointer = self.shared.checkpointer.lock();
         checkpointer.check_open()?;
-        if checkpointer.image.strong_count() > 0 {
+        if self.shared.image.lock().strong_count() > 0 {
             return Ok(false);
         }
         Ok(checkpointer.emptied(&self.shared, mode, wait, interrupt, || Ok(()))?.is_some())

@@ -104,9 +104,9 @@ impl Database {
     fn try_image(&self, bytes: u64, interrupt: bool) -> Result<Option<Image>> {
         let shared = &self.shared;
         shared.check()?;
-        let mut checkpointer = shared.checkpointer.lock();
+        let checkpointer = shared.checkpointer.lock();
         checkpointer.check_open()?;
-        if let Some(image) = checkpointer.image.upgrade() {
+        if let Some(image) = shared.image() {
             return Ok(Some(Image(image)));
         }
         let image = checkpointer.emptied(shared, Mode::Truncate, PATIENCE, interrupt, || {
@@ -115,7 +115,7 @@ impl Database {
             Ok(Arc::new(image))
         })?;
         if let Some(image) = &image {
-            checkpointer.image = Arc::downgrade(image);
+            *shared.image.lock() = Arc::downgrade(image);
         }
         Ok(image.map(Image))
     }
@@ -137,12 +137,10 @@ impl Image {
         self.0.page_size
     }
 
-    /// The `len` bytes from `offset` on, fewer at the end of the image.
-    ///
     /// # Errors
     /// `Busy` where too much was written since the image was made: checkpoints cannot wait for it any
-    /// longer, so it must go, and another one be asked for. Otherwise the disk failed.
-    pub(crate) fn read(&self, offset: u64, len: usize) -> Result<Vec<u8>> {
+    /// longer, so it must go, and another one be asked for.
+    pub(crate) fn check_held_up(&self) -> Result<()> {
         if files::len(&self.0.wal).is_ok_and(|wal| wal > self.0.held_up) {
             return Err(Error::new(
                 ErrorKind::Busy,
@@ -151,6 +149,15 @@ impl Image {
                  again with a new one",
             ));
         }
+        Ok(())
+    }
+
+    /// The `len` bytes from `offset` on, fewer at the end of the image.
+    ///
+    /// # Errors
+    /// Those of [`Image::check_held_up`], or the disk failed.
+    pub(crate) fn read(&self, offset: u64, len: usize) -> Result<Vec<u8>> {
+        self.check_held_up()?;
         let left = self.0.len.saturating_sub(offset);
         let len = usize::try_from(left).map_or(len, |left| left.min(len));
         let mut bytes = vec![0; len];

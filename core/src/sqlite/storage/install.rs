@@ -104,7 +104,7 @@ impl Writer {
         let _write = shared.write_lock.lock();
         // The checkpoint changes the file if anything was written since the image was made.
         let is_written = files::len(&shared.files.wal).is_ok_and(|wal| wal > 0);
-        if let Some(image) = checkpointer.image.upgrade().filter(|_| is_written) {
+        if let Some(image) = shared.image().filter(|_| is_written) {
             image.end();
         }
         if !checkpointer.truncate(&shared, &gate)? {
@@ -122,7 +122,7 @@ impl Writer {
         // Windows replaces no file that is open, be it for an image or for its lock.
         let lets_go = cfg!(windows) && !MemoryFolder::holds(&shared.files.main);
         if lets_go {
-            checkpointer.image.upgrade().inspect(|image| image.close());
+            shared.image().inspect(|image| image.close());
             self.keep_lock(lock.clone());
         }
         let replaced = shared.files.replace_main(image_file);
