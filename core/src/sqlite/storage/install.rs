@@ -1,5 +1,6 @@
 //! Putting a received page image in the place of the database.
 
+use std::mem;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -131,6 +132,11 @@ impl Writer {
         } else if lets_go && image_file.exists() {
             let again = FileLock::take(&shared.files.main).map_err(|e| shared.fail(e))?;
             self.keep_lock(Arc::new(again));
+        }
+        // An image of the file of before holds no checkpoint up any more: so it must end where that file has stayed.
+        let image = mem::take(&mut *shared.image.lock()).upgrade();
+        if let Some(image) = image.filter(|_| replaced.is_err()) {
+            image.end();
         }
         self.reopen(&mut checkpointer).map_err(|e| shared.fail(e))?;
         replaced?;

@@ -302,6 +302,24 @@ fn an_image_that_is_being_read_outlives_an_installation() {
 }
 
 #[test]
+#[cfg(unix)]
+fn an_image_ends_with_an_installation_that_leaves_its_file_in_use() {
+    let from = filled(300);
+    let mut to = filled(10);
+    let old = to.db.image().unwrap();
+    let path = to.db.incoming_path();
+    copy(&from.db.image().unwrap(), &path);
+    let lock = to.writer.check_image(&path).unwrap();
+    fs::remove_file(&path).unwrap();
+    to.writer.swap(&path, &lock).unwrap_err();
+    // The database of before goes on, and a checkpoint changes what the image would read.
+    to.execute(&["INSERT INTO t(b) VALUES (1)"]).unwrap();
+    assert!(to.db.checkpoint_truncate(PATIENCE).unwrap());
+    assert_eq!(to.count("t"), 11);
+    assert_eq!(old.read(0, 4096).unwrap_err().code(), "BUSY_IMAGE");
+}
+
+#[test]
 fn reads_wait_for_an_installation_and_then_see_the_new_state() {
     let from = filled(300);
     let mut to = Replica::new();
