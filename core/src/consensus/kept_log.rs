@@ -7,6 +7,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use tokio::sync::watch;
+
 use crate::env;
 use crate::sync::Mutex;
 
@@ -16,14 +18,16 @@ const LINGER: Duration = Duration::from_secs(2);
 
 /// See the module's documentation. Clones are one.
 #[derive(Clone, Default)]
-pub(super) struct KeptLog(Arc<Mutex<State>>);
+pub(super) struct KeptLog {
+    state: Arc<Mutex<State>>,
+    /// Up to here the log is not sent any more.
+    abandoned: watch::Sender<u64>,
+}
 
 #[derive(Default)]
 struct State {
     /// Up to here the log is purged, or will be.
     released: u64,
-    /// Up to here it is not sent any more.
-    abandoned: u64,
     /// The index of each [`Kept`].
     held: Vec<u64>,
     /// Of those that have gone, and until when they count.
@@ -47,7 +51,7 @@ impl State {
 impl KeptLog {
     /// Keeps the log after `index`. None where it is too late for that; then what is left stays for the next attempt.
     pub(super) fn keep_after(&self, index: u64) -> Option<Kept> {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         let released = state.released;
         if index < released {
             state.linger(released);
@@ -59,12 +63,12 @@ impl KeptLog {
 
     /// How much of the log up to `upto` nobody keeps.
     pub(super) fn limit(&self, upto: u64) -> u64 {
-        self.0.lock().limit(upto, env::now())
+        self.state.lock().limit(upto, env::now())
     }
 
     /// As [`KeptLog::limit`], and from now on nobody can keep that.
     pub(super) fn release(&self, upto: u64) -> u64 {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         let upto = state.limit(upto, env::now());
         state.released = state.released.max(upto);
         upto
@@ -72,12 +76,18 @@ impl KeptLog {
 
     /// Entries up to `index`, which Raft has been asked to purge, are not to be sent any more, so that it does.
     pub(super) fn abandon(&self, index: u64) {
-        self.0.lock().abandoned = index;
+        self.abandoned.send_replace(index);
     }
 
     /// Whether who lacks the entry `index` has to do with a snapshot.
     pub(super) fn is_abandoned(&self, index: u64) -> bool {
-        (1..=self.0.lock().abandoned).contains(&index)
+        (1..=*self.abandoned.borrow()).contains(&index)
+    }
+
+    /// Returns when [`KeptLog::is_abandoned`].
+    pub(super) async fn abandoned(&self, index: u64) {
+        // It fails only without a sender, and here is one.
+        let _ = self.abandoned.subscribe().wait_for(|upto| (1..=*upto).contains(&index)).await;
     }
 }
 
@@ -89,7 +99,7 @@ pub(super) struct Kept {
 
 impl Drop for Kept {
     fn drop(&mut self) {
-        let mut state = self.log.0.lock();
+        let mut state = self.log.state.lock();
         if let Some(at) = state.held.iter().position(|index| *index == self.index) {
             state.held.swap_remove(at);
         }
@@ -102,7 +112,7 @@ mod tests {
     use super::*;
 
     fn limit_later(log: &KeptLog, upto: u64) -> u64 {
-        log.0.lock().limit(upto, env::now() + LINGER)
+        log.state.lock().limit(upto, env::now() + LINGER)
     }
 
     #[test]
@@ -114,7 +124,7 @@ mod tests {
         assert_eq!(limit_later(&log, 50), 10);
         let before = env::now();
         drop(twin);
-        assert_eq!(log.0.lock().limit(50, before), 10);
+        assert_eq!(log.state.lock().limit(50, before), 10);
         assert_eq!(limit_later(&log, 50), 20);
         drop(later);
         assert_eq!(limit_later(&log, 50), 50);
@@ -126,7 +136,7 @@ mod tests {
         assert_eq!((log.limit(40), log.release(30)), (40, 30));
         let before = env::now();
         assert!(log.keep_after(29).is_none());
-        assert_eq!(log.0.lock().limit(90, before), 30);
+        assert_eq!(log.state.lock().limit(90, before), 30);
         assert!(log.keep_after(30).is_some());
     }
 }

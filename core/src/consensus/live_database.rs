@@ -35,7 +35,7 @@ impl LiveDatabase {
         self.log.keep_after(self.index)
     }
 
-    /// Keeps the log after `image`. That is shared by all who receive it, and so may be older than what openraft was told.
+    /// Keeps the log after `image`. Where that was just being made when openraft asked, it may be older than what openraft was told.
     pub(super) fn keep_log_for(&self, image: &Image) -> Option<Kept> {
         self.log.keep_after(image.applied().index())
     }

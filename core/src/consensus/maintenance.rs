@@ -166,8 +166,8 @@ impl MaintenanceTask {
         if upto <= *asked && !self.raft.server_metrics().borrow_watched().state.is_leader() {
             upto = *asked + 1;
         }
-        if let Some(index) = self.database.image_needs_log_after() {
-            upto = upto.min(index);
+        if let Some(image) = self.database.applied_of_image() {
+            upto = upto.min(image.index());
         }
         upto = self.kept_log.limit(upto);
         if let Some(halted) = self.database.halted() {

@@ -193,6 +193,8 @@ struct InFlight {
     bytes: usize,
     answer: BoxFuture<'static, Result<bytes::Bytes, CallError>>,
     prev: Option<LogId>,
+    /// The index of its first entry; 0 without one.
+    first: u64,
     last: Option<LogId>,
 }
 
@@ -219,6 +221,10 @@ impl InFlight {
         };
         (Ok(response.into_stream_result(self.prev, self.last)), complete)
     }
+}
+
+fn too_far_behind() -> RPCError<TypeConfig> {
+    RPCError::Network(NetworkError::from_string("it is too far behind"))
 }
 
 fn append_response(
@@ -254,8 +260,9 @@ where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
 {
     async fn send(&mut self, rpc: AppendEntriesRequest<TypeConfig>) -> RpcResult<()> {
-        if rpc.entries.first().is_some_and(|e| self.network.kept_log.is_abandoned(e.log_id.index)) {
-            return Err(RPCError::Network(NetworkError::from_string("it is too far behind")));
+        let first = rpc.entries.first().map_or(0, |e| e.log_id.index);
+        if self.network.kept_log.is_abandoned(first) {
+            return Err(too_far_behind());
         }
         let prev = rpc.prev_log_id;
         let last = rpc.entries.last().map(|e| e.log_id).or(prev);
@@ -301,7 +308,7 @@ where
         if Mistake::AnswerBeforeQuorum.is_made() && is_commands && prev == rpc.leader_commit {
             answer = Box::pin(async { Ok(codec::encode(&proto::AppendResponse::default())) });
         }
-        self.in_flight.push_back(InFlight { bytes, answer, prev, last });
+        self.in_flight.push_back(InFlight { bytes, answer, prev, first, last });
         Ok(())
     }
 
@@ -323,6 +330,10 @@ where
                 biased;
                 answer = &mut oldest.answer => return Some(oldest.finish(answer, &self.network.echo)),
                 rpc = self.input.next(), if !full => rpc,
+                // The answer may take minutes, and the log is not purged before this stream has ended.
+                () = self.network.kept_log.abandoned(oldest.first) => {
+                    return Some((Err(too_far_behind()), false));
+                }
             };
             self.in_flight.push_front(oldest);
             match rpc {

@@ -159,6 +159,8 @@ pub(crate) async fn send(
     // A node that was suspended answers seconds later. It would receive all of this, only to need another one.
     let _kept = live.keep_log().ok_or_else(not_ready)?;
     let image = Arc::new(live.image().await.map_err(CallError::NotSent)?);
+    // Others may have held it for too long already: it must not be handed on from one attempt to the next.
+    image.check_held_up().map_err(CallError::NotSent)?;
     let _kept_too = live.keep_log_for(&image);
     let meta = state_machine::meta(image.applied()).map_err(CallError::NotSent)?;
     let transfer = random_u64().map_err(CallError::NotSent)?;

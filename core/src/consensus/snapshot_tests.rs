@@ -6,7 +6,7 @@ use crate::consensus::state_machine::StateMachine;
 use crate::consensus::types::NodeId;
 use crate::events::Events;
 use crate::log::{Log, LogOptions};
-use crate::sqlite::Database;
+use crate::sqlite::{Database, Entry, EntryKind, Position};
 use crate::transport::{ClusterId, Local};
 
 struct Leader;
@@ -43,13 +43,39 @@ async fn nothing_is_held_still_for_a_node_that_does_not_answer() {
         _ = &mut sending => panic!("nobody answers"),
         dialled = silent.accept() => drop(dialled.unwrap()),
     }
-    assert_eq!(database.image_needs_log_after(), None);
+    assert!(database.applied_of_image().is_none());
     assert_eq!(machine.kept_log().limit(7), 7);
     let snapshot = machine.get_current_snapshot().await.unwrap().unwrap();
     let SnapshotData::Live(live) = snapshot.snapshot else { panic!("it is the live database") };
     let image = live.image().await.unwrap();
-    assert_eq!(database.image_needs_log_after(), Some(0), "for one that does");
+    assert!(database.applied_of_image().is_some(), "for one that does");
     drop(image);
+    drop(machine);
+    thread.join();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn raft_is_told_the_index_of_the_image_that_a_further_receiver_will_share() {
+    let dir = tempfile::tempdir().unwrap();
+    let (database, mut writer) = Database::open(dir.path()).unwrap();
+    let mut apply = |index| {
+        let kind = EntryKind::Commands { timestamp_us: 0, commands: Vec::new() };
+        writer.apply(vec![Entry { position: Position { term: 1, index }, kind }]).unwrap();
+    };
+    apply(1);
+    let image = database.image().unwrap();
+    apply(2);
+    let log = Log::open(&dir.path().join("log"), LogOptions::default()).unwrap();
+    let incoming = dir.path().join("incoming");
+    let (mut machine, thread) = StateMachine::start(database, writer, &log, incoming, 1).unwrap();
+    machine.build_snapshot().await.unwrap();
+    let mut told = async || {
+        let snapshot = machine.get_current_snapshot().await.unwrap().unwrap();
+        snapshot.meta.last_log_id.unwrap().index
+    };
+    assert_eq!(told().await, 1);
+    drop(image);
+    assert_eq!(told().await, 2);
     drop(machine);
     thread.join();
 }

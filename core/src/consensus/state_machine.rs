@@ -400,7 +400,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let database = self.database.clone();
             super::snapshot::blocking(move || database.image()).await.map_err(storage_error)?;
         }
-        let applied = self.database.applied();
+        // All who receive one at the same time share an image. Told more than that has, openraft would go on with the wrong entries.
+        let applied = self.database.applied_of_image().unwrap_or_else(|| self.database.applied());
         let live = LiveDatabase::new(
             self.database.clone(),
             self.queue(),

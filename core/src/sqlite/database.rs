@@ -336,9 +336,9 @@ impl Database {
         self.shared.files.incoming.clone()
     }
 
-    /// The index after which the log is still needed to go on from the image that is being read, if there is one.
-    pub(crate) fn image_needs_log_after(&self) -> Option<u64> {
-        Some(self.shared.image()?.index())
+    /// What the image contains that is being read, if there is one. The log after that is needed to go on from it.
+    pub(crate) fn applied_of_image(&self) -> Option<Applied> {
+        Some(self.shared.image()?.applied().clone())
     }
 
     /// A hash of the logical content (SHA-256, hexadecimal) and the applied index it belongs to. It

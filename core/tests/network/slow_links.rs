@@ -6,7 +6,7 @@ use quorumlite::{EventKind, Node, Role, Statement, WriteOptions, params};
 use rusqlite::Connection;
 
 use crate::support::proxy::Proxy;
-use crate::support::{equal_content, free_address, member};
+use crate::support::{equal_content, eventually, free_address, member};
 
 /// 8 Mbit/s.
 const RATE: u32 = 1_000_000;
@@ -87,7 +87,7 @@ async fn the_log_does_not_grow_without_bound_for_a_member_that_is_slower_than_th
             leader.execute("UPDATE t SET a = ?", params![value]).await.unwrap();
             let status = leader.status().unwrap();
             let kept = (status.last_log_index - status.purged_index) * VALUE;
-            // What is on its way when it is given up takes some seconds more.
+            // What is written while its snapshot is sent stays as well.
             assert!(kept < 150 * LOG_BYTES, "{kept} bytes after {round} writes");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -97,6 +97,28 @@ async fn the_log_does_not_grow_without_bound_for_a_member_that_is_slower_than_th
         () = writes => panic!("it has kept up with the writes"),
     }
     equal_content(&[&leader, &far]).await;
+    far.close().await.unwrap();
+    leader.close().await.unwrap();
+}
+
+/// 80 kbit/s: the first of these entries alone is on its way for minutes.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_purge_does_not_wait_for_what_is_on_its_way_to_a_member_that_was_given_up() {
+    let dir = tempfile::tempdir().unwrap();
+    let [first, listen] = [free_address(), free_address()];
+    let leader = member(dir.path(), "n1", &first, &[]).max_log_bytes(1 << 20);
+    let leader = Node::open(leader).await.unwrap();
+    let proxy = Proxy::slow(listen.clone(), 10_000).await;
+    let far = member(dir.path(), "n2", &listen, &[&first]).advertise(proxy.address());
+    let far = Node::open(far.role(Role::Learner).timeout(Duration::from_secs(60))).await.unwrap();
+    leader.execute("CREATE TABLE t AS SELECT x'' AS a", ()).await.unwrap();
+    equal_content(&[&leader, &far]).await;
+    let both_have = leader.status().unwrap().last_log_index;
+    for round in 0..8 {
+        leader.execute("UPDATE t SET a = ?", params![vec![round; 2_000_000]]).await.unwrap();
+    }
+    let is_purged = || async { (leader.status().unwrap().purged_index > both_have).then_some(()) };
+    eventually("a purge of entries that the member lacks", is_purged).await;
     far.close().await.unwrap();
     leader.close().await.unwrap();
 }

@@ -212,9 +212,9 @@ impl ImageFile {
         *self.conn.lock() = None;
     }
 
-    /// The log index up to which it contains everything.
-    pub(in crate::sqlite) fn index(&self) -> u64 {
-        self.applied.index()
+    /// What it contains.
+    pub(in crate::sqlite) fn applied(&self) -> &Applied {
+        &self.applied
     }
 }
 

@@ -172,7 +172,8 @@ fn an_image_gives_way_when_too_much_is_written() {
     assert_eq!((refused.kind(), refused.code()), (ErrorKind::Busy, "BUSY_IMAGE"));
     assert!(refused.retryable() && written > 700_000, "{written}");
     let busy = r.db.shared.checkpointer.lock();
-    assert_eq!(r.db.image_needs_log_after(), Some(image.applied().index()), "beside a checkpoint");
+    let read = r.db.applied_of_image().expect("also beside a checkpoint");
+    assert_eq!(read.index(), image.applied().index());
     drop(busy);
     drop(image);
     let image = r.db.image().unwrap();
