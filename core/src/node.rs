@@ -457,6 +457,10 @@ impl Node {
         read: &BegunRead,
         options: &ReadOptions,
     ) -> Result<()> {
+        // What Raft said last outlives a failure, and so does the local copy.
+        if let Some(e) = core.stopped() {
+            return Err(e);
+        }
         if self.is_new_enough(core, read.consistency) {
             return core.check_staleness(read.consistency, options.max_staleness);
         }

@@ -10,7 +10,7 @@ use super::node_tests::{PATIENCE, at, close, cluster};
 use crate::consensus::{MemberChange, codec};
 use crate::log::Log;
 use crate::proto;
-use crate::{Config, Consistency, Node, Role, Statement, params};
+use crate::{Config, Consistency, Error, Node, Role, Statement, params};
 
 const INSERT: &str = "INSERT INTO t VALUES (?)";
 
@@ -29,15 +29,29 @@ async fn assert_stopped(node: &Node, cause: &str) {
         assert!(e.message().contains(cause) && began.elapsed() < PATIENCE, "{e}");
     }
     let mut errors = vec![node.execute(INSERT, params![0]).await.unwrap_err()];
-    for consistency in [Consistency::Weak, Consistency::Linearizable, Consistency::Strong] {
-        let read = Statement::from("SELECT count(*) FROM t");
-        errors.push(node.query_with(read, at(consistency, 600_000)).await.unwrap_err());
-    }
+    errors.extend(errors_of_reads(node).await);
     assert!(began.elapsed() < PATIENCE);
     for error in errors {
         assert_eq!(error.code(), "NODE_STOPPED");
         assert!(!error.retryable() && error.message().contains(cause), "{error}");
     }
+}
+
+/// Reads in every way and at every level; none may succeed.
+async fn errors_of_reads(node: &Node) -> Vec<Error> {
+    use Consistency::{Linearizable, Session, Strong, Weak};
+    let read = || Statement::from("SELECT count(*) FROM t");
+    let mut errors = Vec::new();
+    for level in [Linearizable, Weak, Session, Consistency::None, Strong] {
+        let options = || at(level, 600_000);
+        let outcomes = [
+            node.query_with(read(), options()).await.err(),
+            node.query_stream(read(), options()).await.err(),
+            node.query_now(&read(), &options()).err(),
+        ];
+        errors.extend(outcomes.map(|e| e.unwrap_or_else(|| panic!("{level:?} was answered"))));
+    }
+    errors
 }
 
 async fn count(node: &Node) -> i64 {
@@ -249,6 +263,32 @@ async fn the_log_of_a_node_that_has_failed_does_not_count_as_closed() {
         node.close().await.unwrap();
         assert_eq!(was_closed(), !fails);
     }
+}
+
+/// Raft is stopped only some time after the disk has failed, and until then it says that it leads.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_has_failed_answers_no_read_though_it_need_ask_nobody() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::open(Config::new(dir.path())).await.unwrap();
+    node.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    node.core_of_test().consensus.fail_log();
+    for error in errors_of_reads(&node).await {
+        assert_eq!(error.code(), "STORAGE_FAILED", "{error}");
+    }
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_has_failed_leaves_the_reads_of_others_to_the_next_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let [leader, follower, _] = &nodes;
+    follower.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let term = leader.core_of_test().consensus.term();
+    leader.core_of_test().consensus.fail_log();
+    follower.query_with("SELECT * FROM t".into(), at(Consistency::Weak, 30_000)).await.unwrap();
+    assert!(follower.core_of_test().consensus.term() > term);
+    close(nodes).await;
 }
 
 #[tokio::test]

@@ -387,6 +387,12 @@ impl Consensus {
         self.apply_queue.panic().await;
     }
 
+    /// Ends the log as an error of the disk would.
+    #[cfg(test)]
+    pub(crate) fn fail_log(&self) {
+        self.log.give_up(&std::io::Error::other("a test wants it"));
+    }
+
     /// Ends Raft as a fault of its own would.
     #[cfg(test)]
     pub(crate) async fn end_raft(&self) {

@@ -255,7 +255,8 @@ impl ClusterCore {
         let request: proto::QueryRequest = codec::decode(body, "a read")?;
         let statement = request.statement.ok_or_else(|| codec::malformed("a read"))?;
         let statement = codec::statement_from_proto(statement)?;
-        if !self.leads() {
+        // Raft learns of a failure later, or never where it is its own.
+        if !self.leads() || self.consensus.failure().is_some() {
             return Err(Error::new(
                 ErrorKind::Unavailable,
                 "NOT_LEADER",
