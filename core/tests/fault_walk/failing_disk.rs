@@ -60,10 +60,12 @@ pub fn may_be_silent(fault: Fault, doing: &str, path: &Path) -> bool {
     // The last writes to the log say how far it is committed and that it was closed: recovery does
     // without. What was acknowledged was synced before, and what was not gets an error of its own.
     let end_of_log = doing == CLOSING && path.starts_with("log");
+    // So is the last one to the mark of what is being applied: an old mark names what is applied already.
+    let last_mark = doing == CLOSING && path == Path::new("applying");
     // SQLite syncs the folder of its files before it first syncs one of them, and takes no notice of
     // the result. The names are durable by then: we sync them when they appear.
     let by_sqlite = matches!(fault, Fault::Sync(_)) && path == Path::new("state");
-    end_of_log || by_sqlite
+    end_of_log || last_mark || by_sqlite
 }
 
 async fn writes(node: &Node, ledger: &mut Ledger<'_>, watch: &Watch) -> Result<(), Error> {

@@ -79,10 +79,10 @@ async fn cancel_many_reads(name: &str) {
         read.unwrap_or_else(|e| panic!("{round}: {e}"));
         #[cfg(target_os = "linux")]
         {
-            // Two workers, the places, and some that open and close.
+            // Two workers, some that open and close, and two for each place: who gives one up is not idle yet.
             let places = 4 * std::thread::available_parallelism().unwrap().get().max(4);
             let now = threads(name);
-            assert!((3..=places + 10).contains(&now), "{now} threads");
+            assert!((3..=2 * places + 10).contains(&now), "{now} threads");
         }
     }
     node.close().await.unwrap();
