@@ -78,6 +78,8 @@ struct Handle {
     memory: Mutex<Option<Arc<Claim>>>,
     /// The highest index that this handle has written or read.
     session: Arc<AtomicU64>,
+    /// Up to where its reads may have seen more than that. The local copy never goes back, so only other nodes wait for it.
+    glimpsed: AtomicU64,
     queue: Arc<WriteQueue>,
     unwatched: Unwatched,
     lock_queues: Queues,
@@ -187,6 +189,7 @@ impl Node {
                 is_guest,
                 memory: Mutex::new(memory),
                 session: Arc::new(AtomicU64::new(session)),
+                glimpsed: AtomicU64::new(0),
                 queue: Arc::default(),
                 unwatched: Unwatched::default(),
                 lock_queues: Queues::default(),
@@ -271,6 +274,20 @@ impl Node {
         if index > self.seen() {
             self.handle.session.fetch_max(index, Ordering::AcqRel);
         }
+    }
+
+    /// As [`Node::saw`], after a read whose state was at least that of `index`.
+    pub(crate) fn has_read(&self, index: u64) {
+        self.saw(index);
+        let visible = self.handle.core.consensus.database().visible_index();
+        if visible > index {
+            self.handle.glimpsed.fetch_max(visible, Ordering::AcqRel);
+        }
+    }
+
+    /// What another node must have applied to show this handle nothing older than it has seen.
+    pub(crate) fn seen_at_most(&self) -> u64 {
+        self.seen().max(self.handle.glimpsed.load(Ordering::Acquire))
     }
 
     /// Runs one write: it is durable on a majority of the voters, and applied, when this returns.
@@ -365,9 +382,11 @@ impl Node {
             let (deadline, kept) = (read.deadline, self.handle.reads.token());
             let statement = Arc::new(statement);
             let work = async {
-                if read.consistency == Consistency::Weak {
+                let level = read.consistency;
+                if level == Consistency::Weak && !self.is_new_enough(core, level) {
+                    let after = self.seen_at_most();
                     return core
-                        .query_leader(&statement, self.seen(), deadline, &read.cancel, kept)
+                        .query_leader(&statement, after, deadline, &read.cancel, kept)
                         .await;
                 }
                 self.read_as_new(core, &read, &options, || {
@@ -378,7 +397,7 @@ impl Node {
             let answer = read.cancel.unless(work).await;
             core.counters.read(&answer);
             let (rows, index) = answer?;
-            self.saw(index);
+            self.has_read(index);
             Ok(rows)
         })
     }
@@ -414,7 +433,7 @@ impl Node {
             let rows = read.cancel.unless(work).await;
             core.counters.read(&rows);
             let rows = rows?;
-            self.saw(rows.index());
+            self.has_read(rows.index());
             Ok(RowStream::new(rows))
         })
     }
@@ -458,9 +477,7 @@ impl Node {
         options: &ReadOptions,
     ) -> Result<()> {
         // What Raft said last outlives a failure, and so does the local copy.
-        if let Some(e) = core.stopped() {
-            return Err(e);
-        }
+        core.check_running()?;
         if self.is_new_enough(core, read.consistency) {
             return core.check_staleness(read.consistency, options.max_staleness);
         }
@@ -472,8 +489,9 @@ impl Node {
             // What the node that believes that it leads has applied.
             Consistency::Weak => {
                 let look = Arc::new(Statement::from("SELECT 1"));
-                let (_, index) =
-                    core.query_leader(&look, self.seen(), deadline, &read.cancel, ()).await?;
+                let (_, index) = core
+                    .query_leader(&look, self.seen_at_most(), deadline, &read.cancel, ())
+                    .await?;
                 index.max(core.opened_behind.load(Ordering::Acquire))
             }
             Consistency::None => 0,
@@ -536,14 +554,24 @@ impl Node {
         may_take_long: bool,
     ) -> Result<Option<Rows>> {
         let core = self.core()?;
+        let refused = |e| {
+            let answer = Err(e);
+            // An event loop asks again in the usual way, and that one is counted.
+            if may_take_long {
+                core.counters.read(&answer);
+            }
+            answer
+        };
         if let Some(e) = core.stopped() {
-            return Err(e);
+            return refused(e);
         }
         let consistency = options.consistency.unwrap_or(self.handle.consistency);
         if !self.is_new_enough(core, consistency) {
             return Ok(None);
         }
-        core.check_staleness(consistency, options.max_staleness)?;
+        if let Err(e) = core.check_staleness(consistency, options.max_staleness) {
+            return refused(e);
+        }
         let readers = core.consensus.database().readers();
         let cancel = options.cancel.as_ref().unwrap_or(&self.handle.closing);
         let answer = match readers.read_quickly(statement, self.timeout(options.timeout), cancel) {
@@ -558,7 +586,7 @@ impl Node {
         };
         core.counters.read(&answer);
         let (rows, index) = answer?;
-        self.saw(index);
+        self.has_read(index);
         Ok(Some(rows))
     }
 

@@ -277,6 +277,16 @@ fn copy(from: &Path, to: &Path) {
 /// Whoever gives up on it would find the same transaction again, at the beginning.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_opens_though_a_write_of_before_takes_longer_than_its_timeout() {
+    // On a busy machine the write may be over before the files are copied and open.
+    for _ in 0..5 {
+        if opens_before_the_end_of_a_write().await {
+            return;
+        }
+    }
+    panic!("opening waits for the write");
+}
+
+async fn opens_before_the_end_of_a_write() -> bool {
     let dir = tempfile::tempdir().unwrap();
     let node =
         Node::open(Config::new(dir.path().join("killed")).timeout(PATIENCE * 2)).await.unwrap();
@@ -300,7 +310,7 @@ async fn a_node_opens_though_a_write_of_before_takes_longer_than_its_timeout() {
         let read = again.query_with("SELECT count(*) FROM t".into(), at(level, 60_000));
         async move { read.await.unwrap().get(0).unwrap()[0].as_i64() }
     };
-    assert_eq!(rows(Consistency::None).await, Some(0));
+    let was_behind = rows(Consistency::None).await == Some(0);
     // Nothing old is said where something new was asked for.
     assert_eq!(rows(Consistency::Session).await, Some(1));
     assert_eq!(rows(Consistency::Linearizable).await, Some(1));
@@ -312,4 +322,5 @@ async fn a_node_opens_though_a_write_of_before_takes_longer_than_its_timeout() {
     again.close().await.unwrap();
     write.await.unwrap().unwrap();
     node.close().await.unwrap();
+    was_behind
 }

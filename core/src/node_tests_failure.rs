@@ -10,7 +10,7 @@ use super::node_tests::{PATIENCE, at, close, cluster};
 use crate::consensus::{MemberChange, codec};
 use crate::log::Log;
 use crate::proto;
-use crate::{Config, Consistency, Error, Node, Role, Statement, params};
+use crate::{Config, Consistency, Error, Node, Role, Statement, TransactionOptions, params};
 
 const INSERT: &str = "INSERT INTO t VALUES (?)";
 
@@ -271,10 +271,21 @@ async fn a_node_that_has_failed_answers_no_read_though_it_need_ask_nobody() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(Config::new(dir.path())).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let options = TransactionOptions { read_only: true, ..Default::default() };
+    let transaction = node.begin(options).unwrap();
+    transaction.query("SELECT * FROM t", ()).await.unwrap();
     node.core_of_test().consensus.fail_log();
-    for error in errors_of_reads(&node).await {
+    let mut errors = errors_of_reads(&node).await;
+    let metrics = node.metrics_text().unwrap();
+    let counted = metrics.lines().find(|line| line.starts_with("quorumlite_read_errors_total"));
+    assert_eq!(counted.unwrap().rsplit(' ').next(), Some(&*errors.len().to_string()));
+    errors.push(transaction.query("SELECT * FROM t", ()).await.unwrap_err());
+    errors.push(transaction.query_stream("SELECT * FROM t", ()).await.err().unwrap());
+    errors.push(node.next_lock_holder("lock", Some(1)).await.unwrap_err());
+    for error in errors {
         assert_eq!(error.code(), "STORAGE_FAILED", "{error}");
     }
+    drop(transaction);
     node.close().await.unwrap();
 }
 

@@ -1,10 +1,11 @@
-//! Reads that another node carries out: that they end there, too.
+//! Reads: who may answer them, what they have seen, and that those which another node carries out end there, too.
 
 use std::time::{Duration, Instant};
 
-use super::node_tests::{PATIENCE, at, close, cluster};
+use super::node_tests::{PATIENCE, at, close, cluster, free_address, member};
 use crate::cancel::Cancel;
-use crate::{Consistency, Node, ReadOptions, Statement};
+use crate::consensus::MemberChange;
+use crate::{Config, Consistency, Node, ReadOptions, Statement, TransactionOptions};
 
 /// Counts for longer than anybody waits.
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
@@ -127,4 +128,87 @@ async fn a_read_on_the_leader_may_take_long() {
         rows *= 2;
     }
     close(nodes).await;
+}
+
+/// Raft lets it lead for a while after its removal, and for as long as it does not hear that this is committed.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_leaves_one_member_behind_is_not_the_whole_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    let first = free_address();
+    let leaves = member(dir.path(), "n1", &first, &[]).await;
+    let stays = member(dir.path(), "n2", &free_address(), &[&first]).await;
+    let consensus = &leaves.core_of_test().consensus;
+    let began = Instant::now();
+    loop {
+        assert!(began.elapsed() < PATIENCE, "it does not leave");
+        let seen = consensus.current_membership().await.unwrap();
+        let change =
+            vec![MemberChange::Promote("n2".to_owned()), MemberChange::Remove("n1".to_owned())];
+        if consensus.change_members(&seen, change).await.unwrap().is_some() {
+            break;
+        }
+    }
+    while consensus.leads() {
+        assert!(began.elapsed() < PATIENCE, "it does not step down");
+        let answer = leaves.query_now(&"SELECT 1".into(), &at(Consistency::Linearizable, 1000));
+        assert!(!matches!(answer, Ok(Some(_))), "the other one may have written meanwhile");
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+    stays.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    for node in [leaves, stays] {
+        node.close().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_index_of_a_session_covers_what_a_transaction_has_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let [writer, reader, _] = &nodes;
+    let written = writer.execute("CREATE TABLE t(a)", ()).await.unwrap().index;
+    let consistency = Some(Consistency::Linearizable);
+    let options = TransactionOptions { read_only: true, consistency, ..Default::default() };
+    let transaction = reader.begin(options).unwrap();
+    transaction.query("SELECT * FROM t", ()).await.unwrap();
+    drop(transaction);
+    assert!(reader.session(Default::default()).unwrap().index() >= written);
+    close(nodes).await;
+}
+
+/// SQLite shows a transaction to readers a moment before the applied index says so.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_index_of_a_session_covers_a_write_that_was_committed_beside_its_read() {
+    const WRITES: usize = 1500;
+    let dir = tempfile::tempdir().unwrap();
+    let writer = Node::open(Config::new(dir.path())).await.unwrap();
+    writer.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let reader = Node::open(Config::new(dir.path())).await.unwrap();
+    let reads = tokio::task::spawn_blocking(move || {
+        let session = reader.session(Default::default()).unwrap();
+        let (read, began) =
+            (Statement::from("SELECT coalesce(max(rowid), 0) FROM t"), Instant::now());
+        let mut first_sights = vec![(0, 0)];
+        while first_sights[first_sights.len() - 1].0 < WRITES && began.elapsed() < PATIENCE {
+            let Some(rows) = reader.query_now(&read, &at(Consistency::None, 30_000)).unwrap()
+            else {
+                continue;
+            };
+            let count = rows.get(0).unwrap()[0].as_i64().unwrap() as usize;
+            if count > first_sights[first_sights.len() - 1].0 {
+                first_sights.push((count, session.index()));
+            }
+        }
+        (reader, first_sights)
+    });
+    let mut indexes = vec![0];
+    for _ in 0..WRITES {
+        indexes.push(writer.execute("INSERT INTO t VALUES (0)", ()).await.unwrap().index);
+    }
+    let (reader, first_sights) = reads.await.unwrap();
+    for (count, index) in first_sights {
+        assert!(index >= indexes[count], "it has read entry {}, and says {index}", indexes[count]);
+    }
+    for node in [reader, writer] {
+        node.close().await.unwrap();
+    }
 }

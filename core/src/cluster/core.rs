@@ -247,6 +247,12 @@ impl ClusterCore {
         self.consensus.failure()
     }
 
+    /// # Errors
+    /// What [`ClusterCore::stopped`] says.
+    pub(crate) fn check_running(&self) -> Result<()> {
+        self.stopped().map_or(Ok(()), Err)
+    }
+
     pub(super) fn admitted(&self) -> bool {
         self.admitted.load(Ordering::Acquire)
     }

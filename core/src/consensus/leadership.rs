@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use super::agreement::DirectoryId;
 use super::raft::Consensus;
 use super::shortcuts::Shortcuts;
-use super::types::{Metrics, NodeId, Raft, TypeConfig, Vote};
+use super::types::{Membership, Metrics, NodeId, Raft, TypeConfig, Vote};
 use super::{MemberEntry, MemberInfo};
 use crate::env::{self, Mistake};
 use crate::error::{Error, ErrorKind, Result};
@@ -53,7 +53,7 @@ impl Consensus {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         metrics.state == ServerState::Leader
-            && metrics.membership_config.nodes().count() == 1
+            && is_only_member(&metrics.id, metrics.membership_config.membership())
             // Not what Raft calls applied: that may wait for its turn, or for ever.
             && self.database.applied_term() == Some(metrics.current_term)
     }
@@ -289,7 +289,13 @@ pub(super) async fn follow_membership(raft: Raft, directory: DirectoryId, shortc
 
 /// Whether this node leads, and there is no other member.
 pub(super) fn leads_alone(now: &RaftServerMetrics<TypeConfig>) -> bool {
-    now.state == ServerState::Leader && now.membership_config.membership().nodes().count() == 1
+    now.state == ServerState::Leader && is_only_member(&now.id, now.membership_config.membership())
+}
+
+/// To count is not enough: a leader that removes itself leads until it hears that this is committed, and the one member that is
+/// left may have elected itself by then.
+fn is_only_member(id: &NodeId, membership: &Membership) -> bool {
+    membership.nodes().map(|(member, _)| member).eq([id])
 }
 
 /// The voter that is most up to date, of those that this leader reaches and has not `asked` before.

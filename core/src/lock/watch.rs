@@ -99,6 +99,7 @@ impl<'a> Looks<'a> {
     /// The lease, in a state that is not older than what the handle has seen.
     pub(super) async fn now(&mut self) -> Result<Option<Lease>> {
         let (node, core) = (self.node, self.node.core()?);
+        core.check_running()?;
         core.wait_applied(node.seen(), env::now() + FOR_EVER).await?;
         self.applied.mark_unchanged();
         let (query, kept) = (Arc::new(Lease::query(self.name)), node.reads().token());

@@ -261,7 +261,7 @@ impl Session {
     /// A log index that covers all that was written and read through this node's handle. Another session, on any
     /// node, that was opened [`after`](SessionOptions::after) it sees at least that.
     pub fn index(&self) -> u64 {
-        self.inner.node.seen().max(self.inner.options.after)
+        self.inner.node.seen_at_most().max(self.inner.options.after)
     }
 
     /// Whether this node lacks what the session was opened after.

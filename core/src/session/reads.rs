@@ -38,7 +38,7 @@ impl Node {
         let answer = read.cancel.unless(work).await;
         core.counters.read(&answer);
         let (rows, index) = answer?;
-        self.saw(index);
+        self.has_read(index);
         Ok(rows)
     }
 

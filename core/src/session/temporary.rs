@@ -257,7 +257,7 @@ impl Session {
             .await
         };
         let (done, index) = read.cancel.unless(boxed(work)).await?;
-        node.saw(index);
+        node.has_read(index);
         Ok(done)
     }
 }

@@ -67,6 +67,8 @@ pub(super) struct Shared {
     pub names: Arc<FileNames>,
     pub readers: Readers,
     applied_index: Arc<AtomicU64>,
+    /// That of the last transaction whose `COMMIT` has begun.
+    committing_index: AtomicU64,
     /// The highest that is applied or committed; 0 while the database has seen no log.
     level: Arc<AtomicU32>,
     applied: Mutex<Applied>,
@@ -128,6 +130,7 @@ impl Database {
             files,
             names,
             applied_index,
+            committing_index: AtomicU64::new(0),
             level: Arc::new(applied.position.map_or(0, |_| applied.level()).into()),
             applied: Mutex::new(applied.clone()),
             durable: Mutex::new(None),
@@ -185,6 +188,12 @@ impl Database {
     /// The applied index, published after each commit.
     pub(crate) fn applied_index(&self) -> u64 {
         self.shared.applied_index.load(Ordering::Acquire)
+    }
+
+    /// A committed index beyond which no read that has ended, or has its state, saw anything. SQLite shows a transaction to
+    /// readers a moment before [`Database::applied_index`] covers it.
+    pub(crate) fn visible_index(&self) -> u64 {
+        self.shared.committing_index.load(Ordering::SeqCst).max(self.applied_index())
     }
 
     /// The term of the last entry that is applied.
@@ -422,6 +431,10 @@ impl Shared {
         let mut current = self.halted.lock();
         *current = halted;
         self.halted_index.store(index, Ordering::Release);
+    }
+
+    pub(super) fn publish_committing(&self, applied: &Applied) {
+        self.committing_index.store(applied.index(), Ordering::SeqCst);
     }
 
     pub(super) fn publish_applied(&self, applied: &Applied) {

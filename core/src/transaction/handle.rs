@@ -311,6 +311,7 @@ impl Transaction {
         check_size(progress.bytes + size, progress.recorded.len() + statements.len() + SAVEPOINTS)?;
 
         let core = inner.node.core()?.clone();
+        core.check_running()?;
         if !reads_only && matches!(kind, Kind::Write | Kind::Batch) {
             core.consensus.database().readers().check_changed()?;
         }
@@ -392,6 +393,9 @@ impl Transaction {
         let ran = ran.unwrap_or_else(|e| Err(Error::closed().with_source(e)));
         inner.ends();
         let (snapshot, done) = ran?;
+        if is_first {
+            inner.node.has_read(snapshot.index());
+        }
         progress.snapshot = Some(snapshot);
         let mut done = match done {
             Ok(done) => done,

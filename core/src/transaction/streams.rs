@@ -31,14 +31,15 @@ impl Transaction {
         if !inner.options.read_only {
             return Err(streams_only_read());
         }
+        let core = inner.node.core()?;
         let guest = self.guest().await?;
+        core.check_running()?;
         inner.begins(false, &self.inner);
         let kept = (Streaming(Arc::downgrade(&self.inner)), inner.node.reads().token());
         let deadline = inner.deadline();
         let batch = inner.node.timeout(inner.options.timeout);
         let pace = Pace { batch, idle: inner.options.idle_timeout };
         let statement = Statement::new(sql, params);
-        let core = inner.node.core()?;
         let readers = core.consensus.database().readers();
         let opened = readers.stream(statement, Some(guest), pace, deadline, &inner.cancel, kept);
         let rows = inner.cancel.unless(opened).await;

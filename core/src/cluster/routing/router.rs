@@ -267,7 +267,9 @@ impl ClusterCore {
         let (cancel, _registered) = self.peers_reads.begin(request.read);
         let deadline = deadline(request.timeout_ms);
         let read = self.query_as_leader(Arc::new(statement), request.after, deadline, &cancel, ());
-        let (rows, index) = read.await?;
+        let (rows, _) = read.await?;
+        // The asker's own copy must have come as far as what it is shown here.
+        let index = self.consensus.database().visible_index();
         let rows = Some(codec::rows_to_proto(&rows));
         Ok(codec::encode(&proto::QueryResponse { rows, index }))
     }

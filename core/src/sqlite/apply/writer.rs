@@ -513,6 +513,7 @@ impl Writer {
         if !self.shared.brake.may_commit()? {
             return Ok(Attempt::TakenBack);
         }
+        self.shared.publish_committing(&applied);
         internal::run(conn, "COMMIT")?;
         self.recent.committed();
         if std::mem::take(&mut self.new_statistics) {
