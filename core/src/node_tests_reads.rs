@@ -155,6 +155,8 @@ async fn a_leader_that_leaves_one_member_behind_is_not_the_whole_cluster() {
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
     stays.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let answer = leaves.query_now(&"SELECT 1".into(), &at(Consistency::Weak, 1000));
+    assert!(!matches!(answer, Ok(Some(_))), "its copy stays as it is");
     for node in [leaves, stays] {
         node.close().await.unwrap();
     }

@@ -38,7 +38,11 @@ impl Consensus {
 
     /// Whether this node believes that it leads.
     pub(crate) fn leads(&self) -> bool {
-        self.raft.server_metrics().borrow_watched().current_leader.as_ref() == Some(&self.node_id)
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        // One that has removed itself may never hear of another leader.
+        metrics.state == ServerState::Leader
+            && metrics.current_leader.as_ref() == Some(&self.node_id)
     }
 
     /// Whether this node leads, and a majority has followed it a moment ago.
@@ -148,7 +152,8 @@ impl Consensus {
         if self.leads() {
             return Ok(());
         }
-        Err(not_leader(self.raft.server_metrics().borrow_watched().current_leader.clone()))
+        let last = self.raft.server_metrics().borrow_watched().current_leader.clone();
+        Err(not_leader(last.filter(|id| *id != self.node_id)))
     }
 
     /// Hands over to the voter `to` from this node, which must lead.
