@@ -214,3 +214,38 @@ async fn the_index_of_a_session_covers_a_write_that_was_committed_beside_its_rea
         node.close().await.unwrap();
     }
 }
+
+/// The follower's next read at `session` waits for that index, and would else go back in time.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_leader_tells_a_follower_an_index_that_covers_what_it_has_read_for_it() {
+    const WRITES: usize = 600;
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let [leader, follower, _] = &nodes;
+    follower.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let writes = async {
+        let mut indexes = vec![0];
+        for _ in 0..WRITES {
+            indexes.push(leader.execute("INSERT INTO t VALUES (0)", ()).await.unwrap().index);
+        }
+        indexes
+    };
+    let reads = async {
+        let mut sights = Vec::new();
+        while sights.last().is_none_or(|(count, _)| *count < WRITES) {
+            let read = "SELECT coalesce(max(rowid), 0) FROM t".into();
+            let rows = follower.query_with(read, at(Consistency::Weak, 30_000)).await.unwrap();
+            sights.push((rows.get(0).unwrap()[0].as_i64().unwrap() as usize, follower.seen()));
+        }
+        sights
+    };
+    let (indexes, sights) = tokio::join!(writes, reads);
+    for (count, index) in sights {
+        assert!(
+            index >= indexes[count],
+            "it has read entry {}, and waits for {index}",
+            indexes[count]
+        );
+    }
+    close(nodes).await;
+}
