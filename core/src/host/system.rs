@@ -35,12 +35,16 @@ pub(crate) fn sync_foreign_dir(path: &Path) -> io::Result<()> {
 
 /// Locks a file against all others who do this, and not against reading; false where another one has.
 pub(crate) fn try_lock(file: &File) -> io::Result<bool> {
-    fs4::fs_std::FileExt::try_lock_exclusive(file)
+    match fs4::FileExt::try_lock(file) {
+        Ok(()) => Ok(true),
+        Err(fs4::TryLockError::WouldBlock) => Ok(false),
+        Err(fs4::TryLockError::Error(e)) => Err(e),
+    }
 }
 
 /// Ends what [`try_lock`] has begun.
 pub(crate) fn unlock(file: &File) -> io::Result<()> {
-    fs4::fs_std::FileExt::unlock(file)
+    fs4::FileExt::unlock(file)
 }
 
 /// The bytes that are free for this user on the file system of `file`, and all that it has.
