@@ -6,7 +6,7 @@
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
-use quorumlite::attach::Client;
+use quorumlite::ipc::Client;
 use quorumlite::{SessionOptions, Statement, Value};
 use serde_json::json;
 use tokio::task::JoinSet;

@@ -5,7 +5,7 @@ use std::io::{self, BufRead, BufReader, Cursor, IsTerminal, Read, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use quorumlite::attach::{Client, Unpacked};
+use quorumlite::ipc::{Client, Unpacked};
 use quorumlite::{BackupFormat, BackupOptions, BackupProgress, BackupSummary, Node};
 use serde_json::json;
 use tokio::runtime::Handle;

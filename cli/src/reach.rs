@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use quorumlite::attach::Client;
 use quorumlite::host::Runtime;
+use quorumlite::ipc::Client;
 
 use crate::failure::Failure;
 use crate::node_options::NodeOptions;

@@ -46,105 +46,73 @@
 //! or on the node that carries it out; see also [`Cancel`].
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]
+#![cfg_attr(not(test), forbid(unsafe_code))]
 
-#[cfg(not(target_pointer_width = "64"))]
-compile_error!(
-    "quorumlite needs a 64-bit target: SQLite computes differently with 32-bit pointers (full-text \
-     indexes are written at other rows), so the replicas of a cluster would differ"
-);
-
-mod archive;
-#[doc(hidden)]
-pub mod attach;
 mod backup;
-mod boxed;
-mod callbacks;
-mod cancel;
-mod check;
-mod cluster;
-mod config;
-mod consensus;
-mod disk;
-mod env;
-mod error;
-mod events;
-#[cfg(test)]
-mod fuzz;
 pub mod host;
+#[doc(hidden)]
+pub mod ipc;
 mod lock;
-mod log;
-mod metrics;
 mod migration;
 mod node;
-mod node_members;
-mod node_status;
-#[cfg(test)]
-mod node_tests;
-#[cfg(test)]
-mod node_tests_failure;
-#[cfg(test)]
-mod node_tests_keys;
-#[cfg(test)]
-mod node_tests_levels;
-#[cfg(test)]
-mod node_tests_members;
-#[cfg(test)]
-mod node_tests_queue;
-#[cfg(test)]
-mod node_tests_reads;
-#[cfg(test)]
-mod node_tests_serializable;
-#[cfg(test)]
-mod node_tests_sessions;
-#[cfg(test)]
-mod node_tests_status;
-#[cfg(test)]
-mod node_tests_streams;
-mod private;
-mod proto;
-mod recover;
 mod row_stream;
 mod script;
 mod session;
-mod sqlite;
-mod statement;
-mod status;
-mod sync;
+#[cfg(test)]
+mod tests;
 mod transaction;
-mod transport;
-mod value;
-mod voter_policy;
 mod write_queue;
 
-pub use archive::{Backups, Restore, Restored, StoredBackup};
+pub use quorumlite_base::{named_params, params};
+pub use quorumlite_cluster::archive::{Backups, Restore, Restored, StoredBackup};
 pub use backup::{Backup, BackupProgress, BackupStep, Upload};
 pub use backup::{BackupFormat, BackupOptions, BackupSummary, LoadOptions};
-pub use callbacks::{Action, Aggregate, Authorization, Callbacks};
-pub use cancel::Cancel;
-pub use check::{CheckReport, Finding, Severity, check};
-pub use config::{Config, Consistency, Role, Security};
+pub use quorumlite_sqlite::callbacks::{Action, Aggregate, Authorization};
+/// User-defined functions and other callbacks of a session.
+///
+/// ```
+/// # use quorumlite::{Callbacks, Config, Node, Value};
+/// # #[tokio::main(flavor = "multi_thread")]
+/// # async fn main() -> quorumlite::Result<()> {
+/// # let node = Node::open(Config::new(":memory:")).await?;
+/// let session = node.session(Default::default())?;
+/// session.set_callbacks(Callbacks::default().function("bits", Some(1), true, |arguments| {
+///     Ok(arguments[0].as_i64().map_or(Value::Null, |n| Value::Integer(n.count_ones().into())))
+/// }));
+/// let result = session.execute("SELECT bits(7)", ()).await?;
+/// assert_eq!(result.rows().values(), [[Value::Integer(3)]]);
+/// # node.close().await
+/// # }
+/// ```
+pub use quorumlite_sqlite::callbacks::Callbacks;
+pub use quorumlite_base::cancel::Cancel;
+pub use quorumlite_cluster::check::{CheckReport, Finding, Severity, check};
+pub use quorumlite_cluster::config::Config;
+pub use quorumlite_base::consistency::Consistency;
+pub use quorumlite_base::role::Role;
+pub use quorumlite_transport::Security;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
-pub use env::simulation;
-pub use error::{Error, ErrorKind, Result};
-pub use events::{Event, EventKind, EventStream};
+pub use quorumlite_base::env::simulation;
+pub use quorumlite_base::error::{Error, ErrorKind, Result};
+pub use quorumlite_base::events::{Event, EventKind, EventStream};
 pub use lock::{Lock, LockHolder, LockOptions};
 pub use migration::{
     MigrateOptions, Migration, MigrationReport, MigrationStep, Migrations, Migrator,
 };
 pub use node::{Node, ReadOptions, WriteOptions};
-pub use recover::{Recovery, recover_lost_quorum};
+pub use quorumlite_cluster::recover::{Recovery, recover_lost_quorum};
 pub use row_stream::RowStream;
 pub use script::ScriptSummary;
 pub use session::{Session, SessionOptions, first_row_only};
-pub use sqlite::{ColumnInfo, StatementInfo, complete_statements, version as sqlite_version};
-pub use statement::{ExecuteResult, Params, Row, Rows, Statement};
-pub use status::{ContentHash, Halted, Member, SnapshotProgress, Status};
+pub use quorumlite_sqlite::{ColumnInfo, StatementInfo, complete_statements, version as sqlite_version};
+pub use quorumlite_base::statement::{ExecuteResult, Params, Row, Rows, Statement};
+pub use quorumlite_base::status::{ContentHash, Halted, Member, SnapshotProgress, Status};
 pub use transaction::{
     Attempts, Transaction, TransactionMode, TransactionOptions, TransactionResult,
 };
-pub use value::Value;
-pub use voter_policy::VoterPolicy;
+pub use quorumlite_base::value::Value;
+pub use quorumlite_base::voter_policy::VoterPolicy;
 pub use write_queue::QueuedWrite;
 
 /// Compiles the programs of the guide.

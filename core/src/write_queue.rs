@@ -14,14 +14,14 @@ use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::{ClusterCore, GroupedWrite};
-use crate::consensus::{MAX_BYTES, MAX_COMMANDS, stopped_maybe_applied};
-use crate::env;
-use crate::error::{Error, ErrorKind, Result};
+use quorumlite_cluster::{ClusterCore, GroupedWrite};
+use quorumlite_cluster::consensus::{MAX_BYTES, MAX_COMMANDS, stopped_maybe_applied};
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind, Result};
 use crate::node::{FOR_EVER, Node, WriteOptions};
-use crate::sqlite::{CommandResult, Key};
-use crate::statement::{ExecuteResult, Params, Statement};
-use crate::sync::Mutex;
+use quorumlite_sqlite::{CommandResult, Key};
+use quorumlite_base::statement::{ExecuteResult, Params, Statement};
+use quorumlite_base::sync::Mutex;
 
 /// Writes that may be under way; more wait outside.
 const WRITES: usize = 16_384;

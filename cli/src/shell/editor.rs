@@ -5,8 +5,8 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorumlite::attach::Client;
 use quorumlite::host::Runtime;
+use quorumlite::ipc::Client;
 use quorumlite::{Consistency, SessionOptions};
 use rustyline::completion::{Completer, FilenameCompleter, Pair};
 use rustyline::error::ReadlineError;

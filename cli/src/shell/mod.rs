@@ -19,7 +19,7 @@ mod separated;
 use std::io::{self, BufReader, Cursor, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
-use quorumlite::attach::ClientSession;
+use quorumlite::ipc::ClientSession;
 use quorumlite::{Consistency, Error, ErrorKind, SessionOptions, complete_statements};
 
 use self::editor::Editor;

@@ -8,17 +8,19 @@ use std::time::{Duration, Instant};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::make::BackupSummary;
-use super::packed::with_unpacked;
-use crate::boxed::{Boxed, boxed};
-use crate::cancel::Cancel;
-use crate::cluster::ClusterCore;
-use crate::consensus::agreement::random_u64;
-use crate::disk::backup_failed;
-use crate::env::{self, blocking};
-use crate::error::{Error, Result};
-use crate::host::files::{self, File};
+use quorumlite_cluster::backup_file::gzip::with_unpacked;
+use quorumlite_base::boxed::{Boxed, boxed};
+use quorumlite_base::cancel::Cancel;
+use quorumlite_cluster::ClusterCore;
+use quorumlite_cluster::consensus::agreement::random_u64;
+use quorumlite_base::host::disk::backup_failed;
+use quorumlite_base::env;
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::host::files;
+use quorumlite_base::host::files::File;
 use crate::node::Node;
-use crate::sqlite::{LOAD_PIECE, LoadAct, LoadStep, content};
+use quorumlite_sqlite::{LOAD_PIECE, LoadAct, LoadStep, content};
 
 /// Pieces that may be on their way at once.
 const WINDOW: usize = 16;

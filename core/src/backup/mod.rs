@@ -7,16 +7,11 @@
 
 mod load;
 mod make;
-mod packed;
 mod steps;
-mod target;
 mod upload;
 
 pub use load::LoadOptions;
 pub use make::{BackupFormat, BackupOptions, BackupSummary};
-pub use packed::Unpacked;
-pub(crate) use packed::with_unpacked;
 pub use steps::{Backup, BackupProgress, BackupStep};
-pub(crate) use target::{SparingFile, Target};
 pub(crate) use upload::Pieces;
 pub use upload::Upload;

@@ -10,13 +10,13 @@ use tokio::sync::{Mutex, watch};
 
 use super::load::Folder;
 use super::make::{BackupOptions, BackupSummary, make, produce};
-use super::packed::next_chunk;
-use crate::boxed::{Boxed, boxed};
-use crate::cancel::Cancel;
-use crate::disk::backup_failed;
-use crate::env::blocking;
-use crate::error::{Error, Result};
-use crate::host::files::File;
+use quorumlite_cluster::backup_file::gzip::next_chunk;
+use quorumlite_base::boxed::{Boxed, boxed};
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::host::disk::backup_failed;
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::host::files::File;
 use crate::node::Node;
 
 /// How far a backup is.

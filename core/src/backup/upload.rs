@@ -8,12 +8,12 @@ use tokio::sync::Mutex;
 
 use super::load::{Folder, LoadOptions};
 use super::make::BackupSummary;
-use super::packed::{named, next_chunk};
-use super::target::SparingFile;
-use crate::disk::backup_failed;
-use crate::env::blocking;
-use crate::error::{Error, Result};
-use crate::host::files::File;
+use quorumlite_cluster::backup_file::gzip::{named, next_chunk};
+use quorumlite_cluster::backup_file::target::SparingFile;
+use quorumlite_base::host::disk::backup_failed;
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::host::files::File;
 use crate::node::{Node, WriteOptions};
 use crate::script::ScriptSummary;
 

@@ -6,10 +6,11 @@ use std::time::{Duration, Instant};
 
 use tokio_util::sync::CancellationToken;
 
-use crate::env::{self, asleep};
-use crate::error::Result;
-use crate::sqlite::leases::{guard, lock_lost};
-use crate::sync::Mutex;
+use quorumlite_base::env;
+use quorumlite_base::env::asleep;
+use quorumlite_base::error::Result;
+use quorumlite_sqlite::leases::{guard, lock_lost};
+use quorumlite_base::sync::Mutex;
 
 /// A lock that was taken by [`Node::lock`](crate::Node::lock). Dropping it releases it in the background.
 pub struct Lock {

@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 use super::held::{Lock, Moment, Tenure};
-use crate::boxed::boxed;
-use crate::cluster::ClusterCore;
-use crate::env;
-use crate::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::boxed::boxed;
+use quorumlite_cluster::ClusterCore;
+use quorumlite_base::env;
+use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use crate::node::Node;
-use crate::sqlite::leases::{Answer, Claim};
-use crate::statement::Statement;
+use quorumlite_sqlite::leases::{Answer, Claim};
+use quorumlite_base::statement::Statement;
 
 /// Before a renewal that failed is asked for again.
 const PAUSE: Duration = Duration::from_millis(50);

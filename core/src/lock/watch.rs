@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 use super::acquire::check_name;
-use crate::boxed::boxed;
-use crate::env;
-use crate::error::{Error, Result};
+use quorumlite_base::boxed::boxed;
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, Result};
 use crate::node::{FOR_EVER, Node, ReadOptions};
-use crate::sqlite::leases::Lease;
+use quorumlite_sqlite::leases::Lease;
 use crate::transaction::command_time;
 
 /// Between two looks, however much is written.

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use sha2::{Digest, Sha256};
 
-use crate::boxed::{Boxed, boxed};
-use crate::env::blocking;
-use crate::error::{Error, Result};
+use quorumlite_base::boxed::{Boxed, boxed};
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Error, Result};
 use crate::transaction::Transaction;
 
 /// Every language has whole numbers up to this one.

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::definition::{Migration, wrong};
-use crate::error::Result;
+use quorumlite_base::error::Result;
 
 /// Reads all files that end in `.sql`, but for hidden ones and those that other tools have for the way back. Blocks.
 ///

@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 
 use super::definition::Migration;
-use crate::config::Consistency;
-use crate::error::{Error, Result};
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::error::{Error, Result};
 use crate::node::{Node, ReadOptions};
-use crate::statement::Statement;
-use crate::value::Value;
+use quorumlite_base::statement::Statement;
+use quorumlite_base::value::Value;
 
 const CREATE: &str = "CREATE TABLE IF NOT EXISTS quorumlite_migrations(version INTEGER PRIMARY KEY, \
                       name TEXT NOT NULL, checksum TEXT, applied_at TEXT NOT NULL)";

@@ -9,13 +9,13 @@ use std::time::Duration;
 use super::definition::{Migration, Migrations, Work, wrong};
 use super::history::{History, MigrationReport};
 use super::text::{Origin, Statements, on_line};
-use crate::boxed::boxed;
-use crate::config::Consistency;
-use crate::error::{Error, ErrorKind, Result};
+use quorumlite_base::boxed::boxed;
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::error::{Error, ErrorKind, Result};
 use crate::lock::{Lock, LockOptions};
 use crate::node::{Node, ReadOptions, WriteOptions};
 use crate::session::CONTENT_FOREIGN_KEYS;
-use crate::sqlite::{FOREIGN_KEYS_HOLD, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON};
+use quorumlite_sqlite::{FOREIGN_KEYS_HOLD, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON};
 use crate::transaction::{Attempts, Transaction, TransactionOptions};
 
 const LOCK: &str = "quorumlite_migrations";

@@ -2,12 +2,10 @@
 
 use super::definition::{Migration, Work, wrong};
 use super::history::record;
-use crate::error::{Error, Result};
+use quorumlite_base::error::{Error, Result};
 use crate::session::{Answer, Control, Settings, control, pragma};
-use crate::sqlite::{
-    DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, after_blanks, location, split_first,
-};
-use crate::statement::Statement;
+use quorumlite_sqlite::{DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, after_blanks, location, split_first};
+use quorumlite_base::statement::Statement;
 
 /// Where a statement comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]

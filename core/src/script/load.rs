@@ -9,22 +9,19 @@ use super::literals::parameterized;
 use super::statements::{Found, Statements, unreadable};
 use super::temporary::TemporaryTables;
 use super::virtual_tables::VirtualTables;
-use crate::backup::Unpacked;
-use crate::boxed::{Boxed, boxed};
-use crate::cluster::{MAX_COMMAND_BYTES, MAX_STATEMENTS};
-use crate::config::Consistency;
-use crate::env::blocking;
-use crate::error::{Error, ErrorKind, Result};
+use quorumlite_cluster::backup_file::Unpacked;
+use quorumlite_base::boxed::{Boxed, boxed};
+use quorumlite_cluster::{MAX_COMMAND_BYTES, MAX_STATEMENTS};
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Error, ErrorKind, Result};
 use crate::node::{Node, ReadOptions, WriteOptions};
 use crate::session::{
     Answer, Control, OWN, REFERRING, Settings, Verb, control, dropped_table, pragma, too_late,
 };
-use crate::sqlite::{
-    DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, first_keyword, identifier,
-    last_insert_rowid_is, location, tokens,
-};
-use crate::statement::Statement;
-use crate::value::Value;
+use quorumlite_sqlite::{DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, first_keyword, identifier, last_insert_rowid_is, location, tokens};
+use quorumlite_base::statement::Statement;
+use quorumlite_base::value::Value;
 
 /// How long one command of a script may take where nothing is said: they may be large.
 const TIMEOUT: Duration = Duration::from_secs(60);

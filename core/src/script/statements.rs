@@ -2,8 +2,8 @@
 
 use std::io::Read;
 
-use crate::error::{Error, ErrorKind, Result};
-use crate::sqlite::{after_blanks, split_first};
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_sqlite::{after_blanks, split_first};
 
 /// How much is read at once, in bytes; twice as much each time where a statement is longer.
 const PIECE: usize = 256 << 10;

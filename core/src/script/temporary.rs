@@ -3,9 +3,9 @@
 //!
 //! They are ordinary tables here. That makes no difference: nobody else sees one that is gone before the transaction ends.
 
-use crate::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, ErrorKind, Result};
 use crate::session::dropped_table;
-use crate::sqlite::{first_keyword, identifier, tokens};
+use quorumlite_sqlite::{first_keyword, identifier, tokens};
 
 /// The names of those that are there.
 #[derive(Clone, Default)]

@@ -6,9 +6,9 @@
 use std::collections::HashMap;
 
 use super::literals::{parameterized, quoted};
-use crate::error::{Error, ErrorKind, Result};
-use crate::sqlite::{first_keyword, tokens};
-use crate::statement::{Params, Statement};
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_sqlite::{first_keyword, tokens};
+use quorumlite_base::statement::{Params, Statement};
 
 /// What the tables behind an FTS5 table end with.
 const SHADOWS: [&str; 5] = ["_data", "_idx", "_content", "_docsize", "_config"];

@@ -2,9 +2,9 @@
 
 use super::control::{Control, control};
 use super::pragmas::pragma;
-use crate::callbacks::{Action, Authorization, Callbacks};
-use crate::env::blocking;
-use crate::error::{Error, ErrorKind, Result};
+use quorumlite_sqlite::callbacks::{Action, Authorization, Callbacks};
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Error, ErrorKind, Result};
 
 // <https://www.sqlite.org/c3ref/c_alter_table.html>
 const PRAGMA: i32 = 19;

@@ -1,6 +1,6 @@
 //! The clauses of a statement, as far as its text tells where they begin.
 
-use crate::sqlite::{split_first, tokens, verb};
+use quorumlite_sqlite::{split_first, tokens, verb};
 
 /// Where `part`, which is a slice of `sql`, begins in it.
 pub(super) fn place(sql: &str, part: &str) -> usize {

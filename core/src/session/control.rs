@@ -1,8 +1,8 @@
 //! [`Control`]: what a text wants of the session's transaction
 //! (<https://www.sqlite.org/lang_transaction.html>, <https://www.sqlite.org/lang_savepoint.html>).
 
-use crate::error::{Error, ErrorKind, Result};
-use crate::sqlite::{identifier, multiple_statements, tokens};
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_sqlite::{identifier, multiple_statements, tokens};
 
 /// See the module's documentation.
 #[derive(Debug, Clone, PartialEq, Eq)]

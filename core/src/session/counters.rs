@@ -3,8 +3,8 @@
 //! Within a transaction each number that somebody has looked at must be the same when it commits. So none is looked
 //! at here before somebody asks for it.
 
-use crate::sqlite::{Counted, identifier, mentions, tokens};
-use crate::statement::Statement;
+use quorumlite_sqlite::{Counted, identifier, mentions, tokens};
+use quorumlite_base::statement::Statement;
 use crate::transaction::TransactionResult;
 
 /// See the module's documentation.

@@ -2,11 +2,11 @@
 
 use super::control::failed;
 use super::verb::dropped_table;
-use crate::error::{Error, ErrorKind, Result};
-use crate::sqlite::last_insert_rowid_is;
-use crate::statement::Statement;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_sqlite::last_insert_rowid_is;
+use quorumlite_base::statement::Statement;
 use crate::transaction::{Transaction, TransactionResult};
-use crate::value::Value;
+use quorumlite_base::value::Value;
 
 /// See the module's documentation.
 pub(super) struct Open {

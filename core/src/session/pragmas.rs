@@ -7,10 +7,10 @@
 use std::collections::HashMap;
 
 use super::control::failed;
-use crate::error::{Error, ErrorKind, Result};
-use crate::sqlite::{journal_mode, multiple_statements, tokens};
-use crate::statement::Rows;
-use crate::value::Value;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_sqlite::{journal_mode, multiple_statements, tokens};
+use quorumlite_base::statement::Rows;
+use quorumlite_base::value::Value;
 
 /// A PRAGMA as it was written.
 #[derive(Debug, PartialEq, Eq)]

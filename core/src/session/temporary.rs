@@ -10,13 +10,11 @@ use super::control::Control;
 use super::handle::{Inner, Session, State};
 use super::limited::{COLUMNS, Limited, numbered};
 use super::verb::Verb;
-use crate::boxed::{Boxed, boxed};
-use crate::cancel::Cancel;
-use crate::error::{ErrorKind, Result};
-use crate::sqlite::{
-    Counted, Scope, Snapshot, StatementInfo, TemporaryCall, TemporaryOutcome, TemporaryTables,
-};
-use crate::statement::{Params, Rows, Statement};
+use quorumlite_base::boxed::{Boxed, boxed};
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::error::{ErrorKind, Result};
+use quorumlite_sqlite::{Counted, Scope, Snapshot, StatementInfo, TemporaryCall, TemporaryOutcome, TemporaryTables};
+use quorumlite_base::statement::{Params, Rows, Statement};
 use crate::transaction::TransactionResult;
 
 /// See the module's documentation. Nothing until the first one is made, and again once the last one is gone.

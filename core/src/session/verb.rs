@@ -1,6 +1,6 @@
 //! [`Verb`]: what can be told of a statement by its text.
 
-use crate::sqlite::{after_blanks, first_keyword, identifier, tokens, verb};
+use quorumlite_sqlite::{after_blanks, first_keyword, identifier, tokens, verb};
 
 /// What a statement does, as far as its text tells.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use super::handle::Transaction;
 use super::options::{TransactionMode, TransactionOptions};
-use crate::env;
-use crate::error::{Error, ErrorKind, Result};
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind, Result};
 use crate::node::Node;
 
 /// After so many conflicts the others have to wait.

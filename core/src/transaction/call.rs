@@ -3,11 +3,11 @@
 use std::time::Instant;
 
 use super::record::{Recorded, TransactionResult};
-use crate::callbacks::Callbacks;
-use crate::cancel::Cancel;
-use crate::error::{Error, ErrorKind, Result};
-use crate::sqlite::{Act, Influence, Snapshot, StatementOutcome};
-use crate::statement::{Rows, Statement};
+use quorumlite_sqlite::callbacks::Callbacks;
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_sqlite::{Act, Influence, Snapshot, StatementOutcome};
+use quorumlite_base::statement::{Rows, Statement};
 
 /// What the statements of one call do.
 #[derive(Clone, Copy, PartialEq, Eq)]

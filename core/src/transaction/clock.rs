@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 use tokio::task::AbortHandle;
 
 use super::handle::Inner;
-use crate::env::{self, blocking};
-use crate::error::{Error, ErrorKind, Result};
-use crate::sync::Mutex;
+use quorumlite_base::env;
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::sync::Mutex;
 
 /// Most transactions are over within this, and never get a task that watches them: that would wake a thread for each.
 const UNWATCHED: Duration = Duration::from_millis(10);

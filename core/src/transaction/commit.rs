@@ -10,12 +10,12 @@ use std::time::{Duration, Instant};
 
 use super::handle::{Inner, Progress, Transaction};
 use super::record::Recorded;
-use crate::boxed::boxed;
-use crate::cluster::{ClusterCore, Turn};
-use crate::env::blocking;
-use crate::error::{Error, ErrorKind, Result};
-use crate::sqlite::Footprint;
-use crate::statement::ExecuteResult;
+use quorumlite_base::boxed::boxed;
+use quorumlite_cluster::{ClusterCore, Turn};
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_sqlite::Footprint;
+use quorumlite_base::statement::ExecuteResult;
 
 /// About what a step of a budget takes.
 const STEP: Duration = Duration::from_nanos(10);

@@ -3,8 +3,8 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::config::Consistency;
-use crate::error::{Error, Result};
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::error::{Error, Result};
 
 /// What is done about others who write at the same time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

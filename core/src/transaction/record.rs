@@ -5,8 +5,8 @@ use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use crate::sqlite::{Act, Influence, Seen, StatementOutcome, Step, Tried, digest, digest_error};
-use crate::statement::{ExecuteResult, Rows, Statement};
+use quorumlite_sqlite::{Act, Influence, Seen, StatementOutcome, Step, Tried, digest, digest_error};
+use quorumlite_base::statement::{ExecuteResult, Rows, Statement};
 
 /// What one write of a transaction did.
 ///

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::call::Kind;
 use super::handle::{NO_SAVEPOINT, Transaction};
-use crate::error::Result;
-use crate::sqlite::Act;
+use quorumlite_base::error::Result;
+use quorumlite_sqlite::Act;
 
 impl Transaction {
     /// Marks a place to which [`Transaction::return_to_savepoint`] leads back. They nest.

@@ -3,10 +3,10 @@
 use std::sync::{Arc, Weak};
 
 use super::handle::{Inner, Transaction};
-use crate::error::{Error, Result};
+use quorumlite_base::error::{Error, Result};
 use crate::row_stream::RowStream;
-use crate::sqlite::Pace;
-use crate::statement::{Params, Statement};
+use quorumlite_sqlite::Pace;
+use quorumlite_base::statement::{Params, Statement};
 
 impl Transaction {
     /// Reads rows piece by piece, for results of any size, in a transaction that is

@@ -28,7 +28,7 @@ async fn records_name_their_node_and_nobody_who_logs_waits() {
         .find(|r| r.message.starts_with("refused a peer (address="))
         .expect("it is logged");
     assert_eq!((refused.level, refused.node_id.as_deref()), ("warning", Some("one")));
-    assert!(refused.target.starts_with("quorumlite::transport"), "{refused:?}");
+    assert!(refused.target.starts_with("quorumlite_transport"), "{refused:?}");
     one.close().await.unwrap();
 
     // A language that does not come for them.

@@ -1,0 +1,122 @@
+//! The clocks, and waiting for them.
+
+#![allow(clippy::disallowed_methods, clippy::disallowed_types)]
+
+use std::time::{Duration, Instant, SystemTime};
+
+pub use tokio::time::error::Elapsed;
+use tokio::time::{Interval, MissedTickBehavior, Sleep, Timeout};
+
+/// The monotonic clock.
+#[inline]
+pub fn now() -> Instant {
+    Instant::now()
+}
+
+/// How long ago `earlier` was.
+#[inline]
+pub fn since(earlier: Instant) -> Duration {
+    earlier.elapsed()
+}
+
+/// The date, which may jump either way.
+#[inline]
+pub fn wall_clock() -> SystemTime {
+    SystemTime::now()
+}
+
+/// Ready after `duration`.
+#[inline]
+pub fn sleep(duration: Duration) -> Sleep {
+    tokio::time::sleep(duration)
+}
+
+/// Ready at `deadline`.
+#[inline]
+pub fn sleep_until(deadline: Instant) -> Sleep {
+    tokio::time::sleep_until(deadline.into())
+}
+
+/// A wait of `at_most`, or of as little as half of it, that ends together with others: at a whole second of the date, or,
+/// for less than a second, at a multiple of itself. So what is due from time to time wakes a machine once, not once each.
+pub fn in_step(at_most: Duration) -> Duration {
+    in_step_at(wall_clock().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default(), at_most)
+}
+
+fn in_step_at(date: Duration, at_most: Duration) -> Duration {
+    let step = at_most.min(Duration::from_secs(1)).as_nanos().max(1);
+    let beyond = Duration::from_nanos((date.saturating_add(at_most).as_nanos() % step) as u64);
+    // Not less: the date may stand still.
+    (at_most - beyond).max(at_most / 2)
+}
+
+/// `work`, given up after `bound`.
+#[inline]
+pub fn timeout<F: Future>(bound: Duration, work: F) -> Timeout<F> {
+    tokio::time::timeout(bound, work)
+}
+
+/// `work`, given up at `deadline`.
+#[inline]
+pub fn timeout_at<F: Future>(deadline: Instant, work: F) -> Timeout<F> {
+    tokio::time::timeout_at(deadline.into(), work)
+}
+
+/// Ticks now, and `period` after each tick that was taken: none is made up for.
+pub fn interval(period: Duration) -> Interval {
+    let mut ticks = tokio::time::interval(period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
+}
+
+/// Holds the calling thread up for `duration`.
+#[inline]
+pub fn block_for(duration: Duration) {
+    std::thread::sleep(duration);
+}
+
+/// Holds the calling thread up while others wait for its processor.
+#[inline]
+pub(crate) fn let_others_run() {
+    std::thread::yield_now();
+}
+
+/// How long the machine has slept since it was started, which [`now`] leaves out. Zero where the system
+/// does not tell, and on Windows, where [`now`] goes on meanwhile.
+pub fn asleep() -> Duration {
+    #[cfg(any(target_os = "linux", target_os = "android"))]
+    return read(libc::CLOCK_BOOTTIME).saturating_sub(read(libc::CLOCK_MONOTONIC));
+    #[cfg(target_vendor = "apple")]
+    return read(libc::CLOCK_MONOTONIC_RAW).saturating_sub(read(libc::CLOCK_UPTIME_RAW));
+    #[cfg(not(any(target_os = "linux", target_os = "android", target_vendor = "apple")))]
+    Duration::ZERO
+}
+
+#[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
+fn read(clock: libc::clockid_t) -> Duration {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the place is valid for the answer; an unknown clock is an error, and leaves it.
+    unsafe { libc::clock_gettime(clock, &raw mut time) };
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waits_fall_into_step_whenever_they_begin_and_are_never_longer_than_asked() {
+        for period in [200, 2_000, 5_000].map(Duration::from_millis) {
+            for begin in
+                (0..1_000).map(|i| Duration::from_micros(1_700_000_000_000_000 + i * 1_013))
+            {
+                let first = in_step_at(begin, period);
+                let second = in_step_at(begin + first, period);
+                assert!([first, second].iter().all(|wait| (period / 2..=period).contains(wait)));
+                let end = (begin + first + second).as_micros();
+                assert_eq!(end % period.as_micros().min(1_000_000), 0, "{period:?} from {begin:?}");
+            }
+        }
+        assert_eq!(in_step_at(Duration::from_secs(1), Duration::ZERO), Duration::ZERO);
+    }
+}

@@ -1,0 +1,55 @@
+//! [`Consistency`]: the read consistency levels.
+
+use crate::error::{Error, Result};
+
+/// How fresh the answer of a read must be.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+pub enum Consistency {
+    /// The local state, however old.
+    None,
+    /// The local state, never older than what this handle has written or read.
+    #[default]
+    Session,
+    /// The state of the node that believes that it leads.
+    Weak,
+    /// Everything acknowledged before the read began; one quorum round, shared by concurrent reads.
+    Linearizable,
+    /// The read goes through the log.
+    Strong,
+}
+
+impl Consistency {
+    /// The name of the level, as every language spells it.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Consistency::None => "none",
+            Consistency::Session => "session",
+            Consistency::Weak => "weak",
+            Consistency::Linearizable => "linearizable",
+            Consistency::Strong => "strong",
+        }
+    }
+}
+
+impl std::str::FromStr for Consistency {
+    type Err = Error;
+
+    fn from_str(s: &str) -> Result<Self> {
+        Ok(match s {
+            "none" => Consistency::None,
+            "session" => Consistency::Session,
+            "weak" => Consistency::Weak,
+            "linearizable" => Consistency::Linearizable,
+            "strong" => Consistency::Strong,
+            other => {
+                return Err(Error::config(
+                    "CONFIG_CONSISTENCY",
+                    format!(
+                        "unknown consistency {other:?}; use one of \"none\", \"session\", \
+                         \"weak\", \"linearizable\", \"strong\""
+                    ),
+                ));
+            }
+        })
+    }
+}

@@ -1,0 +1,189 @@
+//! Sockets of this machine: one that has a name in a directory, and a [`Bell`], which has none in any.
+
+use std::fs::{self, Permissions};
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+use std::task::ready;
+
+use rustix::fs::Mode;
+use socket2::{Domain, SockAddr, Socket, Type};
+use tokio::net::{UnixDatagram, UnixListener, UnixStream};
+
+use crate::host::folder::Folder;
+use crate::host::fork::{Own, Whole};
+use crate::host::private;
+
+/// A connection.
+pub type Stream = UnixStream;
+
+/// The longest path that every system takes as the address of a socket.
+const LONGEST: usize = 100;
+
+/// A socket in a directory, for its owner alone. Its name goes with it.
+pub struct Listener {
+    socket: Own<UnixListener>,
+    folder: Folder,
+    name: &'static str,
+    process: u32,
+}
+
+impl Listener {
+    /// Listens at `name` in `dir`, in the place of a socket that has that name.
+    pub fn bind(dir: &Path, name: &'static str) -> io::Result<Listener> {
+        let folder = Folder::open(dir)?;
+        remove_stale(dir, name)?;
+        let way = Way::to(&folder, name)?;
+        let _whole = Whole::new();
+        let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+        socket.set_nonblocking(true)?;
+        // Linux gives the name this mode. Elsewhere it gets it below, before anybody can connect.
+        let _ = rustix::fs::fchmod(&socket, Mode::RUSR | Mode::WUSR);
+        socket.bind(&SockAddr::unix(&way.path)?)?;
+        let listening = fs::set_permissions(&way.path, Permissions::from_mode(0o600))
+            .and_then(|()| socket.listen(128))
+            .and_then(|()| UnixListener::from_std(socket.into()))
+            .and_then(|socket| Own::moved(socket, UnixListener::into_std, UnixListener::from_std));
+        let socket = listening.inspect_err(|_| _ = folder.remove(name))?;
+        Ok(Listener { socket, folder, name, process: std::process::id() })
+    }
+
+    /// The next connection, of which no child gets anything.
+    pub async fn accept(&self) -> io::Result<Own<UnixStream>> {
+        std::future::poll_fn(|cx| {
+            let _whole = Whole::new();
+            let (stream, _) = ready!(self.socket.poll_accept(cx))?;
+            Own::moved(stream, UnixStream::into_std, UnixStream::from_std).into()
+        })
+        .await
+    }
+}
+
+impl Drop for Listener {
+    fn drop(&mut self) {
+        if self.process == std::process::id() {
+            // Who has removed it has done the same.
+            let _ = self.folder.remove(self.name);
+        }
+    }
+}
+
+/// Removes the socket `name` from `dir`, where there is one. Anything else of that name is somebody else's.
+pub fn remove_stale(dir: &Path, name: &str) -> io::Result<()> {
+    let path = dir.join(name);
+    match fs::symlink_metadata(&path) {
+        Ok(found) if found.file_type().is_socket() => fs::remove_file(path),
+        _ => Ok(()),
+    }
+}
+
+/// Connects to the socket `name` in `dir`.
+pub async fn connect(dir: &Path, name: &str) -> io::Result<UnixStream> {
+    let folder = Folder::open(dir)?;
+    UnixStream::connect(&Way::to(&folder, name)?.path).await
+}
+
+/// A path to a name in a directory that is short enough for a socket, as long as this and the directory's [`Folder`] live.
+struct Way {
+    path: PathBuf,
+    /// A folder that was made for it.
+    made: Option<PathBuf>,
+}
+
+impl Way {
+    fn to(folder: &Folder, name: &str) -> io::Result<Way> {
+        let path = folder.path().join(name);
+        if path.as_os_str().len() <= LONGEST {
+            return Ok(Way { path, made: None });
+        }
+        let descriptor = PathBuf::from(format!("/proc/self/fd/{}", folder.handle().as_raw_fd()));
+        if descriptor.is_dir() {
+            return Ok(Way { path: descriptor.join(name), made: None });
+        }
+        Way::by_link(folder, name)
+    }
+
+    fn by_link(folder: &Folder, name: &str) -> io::Result<Way> {
+        let random = getrandom::u64().map_err(|e| io::Error::other(e.to_string()))?;
+        // Not in TMPDIR, which is long itself on macOS.
+        let made = PathBuf::from(format!("/tmp/quorumlite-{random:016x}"));
+        private::create_dir(&made)?;
+        let link = made.join("dir");
+        let way = Way { path: link.join(name), made: Some(made) };
+        symlink(folder.path(), link).map(|()| way)
+    }
+}
+
+impl Drop for Way {
+    fn drop(&mut self) {
+        if let Some(made) = &self.made {
+            let _ = fs::remove_file(made.join("dir"));
+            let _ = fs::remove_dir(made);
+        }
+    }
+}
+
+/// Lets others wake the process that has a directory open. It says nothing and trusts nobody: everybody may ring.
+///
+/// Its address is one of Linux's abstract ones (<https://man7.org/linux/man-pages/man7/unix.7.html>), which go with the
+/// process, however that ends.
+pub struct Bell(Own<UnixDatagram>);
+
+impl Bell {
+    /// # Errors
+    /// `Unsupported` on other systems; `AddrInUse` where somebody else has that of `dir`.
+    pub fn of(dir: &Path) -> io::Result<Bell> {
+        let address = Bell::address(dir)?;
+        let _whole = Whole::new();
+        let socket = Socket::new(Domain::UNIX, Type::DGRAM, None)?;
+        socket.set_nonblocking(true)?;
+        socket.bind(&address)?;
+        let socket = UnixDatagram::from_std(socket.into())?;
+        Own::moved(socket, UnixDatagram::into_std, UnixDatagram::from_std).map(Bell)
+    }
+
+    /// Waits until somebody has rung.
+    pub async fn rung(&self) -> io::Result<()> {
+        self.0.recv(&mut [0]).await.map(drop)
+    }
+
+    /// Rings that of `dir`, and says whether there is one.
+    pub fn ring(dir: &Path) -> bool {
+        let rung = Bell::address(dir).and_then(|address| {
+            let socket = Socket::new(Domain::UNIX, Type::DGRAM, None)?;
+            socket.set_nonblocking(true)?;
+            socket.send_to(&[0], &address)
+        });
+        rung.map_or_else(|e| e.kind() == io::ErrorKind::WouldBlock, |_| true)
+    }
+
+    fn address(dir: &Path) -> io::Result<SockAddr> {
+        if !cfg!(target_os = "linux") {
+            return Err(io::ErrorKind::Unsupported.into());
+        }
+        // The same by whatever path, and not that of a copy.
+        let found = fs::metadata(dir)?;
+        SockAddr::unix(format!("\0quorumlite/{}/{}", found.dev(), found.ino()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_long_path_is_reached_without_proc_too() {
+        let home = tempfile::tempdir().unwrap();
+        let dir = home.path().join("long".repeat(40));
+        fs::create_dir(&dir).unwrap();
+        let listener = Listener::bind(&dir, "socket").unwrap();
+        let way = Way::by_link(&Folder::open(&dir).unwrap(), "socket").unwrap();
+        let _connected = UnixStream::connect(&way.path).await.unwrap();
+        listener.accept().await.unwrap();
+        let made = way.made.clone().unwrap();
+        drop((way, listener));
+        assert!(!made.exists());
+        assert_eq!(fs::read_dir(&dir).unwrap().count(), 0);
+    }
+}

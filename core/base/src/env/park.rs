@@ -1,0 +1,51 @@
+//! Waiting for a future on a thread that is none of the runtime's.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+use std::thread::Thread;
+use std::time::Instant;
+
+struct Unpark(Thread);
+
+impl Wake for Unpark {
+    fn wake(self: Arc<Self>) {
+        self.0.unpark();
+    }
+}
+
+/// Why [`park_until`] did not wait any longer.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Unparked {
+    MustEnd,
+    Late,
+}
+
+/// Waits for `future` on this thread, until `deadline`, or until the thread is unparked and `must_end`
+/// says so.
+pub fn park_until<T>(
+    future: impl Future<Output = T>,
+    deadline: Option<Instant>,
+    must_end: impl Fn() -> bool,
+) -> Result<T, Unparked> {
+    let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
+    let mut cx = Context::from_waker(&waker);
+    let mut future = pin!(future);
+    loop {
+        if let Poll::Ready(value) = future.as_mut().poll(&mut cx) {
+            return Ok(value);
+        }
+        if must_end() {
+            return Err(Unparked::MustEnd);
+        }
+        let Some(deadline) = deadline else {
+            std::thread::park();
+            continue;
+        };
+        let left = deadline.saturating_duration_since(super::now());
+        if left.is_zero() {
+            return Err(Unparked::Late);
+        }
+        std::thread::park_timeout(left);
+    }
+}

@@ -1,0 +1,215 @@
+//! TCP: [`Stream`] and [`Listener`], which no child of this process keeps open.
+
+use std::future::poll_fn;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use socket2::{Domain, SockRef, Socket, Type};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::{TcpListener, TcpStream};
+
+use super::simulation::{self, simulator};
+use crate::host::fork::{Own, Whole};
+
+/// A connection.
+pub enum Stream {
+    Tcp(Own<TcpStream>),
+    Simulated(Box<dyn simulation::Stream>),
+}
+
+/// Where connections come in.
+pub enum Listener {
+    Tcp(Own<TcpListener>),
+    Simulated(Box<dyn simulation::Listener>),
+}
+
+/// The addresses that "host:port" stands for.
+pub async fn look_up(address: &str) -> io::Result<impl Iterator<Item = SocketAddr>> {
+    tokio::net::lookup_host(address).await
+}
+
+/// Connects to `address`. A child that is forked meanwhile has nothing of it: the other side would take the
+/// connection for alive as long as the child is.
+pub async fn connect(address: SocketAddr) -> io::Result<Stream> {
+    if let Some(simulator) = simulator() {
+        return simulator.connect(address).await.map(Stream::Simulated);
+    }
+    let stream = {
+        let _whole = Whole::new();
+        let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+        socket.set_nonblocking(true)?;
+        match socket.connect(&address.into()) {
+            Err(e) if !is_under_way(&e) => return Err(e),
+            _ => own(TcpStream::from_std(socket.into())?)?,
+        }
+    };
+    stream.writable().await?;
+    match stream.take_error()? {
+        Some(e) => Err(e),
+        None => Ok(Stream::tuned(stream)),
+    }
+}
+
+/// What may wait in a socket beside what is on its way, in bytes. Were it some megabytes, then on a slow link the
+/// socket would take in nothing more for a minute, as if the other side did not.
+#[cfg(any(target_os = "linux", target_os = "android"))]
+const UNSENT: u32 = 128 << 10;
+
+/// Listens at `address`, the first one that can be had of those that it resolves to. As [`connect`], with regard to
+/// children.
+pub async fn listen(address: &str) -> io::Result<Listener> {
+    let mut refused = io::Error::from(io::ErrorKind::AddrNotAvailable);
+    for address in look_up(address).await? {
+        match listen_at(address) {
+            Ok(listener) => return Ok(listener),
+            Err(e) => refused = e,
+        }
+    }
+    Err(refused)
+}
+
+fn listen_at(address: SocketAddr) -> io::Result<Listener> {
+    if let Some(simulator) = simulator() {
+        return simulator.listen(address).map(Listener::Simulated);
+    }
+    let _whole = Whole::new();
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+    // So that a node can come back at once; on Windows it means something else.
+    #[cfg(unix)]
+    socket.set_reuse_address(true)?;
+    socket.set_nonblocking(true)?;
+    socket.bind(&address.into())?;
+    socket.listen(1024)?;
+    let listener = TcpListener::from_std(socket.into())?;
+    Own::moved(listener, TcpListener::into_std, TcpListener::from_std).map(Listener::Tcp)
+}
+
+fn is_under_way(e: &io::Error) -> bool {
+    #[cfg(unix)]
+    if e.raw_os_error() == Some(libc::EINPROGRESS) {
+        return true;
+    }
+    e.kind() == io::ErrorKind::WouldBlock
+}
+
+fn own(stream: TcpStream) -> io::Result<Own<TcpStream>> {
+    Own::moved(stream, TcpStream::into_std, TcpStream::from_std)
+}
+
+impl Listener {
+    /// The next connection, and where it comes from.
+    pub async fn accept(&self) -> io::Result<(Stream, SocketAddr)> {
+        match self {
+            Listener::Tcp(listener) => {
+                let (stream, from) = listener.accept().await?;
+                Ok((Stream::tuned(own(stream)?), from))
+            }
+            Listener::Simulated(listener) => {
+                let (stream, from) = poll_fn(|cx| listener.poll_accept(cx)).await;
+                Ok((Stream::Simulated(stream), from))
+            }
+        }
+    }
+
+    /// Where it listens, with the actual port.
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        match self {
+            Listener::Tcp(listener) => listener.local_addr(),
+            Listener::Simulated(listener) => Ok(listener.local_addr()),
+        }
+    }
+
+    /// Frees the address now. To drop the listener would not, while a child that was just forked has not let go of its copy.
+    pub fn stop(&self) {
+        if let Listener::Tcp(listener) = self {
+            // Not every system does that for a listener.
+            let _ = SockRef::from(&**listener).shutdown(std::net::Shutdown::Both);
+        }
+    }
+}
+
+impl Stream {
+    /// Suits a connection to messages that somebody waits for. One without that works, only slower.
+    fn tuned(stream: Own<TcpStream>) -> Stream {
+        let _ = stream.set_nodelay(true);
+        #[cfg(any(target_os = "linux", target_os = "android"))]
+        let _ = SockRef::from(&*stream).set_tcp_notsent_lowat(UNSENT);
+        Stream::Tcp(stream)
+    }
+
+    /// As a read, which leaves the bytes where they are.
+    pub async fn peek(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        match self {
+            Stream::Tcp(stream) => stream.peek(bytes).await,
+            Stream::Simulated(stream) => poll_fn(|cx| stream.poll_peek(cx, bytes)).await,
+        }
+    }
+}
+
+macro_rules! on_either {
+    ($stream:ident.$method:ident($($argument:expr),*)) => {
+        match $stream.get_mut() {
+            Stream::Tcp(stream) => Pin::new(&mut **stream).$method($($argument),*),
+            Stream::Simulated(stream) => Pin::new(stream).$method($($argument),*),
+        }
+    };
+}
+
+impl AsyncRead for Stream {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        on_either!(self.poll_read(cx, buf))
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        on_either!(self.poll_write(cx, buf))
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        on_either!(self.poll_write_vectored(cx, bufs))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        match self {
+            Stream::Tcp(stream) => stream.is_write_vectored(),
+            Stream::Simulated(stream) => stream.is_write_vectored(),
+        }
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        on_either!(self.poll_flush(cx))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        on_either!(self.poll_shutdown(cx))
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_address_is_free_though_a_copy_of_its_listener_is_open() {
+        let first = listen("127.0.0.1:0").await.unwrap();
+        let address = first.local_addr().unwrap();
+        assert_eq!(listen_at(address).err().map(|e| e.kind()), Some(io::ErrorKind::AddrInUse));
+        first.stop();
+        listen_at(address).unwrap();
+    }
+}

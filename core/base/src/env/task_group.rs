@@ -1,0 +1,230 @@
+//! [`TaskGroup`]: tasks that mostly hand work to each other, and so run as one.
+//!
+//! Where a task of tokio's wakes two others, or is woken from outside, tokio wakes another thread in case there is more
+//! to do. That takes longer than all that Raft does for an entry. Within a group a task that is woken runs next on the
+//! same thread; and a thread that has news for the group may run it itself ([`TaskGroup::help`]).
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use tokio::runtime::Handle;
+
+use crate::boxed::{Boxed, boxed};
+use crate::sync::{Condvar, Mutex, MutexGuard};
+
+/// How often the tasks that were woken are polled before the thread is given back.
+const ROUNDS: usize = 8;
+
+thread_local! {
+    static CURRENT: RefCell<Option<TaskGroup>> = const { RefCell::new(None) };
+}
+
+type Tasks = FuturesUnordered<Boxed<'static, ()>>;
+
+/// Clones are one. Its tasks end with the runtime, as others do. None of them may block for long, or panic.
+#[derive(Clone)]
+pub struct TaskGroup(Arc<Shared>);
+
+struct Shared {
+    state: Mutex<State>,
+    /// A thread has stopped running the tasks.
+    returned: Condvar,
+    runtime: Handle,
+}
+
+#[derive(Default)]
+struct State {
+    /// None while a thread runs them.
+    tasks: Option<Tasks>,
+    /// Those that were spawned since.
+    new: Vec<Boxed<'static, ()>>,
+    is_woken: bool,
+    /// Threads that are about to run them: nobody else need be woken.
+    helpers: usize,
+    /// Whether there is a [`Host`], and what wakes it.
+    is_hosted: bool,
+    host: Option<Waker>,
+    /// The runtime has ended.
+    has_ended: bool,
+}
+
+impl TaskGroup {
+    /// An empty one, on the runtime of the caller.
+    pub fn new() -> TaskGroup {
+        let state = Mutex::new(State { tasks: Some(Tasks::new()), ..State::default() });
+        TaskGroup(Arc::new(Shared { state, returned: Condvar::new(), runtime: Handle::current() }))
+    }
+
+    /// That of the task that asks, or in whose [`TaskGroup::scope`] it is.
+    pub fn current() -> Option<TaskGroup> {
+        CURRENT.with_borrow(Option::clone)
+    }
+
+    /// Awaits `work`, for which this is the current group.
+    pub async fn scope<T>(&self, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        poll_fn(|cx| {
+            let _current = Current::enter(self);
+            work.as_mut().poll(cx)
+        })
+        .await
+    }
+
+    /// Starts `task`.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let mut state = self.0.state.lock();
+        if state.has_ended {
+            return;
+        }
+        state.new.push(boxed(task));
+        let is_hosted = std::mem::replace(&mut state.is_hosted, true);
+        wake(state);
+        if !is_hosted {
+            self.0.runtime.spawn(Host(Some(self.clone())));
+        }
+    }
+
+    /// Calls `tell`, and runs the tasks that this wakes on the calling thread, unless another one is at it. That
+    /// thread must hold no lock, and have nothing else to do for a moment.
+    pub fn help(&self, tell: impl FnOnce()) {
+        self.0.state.lock().helpers += 1;
+        let _helper = Helper(self);
+        tell();
+    }
+
+    fn run(&self) {
+        let mut state = self.0.state.lock();
+        if !state.is_woken || state.has_ended {
+            return;
+        }
+        let Some(tasks) = state.tasks.take() else { return };
+        drop(state);
+        let mut running = Running { shared: &self.0, tasks: Some(tasks) };
+        let Some(tasks) = &mut running.tasks else { return };
+        let _current = Current::enter(self);
+        let waker = Waker::from(self.0.clone());
+        let mut cx = Context::from_waker(&waker);
+        for _ in 0..ROUNDS {
+            let mut state = self.0.state.lock();
+            if !std::mem::take(&mut state.is_woken) {
+                return;
+            }
+            tasks.extend(state.new.drain(..));
+            drop(state);
+            while tasks.poll_next_unpin(&mut cx) == Poll::Ready(Some(())) {}
+        }
+    }
+}
+
+impl Wake for Shared {
+    fn wake(self: Arc<Self>) {
+        self.wake_by_ref();
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        wake(self.state.lock());
+    }
+}
+
+/// Sees to it that somebody polls the tasks.
+fn wake(mut state: MutexGuard<'_, State>) {
+    state.is_woken = true;
+    let is_seen_to = state.tasks.is_none() || state.helpers > 0;
+    let host = state.host.take_if(|_| !is_seen_to);
+    drop(state);
+    host.into_iter().for_each(Waker::wake);
+}
+
+/// A thread that has promised to run the tasks.
+struct Helper<'a>(&'a TaskGroup);
+
+impl Drop for Helper<'_> {
+    fn drop(&mut self) {
+        let shared = &self.0.0;
+        shared.state.lock().helpers -= 1;
+        let _runtime = shared.runtime.enter();
+        self.0.run();
+    }
+}
+
+/// The tasks, while a thread has them.
+struct Running<'a> {
+    shared: &'a Shared,
+    tasks: Option<Tasks>,
+}
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        let is_empty = self.tasks.as_ref().is_some_and(Tasks::is_empty);
+        let mut state = self.shared.state.lock();
+        state.tasks = self.tasks.take();
+        self.shared.returned.notify_all();
+        if state.is_woken || is_empty {
+            wake(state);
+        }
+    }
+}
+
+/// Makes a group the current one while it lives.
+struct Current(Option<TaskGroup>);
+
+impl Current {
+    fn enter(group: &TaskGroup) -> Current {
+        Current(CURRENT.replace(Some(group.clone())))
+    }
+}
+
+impl Drop for Current {
+    fn drop(&mut self) {
+        CURRENT.set(self.0.take());
+    }
+}
+
+/// The task of tokio's that runs a group where nobody helps, until that is empty.
+struct Host(Option<TaskGroup>);
+
+impl Future for Host {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        let Some(group) = &self.0 else { return Poll::Ready(()) };
+        group.run();
+        let mut state = group.0.state.lock();
+        if state.new.is_empty() && state.tasks.as_ref().is_some_and(Tasks::is_empty) {
+            state.is_hosted = false;
+            // The tasks remember their waker, which would keep the group for ever, and that the runtime's descriptors.
+            let _wakers = (state.tasks.replace(Tasks::new()), state.host.take());
+            drop(state);
+            self.0 = None;
+            return Poll::Ready(());
+        }
+        state.host = Some(cx.waker().clone());
+        if state.is_woken {
+            wake(state);
+        }
+        Poll::Pending
+    }
+}
+
+impl Drop for Host {
+    /// The runtime ends. Its timers and sockets go next, and a task that met them then would panic.
+    fn drop(&mut self) {
+        let Some(TaskGroup(shared)) = &self.0 else { return };
+        let mut state = shared.state.lock();
+        state.has_ended = true;
+        shared.returned.wait_while(&mut state, |state| state.tasks.is_none());
+        // Dropped without the lock: they wake each other.
+        let new = std::mem::take(&mut state.new);
+        let _all = (state.tasks.replace(Tasks::new()), new, state.host.take());
+        drop(state);
+    }
+}
+
+#[cfg(test)]
+#[path = "task_group_tests.rs"]
+mod tests;

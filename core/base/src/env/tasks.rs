@@ -1,0 +1,46 @@
+//! Starting tasks.
+
+use tokio::runtime::Handle;
+use tokio::task::{JoinHandle, JoinSet};
+use tokio_util::task::TaskTracker;
+
+/// Starts `task` on the runtime of the caller.
+#[inline]
+pub fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
+    tokio::spawn(task)
+}
+
+/// As [`spawn`]; who waits for `tracker` waits for it.
+#[inline]
+pub fn spawn_tracked<T: Send + 'static>(
+    tracker: &TaskTracker,
+    task: impl Future<Output = T> + Send + 'static,
+) -> JoinHandle<T> {
+    tracker.spawn(task)
+}
+
+/// As [`spawn`]; it ends with `set`.
+#[inline]
+pub fn spawn_in(set: &mut JoinSet<()>, task: impl Future<Output = ()> + Send + 'static) {
+    set.spawn(task);
+}
+
+/// The runtime that a node was opened on, for callers that are on none.
+#[derive(Debug, Clone)]
+pub struct Spawner(Handle);
+
+impl Spawner {
+    /// The runtime of the caller.
+    pub fn current() -> Spawner {
+        Spawner(Handle::current())
+    }
+
+    /// Starts `task` there.
+    #[inline]
+    pub fn spawn<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<T> {
+        self.0.spawn(task)
+    }
+}

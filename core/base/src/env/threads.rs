@@ -1,0 +1,234 @@
+//! Threads of ours: no signal that is meant for the application reaches them, and where none is to be
+//! had, there is an error instead of a panic.
+
+#[cfg(windows)]
+#[path = "windows/threads.rs"]
+mod windows;
+
+use std::io;
+#[cfg(unix)]
+use std::mem::MaybeUninit;
+use std::thread::{self, JoinHandle};
+#[cfg(unix)]
+use std::time::Duration;
+
+#[cfg(windows)]
+pub(super) use windows::SignalsBlocked;
+#[cfg(windows)]
+pub use windows::{ProcessorTime, processor_time};
+
+use crate::error::{Error, ErrorKind};
+use crate::host::floats::StandardFloats;
+
+/// Signals that a thread causes itself: blocked, they would end the process without a word.
+#[cfg(unix)]
+const OWN: [libc::c_int; 7] = [
+    libc::SIGSEGV,
+    libc::SIGBUS,
+    libc::SIGFPE,
+    libc::SIGILL,
+    libc::SIGTRAP,
+    libc::SIGSYS,
+    libc::SIGABRT,
+];
+
+/// What the standard library gives a thread.
+const STACK: usize = 2 << 20;
+
+/// Starts a thread that blocks all signals but its own faults. All threads of the crate begin here: a
+/// signal that the application has blocked in its threads would otherwise find one of ours.
+///
+/// # Errors
+/// The operating system gives no more threads.
+pub fn spawn<T: Send + 'static>(
+    name: &str,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<JoinHandle<T>> {
+    spawn_with_stack(name, STACK, work)
+}
+
+/// As `spawn`, for the threads of the language bindings.
+///
+/// # Errors
+/// `Unavailable` (`INTERNAL_THREADS`).
+pub fn start<T: Send + 'static>(
+    name: &str,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<JoinHandle<T>, Error> {
+    spawn(name, work).map_err(none_to_be_had)
+}
+
+/// As [`spawn`], with so many bytes for the stack; those that are not used take no memory.
+pub fn spawn_with_stack<T: Send + 'static>(
+    name: &str,
+    stack: usize,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> io::Result<JoinHandle<T>> {
+    // A new thread begins with the mask of the one that makes it.
+    let _blocked = SignalsBlocked::new();
+    // What it logs belongs to what it was started for.
+    let span = tracing::Span::current();
+    #[allow(clippy::disallowed_methods)]
+    thread::Builder::new().name(name.to_owned()).stack_size(stack).spawn(move || {
+        let _standard = StandardFloats::new();
+        span.in_scope(work)
+    })
+}
+
+/// Calls what starts a thread that is not ours: it blocks the signals that ours do.
+pub fn starting<T>(start: impl FnOnce() -> T) -> T {
+    let _blocked = SignalsBlocked::new();
+    start()
+}
+
+/// The error of [`spawn`].
+pub fn none_to_be_had(e: io::Error) -> Error {
+    Error::new(
+        ErrorKind::Unavailable,
+        "INTERNAL_THREADS",
+        format!(
+            "the operating system gives this process no more threads ({e}): raise its limit (ulimit \
+             -u, or that of its container), or end what uses them"
+        ),
+    )
+    .with_source(e)
+}
+
+/// How much of a processor the calling thread has used: time in which the process is paused, or others run, is none
+/// of it.
+#[cfg(unix)]
+pub fn processor_time() -> Duration {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the place is valid for the answer.
+    unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+}
+
+/// How much of a processor a thread has used, for others to see.
+#[cfg(unix)]
+#[derive(Debug, Clone, Copy)]
+pub struct ProcessorTime {
+    #[cfg(target_os = "linux")]
+    clock: libc::clockid_t,
+    #[cfg(target_vendor = "apple")]
+    thread: libc::mach_port_t,
+    #[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
+    since: std::time::Instant,
+}
+
+#[cfg(target_os = "linux")]
+impl ProcessorTime {
+    pub fn of_this_thread() -> ProcessorTime {
+        let mut clock = 0;
+        // SAFETY: the thread lives, and the place is valid for the answer.
+        unsafe { libc::pthread_getcpuclockid(libc::pthread_self(), &raw mut clock) };
+        ProcessorTime { clock }
+    }
+
+    /// Nothing once the thread has ended.
+    pub fn used(&self) -> Duration {
+        let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+        // SAFETY: the place is valid for the answer; a clock that is gone is an error, and leaves it.
+        unsafe { libc::clock_gettime(self.clock, &raw mut time) };
+        Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
+    }
+}
+
+#[cfg(target_vendor = "apple")]
+impl ProcessorTime {
+    pub fn of_this_thread() -> ProcessorTime {
+        // SAFETY: the thread lives. The name is only looked up, so there is nothing to give back.
+        ProcessorTime { thread: unsafe { libc::pthread_mach_thread_np(libc::pthread_self()) } }
+    }
+
+    /// Nothing once the thread has ended.
+    pub fn used(&self) -> Duration {
+        let (wanted, mut words) = (libc::THREAD_BASIC_INFO as u32, libc::THREAD_BASIC_INFO_COUNT);
+        // SAFETY: all fields of the structure may be 0, and it has so many words; a thread that is gone is an
+        // error, and leaves it.
+        let found = unsafe {
+            let mut found: libc::thread_basic_info = std::mem::zeroed();
+            libc::thread_info(self.thread, wanted, (&raw mut found).cast(), &raw mut words);
+            found
+        };
+        let of = |time: libc::time_value_t| {
+            Duration::new(time.seconds as u64, time.microseconds as u32 * 1000)
+        };
+        of(found.user_time) + of(found.system_time)
+    }
+}
+
+/// Where the system does not tell others, a tenth of the time that has passed counts.
+#[cfg(not(any(windows, target_os = "linux", target_vendor = "apple")))]
+impl ProcessorTime {
+    pub fn of_this_thread() -> ProcessorTime {
+        ProcessorTime { since: std::time::Instant::now() }
+    }
+
+    pub fn used(&self) -> Duration {
+        self.since.elapsed() / 10
+    }
+}
+
+/// The system's id of the calling thread.
+pub(super) fn id() -> i32 {
+    #[cfg(target_os = "linux")]
+    // SAFETY: takes nothing. (glibc has a function for it only since 2.30.)
+    return unsafe { libc::syscall(libc::SYS_gettid) } as i32;
+    #[cfg(not(target_os = "linux"))]
+    0
+}
+
+/// A thread that has been joined counts for the limits until the system has cleared it away.
+pub(super) fn wait_for_end(id: i32) {
+    #[cfg(target_os = "linux")]
+    // SAFETY: signal 0 only asks whether there is such a thread in this process.
+    while unsafe { libc::syscall(libc::SYS_tgkill, libc::getpid(), id, 0) } == 0 {
+        thread::yield_now();
+    }
+    #[cfg(not(target_os = "linux"))]
+    let _ = id;
+}
+
+/// Blocks the signals in the calling thread, for good.
+pub(super) fn block_signals() {
+    #[cfg(unix)]
+    std::mem::forget(SignalsBlocked::new());
+}
+
+/// Signals are blocked in the thread that made it, until it is dropped there.
+#[cfg(unix)]
+pub(super) struct SignalsBlocked {
+    before: libc::sigset_t,
+    _this_thread: std::marker::PhantomData<*const ()>,
+}
+
+#[cfg(unix)]
+impl SignalsBlocked {
+    pub(super) fn new() -> SignalsBlocked {
+        let mut blocked = MaybeUninit::<libc::sigset_t>::uninit();
+        let mut before = MaybeUninit::<libc::sigset_t>::uninit();
+        // SAFETY: the first set is filled before it is used, the second one where the last call
+        // succeeds, which it does for these arguments.
+        let before = unsafe {
+            libc::sigfillset(blocked.as_mut_ptr());
+            for signal in OWN {
+                libc::sigdelset(blocked.as_mut_ptr(), signal);
+            }
+            libc::sigemptyset(before.as_mut_ptr());
+            libc::pthread_sigmask(libc::SIG_BLOCK, blocked.as_ptr(), before.as_mut_ptr());
+            before.assume_init()
+        };
+        SignalsBlocked { before, _this_thread: std::marker::PhantomData }
+    }
+}
+
+#[cfg(unix)]
+impl Drop for SignalsBlocked {
+    fn drop(&mut self) {
+        // SAFETY: the set is the one that this thread had.
+        unsafe {
+            libc::pthread_sigmask(libc::SIG_SETMASK, &raw const self.before, std::ptr::null_mut());
+        }
+    }
+}

@@ -1,0 +1,344 @@
+//! [`Event`] and [`EventStream`]: what changes on a node and in its cluster, as it happens.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::pin::Pin;
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll, Waker};
+
+use futures_util::Stream;
+use tokio::sync::Notify;
+
+use crate::cancel::{Cancel, Listening};
+use crate::sync::Mutex;
+
+/// Events that a stream keeps for its consumer. Of more, the oldest go.
+const KEPT: usize = 256;
+
+/// What has happened. More kinds may come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum EventKind {
+    /// Another node leads, in another term maybe, or none does any more.
+    LeaderChanged,
+    /// A node is a member now.
+    MemberJoined,
+    /// A node is no member any more.
+    MemberRemoved,
+    /// A member has another address or role.
+    MemberChanged,
+    /// A member does not answer this node any more.
+    PeerUnreachable,
+    /// It answers again.
+    PeerReachable,
+    /// This node has failed, and takes no part any more until it is opened again.
+    Stopped,
+    /// This node does not apply a command, nor what comes after it: see [`Status::halted`](crate::status::Status::halted).
+    Halted,
+    /// It has got over that command, or the command was taken back.
+    Resumed,
+    /// The commands of a log entry were taken back on all nodes.
+    CommandVoided,
+    /// Replicas have different content.
+    Diverged,
+    /// A node begins to receive a copy of the database.
+    SnapshotBegun,
+    /// It has put the copy in the place of what it had.
+    SnapshotInstalled,
+    /// This node has put a full backup into the store: see `Config::backups`.
+    BackupMade,
+    /// It could not, or could not send the log there. It tries again.
+    BackupFailed,
+    /// This stream was not read for too long, and has lost its oldest events.
+    Missed,
+}
+
+impl EventKind {
+    /// The stable name of the kind, as the language bindings show it.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            EventKind::LeaderChanged => "leader_changed",
+            EventKind::MemberJoined => "member_joined",
+            EventKind::MemberRemoved => "member_removed",
+            EventKind::MemberChanged => "member_changed",
+            EventKind::PeerUnreachable => "peer_unreachable",
+            EventKind::PeerReachable => "peer_reachable",
+            EventKind::Stopped => "stopped",
+            EventKind::Halted => "halted",
+            EventKind::Resumed => "resumed",
+            EventKind::CommandVoided => "command_voided",
+            EventKind::Diverged => "diverged",
+            EventKind::SnapshotBegun => "snapshot_begun",
+            EventKind::SnapshotInstalled => "snapshot_installed",
+            EventKind::BackupMade => "backup_made",
+            EventKind::BackupFailed => "backup_failed",
+            EventKind::Missed => "missed",
+        }
+    }
+}
+
+impl fmt::Display for EventKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+/// Something that has happened on a node or in its cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Event {
+    /// What has happened.
+    pub kind: EventKind,
+    /// The node that it is about: who leads, who has joined, who does not answer.
+    pub node_id: Option<String>,
+    /// The Raft term in which a node leads.
+    pub term: Option<u64>,
+    /// The log index of the command that is halted or was taken back, or of a backup.
+    pub index: Option<u64>,
+    /// How many events were lost, where the kind is [`EventKind::Missed`].
+    pub missed: u64,
+    /// The same in a sentence, for people.
+    pub message: String,
+}
+
+impl Event {
+    #[doc(hidden)]
+    pub fn new(kind: EventKind, message: impl Into<String>) -> Event {
+        Event { kind, node_id: None, term: None, index: None, missed: 0, message: message.into() }
+    }
+
+    #[doc(hidden)]
+    pub fn about(mut self, node_id: &str) -> Event {
+        self.node_id = Some(node_id.to_owned());
+        self
+    }
+
+    #[doc(hidden)]
+    pub fn in_term(mut self, term: u64) -> Event {
+        self.term = Some(term);
+        self
+    }
+
+    #[doc(hidden)]
+    pub fn at(mut self, index: u64) -> Event {
+        self.index = Some(index);
+        self
+    }
+
+    fn missed(count: u64) -> Event {
+        let message = format!("{count} events came and went before they were read: see status()");
+        Event { missed: count, ..Event::new(EventKind::Missed, message) }
+    }
+}
+
+impl fmt::Display for Event {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+/// Where events are told. Costs nothing while nobody listens; clones are one.
+#[derive(Clone, Default)]
+pub struct Events(Arc<Mutex<Vec<Weak<Queue>>>>);
+
+impl Events {
+    /// Tells everybody who listens, and waits for none of them.
+    pub fn send(&self, event: Event) {
+        self.0.lock().retain(|queue| match queue.upgrade() {
+            Some(queue) => {
+                queue.push(event.clone());
+                true
+            }
+            None => false,
+        });
+    }
+
+    /// Begins with `first`, and ends when `closing` does.
+    pub fn subscribe(&self, first: Vec<Event>, closing: &Cancel) -> EventStream {
+        let queue = Arc::new(Queue::default());
+        queue.waiting.lock().events.extend(first);
+        self.0.lock().push(Arc::downgrade(&queue));
+        let ends = queue.clone();
+        let listening = closing.listen(Arc::new(move || ends.end()));
+        EventStream { queue, _listening: listening }
+    }
+}
+
+/// What waits for one consumer.
+#[derive(Default)]
+struct Queue {
+    waiting: Mutex<Waiting>,
+    changed: Notify,
+}
+
+#[derive(Default)]
+struct Waiting {
+    events: VecDeque<Event>,
+    missed: u64,
+    ended: bool,
+    /// Who polls the stream.
+    waker: Option<Waker>,
+}
+
+impl Waiting {
+    fn is_ready(&self) -> bool {
+        self.missed > 0 || !self.events.is_empty() || self.ended
+    }
+
+    /// The next event, or that there will be none. None: not yet.
+    fn next(&mut self) -> Option<Option<Event>> {
+        if self.missed > 0 {
+            return Some(Some(Event::missed(std::mem::take(&mut self.missed))));
+        }
+        match self.events.pop_front() {
+            Some(event) => Some(Some(event)),
+            None => self.ended.then_some(None),
+        }
+    }
+}
+
+impl Queue {
+    fn push(&self, event: Event) {
+        self.change(|waiting| {
+            if waiting.events.len() >= KEPT {
+                waiting.events.pop_front();
+                waiting.missed += 1;
+            }
+            waiting.events.push_back(event);
+        });
+    }
+
+    fn end(&self) {
+        self.change(|waiting| waiting.ended = true);
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Waiting)) {
+        let mut waiting = self.waiting.lock();
+        if !waiting.ended {
+            change(&mut waiting);
+        }
+        let waker = waiting.waker.take();
+        drop(waiting);
+        self.changed.notify_waiters();
+        if let Some(waker) = waker {
+            waker.wake();
+        }
+    }
+}
+
+/// What happens on a node, from `Node::events`; also a [`Stream`]. May be used from any
+/// thread; where several wait, each event goes to one of them.
+///
+/// It keeps 256 events for a consumer who does not come for them. Of more it loses the oldest, and says with an
+/// event of the kind [`EventKind::Missed`] how many: nothing waits for a consumer.
+pub struct EventStream {
+    queue: Arc<Queue>,
+    _listening: Listening,
+}
+
+impl EventStream {
+    /// Waits for the next event. `None` once the node, or this stream, is closed. Whoever stops waiting loses
+    /// nothing.
+    pub async fn next(&self) -> Option<Event> {
+        loop {
+            self.ready().await;
+            // Somebody else may have been faster.
+            if let Poll::Ready(next) = self.try_next() {
+                return next;
+            }
+        }
+    }
+
+    /// Waits until [`EventStream::try_next`] gives something: for languages in which somebody may stop waiting
+    /// when an event has just been taken for him.
+    pub async fn ready(&self) {
+        loop {
+            // Before the look: what comes after it is noticed.
+            let changed = self.queue.changed.notified();
+            if self.queue.waiting.lock().is_ready() {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// The next event, or that there will be none, if that is known now.
+    pub fn try_next(&self) -> Poll<Option<Event>> {
+        self.queue.waiting.lock().next().map_or(Poll::Pending, Poll::Ready)
+    }
+
+    /// Ends the stream, from any thread; harmless if it has ended.
+    pub fn close(&self) {
+        self.queue.end();
+        let mut waiting = self.queue.waiting.lock();
+        (waiting.events, waiting.missed) = Default::default();
+    }
+}
+
+impl Stream for EventStream {
+    type Item = Event;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Event>> {
+        let mut waiting = self.queue.waiting.lock();
+        match waiting.next() {
+            Some(next) => Poll::Ready(next),
+            None => {
+                waiting.waker = Some(cx.waker().clone());
+                Poll::Pending
+            }
+        }
+    }
+}
+
+impl fmt::Debug for EventStream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("EventStream").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::StreamExt;
+
+    use super::*;
+
+    fn event(index: u64) -> Event {
+        Event::new(EventKind::CommandVoided, "").at(index)
+    }
+
+    #[tokio::test]
+    async fn a_slow_consumer_holds_nobody_up_and_learns_how_much_it_missed() {
+        let (events, closing) = (Events::default(), Cancel::new());
+        let stream = events.subscribe(vec![event(0)], &closing);
+        let sent = KEPT as u64 + 44;
+        (1..=sent).for_each(|index| events.send(event(index)));
+        let missed = stream.next().await.unwrap();
+        assert_eq!((missed.kind, missed.missed), (EventKind::Missed, 45));
+        for index in 45..=sent {
+            assert_eq!(stream.next().await, Some(event(index)));
+        }
+        // What was there when it ended is still given.
+        events.send(event(7));
+        closing.close();
+        events.send(event(8));
+        assert_eq!(stream.next().await, Some(event(7)));
+        assert_eq!(stream.next().await, None);
+        assert_eq!(events.subscribe(vec![], &closing).next().await, None);
+    }
+
+    #[tokio::test]
+    async fn who_waits_is_woken_by_an_event_and_by_the_end() {
+        let (events, closing) = (Events::default(), Cancel::new());
+        let mut stream = events.subscribe(vec![], &closing);
+        let (one, ()) = tokio::join!(stream.next(), async { events.send(event(1)) });
+        assert_eq!(one, Some(event(1)));
+        let (two, ()) = tokio::join!(StreamExt::next(&mut stream), async { events.send(event(2)) });
+        assert_eq!(two, Some(event(2)));
+        let (none, ()) = tokio::join!(stream.next(), async { stream.close() });
+        assert_eq!(none, None);
+        drop(stream);
+        events.send(event(3));
+        assert!(events.0.lock().is_empty());
+        assert_eq!(closing.listeners(), 0);
+    }
+}

@@ -1,0 +1,47 @@
+//! What tells one run of the machine from another: any bytes, and none where the system does not say.
+
+#[cfg(not(any(windows, target_vendor = "apple")))]
+pub fn id() -> Vec<u8> {
+    std::fs::read("/proc/sys/kernel/random/boot_id").unwrap_or_default()
+}
+
+/// Not the time of the start, which changes whenever the clock is set.
+#[cfg(target_vendor = "apple")]
+pub fn id() -> Vec<u8> {
+    let mut id = vec![0_u8; 64];
+    let (name, mut length) = (c"kern.bootsessionuuid".as_ptr(), id.len());
+    // SAFETY: the name is terminated, there is room for `length` bytes, and nothing is set.
+    let code = unsafe {
+        libc::sysctlbyname(name, id.as_mut_ptr().cast(), &raw mut length, std::ptr::null_mut(), 0)
+    };
+    id.truncate(if code == 0 { length } else { 0 });
+    id
+}
+
+/// Windows counts its starts.
+#[cfg(windows)]
+pub fn id() -> Vec<u8> {
+    use windows_sys::Win32::System::Registry::{
+        HKEY_LOCAL_MACHINE, RRF_RT_REG_DWORD, RegGetValueW,
+    };
+    use windows_sys::w;
+
+    let key = w!(
+        r"SYSTEM\CurrentControlSet\Control\Session Manager\Memory Management\PrefetchParameters"
+    );
+    let (mut id, mut length) = (0_u32, 4);
+    let (place, no_type) = ((&raw mut id).cast(), std::ptr::null_mut());
+    // SAFETY: the names are terminated, and there is room for `length` bytes.
+    let code = unsafe {
+        RegGetValueW(
+            HKEY_LOCAL_MACHINE,
+            key,
+            w!("BootId"),
+            RRF_RT_REG_DWORD,
+            no_type,
+            place,
+            &raw mut length,
+        )
+    };
+    if code == 0 { id.to_le_bytes().to_vec() } else { Vec::new() }
+}

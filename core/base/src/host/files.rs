@@ -1,0 +1,192 @@
+//! Files by their paths, wherever they are: on a disk, or in a [`MemoryFolder`]. For what a node does with both alike.
+
+use std::fs;
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use super::descriptors::open_above;
+use super::memory_file::MemoryFile;
+use super::memory_folder::MemoryFolder;
+use super::system;
+use crate::host::private;
+
+/// An open file that is read, or written, from its beginning to its end.
+pub enum File {
+    Disk(fs::File),
+    /// With how far it has come.
+    Memory(Arc<MemoryFile>, AtomicU64),
+}
+
+impl File {
+    /// Opens a file to read.
+    pub fn open(path: &Path) -> io::Result<File> {
+        match MemoryFolder::around(path) {
+            Some(folder) => Ok(File::Memory(folder.open(path)?, AtomicU64::new(0))),
+            None => fs::File::open(path).map(File::Disk),
+        }
+    }
+
+    /// As [`File::open`], for one that is read after its folder is removed.
+    pub fn open_last(path: &Path) -> io::Result<File> {
+        if MemoryFolder::holds(path) {
+            File::open(path)
+        } else {
+            system::open_last(path).map(File::Disk)
+        }
+    }
+
+    /// Makes an empty file to write, for its owner alone.
+    pub fn create(path: &Path) -> io::Result<File> {
+        match MemoryFolder::around(path) {
+            Some(folder) => Ok(File::Memory(folder.create(path), AtomicU64::new(0))),
+            None => open_above(|| private::create_file().truncate(true).open(path)).map(File::Disk),
+        }
+    }
+
+    /// Its length in bytes.
+    pub fn len(&self) -> io::Result<u64> {
+        match self {
+            File::Disk(file) => Ok(file.metadata()?.len()),
+            File::Memory(file, _) => Ok(file.len()),
+        }
+    }
+
+    /// Its descriptor, where it has one.
+    pub fn on_disk(&self) -> Option<&fs::File> {
+        match self {
+            File::Disk(file) => Some(file),
+            File::Memory(..) => None,
+        }
+    }
+}
+
+impl Read for &File {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        match self {
+            File::Disk(file) => (&*file).read(buf),
+            File::Memory(file, at) => {
+                let read = file.read_at(buf, at.load(Ordering::Relaxed));
+                at.fetch_add(read as u64, Ordering::Relaxed);
+                Ok(read)
+            }
+        }
+    }
+}
+
+impl Read for File {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        (&*self).read(buf)
+    }
+}
+
+impl Write for File {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match self {
+            File::Disk(file) => file.write(bytes),
+            File::Memory(file, at) => {
+                file.write_at(bytes, *at.get_mut())?;
+                *at.get_mut() += bytes.len() as u64;
+                Ok(bytes.len())
+            }
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Makes an empty file for its owner alone, unless there is one; says whether it did.
+pub fn create_new(path: &Path) -> io::Result<bool> {
+    if let Some(folder) = MemoryFolder::around(path) {
+        let is_new = folder.open(path).is_err();
+        folder.make(path);
+        return Ok(is_new);
+    }
+    match open_above(|| private::create_file().create_new(true).open(path)) {
+        Err(e) if e.kind() == io::ErrorKind::AlreadyExists => Ok(false),
+        made => made.map(|_| true),
+    }
+}
+
+/// All that a file holds.
+pub fn read(path: &Path) -> io::Result<Vec<u8>> {
+    let (mut file, mut bytes) = (File::open(path)?, Vec::new());
+    bytes.try_reserve_exact(usize::try_from(file.len()?).unwrap_or(usize::MAX))?;
+    file.read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// The length of a file in bytes. It is not opened for that.
+pub fn len(path: &Path) -> io::Result<u64> {
+    match MemoryFolder::around(path) {
+        Some(folder) => Ok(folder.open(path)?.len()),
+        None => Ok(fs::metadata(path)?.len()),
+    }
+}
+
+/// Whether there is a file, or a folder. In memory only those folders are that hold something.
+pub fn exists(path: &Path) -> bool {
+    match MemoryFolder::around(path) {
+        Some(folder) => !folder.below(path).is_empty(),
+        None => path.exists(),
+    }
+}
+
+/// The paths of what lies in a folder of files.
+pub fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
+    match MemoryFolder::around(path) {
+        Some(folder) => Ok(folder.below(path)),
+        None => fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect(),
+    }
+}
+
+/// Makes durable what a file holds that nobody has open.
+pub fn sync(path: &Path) -> io::Result<()> {
+    if MemoryFolder::holds(path) {
+        return Ok(());
+    }
+    open_above(|| fs::File::options().write(true).open(path))?.sync_all()
+}
+
+/// Makes the names in a folder durable.
+pub fn sync_dir(path: &Path) -> io::Result<()> {
+    if MemoryFolder::holds(path) { Ok(()) } else { system::sync_dir(path) }
+}
+
+/// As [`private::create_dir_all`].
+pub fn create_dir_all(path: &Path) -> io::Result<()> {
+    if MemoryFolder::holds(path) { Ok(()) } else { private::create_dir_all(path) }
+}
+
+/// As [`fs::rename`].
+pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    match MemoryFolder::around(from) {
+        Some(folder) => folder.rename(from, to),
+        None => system::rename(from, to),
+    }
+}
+
+/// As [`fs::remove_file`].
+pub fn remove_file(path: &Path) -> io::Result<()> {
+    match MemoryFolder::around(path) {
+        Some(folder) => folder.remove(path),
+        None => system::remove_file(path),
+    }
+}
+
+/// Removes a folder with all that is in it, where there is one.
+pub fn remove_dir_all(path: &Path) -> io::Result<()> {
+    let removed = match MemoryFolder::around(path) {
+        Some(folder) => folder.remove(path),
+        // It has gone with its node.
+        None if MemoryFolder::holds(path) => Ok(()),
+        None => fs::remove_dir_all(path),
+    };
+    match removed {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}

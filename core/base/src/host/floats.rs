@@ -1,0 +1,126 @@
+//! [`StandardFloats`]: floating-point numbers as every other node has them.
+//!
+//! A library that was built with `-ffast-math` may have switched the processor to take the smallest numbers for zero,
+//! in the thread that loaded it; and a thread begins with the modes of the one that starts it. Then `x * 0.5` is zero on
+//! this node and on no other.
+
+use std::marker::PhantomData;
+
+/// The processor computes as IEEE 754 says in the thread that made it, until it is dropped there.
+pub struct StandardFloats {
+    /// What the thread had, if that was something else.
+    before: Option<Modes>,
+    _this_thread: PhantomData<*const ()>,
+}
+
+impl StandardFloats {
+    pub fn new() -> StandardFloats {
+        let before = Some(modes()).filter(|modes| modes & !FLAGS != STANDARD);
+        if before.is_some() {
+            set(STANDARD);
+        }
+        StandardFloats { before, _this_thread: PhantomData }
+    }
+}
+
+impl Drop for StandardFloats {
+    fn drop(&mut self) {
+        if let Some(before) = self.before {
+            set(before);
+        }
+    }
+}
+
+/// MXCSR: all exceptions masked, rounding to nearest, nothing flushed to zero.
+#[cfg(target_arch = "x86_64")]
+const STANDARD: Modes = 0x1F80;
+/// What has happened so far, which is no mode.
+#[cfg(target_arch = "x86_64")]
+const FLAGS: Modes = 0x3F;
+#[cfg(target_arch = "x86_64")]
+type Modes = u32;
+
+#[cfg(target_arch = "x86_64")]
+fn modes() -> Modes {
+    let mut modes = 0;
+    // SAFETY: writes the register to the place, which is valid for its four bytes.
+    unsafe {
+        std::arch::asm!("stmxcsr [{}]", in(reg) &raw mut modes, options(nostack, preserves_flags));
+    }
+    modes
+}
+
+#[cfg(target_arch = "x86_64")]
+fn set(modes: Modes) {
+    // SAFETY: only what the register held before, or its standard value, which has no reserved bits.
+    unsafe {
+        std::arch::asm!("ldmxcsr [{}]", in(reg) &raw const modes, options(nostack, preserves_flags));
+    }
+}
+
+/// FPCR: the same.
+#[cfg(target_arch = "aarch64")]
+const STANDARD: Modes = 0;
+#[cfg(target_arch = "aarch64")]
+const FLAGS: Modes = 0;
+#[cfg(target_arch = "aarch64")]
+type Modes = u64;
+
+#[cfg(target_arch = "aarch64")]
+fn modes() -> Modes {
+    let modes;
+    // SAFETY: reads a register that every program may read.
+    unsafe { std::arch::asm!("mrs {}, fpcr", out(reg) modes, options(nomem, nostack)) };
+    modes
+}
+
+#[cfg(target_arch = "aarch64")]
+fn set(modes: Modes) {
+    // SAFETY: only what the register held before, or its standard value.
+    unsafe { std::arch::asm!("msr fpcr, {}", in(reg) modes, options(nostack)) };
+}
+
+#[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+const STANDARD: Modes = 0;
+#[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+const FLAGS: Modes = 0;
+#[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+type Modes = u32;
+#[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+fn modes() -> Modes {
+    STANDARD
+}
+#[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+fn set(_: Modes) {}
+
+#[cfg(all(test, any(target_arch = "x86_64", target_arch = "aarch64")))]
+mod tests {
+    use std::hint::black_box;
+
+    use super::*;
+    use crate::env::threads;
+
+    /// What `-ffast-math` sets: results and operands that are subnormal are zero.
+    const FAST: Modes = if cfg!(target_arch = "x86_64") { STANDARD | 0x8040 } else { 1 << 24 };
+
+    fn half_of_the_smallest() -> f64 {
+        black_box(f64::MIN_POSITIVE) * black_box(0.5)
+    }
+
+    #[test]
+    fn threads_of_ours_have_the_smallest_numbers_whoever_starts_them() {
+        let host = std::thread::spawn(|| {
+            set(FAST);
+            assert_eq!(half_of_the_smallest(), 0.0, "this processor has no such mode");
+            let ours = threads::spawn("test", half_of_the_smallest).unwrap().join().unwrap();
+            let here = {
+                let _standard = StandardFloats::new();
+                half_of_the_smallest()
+            };
+            (ours, here, half_of_the_smallest())
+        });
+        let (ours, here, after) = host.join().unwrap();
+        assert!(ours > 0.0 && here > 0.0);
+        assert_eq!(after, 0.0, "the application keeps what it has chosen");
+    }
+}

@@ -1,0 +1,374 @@
+//! [`Folder`]: a directory that is used through its descriptor, whatever becomes of its path.
+//!
+//! The process is the application's: it changes its working directory, switches a symbolic link on the
+//! way, or renames a directory, and the same path leads elsewhere, maybe to another node's data. Names
+//! are looked up in the directory that was opened, and [`Folder::check`] says whether its path still
+//! leads there.
+
+#[cfg(windows)]
+#[path = "windows/folder.rs"]
+mod windows;
+
+use std::fs::File;
+#[cfg(unix)]
+use std::fs::{self, Metadata};
+use std::io;
+#[cfg(unix)]
+use std::os::fd::AsRawFd;
+#[cfg(unix)]
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+#[cfg(unix)]
+use rustix::fs::{AtFlags, Mode, OFlags};
+#[cfg(windows)]
+use windows::open_dir;
+
+#[cfg(unix)]
+use super::descriptors::open_above;
+use super::fork::{Own, Whole};
+use super::system;
+#[cfg(unix)]
+use super::system::open_dir;
+use crate::error::{Error, ErrorKind};
+
+/// What distinguishes a file from all others that exist at the same time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FileId {
+    device: u64,
+    #[cfg(unix)]
+    inode: u64,
+    #[cfg(windows)]
+    inode: u128,
+}
+
+#[cfg(unix)]
+impl FileId {
+    pub fn of(file: &File) -> io::Result<FileId> {
+        FileId::of_descriptor(file.as_raw_fd())
+    }
+
+    /// Whether `file`, which was this one, still is.
+    pub fn is_of(self, file: &File) -> bool {
+        FileId::of(file).is_ok_and(|now| now == self)
+    }
+
+    /// That of the file to which the descriptor `number` leads.
+    pub fn of_descriptor(number: std::ffi::c_int) -> io::Result<FileId> {
+        #[cfg(all(target_os = "linux", not(miri)))]
+        if let Some(id) = FileId::without_times(number) {
+            return Ok(id);
+        }
+        // SAFETY: all fields of this structure may be 0.
+        let mut found: libc::stat = unsafe { std::mem::zeroed() };
+        // SAFETY: the call writes one such structure; of a number that is no descriptor it only says so.
+        if unsafe { libc::fstat(number, &raw mut found) } == -1 {
+            return Err(io::Error::last_os_error());
+        }
+        // Of other types on some platforms.
+        #[allow(clippy::unnecessary_cast)]
+        Ok(FileId { device: found.st_dev as u64, inode: found.st_ino as u64 })
+    }
+
+    /// This is asked before each write. Once somebody has seen the times of a file, Linux gives it new ones at the next write, and
+    /// not only every few milliseconds (<https://docs.kernel.org/filesystems/multigrain-ts.html>): so each write and each sync
+    /// would be one of the inode, too. None where the system does not have the call, or forbids it.
+    #[cfg(all(target_os = "linux", not(miri)))]
+    fn without_times(number: std::ffi::c_int) -> Option<FileId> {
+        // That of the crate `libc` is not there for musl.
+        const { assert!(size_of::<rustix::fs::Statx>() == 256) };
+        // SAFETY: all fields of this structure may be 0.
+        let mut found: rustix::fs::Statx = unsafe { std::mem::zeroed() };
+        let (flags, wanted) = (libc::AT_EMPTY_PATH, rustix::fs::StatxFlags::INO.bits());
+        // SAFETY: as for `fstat`; the name is terminated. Not by the C library's function, which old ones lack.
+        let code = unsafe {
+            libc::syscall(libc::SYS_statx, number, c"".as_ptr(), flags, wanted, &raw mut found)
+        };
+        let device = libc::makedev(found.stx_dev_major, found.stx_dev_minor);
+        (code == 0 && found.stx_mask & wanted != 0)
+            .then_some(FileId { device, inode: found.stx_ino })
+    }
+
+    /// That of the file to which `path` leads, which a symbolic link is not.
+    pub fn at(path: &Path) -> io::Result<FileId> {
+        fs::symlink_metadata(path).map(|found| FileId::from(&found))
+    }
+
+    /// That of the file to which `path` leads, also by a symbolic link.
+    pub fn behind(path: &Path) -> io::Result<FileId> {
+        fs::metadata(path).map(|found| FileId::from(&found))
+    }
+
+    /// Two numbers that other processes of this machine find too.
+    pub fn numbers(self) -> (u64, u64) {
+        (self.device, self.inode)
+    }
+}
+
+#[cfg(unix)]
+impl From<&Metadata> for FileId {
+    fn from(found: &Metadata) -> FileId {
+        FileId { device: found.dev(), inode: found.ino() }
+    }
+}
+
+/// A path and the file, or directory, that it must lead to as long as that is in use.
+#[derive(Debug)]
+pub struct Place {
+    path: PathBuf,
+    id: FileId,
+}
+
+impl Place {
+    /// What distinguishes the file.
+    #[cfg(unix)]
+    pub fn id(&self) -> FileId {
+        self.id
+    }
+
+    /// Where it lies.
+    #[cfg(unix)]
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// What `path`, an absolute one, leads to now.
+    pub fn of(path: &Path) -> io::Result<Place> {
+        Ok(Place { path: path.to_owned(), id: FileId::at(path)? })
+    }
+
+    /// # Errors
+    /// [`replaced`], where its path does not lead to it any more.
+    pub fn check(&self) -> io::Result<()> {
+        check(FileId::at(&self.path), self.id, &self.path)
+    }
+}
+
+/// A directory.
+#[derive(Debug)]
+pub struct Folder {
+    place: Place,
+    handle: Own<File>,
+}
+
+impl Folder {
+    /// Opens the directory at `path`.
+    pub fn open(path: &Path) -> io::Result<Folder> {
+        let path = system::canonicalize(path)?;
+        // A child that is forked before it is marked would keep it.
+        let _whole = Whole::new();
+        let handle = Own::new(open_dir(&path)?)?;
+        if !handle.metadata()?.is_dir() {
+            return Err(io::ErrorKind::NotADirectory.into());
+        }
+        let place = Place { path, id: FileId::of(&handle)? };
+        Ok(Folder { place, handle })
+    }
+
+    /// Where it was when it was opened: an absolute path without symbolic links.
+    pub fn path(&self) -> &Path {
+        &self.place.path
+    }
+
+    /// What distinguishes it.
+    pub fn id(&self) -> FileId {
+        self.place.id
+    }
+
+    /// Its descriptor.
+    pub fn handle(&self) -> &File {
+        &self.handle
+    }
+
+    /// # Errors
+    /// [`replaced`], where its path does not lead to it any more, and [`taken`].
+    pub fn check(&self) -> io::Result<()> {
+        self.place.check()?;
+        check_descriptor(&self.handle, self.place.id, self.path())
+    }
+
+    /// # Errors
+    /// [`replaced`], where `name` in this directory is not the file `id`.
+    pub fn check_file(&self, name: &str, id: FileId) -> io::Result<()> {
+        check(self.id_of(name), id, &self.path().join(name))
+    }
+}
+
+#[cfg(unix)]
+impl Folder {
+    /// Opens a file to read and write.
+    pub fn open_file(&self, name: &str) -> io::Result<Own<File>> {
+        self.open_with(name, OFlags::RDWR)
+    }
+
+    /// As [`Folder::open_file`], and makes it where it is missing, for its owner alone. What it holds
+    /// stays.
+    pub fn make_file(&self, name: &str) -> io::Result<Own<File>> {
+        self.open_with(name, OFlags::RDWR | OFlags::CREATE)
+    }
+
+    /// A new, empty file in the place of one of the same name.
+    pub fn create_file(&self, name: &str) -> io::Result<Own<File>> {
+        self.open_with(name, OFlags::RDWR | OFlags::CREATE | OFlags::TRUNC)
+    }
+
+    fn open_with(&self, name: &str, flags: OFlags) -> io::Result<Own<File>> {
+        let mode = Mode::RUSR | Mode::WUSR;
+        let _whole = Whole::new();
+        let open = || rustix::fs::openat(self.handle(), name, flags | OFlags::CLOEXEC, mode);
+        Own::new(open_above(|| Ok(File::from(open()?)))?)
+    }
+
+    /// Gives a file another name; durable after [`Folder::sync`].
+    pub fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        Ok(rustix::fs::renameat(self.handle(), from, self.handle(), to)?)
+    }
+
+    /// Removes a file; durable after [`Folder::sync`].
+    pub fn remove(&self, name: &str) -> io::Result<()> {
+        Ok(rustix::fs::unlinkat(self.handle(), name, AtFlags::empty())?)
+    }
+
+    /// Makes the names in it durable.
+    pub fn sync(&self) -> io::Result<()> {
+        self.handle.sync_all()
+    }
+
+    fn id_of(&self, name: &str) -> io::Result<FileId> {
+        let found = rustix::fs::statat(self.handle(), name, AtFlags::SYMLINK_NOFOLLOW)?;
+        // Of other types on some platforms.
+        #[allow(clippy::unnecessary_cast)]
+        Ok(FileId { device: found.st_dev as u64, inode: found.st_ino as u64 })
+    }
+}
+
+fn check(found: io::Result<FileId>, id: FileId, path: &Path) -> io::Result<()> {
+    match found {
+        Ok(found) if found == id => Ok(()),
+        // Neither says that it is gone.
+        Err(e) if !matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
+            Err(e)
+        }
+        _ => Err(io::Error::other(replaced(path))),
+    }
+}
+
+/// The error of a file that was removed, moved away or replaced while it was in use: what is written to
+/// it would not be found again.
+pub fn replaced(path: &Path) -> Error {
+    Error::new(
+        ErrorKind::Unavailable,
+        "STORAGE_REPLACED",
+        format!(
+            "{} was removed, moved or replaced while the node was open. Nothing more is acknowledged: \
+             close the node, put the data directory back as it was (or take it where it is now), and \
+             open it again. Where data was removed, remove the whole directory and let the node join \
+             its cluster again",
+            path.display()
+        ),
+    )
+    .with_retryable(false)
+}
+
+/// # Errors
+/// [`taken`], where the descriptor of `file` does not lead to the file `id` any more.
+pub fn check_descriptor(file: &File, id: FileId, path: &Path) -> io::Result<()> {
+    if id.is_of(file) { Ok(()) } else { Err(io::Error::other(taken(path))) }
+}
+
+/// The error of a file whose descriptor somebody else has closed: what is written there goes nowhere, or into a file of
+/// the application's.
+pub fn taken(path: &Path) -> Error {
+    Error::new(
+        ErrorKind::Unavailable,
+        "STORAGE_REPLACED",
+        format!(
+            "something in this process has closed the descriptor by which the node writes to {}, or made it lead \
+             elsewhere. Nothing more is acknowledged: start the process again, and look for a descriptor that is closed \
+             twice, or for closerange(), close_fds and the like after the node was opened",
+            path.display()
+        ),
+    )
+    .with_retryable(false)
+}
+
+/// The error that [`replaced`] made, where `e` is that.
+pub fn as_replaced(e: &io::Error) -> Option<Error> {
+    let error = e.get_ref()?.downcast_ref::<Error>()?;
+    (error.code() == "STORAGE_REPLACED").then(|| error.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    #[cfg(unix)]
+    use std::io::Write;
+
+    use super::*;
+
+    fn code(result: io::Result<()>) -> Option<&'static str> {
+        result.err().map(|e| if as_replaced(&e).is_some() { "STORAGE_REPLACED" } else { "other" })
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn names_are_those_of_the_directory_that_was_opened() {
+        let dir = tempfile::tempdir().unwrap();
+        let (old, moved) = (dir.path().join("data"), dir.path().join("moved"));
+        fs::create_dir(&old).unwrap();
+        let folder = Folder::open(&old).unwrap();
+        folder.create_file("a").unwrap().write_all(b"ours").unwrap();
+        folder.check().unwrap();
+        fs::rename(&old, &moved).unwrap();
+        assert_eq!(code(folder.check()), Some("STORAGE_REPLACED"), "moved");
+        fs::create_dir(&old).unwrap();
+        fs::write(old.join("a"), "theirs").unwrap();
+        assert_eq!(code(folder.check()), Some("STORAGE_REPLACED"), "replaced");
+        folder.rename("a", "b").unwrap();
+        folder.create_file("a").unwrap();
+        folder.remove("a").unwrap();
+        folder.sync().unwrap();
+        assert_eq!(fs::read(old.join("a")).unwrap(), b"theirs");
+        assert_eq!(fs::read(moved.join("b")).unwrap(), b"ours");
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn a_link_that_is_switched_leads_elsewhere() {
+        let dir = tempfile::tempdir().unwrap();
+        let (one, two, link) = ["one", "two", "link"].map(|name| dir.path().join(name)).into();
+        for folder in [&one, &two] {
+            fs::create_dir(folder).unwrap();
+        }
+        std::os::unix::fs::symlink(&one, &link).unwrap();
+        let folder = Folder::open(&link).unwrap();
+        fs::remove_file(&link).unwrap();
+        std::os::unix::fs::symlink(&two, &link).unwrap();
+        folder.create_file("a").unwrap();
+        folder.check().unwrap();
+        assert!(one.join("a").exists() && !two.join("a").exists());
+    }
+
+    #[test]
+    fn a_file_without_its_name_is_found() {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = Folder::open(dir.path()).unwrap();
+        let file = folder.create_file("a").unwrap();
+        let id = FileId::of(&file).unwrap();
+        let named = Place::of(&folder.path().join("a")).unwrap();
+        for result in [folder.check_file("a", id), named.check()] {
+            result.unwrap();
+        }
+        // Another file of this name, also one with the same content.
+        fs::rename(folder.path().join("a"), folder.path().join("b")).unwrap();
+        fs::copy(folder.path().join("b"), folder.path().join("a")).unwrap();
+        for result in [folder.check_file("a", id), named.check()] {
+            assert_eq!(code(result), Some("STORAGE_REPLACED"));
+        }
+        fs::remove_file(folder.path().join("a")).unwrap();
+        for result in [folder.check_file("a", id), named.check()] {
+            assert_eq!(code(result), Some("STORAGE_REPLACED"));
+        }
+        folder.check_file("b", id).unwrap();
+    }
+}

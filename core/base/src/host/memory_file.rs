@@ -1,0 +1,151 @@
+//! [`MemoryFile`]: bytes on the heap that are read and written at offsets, as those of a file are.
+
+use std::any::Any;
+use std::io;
+use std::sync::OnceLock;
+
+use crate::sync::RwLock;
+
+/// Bytes are kept in pieces of this size, so that a file that grows is never copied.
+const PIECE: usize = 16 << 10;
+
+/// See the module's documentation. What was never written takes no room, and reads as zeros.
+#[derive(Default)]
+pub struct MemoryFile {
+    content: RwLock<Content>,
+    shared: OnceLock<Box<dyn Any + Send + Sync>>,
+}
+
+/// Whatever the pieces have beyond `len` is zero.
+#[derive(Default)]
+struct Content {
+    /// Each is empty, or whole.
+    pieces: Vec<Vec<u8>>,
+    len: u64,
+}
+
+impl MemoryFile {
+    /// Its length in bytes.
+    pub fn len(&self) -> u64 {
+        self.content.read().len
+    }
+
+    /// Cuts it, or adds zeros.
+    pub fn set_len(&self, len: u64) {
+        let mut content = self.content.write();
+        if len < content.len {
+            let (last, kept) = place(len);
+            content.pieces.truncate(last + usize::from(kept > 0));
+            if let Some(rest) = content.pieces.get_mut(last).and_then(|last| last.get_mut(kept..)) {
+                rest.fill(0);
+            }
+        }
+        content.len = len;
+    }
+
+    /// Fills `buf` from `offset`, with zeros where the file ends before; says how many bytes were the file's.
+    pub fn read_at(&self, buf: &mut [u8], offset: u64) -> usize {
+        let content = self.content.read();
+        let mut done = 0;
+        while done < buf.len() {
+            let (piece, at) = place(offset + done as u64);
+            let some = (PIECE - at).min(buf.len() - done);
+            match content.pieces.get(piece).and_then(|piece| piece.get(at..at + some)) {
+                Some(bytes) => buf[done..done + some].copy_from_slice(bytes),
+                None => buf[done..done + some].fill(0),
+            }
+            done += some;
+        }
+        content.len.saturating_sub(offset).min(buf.len() as u64) as usize
+    }
+
+    /// Writes all of `bytes` at `offset`; the file grows as needed.
+    ///
+    /// # Errors
+    /// `OutOfMemory` where the process gets no more. A part may be written then.
+    pub fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        let mut content = self.content.write();
+        let mut done = 0;
+        while done < bytes.len() {
+            let (piece, at) = place(offset + done as u64);
+            let some = (PIECE - at).min(bytes.len() - done);
+            content.whole(piece)?[at..at + some].copy_from_slice(&bytes[done..done + some]);
+            done += some;
+            content.len = content.len.max(offset + done as u64);
+        }
+        Ok(())
+    }
+
+    /// What those who have it open share beside its bytes, such as locks. None where somebody has asked for another type.
+    pub fn shared<T: Any + Default + Send + Sync>(&self) -> Option<&T> {
+        self.shared.get_or_init(|| Box::new(T::default())).downcast_ref()
+    }
+}
+
+impl Content {
+    fn whole(&mut self, piece: usize) -> io::Result<&mut [u8]> {
+        if piece >= self.pieces.len() {
+            self.pieces.try_reserve(piece + 1 - self.pieces.len())?;
+            self.pieces.resize_with(piece + 1, Vec::new);
+        }
+        let piece = &mut self.pieces[piece];
+        if piece.is_empty() {
+            piece.try_reserve_exact(PIECE)?;
+            piece.extend_from_slice(&[0; PIECE]);
+        }
+        Ok(piece)
+    }
+}
+
+/// The piece in which `offset` lies, and where.
+fn place(offset: u64) -> (usize, usize) {
+    let piece = usize::try_from(offset / PIECE as u64).unwrap_or(usize::MAX / 2);
+    (piece, (offset % PIECE as u64) as usize)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::system::FileExt;
+
+    #[test]
+    fn it_holds_what_a_real_file_holds() {
+        let (ours, real) = (MemoryFile::default(), tempfile::tempfile().unwrap());
+        let mut state = 1_u64;
+        // Often at the edge of a piece.
+        let mut number = |pieces: u64| {
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            let within = [0, 1, PIECE as u64 - 1, (state >> 20) % PIECE as u64];
+            (state >> 50) % pieces * PIECE as u64 + within[(state >> 40) as usize % 4]
+        };
+        for round in 0..600_u32 {
+            let (offset, len) = (number(6), number(3) as usize);
+            if round % 3 == 0 {
+                ours.set_len(offset);
+                real.set_len(offset).unwrap();
+            } else {
+                let bytes = vec![round as u8 | 1; len];
+                ours.write_at(&bytes, offset).unwrap();
+                real.write_all_at(&bytes, offset).unwrap();
+            }
+            assert_eq!(ours.len(), real.metadata().unwrap().len(), "round {round}");
+            let (offset, len) = (number(6), number(4) as usize);
+            let (mut found, mut expected) = (vec![2; len], vec![0; len]);
+            let read = len.min(ours.len().saturating_sub(offset) as usize);
+            real.read_exact_at(&mut expected[..read], offset).unwrap();
+            assert_eq!(ours.read_at(&mut found, offset), read, "round {round}");
+            assert!(found == expected, "round {round}");
+        }
+    }
+
+    #[test]
+    fn zeros_that_nobody_has_written_take_no_room() {
+        let file = MemoryFile::default();
+        let held = || file.content.read().pieces.iter().map(Vec::capacity).sum::<usize>();
+        file.set_len(16 << 20);
+        file.write_at(b"one", 8 << 20).unwrap();
+        assert_eq!(held(), PIECE);
+        file.set_len(8 << 20);
+        assert_eq!(held(), 0);
+    }
+}

@@ -1,0 +1,232 @@
+//! [`MemoryFolder`]: the directory of a node in memory, of which the operating system knows nothing.
+//!
+//! Its files have paths like others, so that whatever hands paths on need not know. These lie below [`ROOT`], where no
+//! file can be: what asks the system for one by mistake gets an error, and never touches a disk. The ways to them are
+//! [`files`](super::files), the log's storage and a VFS of SQLite. Folders within it are only the beginnings of names.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+
+use super::fork::{self, Whole};
+use super::memory_file::MemoryFile;
+use crate::error::Result;
+use crate::sync::Mutex;
+
+const ROOT: &str = if cfg!(windows) { r"\\?\:memory:\" } else { "/dev/null/:memory:/" };
+
+/// Those that are there, by their numbers.
+static OPEN: Mutex<BTreeMap<u64, Weak<MemoryFolder>>> = Mutex::new(BTreeMap::new());
+/// Those that have a name, by the process that has given it: a child shares none with its parent.
+static NAMED: Mutex<BTreeMap<(u32, String), Weak<Claim>>> = Mutex::new(BTreeMap::new());
+
+/// See the module's documentation. Its files go with it, each once nobody has it open.
+pub struct MemoryFolder {
+    number: u64,
+    path: PathBuf,
+    files: Mutex<BTreeMap<PathBuf, Arc<MemoryFile>>>,
+}
+
+/// A name leads to a folder as long as somebody holds this. The folder itself lives longer, while its node closes.
+pub struct Claim(pub Arc<MemoryFolder>);
+
+impl MemoryFolder {
+    /// The directory that `dir` stands for, if it is one of the names that SQLite has for databases in memory
+    /// (<https://www.sqlite.org/inmemorydb.html>): `:memory:`, or `file:name?mode=memory&cache=shared` for one that all
+    /// who use the name share.
+    ///
+    /// # Errors
+    /// As [`MemoryFolder::new`].
+    pub fn named(dir: &Path) -> Result<Option<Arc<Claim>>> {
+        let Some(name) = Name::of(dir) else { return Ok(None) };
+        let new = Arc::new(Claim(MemoryFolder::new()?));
+        let Name::Shared(name) = name else { return Ok(Some(new)) };
+        // A child that was forked in between would wait for the list for ever.
+        let _whole = Whole::new();
+        let mut named = NAMED.lock();
+        named.retain(|_, claim| claim.strong_count() > 0);
+        let known = named.entry((std::process::id(), name)).or_default();
+        let claim = known.upgrade().unwrap_or(new);
+        *known = Arc::downgrade(&claim);
+        Ok(Some(claim))
+    }
+
+    /// An empty one.
+    ///
+    /// # Errors
+    /// `CONFIG_FORKED` in a process that may open nothing.
+    pub fn new() -> Result<Arc<MemoryFolder>> {
+        static MADE: AtomicU64 = AtomicU64::new(0);
+        fork::check_whole()?;
+        let number = MADE.fetch_add(1, Ordering::Relaxed);
+        let path = format!("{ROOT}{number}").into();
+        let folder = Arc::new(MemoryFolder { number, path, files: Mutex::default() });
+        let _whole = Whole::new();
+        OPEN.lock().insert(number, Arc::downgrade(&folder));
+        Ok(folder)
+    }
+
+    /// Whether `dir` names such a one.
+    pub fn is_named(dir: &Path) -> bool {
+        Name::of(dir).is_some()
+    }
+
+    /// Whether `path` is that of such a directory, or lies in one.
+    pub fn holds(path: &Path) -> bool {
+        path.as_os_str().as_encoded_bytes().starts_with(ROOT.as_bytes())
+    }
+
+    /// The one in which `path` lies. None for other paths, and where it is gone.
+    pub fn around(path: &Path) -> Option<Arc<MemoryFolder>> {
+        let number = path
+            .to_str()?
+            .strip_prefix(ROOT)?
+            .split(std::path::is_separator)
+            .next()?
+            .parse()
+            .ok()?;
+        let _whole = Whole::new();
+        OPEN.lock().get(&number)?.upgrade()
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// # Errors
+    /// `NotFound`.
+    pub fn open(&self, path: &Path) -> io::Result<Arc<MemoryFile>> {
+        self.files.lock().get(path).cloned().ok_or_else(not_found)
+    }
+
+    /// As [`MemoryFolder::open`], and makes the file where it is missing.
+    pub fn make(&self, path: &Path) -> Arc<MemoryFile> {
+        self.files.lock().entry(path.to_owned()).or_default().clone()
+    }
+
+    /// A new, empty file in the place of one of the same name.
+    pub fn create(&self, path: &Path) -> Arc<MemoryFile> {
+        let file = Arc::<MemoryFile>::default();
+        self.files.lock().insert(path.to_owned(), file.clone());
+        file
+    }
+
+    /// The paths of the file `path`, or of all that lie below it.
+    pub fn below(&self, path: &Path) -> Vec<PathBuf> {
+        self.files.lock().keys().filter(|file| file.starts_with(path)).cloned().collect()
+    }
+
+    /// Gives a file, or a folder, another name.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let mut files = self.files.lock();
+        let (moved, others): (BTreeMap<_, _>, _) =
+            std::mem::take(&mut *files).into_iter().partition(|(file, _)| file.starts_with(from));
+        *files = others;
+        if moved.is_empty() {
+            return Err(not_found());
+        }
+        for (old, file) in moved {
+            let rest = old.components().skip(from.components().count());
+            files.insert(to.components().chain(rest).collect(), file);
+        }
+        Ok(())
+    }
+
+    /// Removes a file, or a folder with all that is in it. Who has one open goes on with it.
+    ///
+    /// # Errors
+    /// `NotFound`.
+    pub fn remove(&self, path: &Path) -> io::Result<()> {
+        let mut files = self.files.lock();
+        let before = files.len();
+        files.retain(|file, _| !file.starts_with(path));
+        if files.len() < before { Ok(()) } else { Err(not_found()) }
+    }
+}
+
+impl Drop for MemoryFolder {
+    fn drop(&mut self) {
+        let _whole = Whole::new();
+        OPEN.lock().remove(&self.number);
+    }
+}
+
+fn not_found() -> io::Error {
+    io::ErrorKind::NotFound.into()
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Name {
+    Private,
+    Shared(String),
+}
+
+impl Name {
+    fn of(dir: &Path) -> Option<Name> {
+        let text = dir.to_str()?;
+        if text == ":memory:" {
+            return Some(Name::Private);
+        }
+        let uri = text.strip_prefix("file:")?;
+        let (name, options) = uri.split_once('?').unwrap_or((uri, ""));
+        let says = |option: &str| options.split('&').any(|o| o == option);
+        match () {
+            () if name != ":memory:" && !says("mode=memory") => None,
+            () if says("cache=shared") => Some(Name::Shared(name.to_owned())),
+            () => Some(Name::Private),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sqlites_names_are_understood() {
+        let of = |name: &str| Name::of(Path::new(name));
+        assert_eq!(of(":memory:"), Some(Name::Private));
+        assert_eq!(of("file::memory:"), Some(Name::Private));
+        assert_eq!(of("file:a?mode=memory"), Some(Name::Private));
+        for name in ["file:a?mode=memory&cache=shared", "file:a?cache=shared&mode=memory"] {
+            assert_eq!(of(name), Some(Name::Shared("a".into())), "{name}");
+        }
+        for name in ["", "memory", "./:memory:", "file:a", "file:a?mode=ro", "data/node"] {
+            assert_eq!(of(name), None, "{name}");
+        }
+    }
+
+    #[test]
+    fn folders_are_renamed_and_removed_with_what_is_in_them() {
+        let folder = MemoryFolder::new().unwrap();
+        let at = |name: &str| folder.path().join(name);
+        let file = folder.create(&at("made/state/a"));
+        folder.create(&at("made/state/a-wal"));
+        folder.create(&at("made/statement"));
+        folder.rename(&at("made/state"), &at("state")).unwrap();
+        folder.rename(&at("state/a"), &at("state/b")).unwrap();
+        assert!(Arc::ptr_eq(&file, &folder.open(&at("state/b")).unwrap()));
+        assert_eq!(
+            folder.below(folder.path()),
+            ["made/statement", "state/a-wal", "state/b"].map(at)
+        );
+        folder.remove(&at("state")).unwrap();
+        assert_eq!(folder.below(folder.path()), [at("made/statement")]);
+        assert!(folder.remove(&at("state")).is_err() && folder.rename(&at("a"), &at("b")).is_err());
+    }
+
+    #[test]
+    fn its_paths_lead_nowhere_else() {
+        let folder = MemoryFolder::new().unwrap();
+        let path = folder.path().join("a");
+        assert!(Arc::ptr_eq(&folder, &MemoryFolder::around(&path).unwrap()));
+        assert!(std::fs::create_dir_all(&path).is_err());
+        drop(folder);
+        assert!(MemoryFolder::holds(&path) && MemoryFolder::around(&path).is_none());
+    }
+}

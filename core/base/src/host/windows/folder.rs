@@ -1,0 +1,157 @@
+//! What [`Folder`] and [`FileId`] are on Windows. Names are not looked up through a handle there; instead nobody can
+//! move or remove a directory that is open, nor one above it, so its path goes on leading to it.
+
+use std::fs::{self, File, OpenOptions};
+use std::io;
+use std::os::windows::fs::OpenOptionsExt;
+use std::os::windows::io::AsRawHandle;
+use std::path::Path;
+
+use windows_sys::Win32::Storage::FileSystem::{
+    BY_HANDLE_FILE_INFORMATION, FILE_FLAG_BACKUP_SEMANTICS, FILE_FLAG_OPEN_REPARSE_POINT,
+    FILE_ID_INFO, FILE_SHARE_READ, FILE_SHARE_WRITE, FileIdInfo, GetFileInformationByHandle,
+    GetFileInformationByHandleEx,
+};
+
+use super::{FileId, Folder};
+use crate::host::fork::Own;
+use crate::host::system::{self, done};
+
+/// Others may do all but rename or remove it.
+const STAYS: u32 = FILE_SHARE_READ | FILE_SHARE_WRITE;
+/// What the name of a file ends with that is about to go.
+const REMOVED: &str = ".quorumlite-removed";
+
+impl FileId {
+    pub fn of(file: &File) -> io::Result<FileId> {
+        let (handle, mut long) = (file.as_raw_handle(), FILE_ID_INFO::default());
+        let (place, room) = ((&raw mut long).cast(), size_of::<FILE_ID_INFO>() as u32);
+        // Only this one is unique on ReFS, and not every file system has it.
+        // SAFETY: the handle is open, and the place is valid for the answer.
+        if unsafe { GetFileInformationByHandleEx(handle, FileIdInfo, place, room) } != 0 {
+            let inode = u128::from_le_bytes(long.FileId.Identifier);
+            return Ok(FileId { device: long.VolumeSerialNumber, inode });
+        }
+        let mut short = BY_HANDLE_FILE_INFORMATION::default();
+        // SAFETY: as above.
+        done(unsafe { GetFileInformationByHandle(handle, &raw mut short) })?;
+        let inode = u128::from(short.nFileIndexHigh) << 32 | u128::from(short.nFileIndexLow);
+        Ok(FileId { device: short.dwVolumeSerialNumber.into(), inode })
+    }
+
+    /// Whether `file`, which was this one, still is. Wine forgets the volume of an open file that is renamed.
+    pub fn is_of(self, file: &File) -> bool {
+        FileId::of(file).is_ok_and(|now| now.inode == self.inode)
+    }
+
+    /// That of the file to which `path` leads, which a symbolic link is not.
+    pub fn at(path: &Path) -> io::Result<FileId> {
+        FileId::asked(path, FILE_FLAG_OPEN_REPARSE_POINT)
+    }
+
+    /// That of the file to which `path` leads, also by a symbolic link.
+    pub fn behind(path: &Path) -> io::Result<FileId> {
+        FileId::asked(path, 0)
+    }
+
+    /// Opened for neither reading nor writing, which is in nobody's way.
+    fn asked(path: &Path, flags: u32) -> io::Result<FileId> {
+        let flags = flags | FILE_FLAG_BACKUP_SEMANTICS;
+        FileId::of(&File::options().access_mode(0).custom_flags(flags).open(path)?)
+    }
+
+    /// Two numbers that other processes of this machine find too.
+    pub fn numbers(self) -> (u64, u64) {
+        (self.device, self.inode as u64 ^ ((self.inode >> 64) as u64).rotate_left(32))
+    }
+}
+
+/// Opens a directory, which stays where it is until it is closed.
+pub(super) fn open_dir(path: &Path) -> io::Result<File> {
+    File::options().read(true).share_mode(STAYS).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(path)
+}
+
+impl Folder {
+    /// Opens a file to read and write.
+    pub fn open_file(&self, name: &str) -> io::Result<Own<File>> {
+        self.open_with(name, &mut File::options())
+    }
+
+    /// As [`Folder::open_file`], and makes it where it is missing. What it holds stays, and so does its name while it
+    /// is open: it is the only lock, as a directory takes none.
+    pub fn make_file(&self, name: &str) -> io::Result<Own<File>> {
+        self.open_with(name, File::options().create(true).share_mode(STAYS))
+    }
+
+    /// A new, empty file in the place of one of the same name.
+    pub fn create_file(&self, name: &str) -> io::Result<Own<File>> {
+        self.open_with(name, File::options().create(true).truncate(true))
+    }
+
+    fn open_with(&self, name: &str, options: &mut OpenOptions) -> io::Result<Own<File>> {
+        Own::new(options.read(true).write(true).open(self.path().join(name))?)
+    }
+
+    /// Gives a file another name; durable after [`Folder::sync`].
+    pub fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        system::rename(self.path().join(from), self.path().join(to))
+    }
+
+    /// Removes a file; durable after [`Folder::sync`].
+    ///
+    /// One that is open may keep its name until it is closed: no other could get that, and after a power cut it would
+    /// be back. So it first gets a name that means nothing.
+    pub fn remove(&self, name: &str) -> io::Result<()> {
+        let (_, number) = self.id_of(name)?.numbers();
+        self.rename(name, &format!("{number:x}{REMOVED}"))?;
+        // With those that were left before. What does not go now goes the next time.
+        for entry in fs::read_dir(self.path())?.flatten() {
+            if entry.file_name().as_encoded_bytes().ends_with(REMOVED.as_bytes()) {
+                let _ = fs::remove_file(entry.path());
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the names in it durable.
+    pub fn sync(&self) -> io::Result<()> {
+        system::sync_dir(self.path())
+    }
+
+    pub(super) fn id_of(&self, name: &str) -> io::Result<FileId> {
+        FileId::at(&self.path().join(name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::system::FileExt;
+
+    #[test]
+    fn a_directory_that_is_open_stays_where_it_is() {
+        let home = tempfile::tempdir().unwrap();
+        let (dir, moved) = (home.path().join("data"), home.path().join("moved"));
+        fs::create_dir(&dir).unwrap();
+        let folder = Folder::open(&dir).unwrap();
+        assert!(fs::rename(&dir, &moved).is_err());
+        folder.check().unwrap();
+        drop(folder);
+        fs::rename(&dir, &moved).unwrap();
+    }
+
+    #[test]
+    fn the_name_of_a_removed_file_is_free_while_that_is_still_read() {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = Folder::open(dir.path()).unwrap();
+        let old = folder.create_file("a").unwrap();
+        old.write_all_at(b"old", 0).unwrap();
+        folder.remove("a").unwrap();
+        folder.create_file("a").unwrap().write_all_at(b"new", 0).unwrap();
+        let mut read = [0; 3];
+        old.read_exact_at(&mut read, 0).unwrap();
+        assert_eq!(&read, b"old");
+        drop(old);
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+    }
+}

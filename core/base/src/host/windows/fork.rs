@@ -1,0 +1,65 @@
+//! Windows has no `fork()`, and no handle of ours is one that children inherit: of `../fork.rs` only the names are left.
+
+use std::io;
+use std::ops::{Deref, DerefMut};
+use std::sync::OnceLock;
+
+use super::folder::FileId;
+use crate::error::Result;
+
+#[derive(Debug)]
+pub struct Own<T>(T);
+
+impl<T> Own<T> {
+    pub fn new(opened: T) -> io::Result<Own<T>> {
+        Ok(Own(opened))
+    }
+
+    pub(crate) fn moved<S>(
+        opened: T,
+        _out: impl FnOnce(T) -> io::Result<S>,
+        _into: impl FnOnce(S) -> io::Result<T>,
+    ) -> io::Result<Own<T>> {
+        Ok(Own(opened))
+    }
+}
+
+impl<T> Deref for Own<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0
+    }
+}
+
+impl<T> DerefMut for Own<T> {
+    fn deref_mut(&mut self) -> &mut T {
+        &mut self.0
+    }
+}
+
+/// No more `Send` than Unix's, so that what compiles here compiles there.
+pub struct Whole(std::marker::PhantomData<*const ()>);
+
+impl Whole {
+    pub fn new() -> Whole {
+        Whole(std::marker::PhantomData)
+    }
+}
+
+pub fn once<T>(cell: &OnceLock<T>, make: impl FnOnce() -> T) -> &T {
+    cell.get_or_init(make)
+}
+
+#[derive(Debug)]
+pub struct OpenDirectory;
+
+impl OpenDirectory {
+    pub fn new(_: FileId) -> Result<OpenDirectory> {
+        Ok(OpenDirectory)
+    }
+}
+
+pub fn check_whole() -> Result<()> {
+    Ok(())
+}

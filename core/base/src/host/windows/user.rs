@@ -1,0 +1,122 @@
+//! The user of this process, and [`Access`]: what Windows has in the place of the modes 0600 and 0700.
+
+use std::ffi::c_void;
+use std::io;
+use std::os::windows::io::{AsRawHandle, FromRawHandle, OwnedHandle};
+use std::path::Path;
+use std::ptr::null_mut;
+
+use windows_sys::Win32::Foundation::LocalFree;
+use windows_sys::Win32::Security::Authorization::{
+    ConvertSidToStringSidW, ConvertStringSecurityDescriptorToSecurityDescriptorW, GetSecurityInfo,
+    SDDL_REVISION_1, SE_KERNEL_OBJECT,
+};
+use windows_sys::Win32::Security::{
+    GetTokenInformation, OWNER_SECURITY_INFORMATION, PSID, SECURITY_ATTRIBUTES, TOKEN_QUERY,
+    TOKEN_USER, TokenUser,
+};
+use windows_sys::Win32::Storage::FileSystem::CreateDirectoryW;
+use windows_sys::Win32::System::Threading::{GetCurrentProcess, OpenProcessToken};
+
+use super::system::{done, wide};
+
+/// Memory that the system has allocated for us.
+struct Local(*mut c_void);
+
+impl Drop for Local {
+    fn drop(&mut self) {
+        // SAFETY: it is null, or ours to free.
+        unsafe { LocalFree(self.0) };
+    }
+}
+
+/// Who may use something that is about to be made.
+pub struct Access(Local);
+
+impl Access {
+    /// It belongs to this user, and nobody else may open it.
+    pub(crate) fn of_user_alone() -> io::Result<Access> {
+        let me = me()?;
+        Access::parse(&format!("O:{me}D:P(A;;GA;;;{me})"))
+    }
+
+    /// <https://learn.microsoft.com/windows/win32/secauthz/security-descriptor-string-format>
+    fn parse(text: &str) -> io::Result<Access> {
+        let text: Vec<u16> = text.encode_utf16().chain([0]).collect();
+        let mut made = Local(null_mut());
+        // SAFETY: the text is terminated, and the place is valid for the answer.
+        done(unsafe {
+            let parse = ConvertStringSecurityDescriptorToSecurityDescriptorW;
+            parse(text.as_ptr(), SDDL_REVISION_1, &raw mut made.0, null_mut())
+        })?;
+        Ok(Access(made))
+    }
+
+    /// For the call that makes it; valid as long as this is.
+    pub(crate) fn attributes(&self) -> SECURITY_ATTRIBUTES {
+        let length = size_of::<SECURITY_ATTRIBUTES>() as u32;
+        SECURITY_ATTRIBUTES { nLength: length, lpSecurityDescriptor: self.0.0, bInheritHandle: 0 }
+    }
+}
+
+/// Makes a directory that, with all that is made in it, is for this user, the system and its administrators.
+pub fn create_dir(path: &Path) -> io::Result<()> {
+    let allowed = [&me()?, "SY", "BA"].map(|who| format!("(A;OICI;FA;;;{who})")).concat();
+    let (access, path) = (Access::parse(&format!("D:P{allowed}"))?, wide(path)?);
+    // SAFETY: the name is terminated, and the attributes are valid during the call.
+    done(unsafe { CreateDirectoryW(path.as_ptr(), &access.attributes()) })
+}
+
+/// # Errors
+/// `PermissionDenied` where what `opened` leads to belongs to another user.
+pub(crate) fn check_owner(opened: &impl AsRawHandle) -> io::Result<()> {
+    let (mut owner, mut all) = (null_mut(), Local(null_mut()));
+    // SAFETY: the handle is open, and the places are valid for the answers.
+    let code = unsafe {
+        GetSecurityInfo(
+            opened.as_raw_handle(),
+            SE_KERNEL_OBJECT,
+            OWNER_SECURITY_INFORMATION,
+            &raw mut owner,
+            null_mut(),
+            null_mut(),
+            null_mut(),
+            &raw mut all.0,
+        )
+    };
+    if code != 0 {
+        return Err(io::Error::from_raw_os_error(code.cast_signed()));
+    }
+    // SAFETY: the owner lies in `all`.
+    if !owner.is_null() && unsafe { text_of(owner) }? == me()? {
+        return Ok(());
+    }
+    Err(io::Error::new(io::ErrorKind::PermissionDenied, "it belongs to another user"))
+}
+
+/// The user of this process, such as `S-1-5-18`.
+fn me() -> io::Result<String> {
+    // A TOKEN_USER and the identifier that it points to, which has 68 bytes at most.
+    let (mut token, mut user, mut length) = (null_mut(), [0_u64; 16], 0);
+    // SAFETY: the places are valid for the answers, and the token is ours to close.
+    unsafe {
+        done(OpenProcessToken(GetCurrentProcess(), TOKEN_QUERY, &raw mut token))?;
+        let _closed = OwnedHandle::from_raw_handle(token);
+        let (room, user) = (size_of_val(&user) as u32, user.as_mut_ptr());
+        done(GetTokenInformation(token, TokenUser, user.cast(), room, &raw mut length))?;
+        text_of((*user.cast::<TOKEN_USER>()).User.Sid)
+    }
+}
+
+/// # Safety
+/// `user` points to a security identifier.
+unsafe fn text_of(user: PSID) -> io::Result<String> {
+    let mut text = null_mut();
+    // SAFETY: promised by the caller; the answer is terminated, and ours to free.
+    unsafe {
+        done(ConvertSidToStringSidW(user, &raw mut text))?;
+        let _freed = Local(text.cast());
+        let length = (0..).take_while(|at| *text.add(*at) != 0).count();
+        Ok(String::from_utf16_lossy(std::slice::from_raw_parts(text, length)))
+    }
+}

@@ -1,0 +1,33 @@
+//! What every Quorumlite crate uses: errors, values, status, metrics and access to the operating system.
+//!
+//! This is an internal crate with no stable API. Applications use the `quorumlite` crate.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]
+#![warn(unreachable_pub)]
+#![allow(missing_docs, reason = "only what `quorumlite` re-exports is public API")]
+
+#[cfg(not(target_pointer_width = "64"))]
+compile_error!(
+    "quorumlite needs a 64-bit target: SQLite computes differently with 32-bit pointers (full-text \
+     indexes are written at other rows), so the replicas of a cluster would differ"
+);
+
+pub mod address;
+pub mod boxed;
+pub mod cancel;
+mod clock;
+pub mod consistency;
+pub mod env;
+pub mod error;
+pub mod events;
+pub mod host;
+pub mod logging;
+pub mod metrics;
+pub mod role;
+pub mod statement;
+pub mod status;
+pub mod sync;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+pub mod value;
+pub mod voter_policy;

@@ -1,0 +1,178 @@
+//! [`figures`]: everything that is measured of a node, under its names.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use super::{Buckets, Counters};
+use crate::status::Status;
+
+/// Whether the node serves.
+pub(super) const SERVING: &str = "quorumlite_serving";
+
+/// What the rooms of a node have counted since it was opened.
+pub struct Counted<'a> {
+    pub counters: &'a Counters,
+    pub sent_bytes: u64,
+    pub received_bytes: u64,
+    pub snapshots_sent: u64,
+    pub snapshots_installed: u64,
+    pub log_syncs: Buckets,
+}
+
+/// The value of a [`Figure`].
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Value {
+    /// Goes up and down.
+    Gauge(f64),
+    /// Only rises while the node is open.
+    Counter(u64),
+    /// Durations, in seconds.
+    Histogram(Buckets),
+}
+
+/// One value, under a name that says its unit, with labels that tell it from others of that name. These follow
+/// each other.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Figure {
+    pub(super) name: &'static str,
+    pub(super) help: &'static str,
+    pub(super) labels: Vec<(&'static str, String)>,
+    pub(super) value: Value,
+}
+
+/// All that is known of a node. The table in `docs/operations.md` lists them.
+pub fn figures(status: &Status, counted: &Counted<'_>) -> Vec<Figure> {
+    let mut all = Vec::with_capacity(64);
+    let node = || vec![("node", status.node_id.clone())];
+    let mut add = |name, help, value| all.push(Figure { name, help, labels: node(), value });
+    let flag = |is: bool| Value::Gauge(f64::from(u8::from(is)));
+    let gauge = |n: u64| Value::Gauge(n as f64);
+    let counter = |n: &AtomicU64| Value::Counter(n.load(Ordering::Relaxed));
+
+    add(
+        SERVING,
+        "1 where writes and all reads are served, else 0.",
+        flag(status.not_serving.is_none()),
+    );
+    add("quorumlite_leader", "1 on the node that leads.", flag(status.state == "leader"));
+    add(
+        "quorumlite_diverged",
+        "1 where replicas were found different.",
+        flag(status.divergence.is_some()),
+    );
+    add("quorumlite_term", "The Raft term.", gauge(status.term));
+    add(
+        "quorumlite_commit_index",
+        "The last log index known to be committed.",
+        gauge(status.commit_index),
+    );
+    add(
+        "quorumlite_applied_index",
+        "The last log index in the database.",
+        gauge(status.applied_index),
+    );
+    add("quorumlite_log_bytes", "Size of the Raft log on disk.", gauge(status.log_bytes));
+    add(
+        "quorumlite_waiting_proposals",
+        "Writes that wait for their place in the log.",
+        gauge(status.waiting_proposals),
+    );
+    add(
+        "quorumlite_waiting_entries",
+        "Committed log entries that wait to be applied.",
+        gauge(status.waiting_entries),
+    );
+    add("quorumlite_running_reads", "Reads and streams that run.", gauge(status.running_reads));
+    add(
+        "quorumlite_waiting_reads",
+        "Reads and streams that wait for their turn.",
+        gauge(status.waiting_reads),
+    );
+
+    let calls = counted.counters;
+    add("quorumlite_writes_total", "Writes that were acknowledged.", counter(&calls.writes));
+    add(
+        "quorumlite_write_errors_total",
+        "Writes that ended with an error.",
+        counter(&calls.write_errors),
+    );
+    add(
+        "quorumlite_conflicts_total",
+        "Transactions that met a conflict.",
+        counter(&calls.conflicts),
+    );
+    add("quorumlite_reads_total", "Reads that were answered.", counter(&calls.reads));
+    add(
+        "quorumlite_read_errors_total",
+        "Reads that ended with an error.",
+        counter(&calls.read_errors),
+    );
+    add("quorumlite_elections_total", "How often a node began to lead.", counter(&calls.elections));
+    add(
+        "quorumlite_sent_bytes_total",
+        "Sent to other nodes, without what TLS adds.",
+        Value::Counter(counted.sent_bytes),
+    );
+    add(
+        "quorumlite_received_bytes_total",
+        "Received from other nodes, without what TLS adds.",
+        Value::Counter(counted.received_bytes),
+    );
+    add(
+        "quorumlite_snapshots_sent_total",
+        "Copies of the database that others have installed.",
+        Value::Counter(counted.snapshots_sent),
+    );
+    add(
+        "quorumlite_snapshots_installed_total",
+        "Copies of the database that this node installed.",
+        Value::Counter(counted.snapshots_installed),
+    );
+    add(
+        "quorumlite_log_sync_seconds",
+        "How long the disk took to make the log durable.",
+        Value::Histogram(counted.log_syncs.clone()),
+    );
+    peers(status, &mut all);
+    all.push(Figure {
+        name: "quorumlite_info",
+        help: "Always 1; the labels say what runs.",
+        labels: vec![
+            ("node", status.node_id.clone()),
+            ("version", status.version.to_owned()),
+            ("sqlite_version", status.sqlite_version.to_owned()),
+            ("apply_level", status.apply_level.to_string()),
+            ("fingerprint", status.fingerprint.clone()),
+        ],
+        value: Value::Gauge(1.0),
+    });
+    all
+}
+
+fn peers(status: &Status, all: &mut Vec<Figure>) {
+    let others = || status.members.iter().filter(|m| m.node_id != status.node_id);
+    let seconds = |us: f64| us / 1e6;
+    let mut add = |name, help, value: &dyn Fn(&crate::status::Member) -> Option<f64>| {
+        for member in others() {
+            let labels = vec![("node", status.node_id.clone()), ("peer", member.node_id.clone())];
+            if let Some(value) = value(member) {
+                all.push(Figure { name, help, labels, value: Value::Gauge(value) });
+            }
+        }
+    };
+    add("quorumlite_peer_reachable", "1 where the member answers this node.", &|m| {
+        m.reachable.map(|reachable| f64::from(u8::from(reachable)))
+    });
+    add(
+        "quorumlite_peer_lag_entries",
+        "Log entries that the member lacks; only the leader knows.",
+        &|m| m.lag.map(|lag| lag as f64),
+    );
+    add("quorumlite_peer_round_trip_seconds", "How long the member took to answer.", &|m| {
+        m.round_trip_us.map(|us| seconds(us as f64))
+    });
+    add(
+        "quorumlite_peer_clock_offset_seconds",
+        "How far its clock is ahead of this node's.",
+        &|m| m.clock_offset_us.map(|us| seconds(us as f64)),
+    );
+}

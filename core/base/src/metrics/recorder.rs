@@ -1,0 +1,108 @@
+//! [`Recorded`]: hands figures to the recorder of the crate `metrics`, if the application has installed one.
+
+use std::cell::Cell;
+use std::collections::{BTreeSet, HashMap};
+
+use ::metrics::{IntoF64, Key, Label, Level, Metadata, Recorder, Unit, with_recorder};
+
+use super::figures::{Figure, SERVING, Value};
+use super::histogram::Buckets;
+
+static METADATA: Metadata<'static> = Metadata::new("quorumlite", Level::INFO, Some(module_path!()));
+
+/// What the recorder was told, of one open node: counters there only take what is new.
+#[derive(Default)]
+pub struct Recorded {
+    counters: HashMap<&'static str, u64>,
+    histograms: HashMap<&'static str, Buckets>,
+    /// The gauges, with their labels, that had a value the last time.
+    gauges: BTreeSet<(&'static str, Labels)>,
+}
+
+type Labels = Vec<(&'static str, String)>;
+
+fn key(name: &'static str, labels: &Labels) -> Key {
+    let labels: Vec<_> =
+        labels.iter().map(|(key, value)| Label::new(*key, value.clone())).collect();
+    Key::from_parts(name, labels)
+}
+
+/// Is asked for a number only where somebody takes it.
+struct Probe<'a>(&'a Cell<bool>);
+
+impl IntoF64 for Probe<'_> {
+    fn into_f64(self) -> f64 {
+        self.0.set(true);
+        0.0
+    }
+}
+
+impl Recorded {
+    /// Says that a node serves nothing yet, and whether there is a recorder that hears it.
+    pub fn begin(&mut self, node_id: &str) -> bool {
+        let heard = Cell::new(false);
+        let key = key(SERVING, &vec![("node", node_id.to_owned())]);
+        with_recorder(|recorder| recorder.register_gauge(&key, &METADATA).set(Probe(&heard)));
+        heard.get()
+    }
+
+    /// Whether a recorder was told something.
+    pub fn is_heard(&self) -> bool {
+        !self.gauges.is_empty()
+    }
+
+    /// Tells the recorder what has changed. A gauge that is none any more (of a member that was
+    /// removed, or of a leader that leads no longer) becomes NaN: an old value would look like one of now.
+    pub fn tell(&mut self, figures: &[Figure]) {
+        let before = std::mem::take(&mut self.gauges);
+        with_recorder(|recorder| {
+            figures.iter().for_each(|figure| self.tell_one(recorder, figure));
+            for (name, labels) in before.difference(&self.gauges) {
+                recorder.register_gauge(&key(name, labels), &METADATA).set(f64::NAN);
+            }
+        });
+    }
+
+    /// Tells the last of a node that is closed: it has no state any more, but that it serves nothing.
+    pub fn end(&mut self, mut figures: Vec<Figure>) {
+        figures.retain(|figure| !matches!(figure.value, Value::Gauge(_)) || figure.name == SERVING);
+        self.tell(&figures);
+    }
+
+    fn tell_one(&mut self, recorder: &dyn Recorder, figure: &Figure) {
+        let Figure { name, help, labels, value } = figure;
+        let key = key(name, labels);
+        let unit = Some(match name.trim_end_matches("_total") {
+            name if name.ends_with("_seconds") => Unit::Seconds,
+            name if name.ends_with("_bytes") => Unit::Bytes,
+            _ => Unit::Count,
+        });
+        match value {
+            Value::Gauge(value) => {
+                recorder.describe_gauge((*name).into(), unit, (*help).into());
+                recorder.register_gauge(&key, &METADATA).set(*value);
+                self.gauges.insert((name, labels.clone()));
+            }
+            Value::Counter(value) => {
+                recorder.describe_counter((*name).into(), unit, (*help).into());
+                let before = self.counters.insert(name, *value).unwrap_or(0);
+                recorder.register_counter(&key, &METADATA).increment(value.saturating_sub(before));
+            }
+            Value::Histogram(buckets) => {
+                recorder.describe_histogram((*name).into(), unit, (*help).into());
+                let histogram = recorder.register_histogram(&key, &METADATA);
+                let before = self.histograms.insert(name, buckets.clone()).unwrap_or_default();
+                let mut longest = 0.0;
+                for ((bound, count), (_, before)) in buckets.iter().zip(before.iter()) {
+                    // The buckets do not say more: a duration counts as the bound that it kept, or as twice
+                    // the last one.
+                    longest = if bound.is_finite() { bound } else { longest * 2.0 };
+                    let new = count.saturating_sub(before);
+                    if new > 0 {
+                        histogram.record_many(longest, usize::try_from(new).unwrap_or(usize::MAX));
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! [`text`]: figures as Prometheus reads them (text format 0.0.4).
+
+use std::fmt::Write;
+
+use super::figures::{Figure, Value};
+
+/// The figures in Prometheus's text format.
+pub fn text(figures: &[Figure]) -> String {
+    let mut out = String::with_capacity(figures.len() * 160);
+    let mut last = "";
+    for figure in figures {
+        let Figure { name, help, labels, value } = figure;
+        if *name != last {
+            let kind = match value {
+                Value::Gauge(_) => "gauge",
+                Value::Counter(_) => "counter",
+                Value::Histogram(_) => "histogram",
+            };
+            line(&mut out, format_args!("# HELP {name} {help}"));
+            line(&mut out, format_args!("# TYPE {name} {kind}"));
+            last = name;
+        }
+        let labels: Vec<_> =
+            labels.iter().map(|(key, value)| format!("{key}=\"{}\"", escaped(value))).collect();
+        let labels = labels.join(",");
+        match value {
+            Value::Gauge(value) => line(&mut out, format_args!("{name}{{{labels}}} {value}")),
+            Value::Counter(value) => line(&mut out, format_args!("{name}{{{labels}}} {value}")),
+            Value::Histogram(buckets) => {
+                let mut upto = 0;
+                for (bound, count) in buckets.iter() {
+                    upto += count;
+                    let bound = if bound.is_finite() { bound.to_string() } else { "+Inf".into() };
+                    line(&mut out, format_args!("{name}_bucket{{{labels},le=\"{bound}\"}} {upto}"));
+                }
+                line(&mut out, format_args!("{name}_sum{{{labels}}} {}", buckets.sum()));
+                line(&mut out, format_args!("{name}_count{{{labels}}} {upto}"));
+            }
+        }
+    }
+    out
+}
+
+fn line(out: &mut String, line: std::fmt::Arguments<'_>) {
+    // A string takes everything.
+    let _ = writeln!(out, "{line}");
+}
+
+/// The value of a label, with what would end it written out.
+fn escaped(value: &str) -> String {
+    value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::metrics::Histogram;
+
+    #[test]
+    fn prometheus_gets_one_head_for_a_name_and_buckets_that_add_up() {
+        let figure = |name, node: &str, value| Figure {
+            name,
+            help: "Helps.",
+            labels: vec![("node", node.to_owned())],
+            value,
+        };
+        let syncs = Histogram::default();
+        syncs.record(Duration::from_micros(300));
+        syncs.record(Duration::from_secs(60));
+        let figures = [
+            figure("a", "n1", Value::Gauge(0.5)),
+            figure("a", "say \"n2\"\\\n", Value::Gauge(-2.0)),
+            figure("b_total", "n1", Value::Counter(u64::MAX)),
+            figure("c_seconds", "n1", Value::Histogram(syncs.buckets())),
+        ];
+        let text = text(&figures);
+        let expected = "# HELP a Helps.\n# TYPE a gauge\na{node=\"n1\"} 0.5\n\
+                        a{node=\"say \\\"n2\\\"\\\\\\n\"} -2\n\
+                        # HELP b_total Helps.\n# TYPE b_total counter\n\
+                        b_total{node=\"n1\"} 18446744073709551615\n\
+                        # HELP c_seconds Helps.\n# TYPE c_seconds histogram\n\
+                        c_seconds_bucket{node=\"n1\",le=\"0.0001\"} 0\n";
+        assert!(text.starts_with(expected), "{text}");
+        assert!(text.contains("c_seconds_bucket{node=\"n1\",le=\"0.0005\"} 1\n"), "{text}");
+        assert!(text.contains("c_seconds_bucket{node=\"n1\",le=\"10\"} 1\n"), "{text}");
+        let end = "c_seconds_bucket{node=\"n1\",le=\"+Inf\"} 2\n\
+                   c_seconds_sum{node=\"n1\"} 60.0003\nc_seconds_count{node=\"n1\"} 2\n";
+        assert!(text.ends_with(end), "{text}");
+    }
+}

@@ -1,0 +1,38 @@
+//! [`Role`]: voter or learner.
+
+use crate::error::{Error, Result};
+
+/// What a node does in its cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+pub enum Role {
+    /// Votes, counts towards the quorum, may lead.
+    #[default]
+    Voter,
+    /// Keeps a copy and serves reads, forwards writes, never votes.
+    Learner,
+}
+
+impl Role {
+    /// The name of the role, as every language spells it.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Role::Voter => "voter",
+            Role::Learner => "learner",
+        }
+    }
+}
+
+impl std::str::FromStr for Role {
+    type Err = Error;
+
+    fn from_str(s: &str) -> Result<Self> {
+        match s {
+            "voter" => Ok(Role::Voter),
+            "learner" => Ok(Role::Learner),
+            other => Err(Error::config(
+                "CONFIG_ROLE",
+                format!("unknown role {other:?}; use \"voter\" or \"learner\""),
+            )),
+        }
+    }
+}

@@ -1,0 +1,305 @@
+//! [`Statement`] and its [`Params`] going in, [`Rows`] and [`ExecuteResult`] coming out.
+
+use std::ops::Index;
+use std::sync::{Arc, OnceLock};
+
+use crate::host::fork;
+use crate::value::Value;
+
+/// The parameters of one statement.
+#[derive(Debug, Clone, PartialEq)]
+pub enum Params {
+    /// Bound in order to `?`, `?NNN`. The count must be exactly the statement's.
+    Positional(Vec<Value>),
+    /// Bound by name to `:name`, `@name` or `$name`; the name is given without its prefix.
+    /// Every name of the statement must be given, and no other.
+    Named(Vec<(String, Value)>),
+}
+
+impl Params {
+    /// Whether there are none.
+    pub fn is_empty(&self) -> bool {
+        match self {
+            Params::Positional(v) => v.is_empty(),
+            Params::Named(v) => v.is_empty(),
+        }
+    }
+}
+
+impl Default for Params {
+    fn default() -> Self {
+        Params::Positional(Vec::new())
+    }
+}
+
+impl From<()> for Params {
+    fn from((): ()) -> Self {
+        Params::default()
+    }
+}
+
+impl From<Vec<Value>> for Params {
+    fn from(values: Vec<Value>) -> Self {
+        Params::Positional(values)
+    }
+}
+
+impl<const N: usize> From<[Value; N]> for Params {
+    fn from(values: [Value; N]) -> Self {
+        Params::Positional(values.into())
+    }
+}
+
+impl From<Vec<(String, Value)>> for Params {
+    fn from(values: Vec<(String, Value)>) -> Self {
+        Params::Named(values)
+    }
+}
+
+/// Positional parameters from a list of anything that converts into a [`Value`].
+#[macro_export]
+macro_rules! params {
+    ($($value:expr),* $(,)?) => {
+        $crate::statement::Params::Positional(vec![$($crate::value::Value::from($value)),*])
+    };
+}
+
+/// Named parameters: `named_params! { "id": 1, "name": "ann" }`.
+#[macro_export]
+macro_rules! named_params {
+    ($($name:literal : $value:expr),* $(,)?) => {
+        $crate::statement::Params::Named(vec![$(($name.to_string(), $crate::value::Value::from($value))),*])
+    };
+}
+
+/// One SQL statement with its parameters.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Statement {
+    /// Exactly one SQL statement; a trailing semicolon and comments are fine.
+    pub sql: String,
+    /// Its parameters.
+    pub params: Params,
+}
+
+impl Statement {
+    /// A statement with parameters.
+    pub fn new(sql: impl Into<String>, params: impl Into<Params>) -> Self {
+        Statement { sql: sql.into(), params: params.into() }
+    }
+
+    /// The size that counts towards limits, in bytes: no less than it takes in a message.
+    #[doc(hidden)]
+    pub fn size(&self) -> usize {
+        let params: usize = match &self.params {
+            Params::Positional(v) => v.iter().map(Value::size).sum(),
+            Params::Named(v) => v.iter().map(|(n, v)| n.len() + 6 + v.size()).sum(),
+        };
+        self.sql.len() + params + 16
+    }
+}
+
+impl From<&str> for Statement {
+    fn from(sql: &str) -> Self {
+        Statement::new(sql, ())
+    }
+}
+
+impl From<String> for Statement {
+    fn from(sql: String) -> Self {
+        Statement::new(sql, ())
+    }
+}
+
+impl<S: Into<String>, P: Into<Params>> From<(S, P)> for Statement {
+    fn from((sql, params): (S, P)) -> Self {
+        Statement::new(sql, params)
+    }
+}
+
+/// The rows that a query or a RETURNING clause gave. Two are equal where their columns have the same names, and their
+/// rows the same values.
+#[derive(Debug, Clone, Default)]
+pub struct Rows {
+    /// None where there are none, as for most writes: that takes no allocation.
+    columns: Option<Arc<[String]>>,
+    declared_types: DeclaredTypes,
+    rows: Vec<Vec<Value>>,
+}
+
+impl Rows {
+    /// Rows with the given column names.
+    pub fn new(columns: impl Into<Arc<[String]>>, rows: Vec<Vec<Value>>) -> Self {
+        Rows { columns: Some(columns.into()), declared_types: DeclaredTypes::default(), rows }
+    }
+
+    /// The same rows, whose columns were declared with these types.
+    #[doc(hidden)]
+    pub fn with_types(self, declared_types: DeclaredTypes) -> Self {
+        Rows { declared_types, ..self }
+    }
+
+    /// Other rows with the same columns.
+    #[doc(hidden)]
+    pub fn like(&self, rows: Vec<Vec<Value>>) -> Rows {
+        let (columns, declared_types) = (self.columns.clone(), self.declared_types.clone());
+        Rows { columns, declared_types, rows }
+    }
+
+    /// The type of each column, as CREATE TABLE has it. None for an expression, for a column without a type, and
+    /// where it is not known: in rows that were not read from a database, in the answer to a write that was repeated, and
+    /// where a member of an older version gave the answer.
+    pub fn declared_types(&self) -> impl Iterator<Item = Option<&str>> {
+        let mut types = self.declared_types.0.split_terminator('\0');
+        self.columns().iter().map(move |_| types.next().filter(|declared| !declared.is_empty()))
+    }
+
+    /// As they are sent to other nodes.
+    #[doc(hidden)]
+    pub fn types(&self) -> &DeclaredTypes {
+        &self.declared_types
+    }
+
+    /// The names of the columns, in order; a name may occur twice.
+    pub fn columns(&self) -> &Arc<[String]> {
+        static NONE: OnceLock<Arc<[String]>> = OnceLock::new();
+        self.columns.as_ref().unwrap_or_else(|| fork::once(&NONE, Arc::default))
+    }
+
+    /// The number of rows.
+    pub fn len(&self) -> usize {
+        self.rows.len()
+    }
+
+    /// Whether there is no row.
+    pub fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
+    /// Row `i`, if there is one.
+    pub fn get(&self, i: usize) -> Option<Row<'_>> {
+        self.rows.get(i).map(|values| Row { columns: self.columns(), values })
+    }
+
+    /// All rows in order.
+    pub fn iter(&self) -> impl Iterator<Item = Row<'_>> {
+        self.rows.iter().map(|values| Row { columns: self.columns(), values })
+    }
+
+    /// The bare values, row by row.
+    pub fn into_values(self) -> Vec<Vec<Value>> {
+        self.rows
+    }
+
+    /// The bare values, row by row.
+    pub fn values(&self) -> &[Vec<Value>] {
+        &self.rows
+    }
+}
+
+impl PartialEq for Rows {
+    fn eq(&self, other: &Rows) -> bool {
+        self.columns() == other.columns() && self.rows == other.rows
+    }
+}
+
+/// The declared types of all columns, in one text: each result has them, so they must cost next to nothing. A NUL ends
+/// each of them, as no type has one; where no column has a type, there is nothing.
+#[derive(Debug, Clone, Default)]
+pub struct DeclaredTypes(pub String);
+
+impl DeclaredTypes {
+    /// A type may be any text, and nobody counts it towards the size of a result. Those that would make this longer, in
+    /// bytes, are left out.
+    const MOST: usize = 16 << 10;
+
+    /// Adds that of `column`; those before it were added.
+    pub fn add(&mut self, column: usize, declared: Option<&str>) {
+        let all = &mut self.0;
+        match declared.filter(|declared| all.len() + declared.len() <= Self::MOST) {
+            None if all.is_empty() => return,
+            None => {}
+            Some(declared) => {
+                if all.is_empty() {
+                    all.reserve(column + 32);
+                    all.extend(std::iter::repeat_n('\0', column));
+                }
+                all.push_str(declared);
+            }
+        }
+        all.push('\0');
+    }
+}
+
+/// One row: index it by position, or look a column up by name.
+#[derive(Debug, Clone, Copy)]
+pub struct Row<'a> {
+    columns: &'a [String],
+    values: &'a [Value],
+}
+
+impl<'a> Row<'a> {
+    /// The value of the first column called `name`; where there is none, of the first one that
+    /// differs in the case of its ASCII letters only, as SQLite itself compares names.
+    pub fn get(&self, name: &str) -> Option<&'a Value> {
+        let exact = self.columns.iter().position(|c| c == name);
+        let same = || self.columns.iter().position(|c| c.eq_ignore_ascii_case(name));
+        self.values.get(exact.or_else(same)?)
+    }
+
+    /// The values in the order of the columns.
+    pub fn values(&self) -> &'a [Value] {
+        self.values
+    }
+}
+
+impl Index<usize> for Row<'_> {
+    type Output = Value;
+
+    /// # Panics
+    /// Like a slice, where `i` is not a column.
+    fn index(&self, i: usize) -> &Value {
+        &self.values[i]
+    }
+}
+
+/// What one write did.
+#[derive(Debug, Clone, PartialEq, Default)]
+pub struct ExecuteResult {
+    /// Rows inserted, updated or deleted by the statement itself, as `sqlite3_changes()` counts;
+    /// 0 for statements that are none of these.
+    pub rows_affected: u64,
+    /// The rowid of the last row that this command inserted; 0 where it inserted none.
+    pub last_insert_rowid: i64,
+    /// The log index at which the write was applied.
+    pub index: u64,
+    /// The rows of a RETURNING clause (or of a SELECT sent as a write).
+    pub rows: Rows,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_column_has_its_type() {
+        let rows = |types: &[Option<&str>]| {
+            let mut all = DeclaredTypes::default();
+            types.iter().enumerate().for_each(|(i, declared)| all.add(i, *declared));
+            Rows::new(vec!["c".to_string(); types.len()], Vec::new()).with_types(all)
+        };
+        for types in [
+            &[][..],
+            &[None, None],
+            &[Some("INTEGER")],
+            &[None, None, Some("VARCHAR(20)"), None, Some("my own"), None],
+        ] {
+            assert_eq!(rows(types).declared_types().collect::<Vec<_>>(), types);
+        }
+        let long = "x".repeat(DeclaredTypes::MOST);
+        let found = rows(&[Some("TEXT"), Some(&long), Some("BLOB")]);
+        assert_eq!(found.declared_types().collect::<Vec<_>>(), [Some("TEXT"), None, Some("BLOB")]);
+        let made = Rows::new(vec!["c".to_string()], Vec::new());
+        assert_eq!(made.declared_types().collect::<Vec<_>>(), [None]);
+        assert_eq!(made, rows(&[Some("TEXT")]), "their types say nothing of what is in them");
+    }
+}

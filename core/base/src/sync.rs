@@ -1,0 +1,262 @@
+//! Locks of the standard library that ask no questions: a panic while one is held does not lock others out.
+//!
+//! Not those of parking_lot: whoever waits for one of these is listed in a table that the whole process shares,
+//! and a process that is forked while a thread looks into that table is locked out of it for ever.
+
+use std::fmt;
+use std::ops::{Deref, DerefMut};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{self, PoisonError, TryLockError};
+use std::time::{Duration, Instant};
+
+use crate::clock;
+
+/// How often somebody looks who waits for a lock with a bound...
+const LOOK_AGAIN: Duration = Duration::from_micros(20);
+/// ...and how long others let such a one go first.
+const GIVE_WAY: Duration = Duration::from_micros(100);
+
+/// See [`sync::Mutex`].
+#[derive(Default)]
+pub struct Mutex<T> {
+    /// How many wait with a bound.
+    bounded: AtomicU32,
+    inner: sync::Mutex<T>,
+}
+
+impl<T> Mutex<T> {
+    pub const fn new(value: T) -> Mutex<T> {
+        Mutex { bounded: AtomicU32::new(0), inner: sync::Mutex::new(value) }
+    }
+
+    pub fn lock(&self) -> MutexGuard<'_, T> {
+        if self.bounded.load(Ordering::Relaxed) > 0 {
+            clock::block_for(GIVE_WAY);
+        }
+        self.guard(self.inner.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
+        match self.inner.try_lock() {
+            Ok(inner) => Some(self.guard(inner)),
+            Err(TryLockError::Poisoned(inner)) => Some(self.guard(inner.into_inner())),
+            Err(TryLockError::WouldBlock) => None,
+        }
+    }
+
+    /// Waits for up to `bound`. Goes before those who wait without one, and take the lock again and again.
+    pub fn try_lock_for(&self, bound: Duration) -> Option<MutexGuard<'_, T>> {
+        if let Some(guard) = self.try_lock() {
+            return Some(guard);
+        }
+        let deadline = clock::now() + bound;
+        self.bounded.fetch_add(1, Ordering::Relaxed);
+        let guard = loop {
+            clock::block_for(LOOK_AGAIN);
+            let guard = self.try_lock();
+            if guard.is_some() || clock::now() >= deadline {
+                break guard;
+            }
+        };
+        self.bounded.fetch_sub(1, Ordering::Relaxed);
+        guard
+    }
+
+    fn guard<'a>(&'a self, inner: sync::MutexGuard<'a, T>) -> MutexGuard<'a, T> {
+        MutexGuard { lock: self, inner: Some(inner) }
+    }
+}
+
+impl<T: fmt::Debug> fmt::Debug for Mutex<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.inner.fmt(f)
+    }
+}
+
+/// See [`sync::MutexGuard`].
+pub struct MutexGuard<'a, T> {
+    lock: &'a Mutex<T>,
+    /// None only while the thread that has it waits.
+    inner: Option<sync::MutexGuard<'a, T>>,
+}
+
+impl<T> MutexGuard<'_, T> {
+    /// Does `f` without the lock.
+    pub fn unlocked<R>(&mut self, f: impl FnOnce() -> R) -> R {
+        self.inner = None;
+        let result = f();
+        self.inner = self.lock.lock().inner.take();
+        result
+    }
+}
+
+const HELD: &str = "whoever uses a guard does not wait";
+
+impl<T> Deref for MutexGuard<'_, T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        self.inner.as_ref().expect(HELD)
+    }
+}
+
+impl<T> DerefMut for MutexGuard<'_, T> {
+    fn deref_mut(&mut self) -> &mut T {
+        self.inner.as_mut().expect(HELD)
+    }
+}
+
+/// See [`sync::Condvar`], which asks the kernel to wake somebody also where nobody waits: most of the time, on the way
+/// of each write. Whoever notifies must have had the lock since what is waited for has changed, as is usual.
+#[derive(Debug, Default)]
+pub struct Condvar {
+    /// Raised with the lock held: whoever has it afterwards sees that.
+    waiting: AtomicU32,
+    inner: sync::Condvar,
+}
+
+impl Condvar {
+    pub const fn new() -> Condvar {
+        Condvar { waiting: AtomicU32::new(0), inner: sync::Condvar::new() }
+    }
+
+    pub fn notify_one(&self) {
+        if self.waiting.load(Ordering::Relaxed) > 0 {
+            self.inner.notify_one();
+        }
+    }
+
+    pub fn notify_all(&self) {
+        if self.waiting.load(Ordering::Relaxed) > 0 {
+            self.inner.notify_all();
+        }
+    }
+
+    pub fn wait<T>(&self, guard: &mut MutexGuard<'_, T>) {
+        let inner = guard.inner.take().expect(HELD);
+        self.waiting.fetch_add(1, Ordering::Relaxed);
+        let inner = self.inner.wait(inner).unwrap_or_else(PoisonError::into_inner);
+        self.waiting.fetch_sub(1, Ordering::Relaxed);
+        guard.inner = Some(inner);
+    }
+
+    /// True where `deadline` has passed.
+    pub fn wait_until<T>(&self, guard: &mut MutexGuard<'_, T>, deadline: Instant) -> bool {
+        let left = deadline.saturating_duration_since(clock::now());
+        let inner = guard.inner.take().expect(HELD);
+        self.waiting.fetch_add(1, Ordering::Relaxed);
+        let waited = self.inner.wait_timeout(inner, left).unwrap_or_else(PoisonError::into_inner);
+        self.waiting.fetch_sub(1, Ordering::Relaxed);
+        guard.inner = Some(waited.0);
+        waited.1.timed_out()
+    }
+
+    pub fn wait_while<T>(
+        &self,
+        guard: &mut MutexGuard<'_, T>,
+        mut condition: impl FnMut(&mut T) -> bool,
+    ) {
+        while condition(guard) {
+            self.wait(guard);
+        }
+    }
+
+    /// True where `condition` still holds after `bound`.
+    pub fn wait_while_for<T>(
+        &self,
+        guard: &mut MutexGuard<'_, T>,
+        mut condition: impl FnMut(&mut T) -> bool,
+        bound: Duration,
+    ) -> bool {
+        let Some(deadline) = clock::now().checked_add(bound) else {
+            self.wait_while(guard, condition);
+            return false;
+        };
+        while condition(guard) {
+            if self.wait_until(guard, deadline) {
+                return condition(guard);
+            }
+        }
+        false
+    }
+}
+
+/// See [`sync::RwLock`].
+#[derive(Debug, Default)]
+pub struct RwLock<T>(sync::RwLock<T>);
+
+impl<T> RwLock<T> {
+    pub const fn new(value: T) -> RwLock<T> {
+        RwLock(sync::RwLock::new(value))
+    }
+
+    pub fn read(&self) -> sync::RwLockReadGuard<'_, T> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub fn write(&self) -> sync::RwLockWriteGuard<'_, T> {
+        self.0.write().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::AtomicBool;
+
+    use super::*;
+
+    #[test]
+    fn who_waits_with_a_bound_gets_a_lock_that_is_always_taken_again() {
+        let (lock, stop) = (Arc::new(Mutex::new(())), Arc::new(AtomicBool::new(false)));
+        let greedy = std::thread::spawn({
+            let (lock, stop) = (lock.clone(), stop.clone());
+            move || {
+                while !stop.load(Ordering::Relaxed) {
+                    let _guard = lock.lock();
+                    std::thread::sleep(Duration::from_micros(500));
+                }
+            }
+        });
+        for _ in 0..20 {
+            assert!(lock.try_lock_for(Duration::from_secs(20)).is_some());
+        }
+        stop.store(true, Ordering::Relaxed);
+        greedy.join().unwrap();
+        let held = lock.lock();
+        assert!(lock.try_lock_for(Duration::from_millis(1)).is_none());
+        drop(held);
+    }
+
+    #[test]
+    fn whoever_waits_is_woken_however_closely_things_follow() {
+        let turns = Arc::new((Mutex::new(0u32), Condvar::new()));
+        let other = turns.clone();
+        let take_turns = |turns: &(Mutex<u32>, Condvar), mine: u32| {
+            for _ in 0..20_000 {
+                let mut turn = turns.0.lock();
+                turns.1.wait_while(&mut turn, |turn| *turn % 2 != mine);
+                *turn += 1;
+                drop(turn);
+                turns.1.notify_one();
+            }
+        };
+        let thread = std::thread::spawn(move || take_turns(&other, 1));
+        take_turns(&turns, 0);
+        thread.join().unwrap();
+        assert_eq!(*turns.0.lock(), 40_000);
+    }
+
+    #[test]
+    fn a_panic_locks_nobody_out() {
+        let lock = Arc::new(Mutex::new(1));
+        let panics = lock.clone();
+        let thread = std::thread::spawn(move || {
+            let _guard = panics.lock();
+            panic!("in this test");
+        });
+        assert!(thread.join().is_err());
+        assert_eq!(*lock.lock(), 1);
+        assert!(lock.try_lock().is_some());
+    }
+}

@@ -1,0 +1,102 @@
+//! [`VoterPolicy`]: how a cluster keeps its voters by itself.
+
+use std::time::Duration;
+
+use crate::error::{Error, Result};
+
+/// The most voters that a cluster keeps: each write waits for a majority of them.
+const MOST_VOTERS: u32 = 9;
+/// Shorter than this a member may just be restarting.
+const SHORTEST: Duration = Duration::from_secs(1);
+/// As for all durations that the API takes: a day.
+const LONGEST: Duration = Duration::from_secs(86_400);
+
+/// How many members of a cluster vote, and what happens when one of them is away: a setting of the
+/// cluster, the same on all nodes. See `Node::keep_voters`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct VoterPolicy {
+    /// How many members vote: 3, 5, 7 or 9. Those beyond are learners until they are needed.
+    pub voters: u32,
+    /// How long a voter has to be away before a learner votes in its place, and how long it has to be
+    /// back before it votes again.
+    pub replace_after: Duration,
+    /// How long a member has to be away before it is removed; never where there is none. A voter is
+    /// removed only once another one votes in its place.
+    pub remove_after: Option<Duration>,
+}
+
+impl VoterPolicy {
+    /// Keeps so many voters, replaces one that was away for 30 seconds, and removes nobody.
+    pub fn new(voters: u32) -> Self {
+        VoterPolicy { voters, replace_after: Duration::from_secs(30), remove_after: None }
+    }
+
+    /// Sets [`VoterPolicy::replace_after`]; at least a second.
+    pub fn replace_after(mut self, away: Duration) -> Self {
+        self.replace_after = away;
+        self
+    }
+
+    /// Sets [`VoterPolicy::remove_after`]; longer than `replace_after`.
+    pub fn remove_after(mut self, away: Duration) -> Self {
+        self.remove_after = Some(away);
+        self
+    }
+
+    /// # Errors
+    /// `Config` (`CONFIG_VOTERS`).
+    #[doc(hidden)]
+    pub fn validate(&self) -> Result<()> {
+        if self.voters.is_multiple_of(2) || !(3..=MOST_VOTERS).contains(&self.voters) {
+            return Err(refused(format!(
+                "a cluster keeps 3, 5, 7 or {MOST_VOTERS} voters, not {}: an even number survives no \
+                 more failures than the odd one below it",
+                self.voters
+            )));
+        }
+        if !(SHORTEST..=LONGEST).contains(&self.replace_after) {
+            return Err(refused(format!(
+                "replace_after must be at least {} s and at most a day",
+                SHORTEST.as_secs()
+            )));
+        }
+        if self.remove_after.is_some_and(|away| away <= self.replace_after || away > LONGEST) {
+            return Err(refused(
+                "remove_after must be longer than replace_after and at most a day",
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn refused(why: impl Into<String>) -> Error {
+    Error::config("CONFIG_VOTERS", why)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_policies_that_make_sense_are_accepted() {
+        let seconds = Duration::from_secs;
+        let good = VoterPolicy::new(3);
+        for policy in [good, VoterPolicy::new(9), good.replace_after(seconds(1))] {
+            policy.validate().unwrap();
+        }
+        good.remove_after(seconds(31)).validate().unwrap();
+        for policy in [
+            VoterPolicy::new(0),
+            VoterPolicy::new(1),
+            VoterPolicy::new(4),
+            VoterPolicy::new(11),
+            good.replace_after(Duration::from_millis(999)),
+            good.replace_after(Duration::MAX),
+            good.remove_after(seconds(30)),
+            good.remove_after(Duration::MAX),
+        ] {
+            assert_eq!(policy.validate().unwrap_err().code(), "CONFIG_VOTERS", "{policy:?}");
+        }
+    }
+}

@@ -1,0 +1,281 @@
+//! The way back: a base is fetched, and the log after it is applied by the writer that every replica has.
+
+use std::io::{Read, Write};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use prost::Message;
+use quorumlite_base::boxed::boxed;
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env::threads;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::disk::backup_failed;
+use quorumlite_base::host::files::File;
+use quorumlite_sqlite::{DEEP_STACK, Database, Writer, leave_room, verify_image};
+use tokio::sync::{mpsc, oneshot};
+
+use super::catalog::{Catalog, FAMILY, Goal, Object, StoredBackup};
+use super::name::{Point, microseconds, system_time};
+use super::options::{Restore, is_path, not_restored};
+use super::seal::{Header, LONGEST_HEADER, MAGIC, Opener, damaged};
+use super::upload::{Archive, PART, Segment, aside};
+use crate::consensus::TRANSACTION_ENTRIES;
+use crate::consensus::agreement::random_id;
+
+/// Requests that are on their way at once, each for a part at most.
+const AHEAD: usize = 4;
+/// So many bytes SQLite's write-ahead log may have before it is emptied.
+const LONGEST_WAL: u64 = 16 << 20;
+
+/// What a directory was restored to: see `Node::restored`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Restored {
+    /// The cluster whose backups it was, 32 hexadecimal digits.
+    pub cluster_id: String,
+    /// The last index of its log that is in it.
+    pub index: u64,
+    /// The time of the last write that is in it.
+    pub time: SystemTime,
+}
+
+impl Restored {
+    /// An id for the cluster that begins with this, by which it is known for a successor.
+    pub(crate) fn successor(&self) -> Result<[u8; 16]> {
+        let before = u128::from_str_radix(&self.cluster_id, 16).unwrap_or(0).to_be_bytes();
+        let mut id = random_id()?;
+        id[..FAMILY].copy_from_slice(&before[..FAMILY]);
+        Ok(id)
+    }
+}
+
+/// What [`Restore::url`] stands for.
+pub enum Source {
+    /// Backups of ours.
+    Backups(Box<Archive>, Catalog),
+    /// A file of SQLite's, if of anybody's.
+    File(PathBuf),
+    /// A store without backups, where that will do.
+    Nothing,
+}
+
+impl Source {
+    /// Looks what is there.
+    pub async fn find(restore: &Restore) -> Result<Source> {
+        let Restore { url, options, key, .. } = restore;
+        let path = Path::new(url);
+        if !is_path(url) || !path.is_file() {
+            let mut archive = Archive::open(url, options, key.as_deref()).await?;
+            let catalog = archive.search(restore.cluster.as_deref()).await?;
+            return match (catalog.is_empty(), restore.or_empty) {
+                (false, _) => Ok(Source::Backups(archive.into(), catalog)),
+                (true, true) => Ok(Source::Nothing),
+                (true, false) => Err(not_restored(format_args!(
+                    "there is no backup at {url}. Is it the url that the cluster had for its backups? With or_empty an \
+                     empty database is begun then"
+                ))),
+            };
+        }
+        let mut head = Vec::new();
+        let read = File::open(path).and_then(|file| {
+            (&file).take(LONGEST_HEADER).read_to_end(&mut head)?;
+            file.len()
+        });
+        let bytes = read.map_err(|e| not_restored(format_args!("{url} cannot be read: {e}")))?;
+        if !head.starts_with(MAGIC) {
+            if restore.goal() != Goal::Latest {
+                return Err(not_restored(
+                    "an SQLite file has one state: leave out to_index and to_time",
+                ));
+            }
+            return Ok(Source::File(path.to_owned()));
+        }
+        let name = Header::parse(&head, url)?.name().filter(|name| name.made().is_some());
+        let (Some(name), Some((folder, file))) = (name, url.rsplit_once(std::path::is_separator))
+        else {
+            return Err(not_restored(format_args!("{url} is no full backup")));
+        };
+        let archive = Archive::open(&format!("{folder}/"), options, key.as_deref()).await?;
+        let object = Object { name, key: file.to_owned(), bytes };
+        Ok(Source::Backups(archive.into(), Catalog::new(vec![object])))
+    }
+}
+
+impl Restore {
+    /// The full backups that are at [`url`](Restore::url), of all clusters, the oldest first. Needs no key.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_STORE`) for options that are wrong; `Forbidden` (`FORBIDDEN_STORE`) and `Unavailable`
+    /// (`STORE_FAILED`) where the store does not tell.
+    pub async fn list(&self) -> Result<Vec<StoredBackup>> {
+        let restore = Restore { or_empty: true, ..self.clone() }.anchored();
+        boxed(async move {
+            restore.validate()?;
+            Ok(match Source::find(&restore).await? {
+                Source::Backups(_, catalog) => catalog.describe(),
+                Source::File(_) | Source::Nothing => Vec::new(),
+            })
+        })
+        .await
+    }
+
+    fn goal(&self) -> Goal {
+        let time = self.to_time.map(|time| Goal::Time(microseconds(time)));
+        self.to_index.map(Goal::Index).or(time).unwrap_or(Goal::Latest)
+    }
+}
+
+/// Makes the database of a replica in `dir`, where there is none. It is on disk when this returns, and nothing has it
+/// open, also after an error.
+///
+/// # Errors
+/// `CONFIG_RESTORE`, `CONFIG_BACKUP_KEY`, `CORRUPTION_BACKUP`; those of the store and of the disk; what `cancel` says.
+pub(crate) async fn fetch(
+    archive: &Archive,
+    catalog: Catalog,
+    restore: &Restore,
+    dir: &Path,
+    cancel: &Cancel,
+) -> Result<Restored> {
+    let goal = restore.goal();
+    let catalog = catalog.of_cluster(restore.cluster.as_deref(), goal)?;
+    let plan: Vec<Object> = catalog.plan(goal)?.into_iter().cloned().collect();
+    let mut reads = Vec::new();
+    for object in &plan {
+        // An empty one too, which is refused then.
+        for at in (0..object.bytes.max(1)).step_by(PART) {
+            reads.push((object.key.clone(), at..object.bytes.min(at + PART as u64)));
+        }
+    }
+    let (sender, parts) = mpsc::channel(1);
+    let (done, outcome) = oneshot::channel();
+    let replay = Replay { parts, secret: archive.secret.clone(), goal, cancel: cancel.clone() };
+    let dir = dir.to_owned();
+    // As the apply thread is: what a command does must not depend on where it runs.
+    let work = move || drop(done.send(replay.run(&plan, &dir)));
+    let thread = threads::spawn_with_stack("quorumlite-restore", DEEP_STACK, work)
+        .map_err(threads::none_to_be_had)?;
+    let fetched = cancel.unless(async move {
+        let read = |(key, range): (String, _)| async move {
+            archive.store.read_patiently(&key, range).await
+        };
+        let mut fetched = stream::iter(reads).map(read).buffered(AHEAD);
+        while let Some(part) = fetched.next().await {
+            if sender.send(part?).await.is_err() {
+                break;
+            }
+        }
+        Ok(())
+    });
+    let fetched = fetched.await;
+    let outcome = outcome.await;
+    aside(move || Ok(thread.join().is_ok())).await?;
+    fetched?;
+    outcome.unwrap_or_else(|_| {
+        Err(Error::new(ErrorKind::Unavailable, "START_FAILED", "restoring did not end"))
+    })
+}
+
+/// The side that blocks.
+struct Replay {
+    /// Of one object after the other.
+    parts: mpsc::Receiver<Bytes>,
+    secret: Option<String>,
+    goal: Goal,
+    cancel: Cancel,
+}
+
+impl Replay {
+    fn run(mut self, plan: &[Object], dir: &Path) -> Result<Restored> {
+        let Some((base, segments)) = plan.split_first() else { return Err(Error::closed()) };
+        let path = Database::place_in(dir)?;
+        let failed = |e| backup_failed("write", &path, e);
+        let mut file = File::create(&path).map_err(failed)?;
+        self.open(base, |bytes| {
+            leave_room(&file, bytes.len() as u64)
+                .and_then(|()| file.write_all(bytes))
+                .map_err(failed)
+        })?;
+        file.on_disk().map_or(Ok(()), |file| file.sync_all()).map_err(failed)?;
+        drop(file);
+        match verify_image(&path) {
+            Ok(applied) if applied.index() == base.name.to.index => {}
+            Err(e) if e.kind() != ErrorKind::Corruption => return Err(e),
+            _ => return Err(damaged(&base.key, "it is not the database that it should be")),
+        }
+        let (database, mut writer) = Database::open(dir)?;
+        let applied = self.apply(segments, base.name.to, &database, &mut writer);
+        drop(writer);
+        let applied = applied.and_then(|at| database.barrier().map(|_| at));
+        database.close();
+        let Point { index, time, .. } = applied?;
+        Ok(Restored { cluster_id: base.name.cluster.clone(), index, time: system_time(time) })
+    }
+
+    fn apply(
+        &mut self,
+        segments: &[Object],
+        mut at: Point,
+        database: &Database,
+        writer: &mut Writer,
+    ) -> Result<Point> {
+        for (number, segment) in segments.iter().enumerate() {
+            let mut plain = Vec::new();
+            self.open(segment, |bytes| {
+                plain.extend_from_slice(bytes);
+                Ok(())
+            })?;
+            let wrong = || damaged(&segment.key, "it has other entries than it should");
+            let mut entries = Segment::decode(Bytes::from(plain)).map_err(|_| wrong())?.entries;
+            let follows = entries.iter().zip(at.index + 1..).all(|(e, index)| e.index == index);
+            if !follows || at.after(&entries) != segment.name.to {
+                return Err(wrong());
+            }
+            if number + 1 == segments.len() {
+                let beyond = entries.iter().position(|entry| match self.goal {
+                    Goal::Latest => false,
+                    Goal::Index(index) => entry.index > index,
+                    Goal::Time(time) => entry.time() > Some(time),
+                });
+                entries.truncate(beyond.unwrap_or(entries.len()));
+            }
+            at = at.after(&entries);
+            for some in entries.chunks(TRANSACTION_ENTRIES) {
+                if let Some(why) = self.cancel.why() {
+                    return Err(why);
+                }
+                some.iter().filter(|entry| entry.voided).for_each(|e| writer.void(e.index));
+                writer.apply(some.iter().map(|entry| entry.to_apply()).collect::<Result<_>>()?)?;
+                if database.wal_bytes() > LONGEST_WAL {
+                    database.checkpoint_truncate(Duration::from_secs(1))?;
+                }
+            }
+        }
+        Ok(at)
+    }
+
+    /// Gives `each` what is in the next object.
+    fn open(&mut self, object: &Object, mut each: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
+        let Object { name, key, bytes } = object;
+        let mut next = || self.parts.blocking_recv().ok_or_else(Error::closed);
+        let first = next()?;
+        let header = Header::parse(&first, key)?;
+        let mut opener = Opener::new(&header, name, key, self.secret.as_deref())?;
+        opener.take(&first, &mut each)?;
+        if let Some(from) = name.start()
+            && !header.is_of_this_build()
+        {
+            return Err(not_restored(format_args!(
+                "the log after index {} was written by a build that computes differently (see fingerprint in the \
+                 status). Restore with that version, or with to_index of a full backup",
+                from.index
+            )));
+        }
+        for _ in 1..bytes.div_ceil(PART as u64) {
+            opener.take(&next()?, &mut each)?;
+        }
+        opener.finish()
+    }
+}

@@ -1,0 +1,154 @@
+//! [`Name`]: what an object is; and [`Point`]: a place in the history of a cluster.
+
+use std::fmt;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use jiff::Timestamp;
+use sha2::{Digest, Sha256};
+
+use crate::consensus::Shipped;
+
+pub(super) const ENDING: &str = ".qlb";
+/// What a base is called that takes the place of the one before. Its own name stands in it.
+pub(super) const LATEST: &str = "latest.qlb";
+
+/// A place in a history. Index and term would not say in which: a directory that was copied, or put back, goes on under
+/// the same id with the same numbers and other writes. But no two histories share a write without sharing all before it,
+/// for each has the time of its leader, and random numbers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+pub struct Point {
+    /// The last entry.
+    pub index: u64,
+    /// A hash of the last entry that has a time, and of those after it.
+    pub mark: u64,
+    /// That time, in microseconds since 1970.
+    pub time: u64,
+}
+
+impl Point {
+    /// Where `entries` lead from here. Where one of them has a time, that is the same from anywhere.
+    pub fn after(self, entries: &[Shipped]) -> Point {
+        let first = entries.iter().rposition(|entry| entry.time().is_some()).unwrap_or(0);
+        entries[first..].iter().fold(self, |before, entry| {
+            let time = entry.time();
+            let mut hash = Sha256::new();
+            let mark = if time.is_some() { 0 } else { before.mark };
+            for word in [mark, entry.term, entry.index, entry.voided.into()] {
+                hash.update(word.to_le_bytes());
+            }
+            hash.update(&entry.payload);
+            let mark = hash.finalize()[..8].iter().fold(0, |mark, b| mark << 8 | u64::from(*b));
+            Point { index: entry.index, mark, time: time.unwrap_or(before.time) }
+        })
+    }
+
+    fn parse(index: &str, mark: &str, time: &str) -> Option<Point> {
+        let mark = u64::from_str_radix(mark, 16).ok()?;
+        Some(Point { index: index.parse().ok()?, mark, time: time.parse().ok()? })
+    }
+}
+
+impl fmt::Display for Point {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:012}-{:016x}-{}", self.index, self.mark, self.time)
+    }
+}
+
+/// What is in an object.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    /// The database, as it was at this time, in microseconds since 1970.
+    Base { made: u64 },
+    /// The entries after this point. An early one was written while the first base before it was on its way, which may
+    /// never have arrived.
+    Segment { from: Point, is_early: bool },
+}
+
+/// All that has to be known of an object to plan a restore.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Name {
+    /// The id of the cluster, in hexadecimal.
+    pub cluster: String,
+    /// Rises each time that a leader has looked at the store: what is written later counts more, whatever clocks say.
+    pub epoch: u64,
+    pub kind: Kind,
+    /// Where a database stands that has all of it.
+    pub to: Point,
+}
+
+impl Name {
+    /// None for what is not ours.
+    pub(super) fn parse(text: &str) -> Option<Name> {
+        let (cluster, file) = text.split_once('/')?;
+        let (kind, epoch, to) = match file.strip_suffix(ENDING)?.split('-').collect::<Vec<_>>()[..]
+        {
+            ["base", made, index, mark, time, epoch] => {
+                let made = made.parse::<Timestamp>().ok()?.as_microsecond().try_into().ok()?;
+                (Kind::Base { made }, epoch, Point::parse(index, mark, time)?)
+            }
+            ["log", a, b, c, index, mark, time, epoch, ref more @ ..] => {
+                let (from, to) = (Point::parse(a, b, c)?, Point::parse(index, mark, time)?);
+                let kind = Kind::Segment { from, is_early: !more.is_empty() };
+                (kind, epoch, Some(to).filter(|to| from.index < to.index)?)
+            }
+            _ => return None,
+        };
+        let name = Name { cluster: cluster.to_owned(), epoch: epoch.parse().ok()?, kind, to };
+        (is_cluster(cluster) && name.to_string() == text).then_some(name)
+    }
+
+    /// When it was made, if it is a base.
+    pub(crate) fn made(&self) -> Option<u64> {
+        match self.kind {
+            Kind::Base { made } => Some(made),
+            Kind::Segment { .. } => None,
+        }
+    }
+
+    /// Where it begins, if it is a segment.
+    pub(super) fn start(&self) -> Option<Point> {
+        match self.kind {
+            Kind::Base { .. } => None,
+            Kind::Segment { from, .. } => Some(from),
+        }
+    }
+
+    /// Greater for what is more recent.
+    pub(super) fn rank(&self) -> (u64, u64, Option<u64>) {
+        (self.epoch, self.to.index, self.made())
+    }
+}
+
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Name { cluster, epoch, kind, to } = self;
+        match kind {
+            Kind::Base { made } => {
+                let made = timestamp(*made).strftime("%Y%m%dT%H%M%S%.6fZ");
+                write!(f, "{cluster}/base-{made}-{to}-{epoch}{ENDING}")
+            }
+            Kind::Segment { from, is_early } => {
+                let early = if *is_early { "-early" } else { "" };
+                write!(f, "{cluster}/log-{from}-{to}-{epoch}{early}{ENDING}")
+            }
+        }
+    }
+}
+
+pub(super) fn is_cluster(text: &str) -> bool {
+    text.len() == 32 && text.bytes().all(|b| b.is_ascii_hexdigit())
+}
+
+pub(super) fn timestamp(microseconds: u64) -> Timestamp {
+    let time = i64::try_from(microseconds).ok().and_then(|us| Timestamp::from_microsecond(us).ok());
+    time.unwrap_or(Timestamp::MAX)
+}
+
+pub(super) fn system_time(microseconds: u64) -> SystemTime {
+    UNIX_EPOCH + Duration::from_micros(microseconds)
+}
+
+pub(super) fn microseconds(time: SystemTime) -> u64 {
+    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    since.as_micros().try_into().unwrap_or(u64::MAX)
+}

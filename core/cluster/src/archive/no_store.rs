@@ -1,0 +1,67 @@
+//! What stands for `store.rs` in a build without stores: none can be opened.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+use quorumlite_base::error::Result;
+
+use super::options::wrong_store;
+
+pub(super) enum Store {}
+
+impl Store {
+    pub(super) fn open(_: &str, _: &BTreeMap<String, String>) -> Result<Store> {
+        Err(wrong_store(
+            "this build has no stores for backups: it needs cargo's feature object-store",
+        ))
+    }
+
+    pub(super) fn go_up(&mut self) -> Option<String> {
+        match *self {}
+    }
+
+    pub(super) async fn clusters(&self) -> Result<Vec<String>> {
+        match *self {}
+    }
+
+    pub(super) async fn check_is_one(&self) -> Result<()> {
+        match *self {}
+    }
+
+    pub(super) async fn read_patiently(&self, _: &str, _: Range<u64>) -> Result<Bytes> {
+        match *self {}
+    }
+
+    pub(super) async fn list(&self, _: &str) -> Result<Vec<(String, u64)>> {
+        match *self {}
+    }
+
+    pub(super) async fn read(&self, _: &str, _: Range<u64>) -> Result<Bytes> {
+        match *self {}
+    }
+
+    pub(super) async fn write(&self, _: &str, _: Vec<u8>) -> Result<()> {
+        match *self {}
+    }
+
+    pub(super) async fn begin(&self, _: &str) -> Result<Box<Store>> {
+        match *self {}
+    }
+
+    pub(super) async fn remove(&self, _: &[String]) -> Result<()> {
+        match *self {}
+    }
+
+    pub(super) async fn add(&mut self, _: Vec<u8>) -> Result<()> {
+        match *self {}
+    }
+
+    pub(super) async fn complete(&mut self) -> Result<()> {
+        match *self {}
+    }
+
+    pub(super) async fn abort(&mut self) -> Result<()> {
+        match *self {}
+    }
+}

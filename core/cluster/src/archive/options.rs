@@ -1,0 +1,217 @@
+//! [`Backups`] and [`Restore`]: the options of automatic backups, and of beginning with one.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::host;
+
+/// A key is not stretched: it must be too long to guess.
+const SHORTEST_KEY: usize = 16;
+/// The bounds of both intervals.
+const SHORTEST: Duration = Duration::from_millis(10);
+const LONGEST: Duration = Duration::from_secs(86_400);
+
+/// Where and how a cluster backs itself up: see [`Config::backups`](crate::config::Config::backups) and `docs/backups.md`.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Backups {
+    /// `s3://bucket/prefix`, `gs://bucket/prefix`, `az://container/prefix`, or the path of a folder.
+    pub url: String,
+    /// Of the store, such as `endpoint`, `region`, `access_key_id` and `secret_access_key`. They go before what the
+    /// environment says (`AWS_*`, `GOOGLE_*`, `AZURE_*`).
+    pub options: BTreeMap<String, String>,
+    /// Everything is encrypted with this random text of at least 16 bytes. Without it nothing can be restored.
+    pub key: Option<String>,
+    /// From one full backup to the next: an hour by default, a day at most.
+    pub interval: Duration,
+    /// How often what was written meanwhile is sent after it: every second by default, never where this is zero.
+    pub continuous: Duration,
+    /// How many full backups stay, each with the log after it; 24 by default.
+    pub keep: u32,
+    /// Whether a full backup is left out where nothing was written since the last; by default it is.
+    pub only_if_changed: bool,
+    /// Whether each full backup has a name of its own, as by default. Otherwise each takes the place of the one before,
+    /// and no log is sent.
+    pub timestamped: bool,
+    /// Whether it is compressed (LZ4), as by default.
+    pub compress: bool,
+}
+
+impl Backups {
+    /// To `url`, with all defaults.
+    pub fn new(url: impl Into<String>) -> Backups {
+        Backups {
+            url: url.into(),
+            options: BTreeMap::new(),
+            key: None,
+            interval: Duration::from_secs(3600),
+            continuous: Duration::from_secs(1),
+            keep: 24,
+            only_if_changed: true,
+            timestamped: true,
+            compress: true,
+        }
+    }
+
+    /// Whether the log is sent.
+    pub(crate) fn is_continuous(&self) -> bool {
+        self.timestamped && !self.continuous.is_zero()
+    }
+
+    pub(crate) fn anchored(self) -> Backups {
+        Backups { url: anchored(self.url), ..self }
+    }
+
+    /// For the node in `dir`.
+    #[doc(hidden)]
+    pub fn validate(&self, dir: &Path) -> Result<()> {
+        check_place(&self.url, self.key.as_deref())?;
+        // A drive comes after the third slash.
+        let scheme = if cfg!(windows) { "file:///" } else { "file://" };
+        let folder = Path::new(self.url.strip_prefix(scheme).unwrap_or(&self.url));
+        let goes_up = folder.components().any(|part| part.as_os_str() == "..");
+        if folder.is_absolute() && !goes_up && folder.starts_with(host::absolute(dir.into())) {
+            return Err(wrong_store(
+                "backups in the data directory would be lost with it: choose a folder elsewhere",
+            ));
+        }
+        let continuous = Some(self.continuous).filter(|time| !time.is_zero());
+        if !continuous.iter().chain([&self.interval]).all(|t| (SHORTEST..=LONGEST).contains(t)) {
+            return Err(wrong_store(
+                "interval and continuous of backups are 0.01 seconds to a day; continuous may be 0, for never",
+            ));
+        }
+        if self.keep == 0 {
+            return Err(wrong_store("keep is how many backups stay: at least 1"));
+        }
+        Ok(())
+    }
+}
+
+/// What an empty directory begins with: see [`Config::restore`](crate::config::Config::restore) and `docs/backups.md`.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Restore {
+    /// As [`Backups::url`]; or the path of one full backup out of a store, or of an SQLite file.
+    pub url: String,
+    /// As [`Backups::options`].
+    pub options: BTreeMap<String, String>,
+    /// As [`Backups::key`].
+    pub key: Option<String>,
+    /// The content at this index of the log, in place of the latest.
+    pub to_index: Option<u64>,
+    /// The content at this time, by the clock of the leaders, in place of the latest.
+    pub to_time: Option<SystemTime>,
+    /// The id of the cluster, where several have written there.
+    pub cluster: Option<String>,
+    /// Whether an empty database is begun where the store answers and has no backup at all, as at the very first start.
+    /// By default that is an error.
+    pub or_empty: bool,
+}
+
+impl Restore {
+    /// The latest of what is at `url`.
+    pub fn new(url: impl Into<String>) -> Restore {
+        Restore {
+            url: url.into(),
+            options: BTreeMap::new(),
+            key: None,
+            to_index: None,
+            to_time: None,
+            cluster: None,
+            or_empty: false,
+        }
+    }
+
+    pub(crate) fn anchored(self) -> Restore {
+        Restore { url: anchored(self.url), ..self }
+    }
+
+    #[doc(hidden)]
+    pub fn validate(&self) -> Result<()> {
+        check_place(&self.url, self.key.as_deref())?;
+        if self.to_index.is_some() && self.to_time.is_some() {
+            return Err(not_restored("to_index and to_time exclude each other"));
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn is_path(url: &str) -> bool {
+    !url.contains("://")
+}
+
+/// A relative path is meant in the working directory of this moment.
+fn anchored(url: String) -> String {
+    match is_path(&url) && !is_mistyped(&url) {
+        true => host::absolute((&url).into()).into_os_string().into_string().unwrap_or(url),
+        false => url,
+    }
+}
+
+/// Whether it would be a folder of this machine that is called like a store, or `~`.
+fn is_mistyped(url: &str) -> bool {
+    let is_scheme = |(before, _): (&str, _)| {
+        before.len() > 1 && before.bytes().all(|b| b.is_ascii_alphanumeric())
+    };
+    is_path(url) && (url.starts_with('~') || url.split_once(':').is_some_and(is_scheme))
+}
+
+/// Whether there is a place in it at which people put passwords and signatures.
+fn may_have_secret(url: &str) -> bool {
+    let Some((_, rest)) = url.split_once("://") else { return false };
+    rest.contains(['?', '#']) || rest.rsplit_once('@').is_some_and(|(user, _)| user.contains(':'))
+}
+
+fn check_place(url: &str, key: Option<&str>) -> Result<()> {
+    if url.is_empty() || may_have_secret(url) || is_mistyped(url) {
+        return Err(wrong_store(
+            "the url of backups is such as \"s3://bucket/prefix\", or the path of a folder, without ~; credentials belong into \
+             options, or into the environment",
+        ));
+    }
+    if key.is_some_and(|key| key.len() < SHORTEST_KEY) {
+        return Err(wrong_store(format!(
+            "the key of backups is a random text of at least {SHORTEST_KEY} bytes, such as `openssl rand -hex 32` prints"
+        )));
+    }
+    Ok(())
+}
+
+pub(super) fn wrong_store(message: impl Into<String>) -> Error {
+    Error::config("CONFIG_STORE", message)
+}
+
+pub(super) fn not_restored(why: impl fmt::Display) -> Error {
+    Error::config("CONFIG_RESTORE", format!("nothing is restored: {why}"))
+}
+
+fn shown(url: &str) -> &str {
+    if may_have_secret(url) { ".." } else { url }
+}
+
+impl fmt::Debug for Backups {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Neither the key nor the values of the options must ever reach a log.
+        f.debug_struct("Backups")
+            .field("url", &shown(&self.url))
+            .field("options", &self.options.keys())
+            .field("interval", &self.interval)
+            .field("continuous", &self.continuous)
+            .field("keep", &self.keep)
+            .finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for Restore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Restore")
+            .field("url", &shown(&self.url))
+            .field("options", &self.options.keys())
+            .field("to_index", &self.to_index)
+            .field("to_time", &self.to_time)
+            .field("cluster", &self.cluster)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,316 @@
+//! [`Store`]: objects below one prefix, with errors of ours.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::panic::AssertUnwindSafe;
+use std::path::PathBuf;
+use std::str::FromStr;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
+use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::{
+    ClientConfigKey, MultipartUpload, ObjectStore, ObjectStoreExt, ObjectStoreScheme, RetryConfig,
+};
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use url::Url;
+
+use super::folder;
+use super::http::{self, Connector};
+use super::name::{ENDING, is_cluster};
+use super::options::{is_path, wrong_store};
+use super::secrets::Secrets;
+use super::upload::{PART, aside};
+
+/// A request is repeated a few times at once. Longer troubles are told, and waited out by the caller.
+const RETRIES: usize = 4;
+const RETRY_TIME: Duration = Duration::from_secs(45);
+/// The seconds for which a restore waits after each failure in a row: it would have to begin anew.
+const PAUSES: [u64; 6] = [1, 2, 4, 8, 16, 32];
+/// It asks for no fewer bytes at once, however slow the network is.
+const SMALLEST_READ: u64 = 64 << 10;
+/// What the HTTP client says of a request that has taken too long.
+const TOO_SLOW: &str = "timed out";
+
+/// See the module's documentation.
+pub(super) struct Store {
+    objects: Box<dyn ObjectStore>,
+    prefix: Path,
+    /// The same, where it is one of this machine.
+    folder: Option<PathBuf>,
+    /// How many bytes a restore asks for at once.
+    at_once: AtomicU64,
+    url: String,
+    secrets: Secrets,
+}
+
+/// An object that is being written in parts. It has no name until it is complete.
+pub(super) struct Parts<'a> {
+    store: &'a Store,
+    upload: Box<dyn MultipartUpload>,
+}
+
+impl Store {
+    /// Asks nobody yet. Blocks: it reads certificates and credentials.
+    ///
+    /// # Errors
+    /// `CONFIG_STORE`.
+    pub(super) fn open(url: &str, options: &BTreeMap<String, String>) -> Result<Store> {
+        let secrets = Secrets::of(options);
+        let unusable = |why: &dyn std::fmt::Display| {
+            wrong_store(format!("{url} cannot be used: {}", secrets.hide(&why.to_string())))
+        };
+        let unknown =
+            || unusable(&"backups go to s3://, gs://, az://, file:// or the path of a folder");
+        let parsed = match is_path(url) {
+            true => std::path::absolute(url).ok().and_then(|p| Url::from_file_path(p).ok()),
+            false => Url::parse(url).ok(),
+        };
+        // Once more as a text: that takes `..` out of a path.
+        let parsed = parsed.and_then(|url| Url::parse(url.as_str()).ok()).ok_or_else(unknown)?;
+        let (scheme, prefix) = ObjectStoreScheme::parse(&parsed).map_err(|_| unknown())?;
+        let retry =
+            RetryConfig { max_retries: RETRIES, retry_timeout: RETRY_TIME, ..Default::default() };
+        // Who writes such an endpoint means it.
+        let is_plain =
+            options.iter().any(|(k, v)| k.contains("endpoint") && v.starts_with("http://"));
+        macro_rules! build {
+            ($builder:ident, $key:ident) => {{
+                let mut builder = $builder::from_env().with_url(url).with_retry(retry);
+                if is_plain {
+                    builder = builder.with_config($key::Client(ClientConfigKey::AllowHttp), "true");
+                }
+                for (name, value) in options {
+                    match $key::from_str(&name.to_ascii_lowercase()) {
+                        Ok($key::Client(key)) if !http::KNOWN.contains(&key) => {
+                            return Err(unusable(&format_args!("it has no option {name}")));
+                        }
+                        Ok(key) => builder = builder.with_config(key, value),
+                        Err(_) => return Err(unusable(&format_args!("it has no option {name}"))),
+                    }
+                }
+                Box::new(builder.with_http_connector(Connector).build().map_err(|e| unusable(&e))?)
+            }};
+        }
+        let is_of_host = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+        // The library panics where these do not fit into a header or a URL.
+        for (name, value) in options {
+            let is_json = name.to_ascii_lowercase().contains("service_account");
+            if !is_json && value.contains(char::is_control) {
+                return Err(unusable(&format_args!(
+                    "its option {name} has a line break or the like"
+                )));
+            }
+            let is_url =
+                || Url::parse(value).is_ok_and(|url| url.has_host()) && !value.contains(' ');
+            if name.contains("region") && !value.chars().all(is_of_host) {
+                return Err(unusable(&format_args!("its option {name} is such as eu-west-1")));
+            }
+            if name.contains("endpoint") && !name.contains("use_") && !is_url() {
+                return Err(unusable(&format_args!(
+                    "its option {name} is such as https://host:9000"
+                )));
+            }
+        }
+        let objects: Box<dyn ObjectStore> = match scheme {
+            ObjectStoreScheme::AmazonS3 => build!(AmazonS3Builder, AmazonS3ConfigKey),
+            ObjectStoreScheme::GoogleCloudStorage => {
+                build!(GoogleCloudStorageBuilder, GoogleConfigKey)
+            }
+            ObjectStoreScheme::MicrosoftAzure => build!(MicrosoftAzureBuilder, AzureConfigKey),
+            ObjectStoreScheme::Local if options.is_empty() => {
+                Box::new(LocalFileSystem::new().with_fsync(true))
+            }
+            ObjectStoreScheme::Local => return Err(unusable(&"a folder has no options")),
+            _ => return Err(unknown()),
+        };
+        let folder = parsed.to_file_path().ok().filter(|_| scheme == ObjectStoreScheme::Local);
+        let at_once = AtomicU64::new(PART as u64);
+        Ok(Store { objects, prefix, folder, at_once, url: url.to_owned(), secrets })
+    }
+
+    /// Where the prefix ends with what may be the id of a cluster: gives that, and takes what is before it for the prefix.
+    pub(super) fn go_up(&mut self) -> Option<String> {
+        let cluster = self.prefix.filename().filter(|name| is_cluster(name))?.to_owned();
+        self.prefix = self.prefix.parts().take(self.prefix.parts().count() - 1).collect();
+        if let Some(folder) = &mut self.folder {
+            folder.pop();
+        }
+        Some(cluster)
+    }
+
+    fn path(&self, key: &str) -> Path {
+        self.prefix.parts().chain(Path::from(key).parts()).collect()
+    }
+
+    /// The clusters that have a folder there. What else lies below the prefix is not looked into.
+    pub(super) async fn clusters(&self) -> Result<Vec<String>> {
+        if let Some(folder) = self.folder.clone() {
+            let found = self.in_folder("listed", move || folder::entries(&folder, is_cluster));
+            let folders = found.await?.into_iter().filter(|(_, found)| found.is_dir());
+            return Ok(folders.map(|(name, _)| name).collect());
+        }
+        let found = self.listed(self.objects.list_with_delimiter(Some(&self.prefix))).await?;
+        let names = found.common_prefixes.iter().filter_map(Path::filename);
+        Ok(names.filter(|name| is_cluster(name)).map(str::to_owned).collect())
+    }
+
+    /// The keys and sizes of what is in the folder of `cluster`, which may be nothing.
+    pub(super) async fn list(&self, cluster: &str) -> Result<Vec<(String, u64)>> {
+        if let Some(folder) = self.folder.as_ref().map(|folder| folder.join(cluster)) {
+            let entries = move || folder::entries(&folder, |name| name.ends_with(ENDING));
+            let found = self.in_folder("listed", entries).await?.into_iter();
+            let files = found.filter(|(_, found)| found.is_file());
+            return Ok(files
+                .map(|(name, file)| (format!("{cluster}/{name}"), file.len()))
+                .collect());
+        }
+        let found = self.objects.list(Some(&self.path(cluster))).map_ok(|object| {
+            let key = object.location.prefix_match(&self.prefix).map(Path::from_iter);
+            (key.unwrap_or_default().to_string(), object.size)
+        });
+        self.listed(found.try_collect()).await
+    }
+
+    async fn listed<T>(&self, listing: impl Future<Output = object_store::Result<T>>) -> Result<T> {
+        // It is the first request of all, and the environment may have what the library panics at.
+        let found = AssertUnwindSafe(listing).catch_unwind().await.map_err(|_| {
+            let why = "look for blanks and line breaks in its credentials, region and endpoint";
+            wrong_store(format!("no request can be made to {}: {why}", self.url))
+        })?;
+        found.map_err(|e| self.failed("listed", &e))
+    }
+
+    async fn in_folder<T: Send + 'static>(
+        &self,
+        done: &str,
+        work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
+    ) -> Result<T> {
+        aside(move || Ok(work())).await?.map_err(|e| self.failed(done, &e))
+    }
+
+    /// Makes sure that it is a store that has listed nothing: the library takes any page of a web server for such a list.
+    pub(super) async fn check_is_one(&self) -> Result<()> {
+        use object_store::Error::{NotFound, PermissionDenied};
+        match self.objects.head(&self.path("nothing-is-called-so")).await {
+            Err(NotFound { .. } | PermissionDenied { .. }) => Ok(()),
+            _ => {
+                let text = format!("what answers for {} does not behave like a store", self.url);
+                let error = Error::new(ErrorKind::Unavailable, "STORE_FAILED", text);
+                Err(error.with_advice("check the endpoint and its port, and what is in between"))
+            }
+        }
+    }
+
+    pub(super) async fn read(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
+        if range.is_empty() {
+            return Ok(Bytes::new());
+        }
+        if let Some(file) = self.folder.as_ref().map(|folder| folder.join(key)) {
+            return self
+                .in_folder("read", move || folder::read(&file, range))
+                .await
+                .map(Bytes::from);
+        }
+        self.objects.get_range(&self.path(key), range).await.map_err(|e| self.failed("read", &e))
+    }
+
+    /// As [`Store::read`], through a network that is away for a minute, or too slow for so many bytes in one request.
+    pub(super) async fn read_patiently(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
+        if self.folder.is_some() {
+            return self.read(key, range).await;
+        }
+        let (mut bytes, mut at, mut pauses) = (Vec::new(), range.start, PAUSES.iter());
+        while at < range.end {
+            let at_once = self.at_once.load(Ordering::Relaxed);
+            let end = range.end.min(at + at_once);
+            let cause = match self.objects.get_range(&self.path(key), at..end).await {
+                Ok(piece) => {
+                    bytes.extend_from_slice(&piece);
+                    (at, pauses) = (end, PAUSES.iter());
+                    continue;
+                }
+                Err(cause) => cause,
+            };
+            let error = self.failed("read", &cause);
+            // What is gone or refused stays so.
+            let may_pass = matches!(cause, object_store::Error::Generic { .. });
+            let Some(&again) = pauses.next().filter(|_| may_pass) else { return Err(error) };
+            if error.message().contains(TOO_SLOW) {
+                self.at_once.fetch_min(SMALLEST_READ.max(at_once / 4), Ordering::Relaxed);
+            }
+            tracing::warn!(error = error.message(), again, "a part of a backup was not fetched");
+            env::sleep(Duration::from_secs(again)).await;
+        }
+        Ok(bytes.into())
+    }
+
+    /// Writes a whole object, or nothing.
+    pub(super) async fn write(&self, key: &str, bytes: Vec<u8>) -> Result<()> {
+        let written = self.objects.put(&self.path(key), bytes.into()).await;
+        written.map(drop).map_err(|e| self.failed("written", &e))
+    }
+
+    pub(super) async fn begin(&self, key: &str) -> Result<Parts<'_>> {
+        let upload = self.objects.put_multipart(&self.path(key)).await;
+        Ok(Parts { store: self, upload: upload.map_err(|e| self.failed("written", &e))? })
+    }
+
+    /// What is not there is as good as removed.
+    pub(super) async fn remove(&self, keys: &[String]) -> Result<()> {
+        let paths: Vec<_> = keys.iter().map(|key| Ok(self.path(key))).collect();
+        let mut removed = self.objects.delete_stream(stream::iter(paths).boxed());
+        while let Some(result) = removed.next().await {
+            match result {
+                Ok(_) | Err(object_store::Error::NotFound { .. }) => {}
+                Err(e) => return Err(self.failed("cleared of old backups", &e)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Without a source, which would have all that is hidden here.
+    fn failed(&self, done: &str, error: &dyn std::error::Error) -> Error {
+        let mut said = error.to_string();
+        if let Some(cause) = std::iter::successors(error.source(), |e| (*e).source()).last()
+            && !said.contains(&cause.to_string())
+        {
+            said = format!("{said}: {cause}");
+        }
+        let text = format!("{} cannot be {done}: {}", self.url, self.secrets.hide(&said));
+        // A listing does not tell them apart otherwise.
+        if ["401 Unauthorized", "403 Forbidden"].iter().any(|status| said.contains(status)) {
+            let advice =
+                "check the credentials, and that they may list, read, write and delete there";
+            return Error::new(ErrorKind::Forbidden, "FORBIDDEN_STORE", text).with_advice(advice);
+        }
+        let advice = match said.contains(TOO_SLOW) {
+            true => {
+                "check that it can be reached; a slow network needs a longer timeout among its options"
+            }
+            false => "check that the bucket or folder is there, has room, and can be reached",
+        };
+        Error::new(ErrorKind::Unavailable, "STORE_FAILED", text).with_advice(advice)
+    }
+}
+
+impl Parts<'_> {
+    pub(super) async fn add(&mut self, bytes: Vec<u8>) -> Result<()> {
+        self.upload.put_part(bytes.into()).await.map_err(|e| self.store.failed("written", &e))
+    }
+
+    pub(super) async fn complete(&mut self) -> Result<()> {
+        self.upload.complete().await.map(drop).map_err(|e| self.store.failed("written", &e))
+    }
+
+    pub(super) async fn abort(&mut self) -> Result<()> {
+        self.upload.abort().await.map_err(|e| self.store.failed("cleared of a part", &e))
+    }
+}

@@ -1,0 +1,268 @@
+//! [`Target`]: the file that is asked for, and the folder beside it in which it is made.
+
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind as IoKind, Write};
+use std::path::{Path, PathBuf};
+
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::host::descriptors::open_above;
+use quorumlite_base::host::disk::backup_failed;
+#[cfg(unix)]
+use quorumlite_base::host::folder::FileId;
+use quorumlite_base::host::fork::Own;
+use quorumlite_base::host::write_back::WriteBack;
+use quorumlite_base::host::{files, private, system};
+use quorumlite_sqlite::leave_room;
+
+use crate::is_data_directory;
+
+/// What the name of the folder ends with.
+const PARTIAL: &str = ".quorumlite-partial";
+
+const UNDER_WAY: &str = "another backup is being written there: wait for its end";
+
+/// SQLite uses no longer paths (`MAX_PATHNAME`), and makes files in the folder.
+const LONGEST: usize = 512 - 32;
+
+/// See the module's documentation. The folder goes with it.
+pub struct Target {
+    path: PathBuf,
+    above: PathBuf,
+    folder: PathBuf,
+    /// Locked: of two who make the same file one is told.
+    lock: Own<File>,
+    overwrite: bool,
+}
+
+impl Target {
+    /// Makes the folder for what will be called `path`, where that may be.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_BACKUP_PATH`, `CONFIG_BACKUP_EXISTS`) where it may not; `BACKUP_FAILED`.
+    pub fn prepare(path: &Path, overwrite: bool) -> Result<Target> {
+        let absolute = std::path::absolute(path).map_err(|e| wrong(path, e))?;
+        let (Some(above), Some(name)) = (absolute.parent(), absolute.file_name()) else {
+            return Err(wrong(path, "it is a directory: name a file in it"));
+        };
+        let above = system::canonicalize(above)
+            .map_err(|e| wrong(path, format!("{} cannot be used: {e}", above.display())))?;
+        if let Some(node) = above.ancestors().find(|folder| is_data_directory(folder)) {
+            let why =
+                format!("{} is the data directory of a node: choose another place", node.display());
+            return Err(wrong(path, why));
+        }
+        let path = above.join(name);
+        let mut folder = OsString::from(&path);
+        folder.push(PARTIAL);
+        if folder.len() > LONGEST {
+            return Err(wrong(&path, "SQLite cannot use so long a path: choose a shorter one"));
+        }
+        check(&path, overwrite)?;
+        let folder = PathBuf::from(folder);
+        let lock = lock(&folder, &path)?;
+        let target = Target { path, above, folder, lock, overwrite };
+        target.clear().map_err(|e| backup_failed("clear", &target.folder, e))?;
+        Ok(target)
+    }
+
+    /// The path of a file in the folder.
+    pub fn file(&self, name: &str) -> PathBuf {
+        self.folder.join(name)
+    }
+
+    /// The folder.
+    pub(super) fn folder(&self) -> &Path {
+        &self.folder
+    }
+
+    /// Gives `file` the name that was asked for, once it is on disk, and says how many bytes it has.
+    ///
+    /// # Errors
+    /// As [`Target::prepare`]; what `cancel` says, for the last time.
+    pub fn publish(self, file: &Path, cancel: &Cancel) -> Result<u64> {
+        let failed = |e| backup_failed("write", &self.path, e);
+        let opened = open_above(|| File::options().write(true).open(file)).map_err(failed)?;
+        opened.sync_all().map_err(failed)?;
+        let bytes = opened.metadata().map_err(failed)?.len();
+        if let Some(why) = cancel.why() {
+            return Err(why);
+        }
+        // Others may have made one meanwhile.
+        check(&self.path, self.overwrite)?;
+        let linked = if self.overwrite { Ok(false) } else { link(file, &self.path) };
+        match linked {
+            Ok(true) => {}
+            Ok(false) => system::rename(file, &self.path).map_err(failed)?,
+            Err(e) if e.kind() == IoKind::AlreadyExists => return Err(exists(&self.path)),
+            Err(e) => return Err(failed(e)),
+        }
+        match system::sync_foreign_dir(&self.above) {
+            // Not every file system has that for a folder, nor may everybody look into it.
+            Err(e)
+                if !matches!(
+                    e.kind(),
+                    IoKind::PermissionDenied | IoKind::InvalidInput | IoKind::Unsupported
+                ) =>
+            {
+                Err(failed(e))
+            }
+            _ => Ok(bytes),
+        }
+    }
+
+    /// Removes what a process has left that was killed.
+    fn clear(&self) -> io::Result<()> {
+        for entry in fs::read_dir(&self.folder)? {
+            fs::remove_file(entry?.path())?;
+        }
+        Ok(())
+    }
+}
+
+/// Is not written where that would fill the disk, and never keeps the disk busy for long.
+pub struct SparingFile(files::File, WriteBack);
+
+impl SparingFile {
+    /// # Errors
+    /// `BACKUP_FAILED`.
+    pub fn create(file: &Path) -> Result<SparingFile> {
+        let file = files::File::create(file).map_err(|e| backup_failed("create", file, e))?;
+        Ok(SparingFile(file, WriteBack::default()))
+    }
+}
+
+impl Write for SparingFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        leave_room(&self.0, bytes.len() as u64)?;
+        let written = self.0.write(bytes)?;
+        self.1.wrote(&self.0, written, true).map(|()| written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
+impl Drop for Target {
+    fn drop(&mut self) {
+        if let Err(e) = self.clear().and_then(|()| fs::remove_dir(&self.folder)) {
+            tracing::warn!(path = %self.folder.display(), error = %e, "a part of a backup is left");
+        }
+        // A child that was forked meanwhile may hold a copy of the descriptor.
+        let _ = system::unlock(&self.lock);
+    }
+}
+
+/// Gives a file a second name, if nothing has that; false where the file system has no such thing.
+fn link(file: &Path, path: &Path) -> io::Result<bool> {
+    match fs::hard_link(file, path) {
+        Ok(()) => Ok(true),
+        Err(e) if matches!(e.kind(), IoKind::AlreadyExists | IoKind::StorageFull) => Err(e),
+        Err(_) => Ok(false),
+    }
+}
+
+/// Makes and locks `folder`, unless somebody else makes `path` in it.
+#[cfg(unix)]
+fn lock(folder: &Path, path: &Path) -> Result<Own<File>> {
+    if fs::symlink_metadata(folder).is_ok_and(|found| found.is_symlink()) {
+        return Err(wrong(path, format!("{} is a link: remove it", folder.display())));
+    }
+    loop {
+        match private::create_dir(folder) {
+            Err(e) if e.kind() != IoKind::AlreadyExists => {
+                return Err(backup_failed("create", folder, e));
+            }
+            _ => {}
+        }
+        let opened = File::open(folder).and_then(Own::new);
+        let lock = match opened {
+            // Who had it has just removed it.
+            Err(e) if e.kind() == IoKind::NotFound => continue,
+            opened => opened.map_err(|e| backup_failed("open", folder, e))?,
+        };
+        // Some file systems have no locks.
+        if !system::try_lock(&lock).unwrap_or(true) {
+            return Err(wrong(path, UNDER_WAY));
+        }
+        let id = FileId::of(&lock).map_err(|e| backup_failed("open", folder, e))?;
+        if FileId::at(folder).is_ok_and(|found| found == id) {
+            return Ok(lock);
+        }
+    }
+}
+
+/// A directory takes no lock there. So it is a file beside it, which one can have open at a time, and which goes when it
+/// is closed, however the process ends.
+#[cfg(windows)]
+fn lock(folder: &Path, path: &Path) -> Result<Own<File>> {
+    use std::os::windows::fs::OpenOptionsExt;
+
+    use windows_sys::Win32::Foundation::ERROR_SHARING_VIOLATION;
+    use windows_sys::Win32::Storage::FileSystem::FILE_FLAG_DELETE_ON_CLOSE;
+
+    if fs::symlink_metadata(folder).is_ok_and(|found| found.is_symlink()) {
+        return Err(wrong(path, format!("{} is a link: remove it", folder.display())));
+    }
+    let mut options = private::create_file();
+    options.share_mode(0).custom_flags(FILE_FLAG_DELETE_ON_CLOSE);
+    let lock = match options.open(folder.with_extension("quorumlite-lock")).and_then(Own::new) {
+        Err(e) if system::is_one_of(&e, &[ERROR_SHARING_VIOLATION]) => {
+            return Err(wrong(path, UNDER_WAY));
+        }
+        // What it is to lie in was found just now.
+        Err(e) if e.kind() == IoKind::NotFound => {
+            return Err(backup_failed("create", folder, IoKind::NotADirectory.into()));
+        }
+        opened => opened.map_err(|e| backup_failed("create", folder, e))?,
+    };
+    match private::create_dir(folder) {
+        Err(e) if e.kind() != IoKind::AlreadyExists => Err(backup_failed("create", folder, e)),
+        _ => Ok(lock),
+    }
+}
+
+fn check(path: &Path, overwrite: bool) -> Result<()> {
+    for ending in ["-wal", "-journal"] {
+        let mut left = OsString::from(path);
+        left.push(ending);
+        let left = PathBuf::from(left);
+        if fs::metadata(&left).is_ok_and(|found| found.len() > 0) {
+            let why = format!(
+                "SQLite would take {} for a part of it: close the database that this belongs to, or remove it",
+                left.display()
+            );
+            return Err(wrong(path, why));
+        }
+    }
+    let Ok(found) = fs::symlink_metadata(path) else { return Ok(()) };
+    if path.is_dir() {
+        Err(wrong(path, "it is a directory: name a file in it"))
+    } else if !found.is_file() && !is_link_to_file(path) {
+        Err(wrong(path, "it is no file"))
+    } else if !overwrite {
+        Err(exists(path))
+    } else {
+        Ok(())
+    }
+}
+
+/// Not to a pipe or a device, as `/dev/stdout` is, whatever stands behind that now. One that leads nowhere may be replaced.
+fn is_link_to_file(path: &Path) -> bool {
+    let is_plain = |to: PathBuf| !to.starts_with("/proc") && !to.starts_with("/dev/fd");
+    fs::read_link(path).is_ok_and(is_plain) && fs::metadata(path).ok().is_none_or(|to| to.is_file())
+}
+
+fn exists(path: &Path) -> Error {
+    Error::config(
+        "CONFIG_BACKUP_EXISTS",
+        format!("there is a file {}: choose another name, or say overwrite", path.display()),
+    )
+}
+
+fn wrong(path: &Path, why: impl std::fmt::Display) -> Error {
+    let message = format!("no backup can be written to {}: {why}", path.display());
+    Error::config("CONFIG_BACKUP_PATH", message)
+}

@@ -1,0 +1,537 @@
+//! [`Config`]: the options of `Node::open` and their validation.
+
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use quorumlite_base::address::{split_address, validate_node_id};
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::host;
+use quorumlite_base::host::memory_folder::MemoryFolder;
+use quorumlite_base::role::Role;
+use quorumlite_base::voter_policy::VoterPolicy;
+use quorumlite_sqlite::Levels;
+use quorumlite_transport::Security;
+use quorumlite_transport::local_network::is_local_network;
+use quorumlite_transport::srv::is_service;
+
+use crate::archive::{Backups, Restore};
+
+/// The options of `Node::open`. Every default is safe.
+#[derive(Debug, Clone)]
+pub struct Config {
+    #[doc(hidden)]
+    pub dir: PathBuf,
+    pub(crate) boot: Option<PathBuf>,
+    pub(crate) backups: Option<Backups>,
+    #[doc(hidden)]
+    pub restore: Option<Restore>,
+    #[doc(hidden)]
+    pub node_id: Option<String>,
+    #[doc(hidden)]
+    pub listen: Option<String>,
+    pub(crate) advertise: Option<String>,
+    #[doc(hidden)]
+    pub join: Vec<String>,
+    #[doc(hidden)]
+    pub peers: Vec<String>,
+    pub(crate) security: Security,
+    pub(crate) insecure: bool,
+    pub(crate) announce: bool,
+    #[doc(hidden)]
+    pub socket: bool,
+    #[doc(hidden)]
+    pub role: Role,
+    pub(crate) keeps_role: bool,
+    pub(crate) failure_domain: String,
+    #[doc(hidden)]
+    pub voters: Option<u32>,
+    #[doc(hidden)]
+    pub timeout: Duration,
+    #[doc(hidden)]
+    pub consistency: Consistency,
+    pub(crate) max_log_bytes: u64,
+    pub(crate) check_interval: Option<Duration>,
+    pub(crate) transaction_entries: Option<usize>,
+    pub(crate) runaway_after: Option<Duration>,
+    #[doc(hidden)]
+    pub pretended_levels: Option<(u32, u32)>,
+    pub(crate) pretended_fingerprint: Option<String>,
+    pub(crate) pretended_clock_us: Option<i64>,
+}
+
+/// The longest accepted `timeout`, in seconds (a day).
+pub const MAX_TIMEOUT_SECONDS: f64 = 86_400.0;
+
+/// The longest label of a failure domain, in bytes.
+const MAX_LABEL: usize = 64;
+
+impl Config {
+    /// A standalone node in `dir`, which is created if it does not exist. A relative path is meant in the working
+    /// directory of this moment.
+    pub fn new(dir: impl Into<PathBuf>) -> Self {
+        let dir = dir.into();
+        Config {
+            dir: if MemoryFolder::is_named(&dir) { dir } else { host::absolute(dir) },
+            boot: None,
+            backups: None,
+            restore: None,
+            node_id: None,
+            listen: None,
+            advertise: None,
+            join: Vec::new(),
+            peers: Vec::new(),
+            security: Security::Plain,
+            insecure: false,
+            announce: false,
+            socket: true,
+            role: Role::Voter,
+            keeps_role: false,
+            failure_domain: String::new(),
+            voters: None,
+            timeout: Duration::from_secs(10),
+            consistency: Consistency::Session,
+            max_log_bytes: 32 * 1024 * 1024,
+            check_interval: None,
+            transaction_entries: None,
+            runaway_after: None,
+            pretended_levels: None,
+            pretended_fingerprint: None,
+            pretended_clock_us: None,
+        }
+    }
+
+    /// The same node in a directory that is in memory: its log needs little room, as nobody will read it again.
+    #[doc(hidden)]
+    pub fn in_memory(mut self, dir: &Path) -> Self {
+        self.dir = dir.to_owned();
+        self.max_log_bytes = self.max_log_bytes.min(1 << 20);
+        self
+    }
+
+    #[doc(hidden)]
+    pub fn at(mut self, dir: PathBuf) -> Self {
+        self.dir = dir;
+        self
+    }
+
+    /// The data directory.
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// An SQLite file, such as a backup, with whose content an empty directory begins: a
+    /// standalone database, or a new cluster, whose other members join this node and get it from there. A directory
+    /// that has a database already stays as it is, so the option may be left in place. The file is only read; let
+    /// nobody write to it meanwhile.
+    pub fn boot(mut self, file: impl Into<PathBuf>) -> Self {
+        self.boot = Some(host::absolute(file.into()));
+        self
+    }
+
+    /// Has the cluster backed up to an object store or a folder while this node leads: give it to every voter. The whole
+    /// database goes there from time to time, and the log after it all the time. Nothing waits for that; what fails is told
+    /// by [`Status::backup_error`](quorumlite_base::status::Status::backup_error) and as an event, and is tried again. Needs cargo's feature
+    /// `object-store`, on by default.
+    pub fn backups(mut self, backups: Backups) -> Self {
+        self.backups = Some(backups.anchored());
+        self
+    }
+
+    /// Backups with whose content an empty directory begins: a standalone database, or a new cluster, whose other members
+    /// join this node. A directory that has a database already stays as it is, and the store is not asked; so the option
+    /// may be left in place. The time that it takes does not count for [`timeout`](Config::timeout).
+    pub fn restore(mut self, restore: Restore) -> Self {
+        self.restore = Some(restore.anchored());
+        self
+    }
+
+    /// The name of this node in its cluster: 1 to 64 of `a-z A-Z 0-9 . _ -`. By default it is made
+    /// once and kept in the directory.
+    pub fn node_id(mut self, id: impl Into<String>) -> Self {
+        self.node_id = Some(id.into());
+        self
+    }
+
+    /// The address (`host:port`) to listen at for other nodes. Without it the node is standalone
+    /// and opens no network at all.
+    pub fn listen(mut self, address: impl Into<String>) -> Self {
+        self.listen = Some(address.into());
+        self
+    }
+
+    /// The address (`host:port`) at which the other nodes reach this one; by default `listen`.
+    pub fn advertise(mut self, address: impl Into<String>) -> Self {
+        self.advertise = Some(address.into());
+        self
+    }
+
+    /// Addresses of members of the cluster to join. Joining again is harmless; an empty directory
+    /// with a `join` list never starts a cluster of its own.
+    ///
+    /// The name of a service, "_quorumlite._tcp.example.com", stands for all nodes that DNS lists in its SRV
+    /// records (with cargo's feature `dns-srv`, on by default). "_quorumlite._tcp.local" stands for the members that
+    /// [announce](Config::announce) themselves on the local network.
+    pub fn join<I, S>(mut self, addresses: I) -> Self
+    where
+        I: IntoIterator<Item = S>,
+        S: Into<String>,
+    {
+        self.join = addresses.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// The addresses of all first nodes of the cluster, this one's too: the same list on each of them. They may
+    /// start in any order. A new cluster begins once all have met; later starts need only a majority.
+    pub fn peers<I, S>(mut self, addresses: I) -> Self
+    where
+        I: IntoIterator<Item = S>,
+        S: Into<String>,
+    {
+        self.peers = addresses.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Encrypts and authenticates all connections with a secret that every node shares.
+    pub fn secret(mut self, secret: impl Into<String>) -> Self {
+        self.security = Security::Secret(secret.into());
+        self
+    }
+
+    /// Encrypts and authenticates all connections with certificates of one's own (PEM files).
+    pub fn certificates(
+        mut self,
+        ca: impl Into<PathBuf>,
+        cert: impl Into<PathBuf>,
+        key: impl Into<PathBuf>,
+    ) -> Self {
+        self.security =
+            Security::Certificates { ca: ca.into(), cert: cert.into(), key: key.into() };
+        self
+    }
+
+    /// Allows plain TCP beyond loopback. Anyone who reaches the port can then read and write.
+    pub fn insecure(mut self, insecure: bool) -> Self {
+        self.insecure = insecure;
+        self
+    }
+
+    /// Says on the local network (multicast DNS) where this node is, once it is a member: others find it with
+    /// "_quorumlite._tcp.local" in [`join`](Config::join). Who belongs to the cluster is still decided by its secret
+    /// or its certificates, without which this is refused. Needs cargo's feature `mdns`, on by default.
+    pub fn announce(mut self, announce: bool) -> Self {
+        self.announce = announce;
+        self
+    }
+
+    /// Whether the command line tool may attach to the running node, through a socket in its directory that only the user
+    /// of this process can use; on by default. Where a directory is opened twice, the first one decides.
+    pub fn socket(mut self, socket: bool) -> Self {
+        self.socket = socket;
+        self
+    }
+
+    /// What the node does in its cluster; by default a voter.
+    pub fn role(mut self, role: Role) -> Self {
+        self.role = role;
+        self
+    }
+
+    /// Opens who is a member already as what it was opened the last time, whatever [`role`](Config::role) says. For
+    /// tools that open a directory for a moment.
+    pub fn keep_role(mut self) -> Self {
+        self.keeps_role = true;
+        self
+    }
+
+    /// A label for what fails together with this node: its machine, rack or zone. Where the cluster keeps its
+    /// voters by itself, it spreads them over the labels. At most 64 bytes.
+    pub fn failure_domain(mut self, label: impl Into<String>) -> Self {
+        self.failure_domain = label.into();
+        self
+    }
+
+    /// How many members vote in the cluster that this node begins: 3, 5, 7 or 9. Further ones are learners,
+    /// and take the place of a voter that is away for 30 seconds. Not set, each member that is opened as a
+    /// voter votes. In a cluster that is there already this changes nothing:
+    /// `Node::keep_voters` does.
+    pub fn voters(mut self, count: u32) -> Self {
+        self.voters = Some(count);
+        self
+    }
+
+    /// How long `open` waits until the node has joined and can serve, and the default deadline of
+    /// every call. 10 seconds unless set.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    /// The consistency of reads that do not name one.
+    pub fn consistency(mut self, consistency: Consistency) -> Self {
+        self.consistency = consistency;
+        self
+    }
+
+    /// The size in bytes that the Raft log may grow to before its applied and durable part is
+    /// purged; 32 MiB unless set, at least 1 MiB.
+    pub fn max_log_bytes(mut self, bytes: u64) -> Self {
+        self.max_log_bytes = bytes;
+        self
+    }
+
+    /// How often this node, while it leads, has all replicas hash their content at one log index
+    /// and compare; never unless set, at least one second. Every hash reads the whole database once.
+    /// [`Status::divergence`](quorumlite_base::status::Status::divergence) says what was found.
+    pub fn check_interval(mut self, interval: Duration) -> Self {
+        self.check_interval = Some(interval);
+        self
+    }
+
+    /// How many entries of the log this node applies in one transaction at most: for tests, which
+    /// show that it makes no difference.
+    #[doc(hidden)]
+    pub fn transaction_entries(mut self, entries: usize) -> Self {
+        self.transaction_entries = Some(entries.max(1));
+        self
+    }
+
+    /// How much of a processor a command may use before this node, if it leads, has it taken back: for
+    /// tests, which do not wait for minutes.
+    #[doc(hidden)]
+    pub fn runaway_after(mut self, time: Duration) -> Self {
+        self.runaway_after = Some(time);
+        self
+    }
+
+    /// The apply levels that this node knows: for tests of builds that differ.
+    #[doc(hidden)]
+    pub fn pretended_levels(mut self, levels: RangeInclusive<u32>) -> Self {
+        self.pretended_levels = Some(levels.into_inner());
+        self
+    }
+
+    pub(crate) fn levels(&self) -> Levels {
+        let pretended = self.pretended_levels.map(|(oldest, newest)| Levels { oldest, newest });
+        pretended.unwrap_or_default()
+    }
+
+    /// The fingerprint that this node claims: for tests of builds that differ.
+    #[doc(hidden)]
+    pub fn pretended_fingerprint(mut self, fingerprint: impl Into<String>) -> Self {
+        self.pretended_fingerprint = Some(fingerprint.into());
+        self
+    }
+
+    /// How far this node's clock is ahead of the system's, in microseconds: for tests.
+    #[doc(hidden)]
+    pub fn pretended_clock_us(mut self, ahead: i64) -> Self {
+        self.pretended_clock_us = Some(ahead);
+        self
+    }
+
+    /// Checks every option by itself and against the others.
+    ///
+    /// # Errors
+    /// [`ErrorKind::Config`](quorumlite_base::error::ErrorKind::Config) with a message that says how to mend it.
+    pub fn validate(&self) -> Result<()> {
+        if self.dir.as_os_str().is_empty() {
+            return Err(Error::config(
+                "CONFIG_DIRECTORY",
+                "the data directory is empty; name a directory such as \"data/n1\"",
+            ));
+        }
+        if let Some(id) = &self.node_id {
+            validate_node_id(id)?;
+        }
+        if self.timeout.is_zero() || self.timeout.as_secs_f64() > MAX_TIMEOUT_SECONDS {
+            return Err(Error::config(
+                "CONFIG_TIMEOUT",
+                format!(
+                    "timeout must be more than 0 and at most {MAX_TIMEOUT_SECONDS} seconds, not {}",
+                    self.timeout.as_secs_f64()
+                ),
+            ));
+        }
+        if self
+            .check_interval
+            .is_some_and(|i| i < Duration::from_secs(1) || i.as_secs_f64() > MAX_TIMEOUT_SECONDS)
+        {
+            return Err(Error::config(
+                "CONFIG_LIMIT",
+                format!("check_interval must be 1 to {MAX_TIMEOUT_SECONDS} seconds"),
+            ));
+        }
+        if self.max_log_bytes < 1024 * 1024 {
+            return Err(Error::config(
+                "CONFIG_LIMIT",
+                format!("max_log_bytes must be at least 1048576, not {}", self.max_log_bytes),
+            ));
+        }
+        match &self.security {
+            Security::Secret(s) if s.is_empty() => {
+                return Err(Error::config(
+                    "CONFIG_SECRET",
+                    "the secret is empty; use a long random text, the same on every node",
+                ));
+            }
+            _ => {}
+        }
+        if self.boot.is_some()
+            && (!self.join.is_empty() || !self.peers.is_empty() || self.role == Role::Learner)
+        {
+            return Err(Error::config(
+                "CONFIG_BOOT",
+                "boot is for the first node of a new cluster, alone: leave out join, peers and role, and let the \
+                 others join it",
+            ));
+        }
+        self.backups.iter().try_for_each(|backups| backups.validate(&self.dir))?;
+        self.restore.iter().try_for_each(Restore::validate)?;
+        let is_first = self.join.is_empty() && self.peers.is_empty() && self.role == Role::Voter;
+        if self.restore.is_some() && (self.boot.is_some() || !is_first) {
+            return Err(Error::config(
+                "CONFIG_RESTORE",
+                "restore is for the first node of a new cluster, alone: leave out boot, join, peers and role, and let \
+                 the others join it",
+            ));
+        }
+        if let Some(count) = self.voters {
+            VoterPolicy::new(count).validate()?;
+        }
+        if self.failure_domain.len() > MAX_LABEL {
+            return Err(Error::config(
+                "CONFIG_LIMIT",
+                format!("failure_domain is a label of at most {MAX_LABEL} bytes"),
+            ));
+        }
+        let has_others = self.listen.is_some() || !self.join.is_empty() || !self.peers.is_empty();
+        if has_others && MemoryFolder::is_named(&self.dir) {
+            return Err(Error::config(
+                "CONFIG_MEMORY",
+                "a node in memory is alone, since a member must remember what it has promised the others: leave \
+                 out listen, join and peers, or name a directory (for a test, a temporary one)",
+            ));
+        }
+        let Some(listen) = &self.listen else {
+            for (given, name) in [
+                (self.advertise.is_some(), "advertise"),
+                (!self.join.is_empty(), "join"),
+                (!self.peers.is_empty(), "peers"),
+                (self.security != Security::Plain, "secret or certificates"),
+                (self.insecure, "insecure"),
+                (self.announce, "announce"),
+                (self.role == Role::Learner, "role=\"learner\""),
+                (!self.failure_domain.is_empty(), "failure_domain"),
+                (self.voters.is_some(), "voters"),
+            ] {
+                if given {
+                    return Err(Error::config(
+                        "CONFIG_NEEDS_LISTEN",
+                        format!(
+                            "{name} was given without listen; add listen=\"127.0.0.1:7001\" (an \
+                             address of this machine) to take part in a cluster"
+                        ),
+                    ));
+                }
+            }
+            return Ok(());
+        };
+        validate_address("listen", listen, true)?;
+        if let Some(advertise) = &self.advertise {
+            validate_address("advertise", advertise, false)?;
+            if split_address(advertise).is_some_and(|(host, _)| is_wildcard(host)) {
+                return Err(Error::config(
+                    "CONFIG_ADVERTISE",
+                    format!(
+                        "advertise={advertise:?} is no address that other nodes can dial: it means \
+                         every address of a machine; give the one at which they reach this node"
+                    ),
+                ));
+            }
+        }
+        for (option, addresses) in [("join", &self.join), ("peers", &self.peers)] {
+            for address in addresses {
+                match is_service(address) {
+                    false => validate_address(option, address, false)?,
+                    true if option == "join" => {}
+                    true => {
+                        return Err(Error::config(
+                            "CONFIG_PEERS",
+                            format!(
+                                "{address} stands for several nodes, and DNS need not tell all of them the same: \
+                                 peers needs one address for each node; names of services are for join"
+                            ),
+                        ));
+                    }
+                }
+            }
+        }
+        if self.role == Role::Learner && !self.peers.is_empty() {
+            return Err(Error::config(
+                "CONFIG_PEERS",
+                "a learner comes to a cluster that is there: give it join in place of peers, and leave its \
+                 address out of the peers of the others",
+            ));
+        }
+        if !self.join.is_empty() && !self.peers.is_empty() {
+            return Err(Error::config(
+                "CONFIG_PEERS",
+                "join and peers exclude each other: give peers, the same on each, to nodes that are to begin a \
+                 cluster together, and join to one that comes to a cluster later",
+            ));
+        }
+        let local_network = self.announce || self.join.iter().any(|a| is_local_network(a));
+        if local_network && self.security == Security::Plain {
+            return Err(Error::config(
+                "CONFIG_INSECURE",
+                "anybody can answer on the local network: to announce this node there, or to look for members, \
+                 add secret=\"a long random text\" (the same on every node) or ca, cert and key",
+            ));
+        }
+        let host = split_address(listen).map(|(host, _)| host).unwrap_or_default();
+        if self.advertise.is_none() && is_wildcard(host) {
+            return Err(Error::config(
+                "CONFIG_ADVERTISE",
+                format!(
+                    "listen={listen:?} is every address of this machine, which other nodes cannot \
+                     dial; add advertise=\"host:port\" with the address at which they reach it"
+                ),
+            ));
+        }
+        if self.security == Security::Plain && !self.insecure && !is_loopback(host) {
+            return Err(Error::config(
+                "CONFIG_INSECURE",
+                format!(
+                    "listen={listen:?} is reachable from other machines but nothing protects it; \
+                     add secret=\"a long random text\" (the same on every node) or ca, cert and \
+                     key, or say insecure=True if the network itself is trusted"
+                ),
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn validate_address(option: &str, address: &str, allow_port_zero: bool) -> Result<()> {
+    match split_address(address) {
+        Some((_, 0)) if !allow_port_zero => {}
+        Some(_) => return Ok(()),
+        None => {}
+    }
+    Err(Error::config(
+        "CONFIG_ADDRESS",
+        format!("{option}={address:?} is not host:port, such as \"127.0.0.1:7001\""),
+    ))
+}
+
+fn is_wildcard(host: &str) -> bool {
+    // "0" is short for 0.0.0.0.
+    host.starts_with('0') && host.bytes().all(|b| matches!(b, b'0' | b'.' | b'x'))
+        || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.to_canonical().is_unspecified())
+}
+
+fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}

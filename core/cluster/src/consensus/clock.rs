@@ -1,0 +1,151 @@
+//! [`Clock`]: what a leader stamps commands with. Applying sees to it that their time never goes back
+//! by itself, so this one need not.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::time::{Duration, UNIX_EPOCH};
+
+use quorumlite_base::env;
+
+/// So far a clock may be ahead of those of the others, and a recorded time of the clock.
+const TOLERANCE: Duration = Duration::from_secs(600);
+
+/// This node's wall clock.
+#[derive(Debug, Clone, Default)]
+pub struct Clock {
+    /// Microseconds that it is pretended to be ahead: for tests.
+    ahead_us: i64,
+    /// How far it is ahead of what most members say, where that is too far.
+    excess_us: Arc<AtomicI64>,
+    /// How far it is ahead of the only other one that answers, where they are too far apart.
+    apart_us: Arc<AtomicI64>,
+    /// There is no third member.
+    are_two: Arc<AtomicBool>,
+}
+
+impl Clock {
+    pub(crate) fn ahead_by(microseconds: Option<i64>) -> Clock {
+        Clock { ahead_us: microseconds.unwrap_or(0), ..Clock::default() }
+    }
+
+    /// Microseconds since 1970 (UTC).
+    pub(crate) fn now_us(&self) -> i64 {
+        let now = env::wall_clock()
+            .duration_since(UNIX_EPOCH)
+            .ok()
+            .and_then(|d| i64::try_from(d.as_micros()).ok())
+            .unwrap_or(0);
+        now.saturating_add(self.ahead_us)
+    }
+
+    /// What a command is stamped with: this clock, or what most members say where it is far ahead.
+    /// `recorded_us` is the time of the last command.
+    ///
+    /// Which of two clocks is wrong no majority can say. A time too early does harm while it lasts, one
+    /// too late until it is reached: so the earlier one counts, unless it is behind the last command
+    /// (a machine that starts without a clock of its own shows a day long past).
+    pub fn stamp_us(&self, recorded_us: i64) -> i64 {
+        let now = self.now_us();
+        let others = now.saturating_sub(self.apart_us.load(Ordering::Relaxed));
+        let is_plausible =
+            recorded_us > 0 && others >= recorded_us.saturating_sub(TOLERANCE.as_micros() as i64);
+        if others < now && is_plausible && self.are_two.load(Ordering::Relaxed) {
+            return others;
+        }
+        now.saturating_sub(self.excess_us.load(Ordering::Relaxed))
+    }
+
+    /// Compares with the others that answer: how far each of their clocks is ahead of this one, in microseconds.
+    /// `members`: how many there are, with this one.
+    pub fn compare(&self, mut others: Vec<i64>, members: usize) {
+        self.are_two.store(members == 2, Ordering::Relaxed);
+        let tolerance = TOLERANCE.as_micros() as i64;
+        let apart = match others[..] {
+            [other] if other.saturating_abs() > tolerance => other.saturating_neg(),
+            _ => 0,
+        };
+        self.apart_us.store(apart, Ordering::Relaxed);
+        others.push(0);
+        others.sort_unstable();
+        // With an even number the one that is further ahead: half of them are no majority.
+        let median = others.get(others.len() / 2).copied().unwrap_or(0);
+        let too_far = median.saturating_neg() > tolerance;
+        let excess = if too_far { median.saturating_neg() } else { 0 };
+        if (self.excess_us.swap(excess, Ordering::Relaxed) == 0) == too_far {
+            tracing::warn!(excess, "this node's clock compared with those of most members");
+        }
+    }
+
+    /// What to say where this clock and the others, or the time of the last command, are far apart.
+    pub(crate) fn warning(&self, recorded_us: i64) -> Option<String> {
+        let apart = self.apart_us.load(Ordering::Relaxed);
+        if apart != 0 {
+            return Some(format!(
+                "this node's clock is {} s {} that of the other member that answers: mend the wrong one",
+                apart.unsigned_abs() / 1_000_000,
+                if apart > 0 { "ahead of" } else { "behind" }
+            ));
+        }
+        let excess = self.excess_us.load(Ordering::Relaxed);
+        if excess > 0 {
+            return Some(format!(
+                "this node's clock is {} s ahead of those of most members, whose time it uses when it \
+                 leads: mend it",
+                excess / 1_000_000
+            ));
+        }
+        let ahead = u64::try_from(recorded_us.saturating_sub(self.now_us())).unwrap_or(0);
+        let ahead = Duration::from_micros(ahead);
+        (ahead > TOLERANCE).then(|| {
+            format!(
+                "the time of the last command is {} s ahead of this node's clock: until then \
+                 CURRENT_TIMESTAMP stands still. If this clock is right, a leader's was wrong: \
+                 reset_clock() lets the time go back",
+                ahead.as_secs()
+            )
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR_US: i64 = 3_600_000_000;
+
+    #[test]
+    fn a_clock_is_held_to_those_of_most_members() {
+        // How far the others are ahead; whether this clock is used as it is, and what is said. The last
+        // command is two hours old.
+        for (others, kept, said) in [
+            (vec![], true, None),
+            (vec![1_000_000], true, None),
+            (vec![HOUR_US], true, Some("3600 s behind that of the other member")),
+            (vec![-HOUR_US], false, Some("3600 s ahead of that of the other member")),
+            (vec![-3 * HOUR_US], true, Some("10800 s ahead of that of the other member")),
+            (vec![i64::MIN], true, Some("ahead of that of the other member")),
+            (vec![-HOUR_US, -HOUR_US], false, Some("3600 s ahead of those of most members")),
+            (vec![-HOUR_US, 0], true, None),
+            (vec![HOUR_US, HOUR_US], true, None),
+            (vec![-HOUR_US, -HOUR_US, 0], true, None),
+        ] {
+            let clock = Clock::ahead_by(None);
+            clock.compare(others.clone(), others.len() + 1);
+            let recorded = clock.now_us() - 2 * HOUR_US;
+            assert_eq!(clock.now_us() - clock.stamp_us(recorded) < HOUR_US / 2, kept, "{others:?}");
+            let warning = clock.warning(clock.now_us());
+            match said {
+                None => assert_eq!(warning, None, "{others:?}"),
+                Some(said) => assert!(warning.is_some_and(|w| w.contains(said)), "{others:?}"),
+            }
+            clock.compare(vec![0, 0], 3);
+            assert_eq!(clock.warning(clock.now_us()), None, "{others:?}");
+        }
+        // Of three members one is away, or nothing was written yet: then nothing speaks for the earlier clock.
+        let clock = Clock::ahead_by(None);
+        for (members, recorded) in [(3, clock.now_us() - 2 * HOUR_US), (2, 0)] {
+            clock.compare(vec![-HOUR_US], members);
+            assert!(clock.now_us() - clock.stamp_us(recorded) < HOUR_US / 2, "{members}");
+        }
+    }
+}

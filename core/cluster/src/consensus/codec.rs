@@ -1,0 +1,704 @@
+//! Conversions between openraft's types, the public types and the protobuf messages. Whatever comes
+//! in is checked here, so that nothing malformed reaches Raft or SQLite.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::role::Role;
+use quorumlite_base::statement::{DeclaredTypes, ExecuteResult, Params, Rows, Statement};
+use quorumlite_base::value::Value;
+use quorumlite_sqlite::{Act, Answers, Command, Key, LoadAct, LoadStep, Seen, Step};
+
+use super::member::{self, MemberEntry, MemberInfo};
+use super::membership;
+use super::types::{self, EntryData, LogId, Membership, NodeId, Payload, StoredMembership, Vote};
+use crate::proto;
+
+const ENTRY_BLANK: u8 = 0;
+const ENTRY_COMMANDS: u8 = 1;
+const ENTRY_MEMBERSHIP: u8 = 2;
+const ENTRY_VOID: u8 = 3;
+const ENTRY_CLOCK: u8 = 4;
+/// Commands too, some of which are transactions that were tried.
+const ENTRY_TRANSACTIONS: u8 = 5;
+/// Commands too, some of which have an idempotency key; others may be such transactions.
+const ENTRY_KEYS: u8 = 6;
+const ENTRY_LEVEL: u8 = 7;
+const ENTRY_LOAD: u8 = 8;
+/// Commands of any kind, the first of which has reads that may be left out.
+const ENTRY_KNOWN_READS: u8 = 9;
+/// Commands of any kind, some of which bring answers of the application's functions along.
+const ENTRY_ANSWERS: u8 = 10;
+const COMMANDS: [u8; 5] =
+    [ENTRY_COMMANDS, ENTRY_TRANSACTIONS, ENTRY_KEYS, ENTRY_KNOWN_READS, ENTRY_ANSWERS];
+
+/// The largest piece of a load, uncompressed, in bytes.
+const LARGEST_PIECE: usize = 1 << 20;
+/// With pieces of 256 KiB this is more than SQLite's largest database.
+const MOST_PIECES: u64 = 1 << 31;
+
+/// The error for bytes that do not decode.
+pub fn malformed(what: &str) -> Error {
+    Error::new(
+        ErrorKind::Corruption,
+        "MALFORMED_MESSAGE",
+        format!("{what} cannot be decoded; do all nodes run compatible versions?"),
+    )
+}
+
+/// The error for an entry of a kind that only later versions know. What it does is not known, so nothing after it
+/// can be applied either.
+fn unknown_entry(kind: u8) -> Error {
+    Error::config(
+        "FORMAT_TOO_NEW",
+        format!(
+            "the log holds an entry of a kind ({kind}) that this version of quorumlite does not know: a newer one \
+             wrote it. Upgrade this node to the version of the others"
+        ),
+    )
+}
+
+/// Decodes a message, naming it in the error.
+pub fn decode<M: Message + Default>(body: Bytes, what: &str) -> Result<M> {
+    M::decode(body).map_err(|e| malformed(what).with_source(e))
+}
+
+/// Encodes a message.
+pub fn encode<M: Message>(message: &M) -> Bytes {
+    message.encode_to_vec().into()
+}
+
+fn present<T>(field: Option<T>, what: &str) -> Result<T> {
+    field.ok_or_else(|| malformed(what))
+}
+
+pub(crate) fn vote_to_proto(vote: &Vote) -> proto::Vote {
+    proto::Vote {
+        term: vote.leader_id.term,
+        node_id: vote.leader_id.voted_for.as_str().to_owned(),
+        committed: vote.committed,
+    }
+}
+
+pub(crate) fn vote_from_proto(vote: Option<proto::Vote>) -> Result<Vote> {
+    let vote = present(vote, "a vote")?;
+    let leader_id =
+        types::LeaderId { term: vote.term, voted_for: NodeId::from(vote.node_id.as_str()) };
+    Ok(Vote { leader_id, committed: vote.committed })
+}
+
+pub(crate) fn log_id_to_proto(id: &LogId) -> proto::LogId {
+    proto::LogId { term: types::term_of(id), index: id.index }
+}
+
+pub(crate) fn log_id_from_proto(id: &proto::LogId) -> LogId {
+    types::log_id(id.term, id.index)
+}
+
+pub(crate) fn membership_to_proto(membership: &Membership) -> proto::Membership {
+    proto::Membership {
+        configs: membership
+            .get_joint_config()
+            .iter()
+            .map(|set| proto::VoterSet {
+                node_ids: set.iter().map(|id| id.as_str().to_owned()).collect(),
+            })
+            .collect(),
+        nodes: membership.nodes().map(|(id, info)| info.to_proto(id.as_str())).collect(),
+        voter_policy: membership
+            .nodes()
+            .find_map(|(_, info)| info.voter_policy.as_ref().map(member::policy_to_proto)),
+    }
+}
+
+pub(crate) fn membership_from_proto(membership: proto::Membership) -> Result<Membership> {
+    let configs: Vec<BTreeSet<NodeId>> = membership
+        .configs
+        .into_iter()
+        .map(|set| set.node_ids.into_iter().map(NodeId::from).collect())
+        .collect();
+    let voter_policy = membership.voter_policy.as_ref().map(member::policy_from_proto);
+    let nodes = membership
+        .nodes
+        .into_iter()
+        .map(|node| {
+            let id = NodeId::from(node.node_id.as_str());
+            let votes = configs.iter().any(|voters| voters.contains(&id));
+            let role = if votes { Role::Voter } else { Role::Learner };
+            Ok((id, MemberInfo::from_proto(node, role, voter_policy)?.into()))
+        })
+        .collect::<Result<BTreeMap<_, _>>>()?;
+    if configs.is_empty() && nodes.is_empty() {
+        return Ok(Membership::default());
+    }
+    Membership::new(configs, nodes).map_err(|e| malformed("a membership").with_source(e))
+}
+
+/// The members that a leader has listed.
+pub(crate) fn members_from_proto(membership: proto::Membership) -> Result<Vec<MemberEntry>> {
+    Ok(membership::members(&membership_from_proto(membership)?))
+}
+
+/// The membership as the state machine keeps it.
+pub(crate) fn stored_membership(
+    stored: Option<(Option<LogId>, Bytes)>,
+) -> Result<StoredMembership> {
+    match stored {
+        None => Ok(StoredMembership::default()),
+        Some((log_id, bytes)) => {
+            let membership = membership_from_proto(decode(bytes, "the stored membership")?)?;
+            Ok(StoredMembership::new(log_id, membership))
+        }
+    }
+}
+
+/// The body of a log entry, as it lies in the log and travels to peers.
+pub(crate) fn payload_to_bytes(payload: &Payload) -> Bytes {
+    match payload {
+        Payload::Blank => Bytes::from_static(&[ENTRY_BLANK]),
+        // The proposer encodes batches with the tag in front: no copy is made here.
+        Payload::Normal(data) => data.0.clone(),
+        Payload::Membership(m) => to_entry(ENTRY_MEMBERSHIP, &membership_to_proto(m)).0,
+    }
+}
+
+/// The kinds of entries that are nothing to Raft.
+const NORMAL: [u8; 9] = [
+    ENTRY_COMMANDS,
+    ENTRY_TRANSACTIONS,
+    ENTRY_KEYS,
+    ENTRY_VOID,
+    ENTRY_CLOCK,
+    ENTRY_LEVEL,
+    ENTRY_LOAD,
+    ENTRY_KNOWN_READS,
+    ENTRY_ANSWERS,
+];
+
+/// The inverse of [`payload_to_bytes`].
+pub fn payload_from_bytes(body: Bytes) -> Result<Payload> {
+    match body.first() {
+        Some(&ENTRY_BLANK) if body.len() == 1 => Ok(Payload::Blank),
+        Some(kind) if NORMAL.contains(kind) => Ok(Payload::Normal(EntryData(body))),
+        Some(&ENTRY_MEMBERSHIP) => {
+            let message = decode(body.slice(1..), "a membership entry")?;
+            Ok(Payload::Membership(membership_from_proto(message)?))
+        }
+        Some(&kind) if kind > ENTRY_TRANSACTIONS => Err(unknown_entry(kind)),
+        _ => Err(malformed("a log entry")),
+    }
+}
+
+/// Whether a record of the log is, byte for byte, what the proposer made of it, on every node.
+pub(super) fn is_verbatim(body: &[u8]) -> bool {
+    body.first().is_some_and(|kind| NORMAL.contains(kind))
+}
+
+/// The kind of the entry that holds `commands`.
+pub(super) fn kind_of<'a>(commands: impl Iterator<Item = &'a Command> + Clone) -> u8 {
+    let any = |is: fn(&Command) -> bool| commands.clone().any(is);
+    let first = commands.clone().next().map_or(&[][..], |command| &command.steps);
+    match () {
+        () if any(|command| command.steps.iter().any(|step| step.answers.is_some())) => {
+            ENTRY_ANSWERS
+        }
+        () if first.iter().any(|step| step.holds_after.is_some()) => ENTRY_KNOWN_READS,
+        () if any(|command| command.key.is_some()) => ENTRY_KEYS,
+        () if any(|command| !command.steps.is_empty()) => ENTRY_TRANSACTIONS,
+        () => ENTRY_COMMANDS,
+    }
+}
+
+/// Encodes the commands of one log entry, as a proposer would.
+#[cfg(any(test, feature = "testing"))]
+pub fn batch_to_entry(batch: &proto::CommandBatch) -> EntryData {
+    super::proposed::ProposedBatch::from_proto(batch.clone()).expect("well formed").to_entry()
+}
+
+fn to_entry<M: Message>(kind: u8, message: &M) -> EntryData {
+    let mut out = Vec::with_capacity(1 + message.encoded_len());
+    out.push(kind);
+    // `encode` would go through all values once more, for their size.
+    message.encode_raw(&mut out);
+    EntryData(out.into())
+}
+
+/// Encodes the entry that voids the one at `index`.
+pub(crate) fn void_to_entry(index: u64) -> EntryData {
+    to_entry(ENTRY_VOID, &proto::VoidEntry { index })
+}
+
+/// The index that an entry voids, if it is one that does.
+pub(crate) fn voided_by(data: &EntryData) -> Result<Option<u64>> {
+    if data.0.first() != Some(&ENTRY_VOID) {
+        return Ok(None);
+    }
+    Ok(Some(decode::<proto::VoidEntry>(data.0.slice(1..), "an entry that voids another")?.index))
+}
+
+/// Encodes the entry that sets the time of commands back.
+pub(crate) fn clock_to_entry(timestamp_us: i64) -> EntryData {
+    to_entry(ENTRY_CLOCK, &proto::ClockEntry { timestamp_us })
+}
+
+/// Encodes the entry that raises the cluster to `level`.
+pub(crate) fn level_to_entry(level: u32) -> EntryData {
+    to_entry(ENTRY_LEVEL, &proto::LevelEntry { level })
+}
+
+/// The level to which an entry raises the cluster, if it is one that does.
+pub(super) fn raised_by(data: &EntryData) -> Option<u32> {
+    match data.0.first() {
+        // One that cannot be decoded is told when it is applied.
+        Some(&ENTRY_LEVEL) => Some(decode::<proto::LevelEntry>(data.0.slice(1..), "").ok()?.level),
+        _ => None,
+    }
+}
+
+/// Encodes the entry that carries out a step of a load.
+pub(crate) fn load_to_entry(step: &proto::LoadEntry) -> EntryData {
+    to_entry(ENTRY_LOAD, step)
+}
+
+pub(crate) fn load_step_to_proto(step: &LoadStep) -> proto::LoadEntry {
+    use proto::load_entry::Act;
+    let act = match &step.act {
+        LoadAct::Keep { number, crc, bytes } => {
+            Act::Keep(proto::LoadPiece { number: *number, crc: *crc, bytes: bytes.clone() })
+        }
+        LoadAct::Install { pieces } => Act::Install(proto::LoadEnd { pieces: *pieces }),
+        LoadAct::Abandon => Act::Abandon(proto::LoadAbandoned {}),
+    };
+    proto::LoadEntry { load: step.load, act: Some(act), timestamp_us: 0 }
+}
+
+/// Checks also what a replica could not carry out: once it is in the log, every node has to.
+pub(crate) fn load_step_from_proto(step: proto::LoadEntry) -> Result<LoadStep> {
+    use proto::load_entry::Act;
+    let wrong = || malformed("a step of a load");
+    let act = match step.act.ok_or_else(wrong)? {
+        Act::Keep(piece) => {
+            let (size, _) =
+                lz4_flex::block::uncompressed_size(&piece.bytes).map_err(|_| wrong())?;
+            if size > LARGEST_PIECE || piece.number >= MOST_PIECES {
+                return Err(wrong());
+            }
+            LoadAct::Keep { number: piece.number, crc: piece.crc, bytes: piece.bytes }
+        }
+        Act::Install(end) if (1..=MOST_PIECES).contains(&end.pieces) => {
+            LoadAct::Install { pieces: end.pieces }
+        }
+        Act::Install(_) => return Err(wrong()),
+        Act::Abandon(_) => LoadAct::Abandon,
+    };
+    Ok(LoadStep { load: step.load, act })
+}
+
+/// Whether an entry lets a file take the place of the content.
+pub(crate) fn installs(data: &EntryData) -> bool {
+    let step = || decode::<proto::LoadEntry>(data.0.slice(1..), "a step of a load").ok()?.act;
+    data.0.first() == Some(&ENTRY_LOAD)
+        && matches!(step(), Some(proto::load_entry::Act::Install(_)))
+}
+
+/// When the entry with this body was proposed, if it is of a kind that says so.
+pub(super) fn time_of(body: &Bytes) -> Option<i64> {
+    match *body.first()? {
+        ENTRY_LOAD => Some(proto::LoadEntry::decode(body.slice(1..)).ok()?.timestamp_us),
+        // Both begin with the same field, and the commands are passed over.
+        kind if kind == ENTRY_CLOCK || COMMANDS.contains(&kind) => {
+            Some(proto::ClockEntry::decode(body.slice(1..)).ok()?.timestamp_us)
+        }
+        _ => None,
+    }
+}
+
+/// What an entry says that is nothing to Raft.
+pub enum Decoded {
+    Commands(Batch),
+    /// See [`proto::VoidEntry`].
+    Void(u64),
+    /// See [`proto::ClockEntry`].
+    Clock(i64),
+    /// See [`proto::LevelEntry`].
+    Level(u32),
+    /// See [`proto::LoadEntry`].
+    Load(LoadStep),
+}
+
+/// Decodes an entry that is nothing to Raft.
+pub(crate) fn decode_entry(data: EntryData) -> Result<Decoded> {
+    let body = || data.0.slice(1..);
+    Ok(match data.0.first() {
+        Some(&ENTRY_VOID) => {
+            Decoded::Void(decode::<proto::VoidEntry>(body(), "an entry that voids another")?.index)
+        }
+        Some(&ENTRY_CLOCK) => {
+            let entry: proto::ClockEntry = decode(body(), "an entry that sets the clock")?;
+            Decoded::Clock(entry.timestamp_us)
+        }
+        Some(&ENTRY_LEVEL) => Decoded::Level(
+            decode::<proto::LevelEntry>(body(), "an entry that raises the level")?.level,
+        ),
+        Some(&ENTRY_LOAD) => {
+            Decoded::Load(load_step_from_proto(decode(body(), "a step of a load")?)?)
+        }
+        _ => Decoded::Commands(batch_from_entry(data)?),
+    })
+}
+
+/// Whether an entry holds commands.
+pub(crate) fn is_commands(data: &EntryData) -> bool {
+    data.0.first().is_some_and(|kind| COMMANDS.contains(kind))
+}
+
+/// The commands of one log entry.
+pub struct Batch {
+    pub timestamp_us: i64,
+    pub commands: Vec<Command>,
+    /// Every replica hashes its content after this entry.
+    pub(crate) check_replicas: bool,
+}
+
+/// Decodes the commands of one log entry.
+pub fn batch_from_entry(data: EntryData) -> Result<Batch> {
+    if !is_commands(&data) {
+        return Err(malformed("a command entry"));
+    }
+    let mut body = data.0;
+    let batch: proto::CommandBatch = decode(body.split_off(1), "a command entry")?;
+    let commands = batch.commands.into_iter().map(command_from_proto).collect::<Result<_>>()?;
+    Ok(Batch { timestamp_us: batch.timestamp_us, commands, check_replicas: batch.check_replicas })
+}
+
+/// A client id from its 16 bytes.
+pub(crate) fn client_from_bytes(bytes: &[u8]) -> Result<u128> {
+    let bytes: [u8; 16] = bytes.try_into().map_err(|_| malformed("a client id"))?;
+    Ok(u128::from_be_bytes(bytes))
+}
+
+fn command_from_proto(mut command: proto::Command) -> Result<Command> {
+    let statements = statements_from_proto(std::mem::take(&mut command.statements))?;
+    command_of(client_from_bytes(&command.client)?, statements, &command)
+}
+
+/// A command of `client` with `statements`, which has all else from `command`.
+pub(super) fn command_of(
+    client: u128,
+    statements: Arc<[Statement]>,
+    command: &proto::Command,
+) -> Result<Command> {
+    Ok(Command {
+        steps: steps_from_proto(&command.steps, statements.len())?,
+        key: command.key.as_ref().map(key_from_proto).transpose()?,
+        client,
+        sequence: command.sequence,
+        acked_below: command.acked_below,
+        seed: command.seed,
+        statements,
+    })
+}
+
+pub(super) fn statements_from_proto(statements: Vec<proto::Statement>) -> Result<Arc<[Statement]>> {
+    // All are checked first: what cannot fail is collected with one allocation.
+    statements.iter().try_for_each(check_statement)?;
+    Ok(statements.into_iter().map(checked_statement).collect())
+}
+
+pub(crate) fn key_to_proto(key: &Key) -> proto::Key {
+    proto::Key { name: key.name.to_vec(), request: key.request.to_vec() }
+}
+
+fn key_from_proto(key: &proto::Key) -> Result<Key> {
+    match (key.name[..].try_into(), key.request[..].try_into()) {
+        (Ok(name), Ok(request)) => Ok(Key { name, request }),
+        _ => Err(malformed("an idempotency key")),
+    }
+}
+
+const ACTS: [Act; 4] = [Act::Run, Act::Savepoint, Act::Return, Act::Release];
+
+pub(crate) fn step_to_proto(step: &Step) -> proto::Step {
+    let act = ACTS.iter().position(|act| *act == step.act).unwrap_or_default();
+    let given = step.answers.iter().flat_map(|answers| &answers.given);
+    proto::Step {
+        functions: step.answers.iter().flat_map(|answers| answers.names.clone()).collect(),
+        questions: given.clone().flat_map(|(question, _)| *question).collect(),
+        answers: given.map(|(_, value)| value_to_proto(value)).collect(),
+        act: act as u32,
+        timestamp_us: step.timestamp_us,
+        seed: step.seed,
+        error: step.seen.error.map(Vec::from).unwrap_or_default(),
+        rows: step.seen.rows.map(Vec::from).unwrap_or_default(),
+        rows_affected: step.seen.rows_affected,
+        last_insert_rowid: step.seen.last_insert_rowid,
+        tables: step.tables.clone(),
+        holds_after: step.holds_after,
+    }
+}
+
+/// Checks also that savepoints are marked before anything returns to them: SQLite would say that there is none,
+/// which would be this node's trouble.
+fn steps_from_proto(steps: &[proto::Step], statements: usize) -> Result<Vec<Step>> {
+    let wrong = || malformed("a transaction");
+    if !steps.is_empty() && steps.len() != statements {
+        return Err(wrong());
+    }
+    let mut open = 0u64;
+    let from_proto = |step: &proto::Step| {
+        let act = ACTS.get(step.act as usize).copied().ok_or_else(wrong)?;
+        open = match act {
+            Act::Run => open,
+            Act::Savepoint => open + 1,
+            Act::Return | Act::Release => open.checked_sub(1).ok_or_else(wrong)?,
+        };
+        let digest = |bytes: &[u8]| match bytes {
+            [] => Ok(None),
+            bytes => bytes.try_into().map(Some).map_err(|_| wrong()),
+        };
+        let (questions, rest) = step.questions.as_chunks();
+        if !rest.is_empty() || questions.len() != step.answers.len() || !questions.is_sorted() {
+            return Err(wrong());
+        }
+        let answers = || {
+            let values = step.answers.iter().cloned().map(value_from_proto);
+            let given = questions.iter().copied().zip(values).collect();
+            Arc::new(Answers { names: step.functions.clone(), given })
+        };
+        Ok(Step {
+            answers: (!step.functions.is_empty()).then(answers),
+            act,
+            timestamp_us: step.timestamp_us,
+            seed: step.seed,
+            seen: Seen {
+                error: digest(&step.error)?,
+                rows: digest(&step.rows)?,
+                rows_affected: step.rows_affected,
+                last_insert_rowid: step.last_insert_rowid,
+            },
+            tables: step.tables.clone(),
+            holds_after: step.holds_after,
+        })
+    };
+    steps.iter().map(from_proto).collect()
+}
+
+fn value_to_proto(value: &Value) -> proto::Value {
+    use proto::value::Kind;
+    let kind = match value {
+        Value::Null => None,
+        Value::Integer(v) => Some(Kind::Integer(*v)),
+        Value::Real(v) => Some(Kind::Real(*v)),
+        Value::Text(v) => Some(Kind::Text(v.clone())),
+        Value::Blob(v) => Some(Kind::Blob(v.clone())),
+    };
+    proto::Value { kind }
+}
+
+fn value_from_proto(value: proto::Value) -> Value {
+    use proto::value::Kind;
+    match value.kind {
+        None => Value::Null,
+        Some(Kind::Integer(v)) => Value::Integer(v),
+        Some(Kind::Real(v)) => Value::Real(v),
+        Some(Kind::Text(v)) => Value::Text(v),
+        Some(Kind::Blob(v)) => Value::Blob(v),
+    }
+}
+
+pub fn statement_to_proto(statement: &Statement) -> proto::Statement {
+    let (values, names, named) = match &statement.params {
+        Params::Positional(v) => (v.iter().map(value_to_proto).collect(), Vec::new(), false),
+        Params::Named(v) => (
+            v.iter().map(|(_, value)| value_to_proto(value)).collect(),
+            v.iter().map(|(name, _)| name.clone()).collect(),
+            true,
+        ),
+    };
+    proto::Statement { sql: statement.sql.clone(), values, names, named }
+}
+
+pub fn statement_from_proto(statement: proto::Statement) -> Result<Statement> {
+    check_statement(&statement).map(|()| checked_statement(statement))
+}
+
+fn check_statement(statement: &proto::Statement) -> Result<()> {
+    match statement.named && statement.names.len() != statement.values.len() {
+        true => Err(malformed("a statement")),
+        false => Ok(()),
+    }
+}
+
+fn checked_statement(statement: proto::Statement) -> Statement {
+    let values = statement.values.into_iter().map(value_from_proto);
+    let params = match statement.named {
+        true => Params::Named(statement.names.into_iter().zip(values).collect()),
+        false => Params::Positional(values.collect()),
+    };
+    Statement { sql: statement.sql, params }
+}
+
+pub fn rows_to_proto(rows: &Rows) -> proto::Rows {
+    proto::Rows {
+        columns: rows.columns().to_vec(),
+        row_count: rows.len() as u64,
+        values: rows.values().iter().flatten().map(value_to_proto).collect(),
+        declared_types: rows.types().0.clone(),
+    }
+}
+
+pub fn rows_from_proto(rows: Option<proto::Rows>) -> Result<Rows> {
+    let rows = rows.unwrap_or_default();
+    let width = rows.columns.len();
+    if (width as u64).checked_mul(rows.row_count) != Some(rows.values.len() as u64) {
+        return Err(malformed("rows"));
+    }
+    // Rows without columns do not exist; their count would be unbounded.
+    if width == 0 {
+        return Ok(Rows::default());
+    }
+    let mut out = Vec::with_capacity(rows.row_count as usize);
+    let mut values = rows.values.into_iter().map(value_from_proto);
+    loop {
+        let row: Vec<Value> = values.by_ref().take(width).collect();
+        if row.is_empty() {
+            let declared = DeclaredTypes(rows.declared_types);
+            return Ok(Rows::new(rows.columns, out).with_types(declared));
+        }
+        out.push(row);
+    }
+}
+
+pub(crate) fn results_to_proto(results: &[ExecuteResult]) -> proto::ExecuteResponse {
+    proto::ExecuteResponse {
+        results: results
+            .iter()
+            .map(|r| proto::ExecuteResult {
+                rows_affected: r.rows_affected,
+                last_insert_rowid: r.last_insert_rowid,
+                index: r.index,
+                rows: (!r.rows.columns().is_empty()).then(|| rows_to_proto(&r.rows)),
+            })
+            .collect(),
+    }
+}
+
+pub(crate) fn results_from_proto(response: proto::ExecuteResponse) -> Result<Vec<ExecuteResult>> {
+    response
+        .results
+        .into_iter()
+        .map(|r| {
+            Ok(ExecuteResult {
+                rows_affected: r.rows_affected,
+                last_insert_rowid: r.last_insert_rowid,
+                index: r.index,
+                rows: rows_from_proto(r.rows)?,
+            })
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message;
+
+    use super::*;
+    use crate::consensus::Proposed;
+
+    /// An older version would apply a command and forget its key.
+    #[test]
+    fn an_entry_with_a_key_has_a_tag_of_its_own() {
+        let key = Key { name: [1; 16], request: [2; 16] };
+        let plain = proto::Command { client: vec![0; 16], ..Default::default() };
+        let keyed = proto::Command { key: Some(key_to_proto(&key)), ..plain.clone() };
+        let commands = vec![plain.clone(), keyed];
+        let entry = batch_to_entry(&proto::CommandBatch { commands, ..Default::default() });
+        assert_eq!(entry.0.first(), Some(&ENTRY_KEYS));
+        assert!(is_verbatim(&entry.0) && is_commands(&entry));
+        let Ok(Payload::Normal(data)) = payload_from_bytes(entry.0) else { panic!("commands") };
+        let commands = batch_from_entry(data).unwrap().commands;
+        assert_eq!(commands.iter().map(|c| c.key).collect::<Vec<_>>(), [None, Some(key)]);
+
+        let short = proto::Key { name: vec![1; 15], ..key_to_proto(&key) };
+        assert!(Proposed::from_proto(proto::Command { key: Some(short), ..plain }).is_err());
+    }
+
+    /// An older version would apply its statements and compare nothing.
+    #[test]
+    fn an_entry_with_a_transaction_has_a_tag_of_its_own() {
+        let command = |steps: Vec<proto::Step>| proto::Command {
+            client: vec![0; 16],
+            statements: vec![statement_to_proto(&"SELECT 1".into()); steps.len().max(1)],
+            steps,
+            ..Default::default()
+        };
+        let tried = command(vec![proto::Step { rows: vec![7; 16], ..Default::default() }]);
+        for (commands, tag) in [
+            (vec![command(Vec::new())], ENTRY_COMMANDS),
+            (vec![command(Vec::new()), tried], ENTRY_TRANSACTIONS),
+        ] {
+            let entry = batch_to_entry(&proto::CommandBatch { commands, ..Default::default() });
+            assert_eq!(entry.0.first(), Some(&tag));
+            assert!(is_verbatim(&entry.0) && is_commands(&entry));
+            let Ok(Payload::Normal(data)) = payload_from_bytes(entry.0) else { panic!("commands") };
+            let commands = batch_from_entry(data).unwrap().commands;
+            let seen = commands.last().and_then(|c| c.steps.first()).and_then(|s| s.seen.rows);
+            assert_eq!(seen, (tag == ENTRY_TRANSACTIONS).then_some([7; 16]));
+        }
+        // What a savepoint leads back to must be there, and every statement has its step.
+        let act = |act| proto::Step { act, ..Default::default() };
+        assert!(Proposed::from_proto(command(vec![act(1), act(0), act(2)])).is_ok());
+        for steps in [vec![act(2)], vec![act(1), act(3), act(2)], vec![act(4)]] {
+            assert!(Proposed::from_proto(command(steps)).is_err());
+        }
+        let short = proto::Command { steps: vec![act(0); 2], ..command(Vec::new()) };
+        assert!(Proposed::from_proto(short).is_err());
+    }
+
+    /// It was written by a later version, and is no damage.
+    #[test]
+    fn an_entry_of_an_unknown_kind_says_that_the_node_must_be_upgraded() {
+        let unknown =
+            payload_from_bytes(Bytes::from_static(&[ENTRY_ANSWERS + 1, 8, 1])).unwrap_err();
+        assert_eq!((unknown.kind(), unknown.code()), (ErrorKind::Config, "FORMAT_TOO_NEW"));
+        assert!(unknown.message().contains("Upgrade this node"), "{unknown}");
+        let empty = payload_from_bytes(Bytes::new()).unwrap_err();
+        assert_eq!(empty.code(), "MALFORMED_MESSAGE");
+        let raised = level_to_entry(7);
+        assert!(is_verbatim(&raised.0) && !is_commands(&raised));
+        assert!(matches!(decode_entry(raised), Ok(Decoded::Level(7))));
+    }
+
+    /// What passes the limit of a write must fit into a message, or it could never be replicated.
+    #[test]
+    fn a_write_takes_no_more_in_a_message_than_it_counts() {
+        let text = |n: usize| Value::from("x".repeat(n));
+        for value in [
+            Value::Null,
+            Value::Integer(0),
+            Value::Integer(-1),
+            Value::Real(0.5),
+            text(0),
+            text(200),
+            text(3_000_000),
+            Value::Blob(vec![0; 20_000]),
+        ] {
+            for count in [0, 1, 9] {
+                let named = |i: usize| (format!("parameter{i}"), value.clone());
+                for params in [
+                    Params::Positional(vec![value.clone(); count]),
+                    Params::Named((0..count).map(named).collect()),
+                ] {
+                    let statement = Statement::new("SELECT 1", params);
+                    let statements = vec![statement_to_proto(&statement)];
+                    let message = proto::Command { statements, ..Default::default() };
+                    let counted = statement.size();
+                    assert!(message.encoded_len() <= counted, "{count} values: {counted}");
+                }
+            }
+        }
+    }
+}

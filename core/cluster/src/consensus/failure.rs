@@ -1,0 +1,166 @@
+//! [`Failure`]: why a node takes no part any more. Whatever ended it (its disk, SQLite, a fault of ours,
+//! openraft), this is where everybody looks.
+
+use std::any::Any;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::metrics::RaftServerMetrics;
+use quorumlite_base::env;
+use quorumlite_base::error::{Effect, Error, ErrorKind};
+use quorumlite_log::Log;
+use quorumlite_sqlite::Database;
+use tokio::sync::watch;
+
+use super::types::{Metrics, TypeConfig};
+
+/// Who has lost the answer of a node that failed learns the cause within this time.
+const SOON: Duration = Duration::from_secs(1);
+const LOOK: Duration = Duration::from_millis(5);
+
+/// The one state of a node that has failed; it never ends.
+#[derive(Clone)]
+pub struct Failure {
+    /// What ended the apply thread.
+    applying: watch::Receiver<Option<Error>>,
+    log: Log,
+    database: Database,
+    /// What ended anything else.
+    rest: Arc<watch::Sender<Option<Error>>>,
+    rest_seen: watch::Receiver<Option<Error>>,
+}
+
+impl Failure {
+    pub(super) fn new(
+        mut applying: watch::Receiver<Option<Error>>,
+        log: Log,
+        database: Database,
+    ) -> Failure {
+        if applying.borrow().is_some() {
+            applying.mark_changed();
+        }
+        let (rest, rest_seen) = watch::channel(None);
+        Failure { applying, log, database, rest: Arc::new(rest), rest_seen }
+    }
+
+    /// The cause, if this node has failed: of several the one that says most. Every call asks, so while there is none this
+    /// takes no lock.
+    pub fn get(&self) -> Option<Error> {
+        // Nothing is ever marked as seen on these two.
+        let look = |cause: &watch::Receiver<Option<Error>>| match cause.has_changed() {
+            Ok(false) => None,
+            _ => cause.borrow().clone(),
+        };
+        look(&self.applying)
+            .or_else(|| self.log.error())
+            .or_else(|| self.database.failure())
+            .or_else(|| look(&self.rest_seen))
+    }
+
+    /// The cause, for somebody whose answer was lost; that this node was closed where there is no other.
+    pub(super) async fn cause(&self) -> Error {
+        let patience = env::now() + SOON;
+        loop {
+            match self.get() {
+                Some(cause) => return cause,
+                None if env::now() >= patience => return Error::closed(),
+                None => env::sleep(LOOK).await,
+            }
+        }
+    }
+
+    /// Returns when the apply thread or Raft has ended. The disk's failures have to be looked for.
+    pub(super) async fn happens(&self) {
+        tokio::select! {
+            true = is_set(self.applying.clone()) => {}
+            true = is_set(self.rest.subscribe()) => {}
+            else => std::future::pending().await,
+        }
+    }
+
+    /// From here on it is no failure that Raft ends.
+    pub(super) fn close(&self) {
+        self.set(Error::closed());
+    }
+
+    fn set(&self, cause: Error) {
+        self.rest.send_if_modified(|first| {
+            let fresh = first.is_none();
+            first.get_or_insert(cause);
+            fresh
+        });
+    }
+
+    /// Follows Raft until it ends.
+    pub(super) async fn watch_raft(
+        self,
+        metrics: openraft::type_config::alias::WatchReceiverOf<TypeConfig, Metrics>,
+        mut server: openraft::type_config::alias::WatchReceiverOf<
+            TypeConfig,
+            RaftServerMetrics<TypeConfig>,
+        >,
+    ) {
+        // Those of the server change seldom, and end like all others.
+        while server.changed().await.is_ok() {}
+        let why = match &metrics.borrow_watched().running_state {
+            Err(fatal) => fatal.to_string(),
+            Ok(()) => "it panicked".to_owned(),
+        };
+        if self.get().is_none() {
+            self.set(stopped(format_args!("Raft has ended: {why}")));
+        }
+    }
+
+    /// Runs a task without which the node cannot go on.
+    pub(super) async fn guard(self, what: &'static str, task: impl Future<Output = ()>) {
+        if let Err(panic) = AssertUnwindSafe(task).catch_unwind().await {
+            self.set(panicked(what, &*panic));
+        }
+    }
+}
+
+/// Waits until there is something; false where there never will be.
+async fn is_set(mut cause: watch::Receiver<Option<Error>>) -> bool {
+    cause.wait_for(Option::is_some).await.is_ok()
+}
+
+/// The error of a node that a fault of ours has stopped.
+pub(super) fn stopped(why: impl std::fmt::Display) -> Error {
+    Error::new(
+        ErrorKind::Unavailable,
+        "NODE_STOPPED",
+        format!("this node has stopped ({why}); close it and open its directory again"),
+    )
+    .with_retryable(false)
+}
+
+/// The error of a node in which `what` has panicked.
+pub(super) fn panicked(what: &str, panic: &(dyn Any + Send)) -> Error {
+    let text = panic.downcast_ref::<&str>().copied();
+    let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+    stopped(format_args!("{what} panicked: {}; please report this", text.unwrap_or("no reason")))
+}
+
+/// The error of a write that was on its way when this node stopped: the others may go on with it.
+pub fn stopped_maybe_applied(cause: &Error) -> Error {
+    let e = Error::new(
+        ErrorKind::Unavailable,
+        "STOPPED_MAYBE_APPLIED",
+        format!(
+            "this node stopped while the write was on its way, and it may be applied: look whether it \
+             is there once the node is open again, or at another node. It stopped because of {}: {}",
+            cause.code(),
+            cause.message()
+        ),
+    )
+    .with_retryable(false)
+    .with_effect(Effect::Unknown)
+    .with_source(cause.clone());
+    match cause.sqlite_code() {
+        Some(code) => e.with_sqlite_code(code),
+        None => e,
+    }
+}

@@ -1,0 +1,366 @@
+//! Who leads, as far as this node knows, and how a leader that leaves hands over.
+
+use std::time::{Duration, Instant};
+
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::metrics::RaftServerMetrics;
+use openraft::raft::TransferLeaderRequest;
+use openraft::type_config::alias::{SerdeInstantOf, WatchReceiverOf};
+use openraft::{Instant as _, ServerState};
+use quorumlite_base::env;
+use quorumlite_base::env::Mistake;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_transport::{Client, Lane};
+use tokio::sync::watch;
+
+use super::agreement::DirectoryId;
+use super::raft::Consensus;
+use super::shortcuts::Shortcuts;
+use super::types::{Membership, Metrics, NodeId, Raft, TypeConfig, Vote};
+use super::{MemberEntry, MemberInfo};
+
+/// A leader that was not heard for so long is not called one any more: some heartbeats may be late,
+/// twice the longest election timeout is not.
+pub(crate) const LEADER_FORGOTTEN: Duration = Duration::from_millis(2000);
+/// How long a leader that leaves waits for another one, and how long for each voter that is to be it.
+const HAND_OVER: Duration = Duration::from_secs(1);
+const TAKE_OVER: Duration = Duration::from_millis(500);
+/// How long a voter that is to take over may need for the end of the log.
+const CATCH_UP: Duration = Duration::from_secs(1);
+/// A voter that did not answer for so long is not asked to take over.
+const SILENT: Duration = Duration::from_millis(500);
+
+impl Consensus {
+    /// The id of the node that leads, as far as this node knows. Raft itself remembers the last
+    /// leader for ever; one that was not heard for long, or has lost its majority, is none.
+    pub(crate) fn leader(&self) -> Option<String> {
+        self.leader_address().map(|(id, _)| id)
+    }
+
+    /// Whether this node believes that it leads.
+    pub fn leads(&self) -> bool {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        // One that has removed itself may never hear of another leader.
+        metrics.state == ServerState::Leader
+            && metrics.current_leader.as_ref() == Some(&self.node_id)
+    }
+
+    /// Whether this node leads, and a majority has followed it a moment ago.
+    pub fn leads_a_majority(&self) -> bool {
+        self.leads() && self.has_majority()
+    }
+
+    /// Whether there is no other member, and everything that was ever committed is applied here: then whatever a client
+    /// was told of is there, without asking anybody. To become more than one, the cluster needs entries that this node
+    /// has applied long before others can commit any.
+    pub fn is_whole_cluster(&self) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.state == ServerState::Leader
+            && is_only_member(&metrics.id, metrics.membership_config.membership())
+            // Not what Raft calls applied: that may wait for its turn, or for ever.
+            && self.database.applied_term() == Some(metrics.current_term)
+    }
+
+    /// The leader's id and address, as far as this node knows.
+    pub(crate) fn leader_address(&self) -> Option<(String, String)> {
+        let metrics = self.raft.server_metrics();
+        let (id, address) = {
+            let metrics = metrics.borrow_watched();
+            let id = metrics.current_leader.clone()?;
+            let listed = &metrics.membership_config.membership().get_node(&id)?.address;
+            let address = self.addresses.get(&id).unwrap_or_else(|| listed.clone());
+            (id, address)
+        };
+        let lives = match id == self.node_id {
+            true => self.has_majority(),
+            false => self.silence().is_some_and(|silence| silence < LEADER_FORGOTTEN),
+        };
+        lives.then(|| (id.as_str().to_owned(), address))
+    }
+
+    /// Whether a majority follows this node, which leads, or has just elected it.
+    fn has_majority(&self) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.last_quorum_acked.is_none_or(|at| at.elapsed() < LEADER_FORGOTTEN)
+            || metrics.membership_config.voter_ids().eq([self.node_id.clone()])
+    }
+
+    /// How long ago a leader was last heard.
+    pub(crate) fn silence(&self) -> Option<Duration> {
+        self.service.last_contact().map(env::since)
+    }
+
+    /// Notices when another node leads, or none.
+    pub(crate) fn watch_leader(&self) -> LeaderWatch {
+        LeaderWatch::new(&self.raft, self.service.contacts())
+    }
+
+    /// Hands the leadership over, if this node has it, so that nobody has to notice first that it has left.
+    /// Returns when another node leads, or none takes over.
+    pub(crate) async fn hand_over(&self) {
+        hand_over(&self.raft, &self.client).await;
+    }
+
+    /// The process of `leader` has ended: this node votes for another one as soon as it is asked. None where
+    /// that is not the leader any more, or else its vote.
+    pub(crate) async fn end_lease(&self, leader: &str) -> Option<Vote> {
+        let vote = self.vote().await?;
+        if !vote.committed || vote.leader_id.voted_for.as_str() != leader {
+            return None;
+        }
+        // As if it had handed over: to nobody here.
+        let to = vote.leader_id.voted_for.clone();
+        let release = TransferLeaderRequest::new(vote.clone(), to, None);
+        self.raft.handle_transfer_leader(release).await.ok()?.ok()?;
+        self.service.forget_leader();
+        Some(vote)
+    }
+
+    /// Asks the other voters whether they would vote for this node, and if so, to do it. False where there
+    /// is a leader after the one of the vote `ended`.
+    pub(crate) async fn stand_for_election(&self, ended: &Vote) -> bool {
+        match self.vote().await {
+            Some(vote) if (vote == *ended || !vote.committed) && !self.is_behind_namesake() => {
+                self.raft.trigger().elect(true).await.is_ok()
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether this node has replaced a member of its name, and its log has not come that far yet.
+    pub(crate) fn is_behind_namesake(&self) -> bool {
+        let is_other = |m: &MemberEntry| {
+            m.node_id == self.node_id() && is_namesake(&m.info, self.directory_id)
+        };
+        self.members().iter().any(is_other)
+    }
+
+    async fn vote(&self) -> Option<Vote> {
+        self.raft.with_raft_state(|state| state.vote_ref().clone()).await.ok()
+    }
+
+    /// The term of the last leader that this node has heard of.
+    pub fn term(&self) -> u64 {
+        self.raft.server_metrics().borrow_watched().vote.leader_id.term
+    }
+
+    /// # Errors
+    /// `Unavailable` (`NOT_LEADER`) where another node leads, or none.
+    pub(crate) fn check_leads(&self) -> Result<()> {
+        if self.leads() {
+            return Ok(());
+        }
+        let last = self.raft.server_metrics().borrow_watched().current_leader.clone();
+        Err(not_leader(last.filter(|id| *id != self.node_id)))
+    }
+
+    /// Hands over to the voter `to` from this node, which must lead.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_TRANSFER`) where `to` does not get the whole log soon: nothing could be written until
+    /// it had, or another one was elected.
+    pub async fn transfer_leadership(&self, to: &str) -> Result<()> {
+        self.check_leads()?;
+        let id = NodeId::from(to);
+        if id == self.node_id {
+            // Raft would wait for itself to take over, and take no writes meanwhile.
+            return Ok(());
+        }
+        let end = self.raft.metrics().borrow_watched().last_log_index;
+        let stored = |m: &Metrics| {
+            let at = m.replication.as_ref().and_then(|all| all.get(&id).cloned().flatten());
+            at.map(|at| at.index)
+        };
+        let has_all = |m: &Metrics| m.replication.is_none() || stored(m) >= end;
+        if self
+            .raft
+            .wait(Some(CATCH_UP))
+            .metrics(has_all, "the next leader has the log")
+            .await
+            .is_err()
+        {
+            if let Some(e) = self.failure() {
+                return Err(e);
+            }
+            let missing = end
+                .unwrap_or(0)
+                .saturating_sub(stored(&self.raft.metrics().borrow_watched()).unwrap_or(0));
+            return Err(Error::config(
+                "CONFIG_TRANSFER",
+                format!(
+                    "{to:?} cannot lead now: it lacks about {missing} entries of the log. Wait until it has \
+                     caught up, or name another voter"
+                ),
+            ));
+        }
+        self.raft.trigger().transfer_leader(id).await.map_err(|e| self.stopped(&e))
+    }
+
+    /// How well the other members keep up, where this node leads: when each was last heard, and how many
+    /// entries of the log it lacks.
+    pub(crate) fn followers(&self) -> Vec<Follower> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let (Some(logs), Some(answers)) = (&metrics.replication, &metrics.heartbeat) else {
+            return Vec::new();
+        };
+        let end = metrics.last_log_index.unwrap_or(0);
+        let follower = |(id, answered): (&NodeId, &Option<_>)| {
+            let stored = logs.get(id).cloned().flatten().map(|at| at.index);
+            Follower {
+                node_id: id.as_str().to_owned(),
+                silence: answered.as_ref().map(|at: &SerdeInstantOf<TypeConfig>| at.elapsed()),
+                lag: stored.map(|stored| end.saturating_sub(stored)),
+            }
+        };
+        answers.iter().map(follower).collect()
+    }
+}
+
+/// What a leader knows of a member that follows it.
+#[derive(Debug, Clone)]
+pub struct Follower {
+    pub node_id: String,
+    /// How long ago it answered; none where it has not since this node leads.
+    pub(crate) silence: Option<Duration>,
+    /// Entries of the log that it lacks; none where this leader does not know.
+    pub lag: Option<u64>,
+}
+
+/// See [`Consensus::hand_over`].
+pub(super) async fn hand_over(raft: &Raft, client: &Client) {
+    let until = env::now() + HAND_OVER;
+    let mut server = raft.server_metrics();
+    let mut asked = Vec::new();
+    while env::now() < until
+        && let Some(next) = successor(raft, client, &asked)
+    {
+        if raft.trigger().transfer_leader(next.clone()).await.is_err() {
+            return;
+        }
+        let me = raft.server_metrics().borrow_watched().id.clone();
+        let mut log = raft.metrics();
+        let end = log.borrow_watched().last_log_index;
+        let taken_over = async {
+            while server.borrow_watched().current_leader.as_ref().is_none_or(|id| *id == me) {
+                if server.changed().await.is_err() {
+                    return;
+                }
+            }
+        };
+        if env::timeout(TAKE_OVER, taken_over).await.is_ok() {
+            // Where a third node is missing, the next leader cannot commit its first entry without this one, nor say that
+            // what came before is committed: it would stand there with writes that are acknowledged, and not show them.
+            let begun = async {
+                while log.borrow_watched().last_log_index <= end && log.changed().await.is_ok() {}
+            };
+            _ = env::timeout(TAKE_OVER, begun).await;
+            return;
+        }
+        asked.push(next);
+    }
+}
+
+/// Whether `listed`, under the name of the node in `directory`, is an earlier member whose place it has taken.
+fn is_namesake(listed: &MemberInfo, directory: DirectoryId) -> bool {
+    listed.directory.is_some_and(|other| other != directory) && !Mistake::NamesakeStands.is_made()
+}
+
+/// Tells `shortcuts` whether there is another member.
+///
+/// And lets Raft stand for election only while the membership means this `directory`. Raft knows members by their names, and a
+/// node that has replaced one of its name goes through all old memberships while it catches up: in the first of them it may be
+/// the only voter, and would elect itself. Elections begin switched off, so this cannot come too late.
+pub(super) async fn follow_membership(raft: Raft, directory: DirectoryId, shortcuts: Shortcuts) {
+    let mut metrics = raft.server_metrics();
+    loop {
+        let (alone, is_meant) = {
+            let now = metrics.borrow_and_update();
+            let membership = now.membership_config.membership();
+            // One that is not listed any more may still have to see its removal committed.
+            let committed = || now.committed_membership_config.membership().get_node(&now.id);
+            let listed = membership.get_node(&now.id).or_else(committed);
+            (leads_alone(&now), listed.is_some_and(|listed| !is_namesake(listed, directory)))
+        };
+        shortcuts.set_alone(alone);
+        raft.runtime_config().elect(is_meant);
+        if metrics.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Whether this node leads, and there is no other member.
+pub(super) fn leads_alone(now: &RaftServerMetrics<TypeConfig>) -> bool {
+    now.state == ServerState::Leader && is_only_member(&now.id, now.membership_config.membership())
+}
+
+/// To count is not enough: a leader that removes itself leads until it hears that this is committed, and the one member that is
+/// left may have elected itself by then.
+fn is_only_member(id: &NodeId, membership: &Membership) -> bool {
+    membership.nodes().map(|(member, _)| member).eq([id])
+}
+
+/// The voter that is most up to date, of those that this leader reaches and has not `asked` before.
+fn successor(raft: &Raft, client: &Client, asked: &[NodeId]) -> Option<NodeId> {
+    let metrics = raft.metrics();
+    let metrics = metrics.borrow_watched();
+    let (logs, answers) = (metrics.replication.as_ref()?, metrics.heartbeat.as_ref()?);
+    let membership = metrics.membership_config.membership();
+    let reached = |id: &NodeId| {
+        let answered = answers.get(id).and_then(Option::as_ref);
+        answered.is_some_and(|at| at.elapsed() < SILENT)
+            && membership
+                .get_node(id)
+                .is_some_and(|m| client.is_connected(&m.address, Lane::Control))
+    };
+    let others = membership.voter_ids().filter(|id| *id != metrics.id && !asked.contains(id));
+    others.filter(reached).max_by_key(|id| logs.get(id).cloned().flatten())
+}
+
+/// Notices when another node leads, as far as this one knows, or none.
+pub struct LeaderWatch {
+    metrics: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+    contacts: watch::Receiver<Option<Instant>>,
+}
+
+/// The pause in the place of a change that cannot come.
+const STOPPED: Duration = Duration::from_millis(20);
+
+impl LeaderWatch {
+    fn new(raft: &Raft, contacts: watch::Receiver<Option<Instant>>) -> LeaderWatch {
+        let mut watch = LeaderWatch { metrics: raft.server_metrics(), contacts };
+        // What a copy of a receiver has not seen counts as a change.
+        watch.metrics.borrow_and_update();
+        watch.contacts.mark_unchanged();
+        watch
+    }
+
+    /// Waits for the next change, at most until `deadline`. False: the deadline has passed or Raft
+    /// has stopped.
+    pub async fn changed(&mut self, deadline: Instant) -> bool {
+        let changed = async {
+            tokio::select! {
+                changed = self.metrics.changed() => changed.is_ok(),
+                changed = self.contacts.changed() => changed.is_ok(),
+            }
+        };
+        match env::timeout_at(deadline, changed).await {
+            Ok(true) => true,
+            Ok(false) => {
+                // Nobody may spin on a Raft that has stopped.
+                env::sleep_until(deadline.min(env::now() + STOPPED)).await;
+                false
+            }
+            Err(_) => false,
+        }
+    }
+}
+
+pub(super) fn not_leader(leader: Option<NodeId>) -> Error {
+    Error::new(ErrorKind::Unavailable, "NOT_LEADER", "this node does not lead the cluster")
+        .with_leader(leader.map(|id| id.as_str().to_owned()))
+}

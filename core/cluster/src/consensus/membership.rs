@@ -1,0 +1,322 @@
+//! Who belongs to the cluster: the members as Raft lists them, and how that is changed.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::errors::{ClientWriteError, RaftError};
+use openraft::raft::Precondition;
+use openraft::{ChangeMembers, ServerState};
+use quorumlite_base::env;
+use quorumlite_base::error::Result;
+use quorumlite_base::role::Role;
+use quorumlite_base::voter_policy::VoterPolicy;
+
+use super::member::{MemberEntry, MemberInfo};
+use super::raft::Consensus;
+use super::types::{LogId, Membership, Metrics, NodeId, Raft, SharedInfo, TypeConfig, term_of};
+
+/// A member may vote once it is this close to the end of the log, in entries.
+const CLOSE: u64 = 64;
+
+/// The membership as the leader had it at one moment. What was decided by it is carried out only while there
+/// is no other one.
+#[derive(Debug, Clone)]
+pub struct CurrentMembership {
+    at: Option<LogId>,
+    membership: Membership,
+    /// The apply level then: who is let in must know it.
+    level: u32,
+    /// The last term that this node knew then.
+    term: u64,
+}
+
+impl CurrentMembership {
+    pub fn members(&self) -> Vec<MemberEntry> {
+        members(&self.membership)
+    }
+
+    /// Whether nothing has changed between the two.
+    pub(super) fn is(&self, other: &CurrentMembership) -> bool {
+        self.at == other.at && self.level == other.level && self.term == other.term
+    }
+
+    pub(super) fn term(&self) -> u64 {
+        self.term
+    }
+
+    pub fn find(&self, node_id: &str) -> Option<MemberEntry> {
+        self.members().into_iter().find(|m| m.node_id == node_id)
+    }
+
+    /// Whether a change is under way, and needs the majority of the old voters as well as that of the new ones.
+    pub(crate) fn is_joint(&self) -> bool {
+        is_joint(&self.membership)
+    }
+
+    /// How many members vote.
+    pub fn voters(&self) -> usize {
+        self.membership.voter_ids().count()
+    }
+
+    /// How the cluster keeps its voters, if it does.
+    pub fn voter_policy(&self) -> Option<VoterPolicy> {
+        voter_policy(&self.membership)
+    }
+
+    pub(crate) fn to_proto(&self) -> crate::proto::Membership {
+        super::codec::membership_to_proto(&self.membership)
+    }
+}
+
+/// One part of a change of the membership. All parts of a change happen at once.
+#[derive(Debug, Clone, PartialEq)]
+pub enum MemberChange {
+    /// Says something else of a member; of one that is none: lets it in, as a learner.
+    Set(String, MemberInfo),
+    /// Gives a learner a vote.
+    Promote(String),
+    /// Takes a voter's vote.
+    Demote(String),
+    /// Removes a member. Goes with no other part.
+    Remove(String),
+}
+
+impl MemberChange {
+    fn into_raft(self, now: &Membership) -> Vec<ChangeMembers<NodeId, SharedInfo>> {
+        let one = |id: &str| BTreeSet::from([NodeId::from(id)]);
+        match self {
+            MemberChange::Set(id, info) => {
+                vec![ChangeMembers::SetNodes(BTreeMap::from([(NodeId::from(id), info.into())]))]
+            }
+            MemberChange::Promote(id) => vec![ChangeMembers::AddVoterIds(one(&id))],
+            MemberChange::Demote(id) => vec![ChangeMembers::RemoveVoters(one(&id))],
+            MemberChange::Remove(id) => {
+                let node = NodeId::from(id.as_str());
+                if !now.voter_ids().any(|voter| voter == node) {
+                    return vec![ChangeMembers::RemoveNodes(one(&id))];
+                }
+                // Whoever completes this, should this leader not, learns that it is no demotion.
+                let info = now.get_node(&node).cloned().unwrap_or_default();
+                let info = MemberInfo { leaving: true, ..MemberInfo::clone(&info) };
+                let leaving = BTreeMap::from([(node, info.into())]);
+                vec![ChangeMembers::SetNodes(leaving), ChangeMembers::RemoveVoters(one(&id))]
+            }
+        }
+    }
+}
+
+impl Consensus {
+    /// All members.
+    pub fn members(&self) -> Vec<MemberEntry> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        members(metrics.membership_config.membership())
+    }
+
+    /// How the cluster keeps its voters, if it does.
+    pub fn voter_policy(&self) -> Option<VoterPolicy> {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        voter_policy(metrics.membership_config.membership())
+    }
+
+    /// Where a member is reached: the membership may not say that it has moved.
+    pub(crate) fn address_of(&self, member: &MemberEntry) -> String {
+        let address = self.addresses.get(&NodeId::from(member.node_id.as_str()));
+        address.unwrap_or_else(|| member.info.address.clone())
+    }
+
+    /// The member `node_id` is not at `address`, whatever it has said.
+    pub(crate) fn forget_address(&self, node_id: &str, address: &str) {
+        self.addresses.forget(&NodeId::from(node_id), address);
+    }
+
+    /// The membership that a change can be based on.
+    pub async fn current_membership(&self) -> Result<CurrentMembership> {
+        let level = self.level();
+        let current = self.raft.with_raft_state(move |state| {
+            let effective = state.membership_state.effective();
+            CurrentMembership {
+                at: *effective.log_id(),
+                membership: effective.membership().clone(),
+                level,
+                term: state.vote_ref().leader_id.term,
+            }
+        });
+        current.await.map_err(|e| self.stopped(&e))
+    }
+
+    /// Changes the membership, on the leader, and returns the log index at which it was done. None where
+    /// it is not `seen` any more: what was decided by that has to be decided anew.
+    pub async fn change_members(
+        &self,
+        seen: &CurrentMembership,
+        changes: Vec<MemberChange>,
+    ) -> Result<Option<u64>> {
+        let _one = self.membership_change.lock().await;
+        if seen.level != self.level() {
+            return Ok(None);
+        }
+        if is_joint(&seen.membership) {
+            complete_change(&self.raft).await.map_err(|e| self.write_error(e))?;
+            return Ok(None);
+        }
+        let retain = !changes.iter().any(|change| matches!(change, MemberChange::Remove(_)));
+        let changes = changes.into_iter().flat_map(|change| change.into_raft(&seen.membership));
+        let changes = ChangeMembers::Batch(changes.collect());
+        let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: seen.at };
+        match self.raft.change_membership_if(changes, retain, [unchanged]).await {
+            Ok(response) => Ok(Some(response.log_id.index)),
+            Err(RaftError::APIError(ClientWriteError::PreconditionFailed(_))) => Ok(None),
+            Err(e) => Err(self.write_error(e)),
+        }
+    }
+
+    /// Waits until a member of `seen` has the log up to `index` on disk and is close to its end. Returns
+    /// also when it is no member any more, or this node does not lead.
+    ///
+    /// A voter must not find itself empty after a power cut: it would wait to be let in again by a
+    /// leader that may need its vote.
+    pub(crate) async fn wait_until_stored(
+        &self,
+        seen: &CurrentMembership,
+        node_id: &str,
+        index: u64,
+    ) -> Result<()> {
+        let id = NodeId::from(node_id);
+        if id == self.node_id {
+            return Ok(());
+        }
+        let stored = |m: &Metrics| {
+            let Some(replication) = &m.replication else { return true };
+            if *m.membership_config.log_id() < seen.at {
+                return false;
+            }
+            if m.membership_config.membership().get_node(&id).is_none() {
+                return true;
+            }
+            let end = m.last_log_index.unwrap_or(0);
+            replication.get(&id).is_some_and(|at| {
+                at.as_ref().is_some_and(|at| at.index >= index && end <= at.index + CLOSE)
+            })
+        };
+        let waited = self.raft.wait(None).metrics(stored, "the member has the log").await;
+        waited.map(drop).map_err(|e| self.stopped(&e))
+    }
+
+    /// The term and index of the last membership that is known to be committed, and whether the member
+    /// `node_id` with the data directory `directory` is in it.
+    pub(crate) fn is_committed_member(
+        &self,
+        node_id: &str,
+        directory: &[u8],
+    ) -> (Option<(u64, u64)>, bool) {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let committed = &metrics.committed_membership_config;
+        let member = committed.membership().get_node(&NodeId::from(node_id));
+        let listed = member.is_some_and(|m| m.directory.is_none_or(|id| id == directory));
+        (committed.log_id().as_ref().map(|at| (term_of(at), at.index)), listed)
+    }
+
+    /// The term and index of the last membership in this node's log, where this node is in that.
+    pub(crate) fn listed_here_at(&self) -> Option<(u64, u64)> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let last = &metrics.membership_config;
+        last.membership().get_node(&self.node_id)?;
+        last.log_id().as_ref().map(|at| (term_of(at), at.index))
+    }
+
+    /// Begins a change of the members, as a leader does that then dies. It does not complete it as long as the answer
+    /// lives.
+    #[cfg(any(test, feature = "testing"))]
+    pub async fn begin_change(&self, change: MemberChange) -> tokio::sync::OwnedMutexGuard<()> {
+        let changing = self.membership_change.clone().lock_owned().await;
+        let mut metrics = self.raft.server_metrics();
+        let begun = async {
+            while !is_joint(metrics.borrow_and_update().membership_config.membership()) {
+                metrics.changed().await.expect("Raft runs");
+            }
+        };
+        let seen = self.current_membership().await.expect("Raft runs");
+        let retain = !matches!(change, MemberChange::Remove(_));
+        let change = ChangeMembers::Batch(change.into_raft(&seen.membership));
+        let change = self.raft.change_membership(change, retain);
+        tokio::select! {
+            biased;
+            () = begun => {}
+            _ = change => panic!("it was completed"),
+        }
+        changing
+    }
+}
+
+/// How long until a change is tried again that was refused.
+const AGAIN: Duration = Duration::from_millis(100);
+
+/// Completes, while this node leads, what nobody completes any more: who had begun a change of the members has
+/// left, leads no longer, or has given up. Until then it takes the majority of the old voters as well as
+/// that of the new ones to commit anything (Raft, section 6).
+pub(super) async fn complete_changes(raft: Raft, changing: Arc<tokio::sync::Mutex<()>>) {
+    let mut metrics = raft.server_metrics();
+    loop {
+        let is_mine = {
+            let now = metrics.borrow_and_update();
+            now.state == ServerState::Leader && is_joint(now.membership_config.membership())
+        };
+        if !is_mine {
+            match metrics.changed().await {
+                Ok(()) => continue,
+                Err(_) => return,
+            }
+        }
+        let _one = changing.lock().await;
+        match complete_change(&raft).await {
+            Ok(()) => {}
+            Err(RaftError::Fatal(_)) => return,
+            Err(e) => {
+                tracing::debug!(error = %e, "a change of the members is not completed yet");
+                env::sleep(AGAIN).await;
+            }
+        }
+    }
+}
+
+async fn complete_change(
+    raft: &Raft,
+) -> Result<(), RaftError<TypeConfig, ClientWriteError<TypeConfig>>> {
+    let (joint, removal) = {
+        let metrics = raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let membership = metrics.membership_config.membership();
+        (is_joint(membership), membership.nodes().any(|(_, info)| info.leaving))
+    };
+    if joint {
+        let nobody = ChangeMembers::AddVoterIds(BTreeSet::new());
+        raft.change_membership(nobody, !removal).await?;
+    }
+    Ok(())
+}
+
+fn is_joint(membership: &Membership) -> bool {
+    membership.get_joint_config().len() > 1
+}
+
+pub(super) fn members(membership: &Membership) -> Vec<MemberEntry> {
+    let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
+    membership
+        .nodes()
+        .map(|(id, info)| MemberEntry {
+            node_id: id.as_str().to_owned(),
+            role: if voters.contains(id) { Role::Voter } else { Role::Learner },
+            info: MemberInfo::clone(info),
+        })
+        .collect()
+}
+
+fn voter_policy(membership: &Membership) -> Option<VoterPolicy> {
+    membership.nodes().find_map(|(_, info)| info.voter_policy)
+}

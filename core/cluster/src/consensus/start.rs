@@ -1,0 +1,84 @@
+//! How openraft is set up and started.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use base2histogram::LogScale;
+use openraft::SnapshotPolicy;
+use quorumlite_base::env::Mistake;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::fork;
+
+use super::log_store::LogStore;
+use super::network::Network;
+use super::state_machine::StateMachine;
+use super::types::{Metrics, NodeId, Raft};
+
+pub(super) const HEARTBEAT: Duration = Duration::from_millis(200);
+/// A leader's lease is the longest of these, and a voter waits for one more of them: a leader that is
+/// suspended, or cut off, is replaced after 1.2 to 1.6 s.
+const ELECTION_MIN: Duration = Duration::from_millis(400);
+const ELECTION_MAX: Duration = Duration::from_millis(800);
+
+pub(super) async fn start_raft(
+    node_id: NodeId,
+    network: Network,
+    log_store: LogStore,
+    machine: StateMachine,
+) -> Result<Raft, Box<dyn std::error::Error + Send + Sync>> {
+    let raft = Raft::new(node_id, raft_config()?, network, log_store, machine).await?;
+    let load = async {
+        // The metrics start out empty; from here on they show what the log holds.
+        let loaded =
+            raft.with_raft_state(|state| *state.membership_state.effective().log_id()).await?;
+        let loaded = |m: &Metrics| *m.membership_config.log_id() >= loaded;
+        raft.wait(None).metrics(loaded, "the membership is loaded").await?;
+        Ok(())
+    };
+    match load.await {
+        Ok(()) => Ok(raft),
+        Err(e) => {
+            _ = raft.shutdown().await;
+            Err(e)
+        }
+    }
+}
+
+pub(super) fn start_failed(e: &dyn std::fmt::Display) -> Error {
+    Error::new(ErrorKind::Unavailable, "START_FAILED", format!("the node cannot start: {e}"))
+        .with_retryable(false)
+}
+
+/// Makes the tables with which openraft counts. That takes long enough for a fork to come in between, and a
+/// child would wait for ever for the thread that makes them.
+pub(super) fn make_tables() {
+    static MADE: OnceLock<()> = OnceLock::new();
+    fork::once(&MADE, || _ = LogScale::get(LogScale::DEFAULT_WIDTH));
+}
+
+fn raft_config() -> Result<Arc<openraft::Config>> {
+    let config = openraft::Config {
+        cluster_name: "quorumlite".into(),
+        heartbeat_interval: HEARTBEAT.as_millis() as u64,
+        election_timeout_min: ELECTION_MIN.as_millis() as u64,
+        election_timeout_max: ELECTION_MAX.as_millis() as u64,
+        // Until the membership is known to mean this node: see `follow_membership`.
+        enable_elect: false,
+        enable_pre_vote: Some(!Mistake::SkipPreVote.is_made()),
+        // A restarted leader may have sent entries that its own log lost: it must be elected anew.
+        enable_leader_restore: Some(Mistake::KeepLeadingAfterRestart.is_made()),
+        // A follower that was restored from an older copy has lost what it had acknowledged, and is sent
+        // it again. (One that lost everything is not admitted before it has joined anew.)
+        allow_log_reversion: Some(true),
+        // The log is purged by its size in bytes: see `maintenance`.
+        snapshot_policy: SnapshotPolicy::Never,
+        max_in_snapshot_log_to_keep: u64::MAX,
+        // What is committed while one command is applied for long must find room: Raft itself would stop else.
+        state_machine_channel_size: Some(1 << 24),
+        // A new learner may vote once it is this close to the end of the log.
+        replication_lag_threshold: 64,
+        backoff: "50ms,100ms,200ms..1s".into(),
+        ..Default::default()
+    };
+    config.validate().map(Arc::new).map_err(|e| start_failed(&e))
+}

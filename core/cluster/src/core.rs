@@ -1,0 +1,367 @@
+//! [`ClusterCore`]: one open data directory: identity, transport and consensus, opened and closed
+//! together.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use quorumlite_base::address::split_address;
+use quorumlite_base::env;
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::events::Events;
+use quorumlite_base::metrics::{Counters, Recorded};
+use quorumlite_base::sync::Mutex;
+use quorumlite_transport::local_network::{Announcement, announce};
+use quorumlite_transport::{Build, Client, Local, Server, Tls};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::archive::Restored;
+use crate::bootstrap::boot::{LOADING, boot};
+use crate::bootstrap::restore::restore;
+use crate::config::Config;
+use crate::consensus::{Consensus, ReadBarrier};
+use crate::directory::{DataDirectory, hex};
+use crate::identity::{Identity, load_identity};
+use crate::maintenance::backups::Backing;
+use crate::maintenance::observer::Observed;
+use crate::maintenance::peers::Peers;
+use crate::maintenance::replica_check::ReplicaCheck;
+use crate::maintenance::{backups, observer, peers, replica_check, runaway, status};
+use crate::membership::removal::Removal;
+use crate::membership::{levels, removal, voter_keeper};
+use crate::routing::peers_reads::PeersReads;
+use crate::routing::router::Router;
+use crate::routing::turns::Turns;
+use crate::routing::write_identity::Identities;
+
+/// How long one round of the read barrier may take before its readers try again.
+const BARRIER_ROUND: Duration = Duration::from_secs(4);
+
+/// One open data directory.
+pub struct ClusterCore {
+    pub(super) identity: Arc<Identity>,
+    pub(super) client: Client,
+    pub consensus: Consensus,
+    pub(super) identities: Arc<Identities>,
+    pub(crate) barrier: ReadBarrier,
+    pub(super) server: Option<Server>,
+    pub(super) listen: Option<String>,
+    pub(super) address: Option<String>,
+    /// The addresses in `peers`.
+    pub(super) founders: Vec<String>,
+    pub(crate) replica_check: ReplicaCheck,
+    pub(super) backing: Backing,
+    /// What the directory was filled with when it was opened.
+    pub restored: Option<Restored>,
+    pub(super) peers_reads: Arc<PeersReads>,
+    pub(super) peers: Peers,
+    pub(super) events: Events,
+    pub(super) observed: Mutex<Observed>,
+    pub counters: Counters,
+    pub(super) recorded: Mutex<Recorded>,
+    pub(super) removal: Removal,
+    /// What was known to be committed when this node opened without having applied it: reads wait for that, but those
+    /// at `none`. 0 where it had.
+    pub opened_behind: AtomicU64,
+    pub(super) turns: Arc<Turns>,
+    /// What the node was opened on.
+    pub(super) runtime: env::Spawner,
+    /// Whether is being looked what became of the leader.
+    pub(super) looking: AtomicBool,
+    /// Tasks that use the node and do not keep it open. They end once they are `dismissed`, before anything else does.
+    pub guests: TaskTracker,
+    pub dismissed: CancellationToken,
+    admitted: AtomicBool,
+    closed: AtomicBool,
+    /// Handles that were opened and not closed.
+    handles: AtomicUsize,
+    directory: Mutex<Option<Arc<DataDirectory>>>,
+    /// What the local network is told of this node.
+    announcement: Mutex<Option<Announcement>>,
+}
+
+impl ClusterCore {
+    /// Opens the directory and returns when the node has joined and can serve. What was opened is
+    /// closed again where that fails, and where `abandoned` comes first. The future itself must be
+    /// driven to its end.
+    pub async fn open(
+        config: &Config,
+        deadline: Instant,
+        abandoned: impl Future<Output = ()>,
+    ) -> Result<Arc<ClusterCore>> {
+        let begun = env::now();
+        let backups = backups::prepare(config.backups.as_ref()).await?;
+        let given = config.clone();
+        let directory = blocking::run(move || {
+            let directory = DataDirectory::open(&given.dir)?;
+            boot(&directory, &given).map(|()| directory)
+        });
+        let directory = directory.await.map_err(|e| Error::closed().with_source(e))??;
+        let directory = Arc::new(directory);
+        let mut abandoned = std::pin::pin!(abandoned);
+        let restored = restore(&directory, config, abandoned.as_mut()).await?;
+        // A large file takes its time.
+        let is_filled = config.boot.is_some() || config.restore.is_some();
+        let deadline = if is_filled { deadline + env::since(begun) } else { deadline };
+        let identities = Identities::new()?;
+        let identity = Arc::new(load_identity(config, &directory, identities.instance())?);
+        let tls = Tls::from_config(&config.security)?;
+        let local: Arc<dyn Local> = identity.clone();
+        let client = Client::new(tls.clone(), local.clone());
+        let router = Arc::new(Router::default());
+        let (server, address) = match &config.listen {
+            None => (None, None),
+            Some(listen) => {
+                let server = Server::bind(listen, tls, local, router.clone()).await?;
+                let address = advertised(config, listen, server.local_addr().port());
+                (Some(server), Some(address))
+            }
+        };
+        let events = Events::default();
+        let consensus = Consensus::start(
+            directory.path(),
+            &identity.node_id(),
+            identity.directory_id(),
+            config,
+            client.clone(),
+            identity.addresses(),
+            events.clone(),
+        )
+        .await;
+        // Only now do log and database carry it.
+        let consensus = match consensus {
+            Ok(consensus) => match identity.complete(consensus.directory_id()) {
+                Ok(()) => Ok(consensus),
+                Err(e) => {
+                    consensus.shutdown().await;
+                    Err(e)
+                }
+            },
+            Err(e) => Err(e),
+        };
+        let consensus = match consensus {
+            Ok(consensus) => consensus,
+            Err(e) => {
+                client.shutdown().await;
+                if let Some(server) = server {
+                    server.shutdown().await;
+                }
+                return Err(e);
+            }
+        };
+        let admitted = AtomicBool::new(!consensus.is_fresh());
+        let core = Arc::new_cyclic(|weak: &std::sync::Weak<ClusterCore>| {
+            router.connect(weak.clone());
+            let weak = weak.clone();
+            let barrier = ReadBarrier::start(move || {
+                let core = weak.upgrade();
+                Box::pin(async move {
+                    let core = core.ok_or_else(Error::closed)?;
+                    core.read_index(env::now() + BARRIER_ROUND).await
+                })
+            });
+            ClusterCore {
+                identity,
+                client,
+                consensus,
+                identities,
+                barrier,
+                server,
+                listen: config.listen.clone(),
+                address,
+                founders: config.peers.clone(),
+                replica_check: ReplicaCheck::default(),
+                backing: Backing::default(),
+                restored,
+                peers_reads: Arc::default(),
+                peers: Peers::default(),
+                events,
+                observed: Mutex::default(),
+                counters: Counters::default(),
+                recorded: Mutex::default(),
+                removal: Removal::default(),
+                opened_behind: AtomicU64::new(0),
+                turns: Arc::default(),
+                runtime: env::Spawner::current(),
+                looking: AtomicBool::new(false),
+                guests: TaskTracker::new(),
+                dismissed: CancellationToken::new(),
+                admitted,
+                closed: AtomicBool::new(false),
+                handles: AtomicUsize::new(0),
+                directory: Mutex::new(Some(directory)),
+                announcement: Mutex::new(None),
+            }
+        });
+        // Before it has caught up: this may be what keeps it from that.
+        tracing::info_span!("cluster", node = core.node_id())
+            .in_scope(|| runaway::start(&core, config.runaway_after));
+        let entered = tokio::select! {
+            entered = core.enter_cluster(config, deadline) => entered,
+            () = abandoned => Err(Error::closed()),
+        };
+        match entered {
+            Ok(()) => {
+                core.identity.set_address(core.address.clone());
+                core.say_level();
+                if config.announce {
+                    core.announce().await;
+                }
+                tracing::info_span!("cluster", node = core.node_id()).in_scope(|| {
+                    core.say_where_later(config);
+                    replica_check::start(&core, config.check_interval);
+                    if core.server.is_some() {
+                        peers::start(&core);
+                        removal::start(&core);
+                        voter_keeper::start(&core);
+                        levels::start(&core);
+                    }
+                    observer::start(&core);
+                    status::start(&core);
+                    backups::start(&core, backups);
+                });
+                Ok(core)
+            }
+            Err(e) => {
+                core.shutdown().await;
+                Err(e)
+            }
+        }
+    }
+
+    /// Tells the local network where this node is. Who looks for members may know an address otherwise: this is not
+    /// worth to fail for.
+    async fn announce(&self) {
+        match announce(self.address().unwrap_or_default()).await {
+            Ok(announcement) => *self.announcement.lock() = Some(announcement),
+            Err(error) => tracing::warn!(%error, "this node is not announced on the local network"),
+        }
+    }
+
+    /// Why this node cannot serve any more, if that is so.
+    pub fn stopped(&self) -> Option<Error> {
+        if self.closed.load(Ordering::Acquire) {
+            return Some(Error::closed());
+        }
+        self.consensus.failure()
+    }
+
+    /// # Errors
+    /// What [`ClusterCore::stopped`] says.
+    pub fn check_running(&self) -> Result<()> {
+        self.stopped().map_or(Ok(()), Err)
+    }
+
+    pub(super) fn admitted(&self) -> bool {
+        self.admitted.load(Ordering::Acquire)
+    }
+
+    /// The error of a member whose log is gone.
+    pub(super) fn lost_log(&self) -> Error {
+        self.directory.lock().as_ref().map_or_else(Error::closed, |directory| directory.lost_log())
+    }
+
+    pub(super) fn set_admitted(&self) {
+        self.admitted.store(true, Ordering::Release);
+        self.consensus.admit();
+    }
+
+    /// This node's id.
+    pub fn node_id(&self) -> &str {
+        self.consensus.node_id()
+    }
+
+    /// Where others reach this node.
+    pub(super) fn own_address(&self) -> Option<String> {
+        self.address.clone()
+    }
+
+    /// Whether the path of its directory still leads there; if not, what is there now is another one.
+    pub fn is_in_place(&self) -> bool {
+        self.directory.lock().as_ref().is_some_and(|directory| directory.is_in_place())
+    }
+
+    /// The folder in which files are made ready that take the place of the content. What is left there goes when the node
+    /// is opened.
+    pub fn loading(&self) -> Result<PathBuf> {
+        let directory = self.directory.lock();
+        directory.as_ref().map(|d| d.path().join(LOADING)).ok_or_else(Error::closed)
+    }
+
+    /// The cluster's id in hexadecimal; empty before the node has one.
+    pub fn cluster_id(&self) -> String {
+        self.identity.cluster_id().as_ref().map(hex).unwrap_or_default()
+    }
+
+    /// The address at which other nodes reach this one.
+    pub fn address(&self) -> Option<&str> {
+        self.address.as_deref()
+    }
+
+    /// What decides what commands do on this node.
+    pub fn build(&self) -> Build {
+        self.identity.build()
+    }
+
+    /// Which peer was turned away last, and why.
+    pub fn last_refusal(&self) -> Option<String> {
+        let (peer, why, _) = self.server.as_ref()?.last_refusal()?;
+        Some(format!("{peer}: {why}"))
+    }
+
+    /// How many handles use this node.
+    pub fn handles(&self) -> usize {
+        self.handles.load(Ordering::Acquire)
+    }
+
+    /// One more handle uses this node.
+    pub fn add_handle(&self) {
+        self.handles.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// One handle less; true for the last one, who shuts down.
+    pub fn drop_handle(&self) -> bool {
+        self.handles.fetch_sub(1, Ordering::AcqRel) == 1
+    }
+
+    /// Lets another node lead where the last handle is about to go.
+    pub async fn hand_over_if_last(&self) {
+        if self.handles.load(Ordering::Acquire) == 1 {
+            self.consensus.hand_over().await;
+        }
+    }
+
+    /// Stops everything and releases the directory; bounded in time, harmless when repeated.
+    pub async fn shutdown(&self) {
+        if self.closed.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        self.announcement.lock().take();
+        self.dismissed.cancel();
+        self.guests.close();
+        self.backing.stop().await;
+        tokio::join!(self.consensus.hand_over(), self.guests.wait());
+        self.record_end().await;
+        self.peers_reads.close();
+        if let Some(server) = &self.server {
+            server.shutdown().await;
+        }
+        self.consensus.shutdown().await;
+        self.client.shutdown().await;
+        self.directory.lock().take();
+        self.identity.release();
+    }
+}
+
+/// The address that others dial; a `listen` on port 0 is known only after binding.
+fn advertised(config: &Config, listen: &str, port: u16) -> String {
+    match (&config.advertise, split_address(listen)) {
+        (Some(address), _) => address.clone(),
+        (None, Some((host, 0))) if host.contains(':') => format!("[{host}]:{port}"),
+        (None, Some((host, 0))) => format!("{host}:{port}"),
+        (None, _) => listen.to_owned(),
+    }
+}

@@ -1,0 +1,410 @@
+//! [`DataDirectory`]: one process owns it, and it knows its node and its cluster.
+
+use std::fs::{self, File};
+use std::io::{ErrorKind as IoKind, Read, Seek, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use quorumlite_base::address::validate_node_id;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::disk::Cause;
+use quorumlite_base::host::folder::Folder;
+use quorumlite_base::host::fork::{OpenDirectory, Own};
+use quorumlite_base::host::memory_folder::MemoryFolder;
+use quorumlite_base::host::system::is_alive;
+use quorumlite_base::host::{disk, files, private, system};
+use quorumlite_transport::ClusterId;
+
+use crate::consensus::DirectoryId;
+
+const LOCK_FILE: &str = "quorumlite.lock";
+const IDENTITY_FILE: &str = "node";
+const FORMAT: &str = "quorumlite 1";
+
+/// Whether `path` is the data directory of a node, open or not.
+pub(crate) fn is_data_directory(path: &Path) -> bool {
+    path.join(LOCK_FILE).exists()
+}
+
+/// A locked data directory. Its path is resolved once: what the process makes of its working directory, or
+/// of a symbolic link on the way, later does not matter.
+pub enum DataDirectory {
+    Disk(Locked),
+    /// Nobody else can come to it.
+    Memory(Arc<MemoryFolder>),
+}
+
+/// A directory on a disk that this process owns.
+pub struct Locked {
+    folder: Folder,
+    lock: Own<File>,
+    _open: OpenDirectory,
+}
+
+impl Drop for Locked {
+    fn drop(&mut self) {
+        // A child that was forked meanwhile holds a copy of the files: closing ours alone would
+        // leave the directory locked until the child ends.
+        for locked in [&*self.lock, self.folder.handle()] {
+            let _ = system::unlock(locked);
+        }
+    }
+}
+
+/// Who this directory's node is.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct StoredIdentity {
+    pub node_id: String,
+    /// None until the node has bootstrapped or found the cluster that it joins.
+    pub cluster_id: Option<ClusterId>,
+    /// Its cluster began here, so it may be that nothing of it is in the log yet.
+    pub(crate) founder: bool,
+    /// The directory's id, which its log and its database carry too. None where an older version made
+    /// the directory, until it is opened.
+    pub directory_id: Option<DirectoryId>,
+    /// A recovery of this directory has begun and did not end.
+    pub(crate) recovering: bool,
+    /// It is being filled with the content of a file, and has nothing else.
+    pub(crate) booting: bool,
+}
+
+impl DataDirectory {
+    /// Creates the directory where it is missing.
+    pub fn create(path: &Path) -> Result<()> {
+        create_durably(path, private::create_dir).map_err(|e| directory_error(path, e))
+    }
+
+    /// Locks a directory that holds a node.
+    ///
+    /// # Errors
+    /// As [`DataDirectory::open`], and `Config` (`CONFIG_DIRECTORY`) where there is none.
+    pub(crate) fn open_existing(path: &Path) -> Result<DataDirectory> {
+        if !path.join(LOCK_FILE).is_file() && !path.join(IDENTITY_FILE).is_file() {
+            return Err(Error::config(
+                "CONFIG_DIRECTORY",
+                format!("{} is not the data directory of a node", path.display()),
+            ));
+        }
+        Self::open(path)
+    }
+
+    /// Creates the directory where it is missing and locks it against other processes.
+    ///
+    /// # Errors
+    /// `Config` with one of the codes `CONFIG_DIRECTORY`, `CONFIG_PERMISSION`, `CONFIG_IN_USE`.
+    pub fn open(path: &Path) -> Result<DataDirectory> {
+        if let Some(folder) = MemoryFolder::around(path) {
+            return Ok(DataDirectory::Memory(folder));
+        }
+        Self::create(path)?;
+        let failed = |e| directory_error(path, e);
+        let folder = Folder::open(path).map_err(failed)?;
+        let open = OpenDirectory::new(folder.id())?;
+        let mut lock = folder.make_file(LOCK_FILE).map_err(failed)?;
+        // The lock file may be deleted by hand, and then there is another one to lock. The directory
+        // itself is always the same; but not all file systems can lock one.
+        let locked = system::try_lock(&lock).map_err(failed)?
+            && system::try_lock(folder.handle()).unwrap_or(true);
+        if !locked {
+            return Err(in_use(path, &mut lock));
+        }
+        let note = format!("{}\n", std::process::id());
+        lock.rewind()
+            .and_then(|()| lock.set_len(0))
+            .and_then(|()| lock.write_all(note.as_bytes()))
+            .map_err(|e| directory_error(path, e))?;
+        Ok(DataDirectory::Disk(Locked { folder, lock, _open: open }))
+    }
+
+    /// Where it was when it was opened: an absolute path without symbolic links.
+    pub fn path(&self) -> &Path {
+        match self {
+            DataDirectory::Disk(locked) => locked.folder.path(),
+            DataDirectory::Memory(folder) => folder.path(),
+        }
+    }
+
+    /// Whether its path still leads to it.
+    pub fn is_in_place(&self) -> bool {
+        match self {
+            DataDirectory::Disk(locked) => locked.folder.check().is_ok(),
+            DataDirectory::Memory(_) => true,
+        }
+    }
+
+    /// The node's identity, if the directory has one.
+    pub(crate) fn identity(&self) -> Result<Option<StoredIdentity>> {
+        let file = self.path().join(IDENTITY_FILE);
+        let mut text = String::new();
+        let read = match self {
+            DataDirectory::Disk(Locked { folder, .. }) => {
+                folder.open_file(IDENTITY_FILE).and_then(|mut f| f.read_to_string(&mut text))
+            }
+            DataDirectory::Memory(_) => {
+                files::File::open(&file).and_then(|mut f| f.read_to_string(&mut text))
+            }
+        };
+        match read {
+            Ok(_) => {}
+            Err(e) if e.kind() == IoKind::NotFound => return Ok(None),
+            Err(e) => return Err(directory_error(self.path(), e)),
+        }
+        parse_identity(&text).map(Some).ok_or_else(|| {
+            Error::new(
+                ErrorKind::Corruption,
+                "CORRUPTION_IDENTITY",
+                format!(
+                    "{} is damaged or was written by a newer version; restore this node: remove \
+                     its directory and join the cluster again",
+                    file.display()
+                ),
+            )
+        })
+    }
+
+    /// The error of a directory that holds a node's data, and not the file that names the node.
+    pub(crate) fn lost_identity(&self) -> Error {
+        Error::new(
+            ErrorKind::Corruption,
+            "CORRUPTION_IDENTITY",
+            format!(
+                "the file {}, which names the node and its cluster, is missing: restore it from a \
+                 copy of this directory, or remove the directory and let the node join again",
+                self.path().join(IDENTITY_FILE).display()
+            ),
+        )
+    }
+
+    /// The error of a directory whose node has been part of a cluster and has no log any more.
+    pub(crate) fn lost_log(&self) -> Error {
+        Error::new(
+            ErrorKind::Corruption,
+            "CORRUPTION_LOG",
+            format!(
+                "the log of this node is missing ({} holds no segment of it): remove the directory {} \
+                 and let the node join again. Where no other node has the data, restore the whole \
+                 directory from a copy, or start anew with what is in its database with \
+                 recover_lost_quorum",
+                self.path().join("log").display(),
+                self.path().display(),
+            ),
+        )
+    }
+
+    /// Writes the identity; it is durable when this returns.
+    pub(crate) fn save_identity(&self, identity: &StoredIdentity) -> Result<()> {
+        let mut text = format!("{FORMAT}\nnode_id {}\n", identity.node_id);
+        if let Some(id) = &identity.cluster_id {
+            text.push_str(&format!("cluster_id {}\n", hex(id)));
+        }
+        if identity.founder {
+            text.push_str("founder\n");
+        }
+        if let Some(id) = &identity.directory_id {
+            text.push_str(&format!("directory_id {}\n", hex(id)));
+        }
+        if identity.recovering {
+            text.push_str("recovering\n");
+        }
+        if identity.booting {
+            text.push_str("booting\n");
+        }
+        let write = || match self {
+            DataDirectory::Disk(Locked { folder, .. }) => {
+                let mut file = folder.create_file("node.new")?;
+                file.write_all(text.as_bytes())?;
+                file.sync_all()?;
+                folder.rename("node.new", IDENTITY_FILE)?;
+                folder.sync()
+            }
+            DataDirectory::Memory(folder) => {
+                folder.create(&folder.path().join(IDENTITY_FILE)).write_at(text.as_bytes(), 0)
+            }
+        };
+        write().map_err(|e| directory_error(self.path(), e))
+    }
+}
+
+/// Creates a directory and those above it where they are missing, so that their names survive a power
+/// cut: what is synced in a directory without a name is lost. `make` makes the last one; those above it
+/// may be meant for others too.
+fn create_durably(path: &Path, make: fn(&Path) -> std::io::Result<()>) -> std::io::Result<()> {
+    if path.is_dir() {
+        return Ok(());
+    }
+    let above = path.parent().filter(|above| !above.as_os_str().is_empty());
+    if let Some(above) = above {
+        create_durably(above, |path| fs::create_dir(path))?;
+    }
+    match make(path) {
+        // Somebody else may have been faster.
+        Err(_) if path.is_dir() => {}
+        made => made?,
+    }
+    system::sync_foreign_dir(above.unwrap_or(Path::new(".")))
+}
+
+/// The canonical path of a directory, created where it is missing.
+pub fn canonical(path: &Path) -> Result<PathBuf> {
+    DataDirectory::create(path)?;
+    system::canonicalize(path)
+        .map_err(|e| Error::config("CONFIG_DIRECTORY", format!("{}: {e}", path.display())))
+}
+
+fn parse_identity(text: &str) -> Option<StoredIdentity> {
+    let mut lines = text.lines();
+    if lines.next() != Some(FORMAT) {
+        return None;
+    }
+    let mut identity = StoredIdentity::default();
+    for line in lines {
+        match line.split_once(' ').unwrap_or((line, "")) {
+            ("node_id", id) => identity.node_id = id.to_owned(),
+            ("cluster_id", id) => identity.cluster_id = Some(unhex(id)?),
+            ("directory_id", id) => identity.directory_id = Some(unhex(id)?),
+            ("founder", "") => identity.founder = true,
+            ("recovering", "") => identity.recovering = true,
+            ("booting", "") => identity.booting = true,
+            _ => return None,
+        }
+    }
+    validate_node_id(&identity.node_id).is_ok().then_some(identity)
+}
+
+/// 32 hexadecimal digits.
+pub fn hex(id: &ClusterId) -> String {
+    id.iter().map(|b| format!("{b:02x}")).collect()
+}
+
+fn unhex(text: &str) -> Option<ClusterId> {
+    (text.len() == 32).then(|| u128::from_str_radix(text, 16).ok())?.map(u128::to_be_bytes)
+}
+
+/// The error of a directory that is locked. `lock` names the process that took the lock last, which need not
+/// be there any more: its children may hold it.
+fn in_use(path: &Path, lock: &mut File) -> Error {
+    let mut owner = String::new();
+    let owner = lock.read_to_string(&mut owner).ok().and_then(|_| owner.trim().parse().ok());
+    let owner = match owner.filter(|owner| is_alive(*owner)) {
+        Some(owner) if u32::try_from(owner) == Ok(std::process::id()) => {
+            format!("this process ({owner}), which has opened it by another path")
+        }
+        Some(owner) => format!("another process ({owner})"),
+        None => "another process".to_owned(),
+    };
+    Error::config(
+        "CONFIG_IN_USE",
+        format!(
+            "the data directory {} is in use by {owner}; every process needs a directory of its own, \
+             as a member of the same cluster (docs/embedding.md), or close the other one first",
+            path.display()
+        ),
+    )
+}
+
+pub(super) fn directory_error(path: &Path, e: std::io::Error) -> Error {
+    let path = path.display();
+    let (code, message) = match Cause::of(&e) {
+        Cause::Permission => (
+            "CONFIG_PERMISSION",
+            format!(
+                "no permission to use the data directory {path}; choose one that this user may write to"
+            ),
+        ),
+        Cause::ReadOnly => (
+            "CONFIG_READ_ONLY",
+            format!(
+                "the data directory {path} is on a file system that is mounted read-only: mount it \
+                 writable, or choose another directory"
+            ),
+        ),
+        Cause::NoDirectory => (
+            "CONFIG_DIRECTORY",
+            format!(
+                "{path} is a file, or lies below one; name a directory (it is created if missing)"
+            ),
+        ),
+        Cause::TooManyFiles => {
+            return disk::too_many_files(format!("the data directory {path}: {e}")).with_source(e);
+        }
+        Cause::Full => {
+            return Error::new(
+                ErrorKind::Unavailable,
+                "STORAGE_FAILED",
+                format!(
+                    "the data directory {path} cannot be written: {e}; {}, then open the node again",
+                    Cause::Full.advice()
+                ),
+            )
+            .with_retryable(false)
+            .with_source(e);
+        }
+        Cause::Other => {
+            ("CONFIG_DIRECTORY", format!("the data directory {path} cannot be used: {e}"))
+        }
+    };
+    Error::config(code, message).with_source(e)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_identity_survives_and_a_damaged_one_is_corruption() {
+        let dir = tempfile::tempdir().unwrap();
+        let data = DataDirectory::open(dir.path()).unwrap();
+        assert_eq!(data.identity().unwrap(), None);
+        let mut identity = StoredIdentity { node_id: "n1".into(), ..Default::default() };
+        data.save_identity(&identity).unwrap();
+        assert_eq!(data.identity().unwrap(), Some(identity.clone()));
+        identity.cluster_id = Some(*b"0123456789abcdef");
+        data.save_identity(&identity).unwrap();
+        assert_eq!(data.identity().unwrap(), Some(identity.clone()));
+        (identity.recovering, identity.founder, identity.booting) = (true, true, true);
+        identity.directory_id = Some(*b"fedcba9876543210");
+        data.save_identity(&identity).unwrap();
+        assert_eq!(data.identity().unwrap(), Some(identity));
+        for damaged in
+            ["", "quorumlite 2\nnode_id n1\n", "quorumlite 1\nnode_id\n", "quorumlite 1\n"]
+        {
+            fs::write(dir.path().join(IDENTITY_FILE), damaged).unwrap();
+            assert_eq!(data.identity().unwrap_err().kind(), ErrorKind::Corruption, "{damaged:?}");
+        }
+    }
+
+    #[test]
+    fn a_directory_has_one_owner() {
+        let dir = tempfile::tempdir().unwrap();
+        let first = DataDirectory::open(dir.path()).unwrap();
+        let second = DataDirectory::open(dir.path()).err().unwrap();
+        assert_eq!(second.code(), "CONFIG_IN_USE");
+        assert!(second.message().contains(&std::process::id().to_string()));
+        drop(first);
+        DataDirectory::open(dir.path()).unwrap();
+    }
+
+    #[test]
+    fn a_process_that_is_gone_is_not_named_as_the_owner() {
+        let dir = tempfile::tempdir().unwrap();
+        let _first = DataDirectory::open(dir.path()).unwrap();
+        let mut gone = std::process::Command::new(std::env::current_exe().unwrap());
+        let mut gone = gone.arg("--help").stdout(std::process::Stdio::null()).spawn().unwrap();
+        gone.wait().unwrap();
+        fs::write(dir.path().join(LOCK_FILE), gone.id().to_string()).unwrap();
+        let refused = DataDirectory::open(dir.path()).err().unwrap();
+        assert_eq!(refused.code(), "CONFIG_IN_USE");
+        assert!(!refused.message().contains(&gone.id().to_string()), "{refused}");
+    }
+
+    #[test]
+    fn a_file_is_no_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("file");
+        fs::write(&file, "x").unwrap();
+        for path in [file.clone(), file.join("below")] {
+            assert_eq!(DataDirectory::open(&path).err().unwrap().code(), "CONFIG_DIRECTORY");
+        }
+        assert_eq!(fs::read(&file).unwrap(), b"x");
+    }
+}

@@ -1,0 +1,346 @@
+//! [`Identity`]: who this node is towards the others, and which peers it talks to.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
+
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::sync::RwLock;
+use quorumlite_log::Log;
+use quorumlite_sqlite::{Database, Levels, fingerprint};
+use quorumlite_transport::{Build, ClusterId, Local, Peer, Traffic};
+
+use crate::config::Config;
+use crate::consensus::agreement::random_id;
+use crate::consensus::{Addresses, DirectoryId};
+use crate::directory::{DataDirectory, StoredIdentity, hex};
+
+/// Peers try again all the time: a refusal that does not come again is over.
+const REFUSAL_STANDS: Duration = Duration::from_secs(15);
+
+/// This node's identity; it changes once, when a joining node learns its cluster.
+pub struct Identity {
+    stored: RwLock<StoredIdentity>,
+    /// None once the node is closed: the directory may then belong to somebody else.
+    directory: RwLock<Option<Arc<DataDirectory>>>,
+    levels: Levels,
+    fingerprint: String,
+    /// The apply level of its cluster, once that has one.
+    level: RwLock<Arc<AtomicU32>>,
+    /// Where this node is reached, once it is a member.
+    address: RwLock<Option<String>>,
+    /// What tells this open node from every other.
+    instance: Vec<u8>,
+    /// While this node waits for its peers to begin a cluster: the names that it has met, as a digest.
+    circle: RwLock<Option<String>>,
+    /// Where the others say that they are.
+    addresses: Addresses,
+    /// The last refusal because of another build, and when that was.
+    other_build: RwLock<Option<(Error, Instant)>>,
+    /// When a node of another cluster last took this one for a member of that, and what it means.
+    missed: RwLock<Option<(Error, Instant)>>,
+    traffic: Arc<Traffic>,
+}
+
+impl Identity {
+    pub fn new(
+        stored: StoredIdentity,
+        directory: Arc<DataDirectory>,
+        (levels, pretended): (Levels, Option<String>),
+        instance: Vec<u8>,
+    ) -> Self {
+        Identity {
+            stored: RwLock::new(stored),
+            directory: RwLock::new(Some(directory)),
+            levels,
+            fingerprint: pretended.unwrap_or_else(|| fingerprint().to_owned()),
+            level: RwLock::default(),
+            address: RwLock::new(None),
+            circle: RwLock::new(None),
+            instance,
+            addresses: Addresses::default(),
+            other_build: RwLock::new(None),
+            missed: RwLock::new(None),
+            traffic: Arc::default(),
+        }
+    }
+
+    /// The addresses that other members have said.
+    pub(crate) fn addresses(&self) -> Addresses {
+        self.addresses.clone()
+    }
+
+    /// From now on this node says that its cluster is at this level.
+    pub(crate) fn follow_level(&self, level: Arc<AtomicU32>) {
+        *self.level.write() = level;
+    }
+
+    /// From now on this node says that the member of its name is at `address`.
+    pub(crate) fn set_address(&self, address: Option<String>) {
+        *self.address.write() = address;
+    }
+
+    /// From now on this node says that it waits with these for a cluster, or with nobody.
+    pub(crate) fn set_circle(&self, circle: Option<String>) {
+        *self.circle.write() = circle;
+    }
+
+    /// Why peers and this node refused each other lately, if their builds differ.
+    pub(crate) fn build_refusal(&self) -> Option<Error> {
+        standing(&self.other_build)
+    }
+
+    /// Why this node, which began a cluster of its own in an empty directory, probably should not have:
+    /// another cluster misses a member of its name, and says so.
+    pub(crate) fn missed_elsewhere(&self) -> Option<Error> {
+        standing(&self.missed)
+    }
+
+    /// Lets go of the directory.
+    pub fn release(&self) {
+        self.directory.write().take();
+    }
+
+    /// Makes `cluster` the cluster of this directory, for good.
+    ///
+    /// # Errors
+    /// `Forbidden` where the directory belongs to another one.
+    pub(crate) fn adopt(&self, cluster: ClusterId) -> Result<()> {
+        let mine = self.stored.read().cluster_id;
+        match mine {
+            Some(mine) if mine == cluster => Ok(()),
+            Some(mine) => Err(other_cluster(&mine, &cluster)),
+            None => self.change(|stored| stored.cluster_id = Some(cluster)),
+        }
+    }
+
+    /// Makes this node the first one of the new cluster `cluster`, or lets it go on with that. False
+    /// where it has begun to join another node's cluster: a second one under that name must never be.
+    pub(crate) fn found(&self, cluster: ClusterId) -> Result<bool> {
+        let (begun, founder) = {
+            let stored = self.stored.read();
+            (stored.cluster_id.is_some(), stored.founder)
+        };
+        if begun {
+            return Ok(founder);
+        }
+        self.change(|stored| (stored.cluster_id, stored.founder) = (Some(cluster), true))?;
+        Ok(true)
+    }
+
+    /// Whether this node has begun its cluster.
+    pub(crate) fn is_founder(&self) -> bool {
+        self.stored.read().founder
+    }
+
+    /// The directory's id, where it says one.
+    pub fn directory_id(&self) -> Option<DirectoryId> {
+        self.stored.read().directory_id
+    }
+
+    /// Writes the id of a directory that did not say it yet.
+    pub(crate) fn complete(&self, directory_id: DirectoryId) -> Result<()> {
+        if self.stored.read().directory_id == Some(directory_id) {
+            return Ok(());
+        }
+        self.change(|stored| stored.directory_id = Some(directory_id))
+    }
+
+    /// Changes the identity, on disk first.
+    fn change(&self, change: impl FnOnce(&mut StoredIdentity)) -> Result<()> {
+        let mut stored = self.stored.write();
+        let mut changed = stored.clone();
+        change(&mut changed);
+        let directory = self.directory.read();
+        directory.as_ref().ok_or_else(Error::closed)?.save_identity(&changed)?;
+        *stored = changed;
+        Ok(())
+    }
+}
+
+fn standing(refusal: &RwLock<Option<(Error, Instant)>>) -> Option<Error> {
+    let refusal = refusal.read();
+    refusal.as_ref().filter(|(_, at)| env::since(*at) < REFUSAL_STANDS).map(|(e, _)| e.clone())
+}
+
+fn missed_by(me: &str, peer: &Peer, theirs: &ClusterId) -> Error {
+    Error::new(
+        ErrorKind::Forbidden,
+        "FORBIDDEN_CLUSTER",
+        format!(
+            "this node was opened without join in an empty directory and so began a new cluster, but node \
+             {:?} of cluster {} takes it for the member {me:?} of that one: was its directory lost? Nothing is \
+             written here meanwhile. To let it come back, close it, remove its directory and open it with \
+             join=[the address of a member]. If a new cluster is meant, remove {me:?} from the old one, or \
+             stop the nodes of that",
+            peer.node_id,
+            hex(theirs)
+        ),
+    )
+}
+
+/// Says nothing of the peer's cluster: that goes on without this node.
+fn not_that_one(expected: &str) -> Error {
+    Error::new(
+        ErrorKind::Forbidden,
+        "FORBIDDEN_OTHER_NODE",
+        format!(
+            "the member {expected:?} is not at this address any more: there is a node of another cluster, or \
+             one that has lost its directory and begun a new cluster"
+        ),
+    )
+}
+
+fn other_cluster(mine: &ClusterId, theirs: &ClusterId) -> Error {
+    Error::new(
+        ErrorKind::Forbidden,
+        "FORBIDDEN_CLUSTER",
+        format!(
+            "a node of cluster {} and one of cluster {} cannot talk to each other; check the \
+             addresses in join, or remove the data directory of the node that shall move",
+            hex(mine),
+            hex(theirs)
+        ),
+    )
+}
+
+impl Local for Identity {
+    fn node_id(&self) -> String {
+        self.stored.read().node_id.clone()
+    }
+
+    fn cluster_id(&self) -> Option<ClusterId> {
+        self.stored.read().cluster_id
+    }
+
+    fn build(&self) -> Build {
+        Build {
+            level: self.level(),
+            oldest_level: self.levels.oldest,
+            newest_level: self.levels.newest,
+            fingerprint: self.fingerprint.clone(),
+        }
+    }
+
+    fn level(&self) -> u32 {
+        self.level.read().load(Ordering::Acquire)
+    }
+
+    fn address(&self) -> Option<String> {
+        self.address.read().clone()
+    }
+
+    fn instance(&self) -> Vec<u8> {
+        self.instance.clone()
+    }
+
+    fn circle(&self) -> Option<String> {
+        self.circle.read().clone()
+    }
+
+    fn traffic(&self) -> Arc<Traffic> {
+        self.traffic.clone()
+    }
+
+    fn meet(&self, peer: &Peer) {
+        if let Some(address) = &peer.address
+            && peer.cluster_id.is_some()
+            && peer.cluster_id == self.cluster_id()
+        {
+            self.addresses.hear(&peer.node_id, address);
+        }
+    }
+
+    fn other_build(&self, refusal: &Error) {
+        *self.other_build.write() = Some((refusal.clone(), env::now()));
+    }
+
+    fn admit(&self, peer: &Peer) -> Result<()> {
+        match (self.cluster_id(), peer.cluster_id) {
+            (Some(mine), Some(theirs)) if mine != theirs => {
+                let stored = self.stored.read();
+                let is_expected = peer.expects.as_ref() == Some(&stored.node_id);
+                if stored.founder && is_expected {
+                    let missed = missed_by(&stored.node_id, peer, &theirs);
+                    *self.missed.write() = Some((missed, env::now()));
+                }
+                match &peer.expects {
+                    Some(expected) if stored.founder || !is_expected => Err(not_that_one(expected)),
+                    _ => Err(other_cluster(&mine, &theirs)),
+                }
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+pub(super) fn load_identity(
+    config: &Config,
+    directory: &Arc<DataDirectory>,
+    instance: Vec<u8>,
+) -> Result<Identity> {
+    let has_log = Log::exists(&directory.path().join("log"))?;
+    let stored = match (directory.identity()?, &config.node_id) {
+        (None, _) if has_log || Database::exists(directory.path()) => {
+            return Err(directory.lost_identity());
+        }
+        (Some(stored), _) if stored.booting => {
+            return Err(Error::config(
+                "CONFIG_BOOT",
+                format!(
+                    "loading a file into {} was interrupted: open it with boot or restore again, or remove it",
+                    directory.path().display()
+                ),
+            ));
+        }
+        // The cluster's id is written after the log's first segment.
+        (Some(stored), _) if stored.cluster_id.is_some() && !has_log => {
+            return Err(directory.lost_log());
+        }
+        (Some(stored), Some(wanted)) if stored.node_id != *wanted => {
+            return Err(Error::config(
+                "CONFIG_NODE_ID",
+                format!(
+                    "the data directory {} belongs to node {:?}, not {wanted:?}; leave node_id out \
+                     or choose another directory",
+                    directory.path().display(),
+                    stored.node_id
+                ),
+            ));
+        }
+        (Some(stored), _) if stored.recovering => {
+            return Err(Error::config(
+                "CONFIG_RECOVERY",
+                format!(
+                    "recover_lost_quorum was interrupted in {}: call it again, then open the node",
+                    directory.path().display()
+                ),
+            ));
+        }
+        (Some(stored), _) => stored,
+        (None, wanted) => {
+            let node_id = match wanted {
+                Some(id) => id.clone(),
+                None => random_node_id()?,
+            };
+            let directory_id = Some(random_id()?);
+            let stored = StoredIdentity { node_id, directory_id, ..Default::default() };
+            directory.save_identity(&stored)?;
+            stored
+        }
+    };
+    let build = (config.levels(), config.pretended_fingerprint.clone());
+    Ok(Identity::new(stored, directory.clone(), build, instance))
+}
+
+pub(super) fn random_node_id() -> Result<String> {
+    let n = env::random::u32().map_err(|e| {
+        Error::new(
+            ErrorKind::Unavailable,
+            "NO_RANDOMNESS",
+            format!("the operating system gives no randomness: {e}"),
+        )
+    })?;
+    Ok(format!("node-{n:08x}"))
+}

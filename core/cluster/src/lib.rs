@@ -1,0 +1,32 @@
+//! The cluster around one Raft node. [`ClusterCore`] is one open directory; what it does lies in rooms: how it enters
+//! its cluster, who the members are, the way to the leader, and what a node looks after by itself.
+//!
+//! This is an internal crate with no stable API. Applications use the `quorumlite` crate.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]
+#![warn(unreachable_pub)]
+#![allow(missing_docs, reason = "only what `quorumlite` re-exports is public API")]
+#![forbid(unsafe_code)]
+
+pub mod archive;
+pub mod backup_file;
+mod bootstrap;
+pub mod check;
+pub mod config;
+pub mod consensus;
+mod core;
+mod directory;
+mod identity;
+mod maintenance;
+mod membership;
+pub mod proto;
+pub mod recover;
+mod registry;
+mod routing;
+mod waits;
+
+pub use directory::{DataDirectory, StoredIdentity, canonical, hex, is_data_directory};
+pub use registry::{Registry, Slot};
+pub use routing::{GroupedWrite, MAX_COMMAND_BYTES, MAX_STATEMENTS, Turn, check_size};
+
+pub use self::core::ClusterCore;

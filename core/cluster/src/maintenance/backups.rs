@@ -1,0 +1,146 @@
+//! [`Backing`]: the automatic backups of one node, which makes them while it leads. This is their life and what is told
+//! of them; what is written when is in [`shipper`](super::shipper).
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::events::{Event, EventKind};
+use quorumlite_base::sync::Mutex;
+use tokio_util::task::TaskTracker;
+use tracing::Instrument;
+
+use super::shipper::Shipper;
+use crate::ClusterCore;
+use crate::archive::{Archive, Backups};
+
+/// How long closing waits for what is not in the store yet.
+const LAST_WORDS: Duration = Duration::from_secs(5);
+/// The first pause after a failure.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+
+/// See the module's documentation.
+#[derive(Default)]
+pub struct Backing {
+    told: Mutex<Told>,
+    /// What is applied is to be sent once more.
+    pub(super) closing: Cancel,
+    /// Ends everything.
+    pub(super) cancel: Cancel,
+    /// All that uses the node's files.
+    pub(super) tasks: TaskTracker,
+}
+
+#[derive(Default)]
+struct Told {
+    index: u64,
+    /// Of each kind of [`Work`].
+    errors: [Option<String>; 2],
+}
+
+/// What fails, and is tried again, by itself: the log goes on where there is no room for a copy of the database.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Work {
+    Log,
+    Base,
+}
+
+/// Pauses that grow with each failure in a row.
+pub(super) struct Backoff {
+    work: Work,
+    pause: Duration,
+    /// Nothing is tried before.
+    pub until: Instant,
+}
+
+impl Backoff {
+    pub(super) fn new(work: Work) -> Backoff {
+        Backoff { work, pause: FIRST_PAUSE, until: env::now() }
+    }
+
+    /// Tells of `error`, unless it came from closing or from another node's leading.
+    pub(super) fn failed(&mut self, core: &ClusterCore, error: &Error) {
+        if !core.leads() || core.backing.cancel.ended() {
+            return;
+        }
+        let text = format!("{}: {}", error.code(), error.message());
+        let again = self.pause.as_secs();
+        tracing::warn!(error = text, again, "a backup has failed");
+        core.backing.told.lock().errors[self.work as usize] = Some(text.clone());
+        let message = format!("a backup has failed, and is tried again in {again} s: {text}");
+        core.events.send(Event::new(EventKind::BackupFailed, message).about(core.node_id()));
+        self.until = env::now() + self.pause;
+        let longest = match self.work {
+            Work::Log => Duration::from_secs(60),
+            // Each try copies the database.
+            Work::Base => Duration::from_secs(600),
+        };
+        self.pause = longest.min(2 * self.pause);
+    }
+
+    pub(super) fn succeeded(&mut self, core: &ClusterCore) {
+        *self = Backoff::new(self.work);
+        core.backing.told.lock().errors[self.work as usize] = None;
+    }
+}
+
+impl Backing {
+    /// Up to where the store can restore, as far as this node has seen; and what fails.
+    pub(super) fn status(&self) -> (u64, Option<String>) {
+        let told = self.told.lock();
+        (told.index, told.errors.iter().flatten().next().cloned())
+    }
+
+    pub(super) fn reaches(&self, index: u64) {
+        self.told.lock().index = index;
+    }
+
+    /// Lets what is applied go to the store, unless that fails or takes long, and ends all work.
+    pub async fn stop(&self) {
+        self.closing.close();
+        self.tasks.close();
+        if env::timeout(LAST_WORDS, self.tasks.wait()).await.is_err() {
+            tracing::warn!("the node closes before its backup is complete");
+        }
+        self.cancel.close();
+        self.tasks.wait().await;
+    }
+}
+
+/// Makes sure that the options can be used, before anything else is opened. Asks nobody.
+pub async fn prepare(options: Option<&Backups>) -> Result<Option<(Archive, Backups)>> {
+    let Some(options) = options else { return Ok(None) };
+    let archive = Archive::open(&options.url, &options.options, options.key.as_deref()).await?;
+    Ok(Some((archive, options.clone())))
+}
+
+/// Starts the task of one node; it ends with [`Backing::stop`].
+pub fn start(core: &Arc<ClusterCore>, prepared: Option<(Archive, Backups)>) {
+    let Some((archive, options)) = prepared else { return };
+    let (core, archive, options) = (core.clone(), Arc::new(archive), Arc::new(options));
+    let tasks = core.backing.tasks.clone();
+    let task = async move {
+        let mut panics = Backoff::new(Work::Log);
+        // The library of the stores panics at some credentials and answers. That must not end backups in silence.
+        loop {
+            let shipper = Shipper::new(core.clone(), archive.clone(), options.clone());
+            if env::spawn_tracked(&core.backing.tasks, shipper.run().in_current_span())
+                .await
+                .is_ok()
+            {
+                return;
+            }
+            panics.failed(&core, &super::shipper::did_not_end());
+            let pause = async {
+                env::sleep_until(panics.until).await;
+                Ok(())
+            };
+            if core.backing.closing.unless(pause).await.is_err() {
+                return;
+            }
+        }
+    };
+    env::spawn_tracked(&tasks, task.in_current_span());
+}

@@ -1,0 +1,229 @@
+//! [`Observed`]: how a node and its cluster were when somebody last looked. What differs the next time are the
+//! events of `Node::events`.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env;
+use quorumlite_base::error::ErrorKind;
+use quorumlite_base::events::{Event, EventKind, EventStream};
+use quorumlite_base::role::Role;
+use quorumlite_base::status::Halted;
+use tracing::Instrument;
+
+use crate::ClusterCore;
+
+/// What changes without a change of the leader or the members is noticed by others, who call
+/// [`ClusterCore::observe`].
+const AT_THE_LATEST: Duration = Duration::from_secs(3600);
+
+/// See the module's documentation.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Observed {
+    leader: Option<(String, u64)>,
+    /// Ids, addresses and roles.
+    members: Vec<(String, String, Role)>,
+    unreachable: BTreeSet<String>,
+    stopped: Option<String>,
+    halted: Option<Halted>,
+    divergence: Option<String>,
+}
+
+impl Observed {
+    /// What has happened since this.
+    fn until(&self, now: &Observed) -> Vec<Event> {
+        let mut events = Vec::new();
+        if self.leader != now.leader {
+            events.push(match &now.leader {
+                Some((id, term)) => {
+                    let message = format!("{id} leads, in term {term}");
+                    Event::new(EventKind::LeaderChanged, message).about(id).in_term(*term)
+                }
+                None => Event::new(EventKind::LeaderChanged, "no node leads any more"),
+            });
+        }
+        self.members_until(now, &mut events);
+        for id in now.unreachable.difference(&self.unreachable) {
+            let message = format!("{id} does not answer this node");
+            events.push(Event::new(EventKind::PeerUnreachable, message).about(id));
+        }
+        let is_member = |id: &&String| now.members.iter().any(|(member, ..)| member == *id);
+        for id in self.unreachable.difference(&now.unreachable).filter(is_member) {
+            let message = format!("{id} answers this node again");
+            events.push(Event::new(EventKind::PeerReachable, message).about(id));
+        }
+        match (&self.halted, &now.halted) {
+            (None, Some(halted)) => {
+                let message = halted.error().message().to_owned();
+                events.push(Event::new(EventKind::Halted, message).at(halted.index));
+            }
+            (Some(halted), None) => {
+                let message =
+                    format!("this node goes on beyond the command at log index {}", halted.index);
+                events.push(Event::new(EventKind::Resumed, message).at(halted.index));
+            }
+            _ => {}
+        }
+        if let (None, Some(found)) = (&self.divergence, &now.divergence) {
+            let message = format!("replicas have different content: {found}");
+            events.push(Event::new(EventKind::Diverged, message));
+        }
+        if let (None, Some(why)) = (&self.stopped, &now.stopped) {
+            events.push(Event::new(EventKind::Stopped, why.as_str()));
+        }
+        events
+    }
+
+    fn members_until(&self, now: &Observed, events: &mut Vec<Event>) {
+        for member in &now.members {
+            let (id, address, role) = member;
+            let (kind, what) = match self.members.iter().find(|(before, ..)| before == id) {
+                None => (EventKind::MemberJoined, "has joined"),
+                Some(before) if before != member => (EventKind::MemberChanged, "has changed"),
+                Some(_) => continue,
+            };
+            let message = format!("{id} {what}: a {} at {address:?}", role.as_str());
+            events.push(Event::new(kind, message).about(id));
+        }
+        for (id, ..) in &self.members {
+            if now.members.iter().all(|(member, ..)| member != id) {
+                let message = format!("{id} is no member any more");
+                events.push(Event::new(EventKind::MemberRemoved, message).about(id));
+            }
+        }
+    }
+
+    /// The events for somebody who knows nothing but the members.
+    fn news(&self) -> Vec<Event> {
+        let before = Observed { members: self.members.clone(), ..Observed::default() };
+        before.until(self)
+    }
+}
+
+impl ClusterCore {
+    /// Looks how things are, and tells what has changed. Never waits.
+    pub(crate) fn observe(&self) {
+        // Held meanwhile: events come in the order of what they tell.
+        let mut before = self.observed.lock();
+        let now = self.look();
+        for event in before.until(&now) {
+            if event.kind == EventKind::LeaderChanged && event.node_id.is_some() {
+                // One that was not heard for a while is no new one.
+                self.counters.elected(event.term.unwrap_or(0));
+            }
+            self.events.send(event);
+        }
+        *before = now;
+    }
+
+    fn look(&self) -> Observed {
+        let answers = self.peers.answers();
+        let silent = answers.into_iter().filter(|(_, answer)| answer.is_none());
+        let failure = self.consensus.failure().filter(|e| e.kind() != ErrorKind::Closed);
+        let members = self.consensus.members().into_iter();
+        Observed {
+            leader: self.consensus.leader_in_term(),
+            members: members.map(|m| (m.node_id, m.info.address, m.role)).collect(),
+            unreachable: silent.map(|(id, _)| id).collect(),
+            stopped: failure.map(|e| e.message().to_owned()),
+            halted: self.consensus.database().halted(),
+            divergence: self.replica_check.found().divergence,
+        }
+    }
+
+    /// What happens from now on, until `closing` ends; first who leads, and what is wrong.
+    pub fn subscribe(&self, closing: &Cancel) -> EventStream {
+        self.observe();
+        let observed = self.observed.lock();
+        self.events.subscribe(observed.news(), closing)
+    }
+}
+
+/// Starts the task of one node, which notices changes of the leader and of the members; it ends with it.
+pub fn start(core: &Arc<ClusterCore>) {
+    let weak: Weak<ClusterCore> = Arc::downgrade(core);
+    let mut watch = core.consensus.watch_leader();
+    let task = async move {
+        while let Some(core) = weak.upgrade() {
+            core.observe();
+            if core.stopped().is_some() {
+                return;
+            }
+            drop(core);
+            watch.changed(env::now() + AT_THE_LATEST).await;
+        }
+    };
+    env::spawn(task.in_current_span());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn kinds(events: &[Event]) -> Vec<(&'static str, Option<&str>)> {
+        events.iter().map(|e| (e.kind.as_str(), e.node_id.as_deref())).collect()
+    }
+
+    #[test]
+    fn what_differs_is_told_once() {
+        let member = |id: &str, address: &str, role| (id.to_owned(), address.to_owned(), role);
+        let before = Observed {
+            leader: Some(("n1".into(), 1)),
+            members: vec![
+                member("n1", "a:1", Role::Voter),
+                member("n2", "a:2", Role::Voter),
+                member("n3", "a:3", Role::Voter),
+            ],
+            unreachable: ["n2".into(), "n3".into()].into(),
+            ..Observed::default()
+        };
+        assert_eq!(before.until(&before), []);
+        let mut now = Observed {
+            leader: Some(("n1".into(), 2)),
+            members: vec![
+                member("n1", "a:1", Role::Voter),
+                member("n2", "a:2", Role::Learner),
+                member("n4", "a:4", Role::Voter),
+            ],
+            unreachable: ["n4".into()].into(),
+            ..Observed::default()
+        };
+        let events = before.until(&now);
+        assert_eq!(
+            kinds(&events),
+            [
+                ("leader_changed", Some("n1")),
+                ("member_changed", Some("n2")),
+                ("member_joined", Some("n4")),
+                ("member_removed", Some("n3")),
+                ("peer_unreachable", Some("n4")),
+                ("peer_reachable", Some("n2")),
+            ]
+        );
+        assert_eq!(events[0].term, Some(2));
+        now.leader = None;
+        now.divergence = Some("n1 and n2".into());
+        now.stopped = Some("the disk is full".into());
+        now.halted = Some(Halted { index: 7, attempts: 2, reason: "killed".into() });
+        // Who comes now hears what is wrong; that there is no leader it sees by not hearing of one.
+        let news = now.news();
+        assert_eq!(
+            kinds(&news),
+            [
+                ("peer_unreachable", Some("n4")),
+                ("halted", None),
+                ("diverged", None),
+                ("stopped", None)
+            ]
+        );
+        assert_eq!((news[1].index, news[3].message.as_str()), (Some(7), "the disk is full"));
+        assert_eq!(
+            kinds(&now.until(&Observed { halted: None, ..now.clone() })),
+            [("resumed", None)]
+        );
+        let leaderless = Observed { leader: None, ..before.clone() };
+        assert_eq!(kinds(&before.until(&leaderless)), [("leader_changed", None)]);
+    }
+}

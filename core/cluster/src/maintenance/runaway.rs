@@ -1,0 +1,133 @@
+//! Watches what is applied, while something is. A command that holds up the cluster for far longer than a write may is taken back on all nodes; how that is
+//! safe is told in [`Brake`](quorumlite_sqlite::Brake).
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use quorumlite_base::env;
+use quorumlite_sqlite::Longest;
+use quorumlite_transport::Lane;
+use tracing::Instrument;
+
+use crate::ClusterCore;
+use crate::consensus::{MemberEntry, codec};
+use crate::proto::{self, Method};
+
+/// How often is looked at what is applied.
+const LOOK: Duration = Duration::from_secs(1);
+/// How long a member may take to answer.
+const ANSWER: Duration = Duration::from_secs(1);
+/// So often is tried to take back one entry: each decision is an entry that waits behind it.
+const ATTEMPTS: u32 = 3;
+
+/// What has been tried.
+#[derive(Default)]
+struct Attempts {
+    index: u64,
+    count: u32,
+}
+
+impl ClusterCore {
+    /// Tries a few times to take back the entry `index`, whose command this node has been applying for long.
+    async fn try_to_take_back(&self, index: u64, attempts: &mut Attempts) {
+        if attempts.index != index {
+            *attempts = Attempts { index, count: 0 };
+        }
+        if !self.leads() || attempts.count == ATTEMPTS {
+            return;
+        }
+        // Before anybody holds anything: that costs an entry.
+        if let Err(why) = self.may_take_back(index).await {
+            tracing::warn!(index, "a command holds up this node and is not taken back: {why}");
+            return;
+        }
+        attempts.count += 1;
+        match self.take_back(index).await {
+            Ok(at) => {
+                tracing::warn!(index, at, "a command that held up the cluster was taken back")
+            }
+            Err(why) => tracing::warn!(index, "a command that holds up the cluster goes on: {why}"),
+        }
+    }
+
+    /// Takes back the entry `index`, which this node, the leader, is applying, unless another one may have
+    /// applied it. Gives the index of the decision.
+    ///
+    /// # Errors
+    /// Why not.
+    pub(super) async fn take_back(&self, index: u64) -> Result<u64, String> {
+        let others = self.may_take_back(index).await?;
+        let hold = self.consensus.hold(index).ok_or("this node does not lead any more")?;
+        if !self.consensus.database().hold(hold) {
+            return Err(format!("{} may have applied it", self.node_id()));
+        }
+        let request = proto::HoldRequest { index, term: hold.term, after: hold.after };
+        let asked = others.iter().map(|member| self.is_held_by(member, request));
+        let held = futures_util::future::join_all(asked).await.into_iter().all(|held| held);
+        // Whoever came meanwhile was not asked.
+        let takes_back = held && self.consensus.is_unanswered(index);
+        let decided = self.consensus.decide(hold, takes_back).await;
+        match takes_back {
+            true => decided.ok_or_else(|| "the decision is not applied yet".to_owned()),
+            false => Err("a member may have applied it".to_owned()),
+        }
+    }
+
+    /// The members that must agree; those that are away are none of them where their logs end before it.
+    async fn may_take_back(&self, index: u64) -> Result<Vec<MemberEntry>, String> {
+        if !self.consensus.is_unanswered(index) {
+            return Err("members have come or gone since it was written".to_owned());
+        }
+        let mut asked = Vec::new();
+        for member in self.consensus.members() {
+            if member.node_id == self.node_id() {
+                continue;
+            }
+            let pong = self.ping(&self.consensus.address_of(&member), &member.node_id).await;
+            match pong {
+                None if self.consensus.is_behind(&member.node_id, index) => {}
+                None => return Err(format!("{} does not answer", member.node_id)),
+                Some(pong) if pong.applied_index >= index => {
+                    return Err(format!("{} has applied it", member.node_id));
+                }
+                Some(_) => asked.push(member),
+            }
+        }
+        Ok(asked)
+    }
+
+    async fn is_held_by(&self, member: &MemberEntry, request: proto::HoldRequest) -> bool {
+        let address = self.consensus.address_of(member);
+        let (method, body) = (Method::Hold as u32, codec::encode(&request));
+        let id = Some(member.node_id.as_str());
+        let answer = self.client.call(&address, id, Lane::Control, method, body, ANSWER).await;
+        let answer = answer.ok().and_then(|body| codec::decode(body, "the answer to a hold").ok());
+        answer.is_some_and(|answer: proto::HoldResponse| answer.held)
+    }
+}
+
+/// Starts the task of one node; it ends with it. `bound`: what a command may use, if not what its budget
+/// stands for.
+pub fn start(core: &Arc<ClusterCore>, bound: Option<Duration>) {
+    let weak: Weak<ClusterCore> = Arc::downgrade(core);
+    let mut handed_over = core.consensus.handed_over();
+    let task = async move {
+        let (mut seen, mut attempts) = (Longest::default(), Attempts::default());
+        while let Some(core) = weak.upgrade().filter(|core| core.stopped().is_none()) {
+            let database = core.consensus.database();
+            database.brake().insist();
+            let pace = database.pace().upgrade();
+            if let Some(index) = pace.and_then(|pace| pace.runaway(&mut seen, bound)) {
+                core.try_to_take_back(index, &mut attempts).await;
+            }
+            core.hand_over_if_halted().await;
+            let nothing_waits = database.applied_index() >= *handed_over.borrow_and_update();
+            drop(core);
+            if nothing_waits && handed_over.changed().await.is_err() {
+                return;
+            }
+            env::sleep(LOOK).await;
+        }
+    };
+    env::spawn(task.in_current_span());
+}

@@ -1,0 +1,445 @@
+//! [`Shipper`]: writes bases and segments of the log while this node leads.
+//!
+//! A leader begins with a **survey**: it lists the store, and then makes sure that it leads, so that nobody who leads later
+//! has looked before it. It goes on where the store ends if its own log has that very point; otherwise it begins with a
+//! base. So it does after every failure. Only what is applied is sent: of that it is known whether it was taken back.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env;
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::events::{Event, EventKind};
+use quorumlite_base::host::disk::backup_failed;
+use quorumlite_base::host::files;
+use quorumlite_sqlite::check_copy;
+use tokio::task::JoinHandle;
+use tracing::Instrument;
+
+use super::backups::{Backoff, Work};
+use crate::ClusterCore;
+use crate::archive::{Archive, Backups, Kind, Name, Point};
+use crate::consensus::agreement::random_u64;
+
+/// A segment has so many bytes of entries, or one entry.
+const SEGMENT: usize = 4 << 20;
+/// How often is looked at the least whether this node leads, and whether a base is due.
+const LOOK: Duration = Duration::from_millis(250);
+/// Surveys without a reason are no closer than this. They notice what somebody has taken out of the store.
+const SURVEYS: Duration = Duration::from_secs(60);
+/// The base is looked for as often, or once in the time of so many segments where that is sooner.
+const SEGMENTS_UNSEEN: u32 = 60;
+/// How long a base waits for a moment without open transactions, which it would end; the log goes on meanwhile.
+const SPARED: Duration = Duration::from_secs(60);
+/// How long it may take to make sure that this node leads.
+const CONFIRM: Duration = Duration::from_secs(30);
+
+/// What is the same for all that a leader does after one survey.
+#[derive(Clone)]
+struct Turn {
+    core: Arc<ClusterCore>,
+    archive: Arc<Archive>,
+    options: Arc<Backups>,
+    term: u64,
+    epoch: u64,
+}
+
+/// A base on its way.
+struct Upload {
+    name: Name,
+    cancel: Cancel,
+    task: JoinHandle<Result<()>>,
+}
+
+/// See the module's documentation.
+pub(super) struct Shipper {
+    turn: Turn,
+    /// Where the log in the store ends, if this node can go on from there.
+    tip: Option<Point>,
+    /// Whether a base that leads there is in the store.
+    is_rooted: bool,
+    /// The last base, unless a new one is needed at once.
+    base: Option<Name>,
+    upload: Option<Upload>,
+    logs: Backoff,
+    bases: Backoff,
+}
+
+impl Shipper {
+    pub(super) fn new(
+        core: Arc<ClusterCore>,
+        archive: Arc<Archive>,
+        options: Arc<Backups>,
+    ) -> Shipper {
+        Shipper {
+            turn: Turn { core, archive, options, term: 0, epoch: 0 },
+            tip: None,
+            is_rooted: false,
+            base: None,
+            upload: None,
+            logs: Backoff::new(Work::Log),
+            bases: Backoff::new(Work::Base),
+        }
+    }
+
+    /// Ends with the node.
+    pub(super) async fn run(mut self) {
+        let core = self.turn.core.clone();
+        // Its failure, not that it is closed: then there is something left to do.
+        while core.consensus.failure().is_none() {
+            let is_last = core.backing.closing.ended();
+            if !core.leads() {
+                core.consensus.keep_log_from(None);
+                self.logs.succeeded(&core);
+                self.bases.succeeded(&core);
+            } else if is_last || env::now() >= self.logs.until {
+                let led = core.backing.cancel.unless(self.lead()).await;
+                if let Some(upload) = self.upload.take() {
+                    upload.cancel.close();
+                }
+                match led {
+                    Ok(true) => return,
+                    Ok(false) => continue,
+                    Err(e) => self.logs.failed(&core, &e),
+                }
+            }
+            if is_last {
+                return;
+            }
+            self.pause(LOOK).await;
+        }
+    }
+
+    /// From one survey to the next. True where the node closes.
+    async fn lead(&mut self) -> Result<bool> {
+        let (core, options) = (self.turn.core.clone(), self.turn.options.clone());
+        self.survey().await?;
+        let (surveyed, mut shipped) = (env::now(), None::<Instant>);
+        let (mut looked, mut due) = (surveyed, None::<Instant>);
+        let pause = if options.is_continuous() { options.continuous } else { LOOK };
+        let unseen = if options.is_continuous() { pause * SEGMENTS_UNSEEN } else { SURVEYS };
+        let pause = pause.min(options.interval).min(LOOK);
+        while self.turn.lasts() {
+            let is_last = core.backing.closing.ended();
+            if self.upload.is_none() && env::now() >= self.bases.until && self.is_due().await? {
+                let is_late = env::since(*due.get_or_insert_with(env::now)) >= SPARED;
+                if is_last || is_late || !core.consensus.database().readers().is_held() {
+                    due = None;
+                    self.begin_base().await?;
+                }
+            }
+            let is_time = shipped.is_none_or(|at| env::since(at) >= options.continuous);
+            if is_last || (is_time && env::now() >= self.logs.until) {
+                shipped = Some(env::now());
+                match self.ship(core.consensus.database().applied_index()).await {
+                    Ok(()) => self.logs.succeeded(&core),
+                    // What has taken long, and may still go well, is not given up for it.
+                    Err(e) if self.upload.is_some() => self.logs.failed(&core, &e),
+                    Err(e) => return Err(e),
+                }
+            }
+            if is_last {
+                self.end_base().await;
+                return Ok(true);
+            }
+            self.pause(pause).await;
+            if self.upload.as_ref().is_some_and(|upload| upload.task.is_finished()) {
+                self.end_base().await;
+            }
+            if self.upload.is_none() && env::since(surveyed) >= options.interval.max(SURVEYS) {
+                break;
+            }
+            // Without its base the log restores nothing.
+            if let Some(base) = self.base.as_ref().filter(|_| self.upload.is_none())
+                && env::since(looked) >= unseen.min(SURVEYS)
+            {
+                looked = env::now();
+                if !self.turn.archive.has(base).await {
+                    break;
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    async fn pause(&self, time: Duration) {
+        let sleep = async {
+            env::sleep(time).await;
+            Ok(())
+        };
+        _ = self.turn.core.backing.closing.unless(sleep).await;
+    }
+
+    async fn survey(&mut self) -> Result<()> {
+        let Turn { core, archive, options, .. } = self.turn.clone();
+        if options.is_continuous() {
+            core.consensus.keep_log_from(Some(0));
+        }
+        self.turn.term = core.consensus.term();
+        let catalog = archive.catalog(&core.cluster_id()).await?;
+        self.turn.confirm().await?;
+        self.turn.epoch = catalog.next_epoch();
+        let latest = catalog.latest();
+        let (mut base, mut tip) = (None, None);
+        if let (Some(first), Some(last)) = (latest.first(), latest.last())
+            && archive.goes_with(first).await?
+        {
+            let end = last.name.to;
+            let is_ours = self.tip == Some(end) || self.turn.point(end.index).await? == Some(end);
+            if is_ours {
+                core.backing.reaches(end.index);
+            }
+            tip = (is_ours && options.is_continuous()).then_some(end);
+            base = (is_ours || !options.is_continuous()).then(|| first.name.clone());
+        }
+        (self.base, self.tip, self.is_rooted) = (base, tip, tip.is_some());
+        Ok(())
+    }
+
+    async fn is_due(&self) -> Result<bool> {
+        let Turn { core, options, .. } = &self.turn;
+        let Some(base) = &self.base else { return Ok(true) };
+        // Also where a clock was far ahead.
+        let age = Duration::from_micros(self.turn.now().abs_diff(base.made().unwrap_or(0)));
+        if age < options.interval || !options.only_if_changed {
+            return Ok(age >= options.interval);
+        }
+        let applied = core.consensus.database().applied_index();
+        let now = match self.tip {
+            Some(tip) => Some(tip),
+            None if applied == base.to.index => Some(base.to),
+            None => self.turn.point(applied).await?,
+        };
+        // Elections and changes of the members change nothing that is restored.
+        Ok(now.is_none_or(|now| now.time != base.to.time))
+    }
+
+    /// Sends the log up to `last`, which is applied.
+    async fn ship(&mut self, last: u64) -> Result<()> {
+        while let Some(from) = self.tip.filter(|tip| tip.index < last) {
+            let (core, first) = (self.turn.core.clone(), from.index + 1);
+            let read = self.turn.aside(move || {
+                let entries = core.consensus.to_ship(first, last, SEGMENT)?;
+                Ok((from.after(&entries), entries))
+            });
+            let (to, entries) = read.await?;
+            // The log of a follower that is sent a copy may have entries that were never committed.
+            if !self.turn.lasts() {
+                return Ok(());
+            }
+            if entries.is_empty() {
+                tracing::warn!(
+                    first,
+                    "the log is gone before it was backed up: a full backup follows"
+                );
+                (self.tip, self.base, self.is_rooted) = (None, None, false);
+                break;
+            }
+            // With force an entry can be taken back that an earlier leader has applied, and sent as such.
+            let voids = entries.iter().any(|entry| entry.voids());
+            let Turn { core, archive, options, .. } = &self.turn;
+            let name = self.turn.name(Kind::Segment { from, is_early: !self.is_rooted }, to);
+            archive.write_segment(&name, entries, options).await?;
+            self.tip = Some(to);
+            self.base.take_if(|_| voids);
+            core.consensus.keep_log_from(Some(to.index));
+            if self.is_rooted {
+                core.backing.reaches(to.index);
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies the database, lets a segment end where the copy does, and sends that off.
+    async fn begin_base(&mut self) -> Result<()> {
+        let core = self.turn.core.clone();
+        let cancel = Cancel::child([&core.backing.cancel]);
+        if self.turn.options.is_continuous() && self.tip.is_none() {
+            core.consensus.keep_log_from(Some(core.consensus.database().applied_index()));
+        }
+        let (copy, index) = match self.turn.copy(&cancel).await {
+            Ok(copied) => copied,
+            Err(e) => {
+                self.bases.failed(&core, &e);
+                return Ok(());
+            }
+        };
+        let made = self.turn.now();
+        self.ship(index).await?;
+        let to = match self.tip.filter(|tip| tip.index == index) {
+            Some(tip) => tip,
+            None => {
+                // Where the log does not tell, it is a point that nothing else leads to.
+                let unknown = Point { index, mark: random_u64()?, time: made };
+                let to = self.turn.point(index).await?.unwrap_or(unknown);
+                self.tip = self.turn.options.is_continuous().then_some(to);
+                self.is_rooted = false;
+                to
+            }
+        };
+        let name = self.turn.name(Kind::Base { made }, to);
+        let upload = self.turn.clone().upload(name.clone(), copy, cancel.clone());
+        let task = env::spawn_tracked(&core.backing.tasks, upload.in_current_span());
+        self.base = Some(name.clone());
+        self.upload = Some(Upload { name, cancel, task });
+        Ok(())
+    }
+
+    /// Waits for the base that is on its way, if one is, and takes away what is not kept.
+    async fn end_base(&mut self) {
+        let Some(upload) = &mut self.upload else { return };
+        let uploaded = (&mut upload.task).await.unwrap_or_else(|_| Err(did_not_end()));
+        let (name, core) = (upload.name.clone(), self.turn.core.clone());
+        self.upload = None;
+        if let Err(e) = uploaded {
+            self.base = None;
+            self.tip.take_if(|_| !self.is_rooted);
+            return self.bases.failed(&core, &e);
+        }
+        self.is_rooted = self.tip.is_some();
+        core.backing.reaches(self.tip.unwrap_or(name.to).index);
+        let message = format!("the database at log index {} is backed up as {name}", name.to.index);
+        tracing::info!(index = name.to.index, %name, "the database is backed up");
+        core.events.send(
+            Event::new(EventKind::BackupMade, message).about(core.node_id()).at(name.to.index),
+        );
+        match self.turn.prune().await {
+            Ok(()) => self.bases.succeeded(&core),
+            Err(e) => self.bases.failed(&core, &e),
+        }
+    }
+}
+
+impl Turn {
+    fn lasts(&self) -> bool {
+        let consensus = &self.core.consensus;
+        consensus.leads() && consensus.term() == self.term && consensus.failure().is_none()
+    }
+
+    /// Makes sure that nobody has led since this turn began, and that all is applied that anybody before has sent.
+    async fn confirm(&self) -> Result<()> {
+        let consensus = &self.core.consensus;
+        let confirmed = env::timeout(CONFIRM, async {
+            let index = consensus.read_index().await?;
+            let applied = consensus.applied().wait_for(|applied| *applied >= index).await.is_ok();
+            Ok::<_, Error>(applied && self.lasts())
+        });
+        if confirmed.await.unwrap_or(Ok(false))? {
+            return Ok(());
+        }
+        let message = "this node does not lead any more, or has not applied what is committed";
+        Err(Error::new(ErrorKind::Unavailable, "BACKUP_FAILED", message))
+    }
+
+    fn now(&self) -> u64 {
+        let recorded = self.core.consensus.database().applied().timestamp_us;
+        self.core.consensus.clock().stamp_us(recorded).max(0).cast_unsigned()
+    }
+
+    fn name(&self, kind: Kind, to: Point) -> Name {
+        Name { cluster: self.core.cluster_id(), epoch: self.epoch, kind, to }
+    }
+
+    /// Does what may block. Closing waits for it, also where nobody else does any more.
+    async fn aside<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let kept = self.core.backing.tasks.token();
+        let done = blocking::run(move || (work(), kept)).await;
+        done.map_or_else(|_| Err(did_not_end()), |(done, _)| done)
+    }
+
+    /// The point of this node's history at `index`; none where that is not applied, or the log does not tell any more.
+    async fn point(&self, index: u64) -> Result<Option<Point>> {
+        let core = self.core.clone();
+        self.aside(move || {
+            if index > core.consensus.database().applied_index() {
+                return Ok(None);
+            }
+            let mut entries = Vec::new();
+            for at in (0..=index).rev() {
+                let Some(entry) = core.consensus.to_ship(at, at, 0)?.pop() else { return Ok(None) };
+                let is_first = entry.time().is_some();
+                entries.push(entry);
+                if is_first {
+                    break;
+                }
+            }
+            entries.reverse();
+            Ok(Some(Point::default().after(&entries)))
+        })
+        .await
+    }
+
+    async fn copy(&self, cancel: &Cancel) -> Result<(Copied, u64)> {
+        let folder = self.core.loading()?.join(format!("{:016x}", random_u64()?));
+        let (database, cancel) = (self.core.consensus.database().clone(), cancel.clone());
+        self.aside(move || {
+            files::create_dir_all(&folder).map_err(|e| backup_failed("create", &folder, e))?;
+            let copy = Copied(folder);
+            let index = database.copy_replica_to(&copy.file(), &cancel)?;
+            Ok((copy, index))
+        })
+        .await
+    }
+
+    async fn upload(self, name: Name, copy: Copied, cancel: Cancel) -> Result<()> {
+        let (file, ends) = (copy.file(), cancel.clone());
+        let uploaded = async {
+            self.aside(move || check_copy(&file, &ends)).await?;
+            // That of a deposed leader must not take the place of a newer one.
+            self.archive
+                .write_base(&name, &copy.file(), &self.options, &cancel, self.confirm())
+                .await
+        };
+        let uploaded = uploaded.await;
+        let removed = self.aside(move || {
+            drop(copy);
+            Ok(())
+        });
+        removed.await.and(uploaded)
+    }
+
+    async fn prune(&self) -> Result<()> {
+        // What is there under other names is from before that was chosen.
+        if !self.options.timestamped {
+            return Ok(());
+        }
+        let catalog = self.archive.catalog(&self.core.cluster_id()).await?;
+        let surplus = catalog.surplus(self.options.keep as usize);
+        if surplus.is_empty() {
+            return Ok(());
+        }
+        // A successor may go on from what this node takes for old.
+        self.confirm().await?;
+        self.archive.remove(&surplus).await
+    }
+}
+
+/// A copy of the database, in a folder that goes with this.
+struct Copied(PathBuf);
+
+impl Copied {
+    fn file(&self) -> PathBuf {
+        self.0.join("base")
+    }
+}
+
+impl Drop for Copied {
+    fn drop(&mut self) {
+        if let Err(e) = files::remove_dir_all(&self.0) {
+            tracing::warn!(path = %self.0.display(), error = %e, "a copy for a backup is left");
+        }
+    }
+}
+
+/// Without what a panic has said, which may be anything.
+pub(super) fn did_not_end() -> Error {
+    let message =
+        "work on a backup did not end: check the credentials and the options of the store";
+    Error::new(ErrorKind::Unavailable, "BACKUP_FAILED", message)
+}

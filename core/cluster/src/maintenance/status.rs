@@ -1,0 +1,208 @@
+//! What a node says of itself and its cluster, without asking anybody and without waiting for a disk.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use quorumlite_base::env;
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::ErrorKind;
+use quorumlite_base::metrics::{Counted, figures, text};
+use quorumlite_base::role::Role;
+use quorumlite_base::status::{Member, Status, VERSION};
+use quorumlite_transport::Local;
+use tracing::Instrument;
+
+use crate::ClusterCore;
+
+/// How often the application's recorder is told.
+const RECORDS: Duration = Duration::from_secs(2);
+
+impl ClusterCore {
+    /// See `Node::status`.
+    pub fn status(&self) -> Status {
+        let raft = self.consensus.status();
+        let database = self.consensus.database();
+        let applied_index = database.applied_index();
+        // An applied entry is committed, whatever Raft has reported so far.
+        let commit_index = raft.commit_index.max(applied_index);
+        let members = self.known_members();
+        let role = members.iter().find(|m| m.node_id == self.node_id()).map(|m| m.role);
+        let build = self.build();
+        let found = self.replica_check.found();
+        let (running_reads, waiting_reads) = database.readers().load();
+        let (backup_index, backup_error) = self.backing.status();
+        Status {
+            node_id: self.node_id().to_owned(),
+            cluster_id: self.cluster_id(),
+            role: role.unwrap_or(Role::Learner),
+            state: raft.state,
+            leader_id: raft.leader,
+            term: raft.term,
+            not_serving: self.not_serving(),
+            last_log_index: raft.last_log_index.max(commit_index),
+            commit_index,
+            applied_index,
+            durable_index: database.durable().map_or(0, |p| p.index),
+            purged_index: raft.purged_index,
+            log_bytes: self.consensus.log_bytes(),
+            waiting_proposals: self.consensus.waiting_proposals(),
+            waiting_entries: commit_index - applied_index,
+            running_reads,
+            waiting_reads,
+            address: self.address().map(str::to_owned),
+            checked_index: found.checked_index,
+            divergence: found.divergence,
+            last_refusal: self.last_refusal(),
+            clock_warning: self.consensus.clock_warning(),
+            backup_index,
+            backup_error,
+            version: VERSION,
+            sqlite_version: quorumlite_sqlite::version(),
+            apply_level: build.newest_level,
+            cluster_level: build.level,
+            fingerprint: build.fingerprint,
+            halted: database.halted(),
+            snapshot: self.consensus.snapshot_progress(),
+            voters: self.consensus.voter_policy().map(|policy| policy.voters),
+            members,
+        }
+    }
+
+    /// All members, with what they said when they were last asked.
+    pub(crate) fn known_members(&self) -> Vec<Member> {
+        let answers = self.peers.answers();
+        let lags = self.consensus.lags();
+        let mut snapshots = self.consensus.transfers().under_way();
+        let applied_index = self.consensus.database().applied_index();
+        let known = self.consensus.members().into_iter().map(|m| {
+            let me = m.node_id == self.node_id();
+            let asked = answers.get(&m.node_id);
+            let answer = asked.and_then(Option::as_ref);
+            Member {
+                reachable: if me { Some(true) } else { asked.map(Option::is_some) },
+                applied_index: if me {
+                    Some(applied_index)
+                } else {
+                    answer.map(|a| a.applied_index)
+                },
+                lag: lags.get(&m.node_id).copied(),
+                round_trip_us: answer.map(|a| a.round_trip.as_micros() as u64),
+                clock_offset_us: answer.and_then(|a| a.clock_offset_us),
+                version: if me {
+                    Some(VERSION.to_owned())
+                } else {
+                    answer.and_then(|a| a.version.clone())
+                },
+                snapshot: snapshots.remove(&m.node_id),
+                node_id: m.node_id,
+                address: m.info.address,
+                role: m.role,
+            }
+        });
+        known.collect()
+    }
+
+    /// Why writes, and reads that need the leader, fail on this node now, and what to do about it.
+    fn not_serving(&self) -> Option<String> {
+        let why = self
+            .stopped()
+            .or_else(|| self.removed())
+            .or_else(|| self.check_not_missed().err())
+            .or_else(|| self.consensus.database().halted().map(|halted| halted.error()));
+        if let Some(why) = why {
+            return Some(why.message().to_owned());
+        }
+        if self.consensus.leader().is_some() {
+            return None;
+        }
+        let mut text = self.no_leader().message().to_owned();
+        let answers = self.peers.answers();
+        let silent: Vec<_> =
+            answers.iter().filter(|(_, a)| a.is_none()).map(|(id, _)| &**id).collect();
+        if !silent.is_empty() {
+            text.push_str(&format!(". No answer comes from {}", silent.join(", ")));
+        }
+        Some(text)
+    }
+
+    fn counted(&self) -> Counted<'_> {
+        let traffic = self.identity.traffic();
+        let transfers = self.consensus.transfers();
+        Counted {
+            counters: &self.counters,
+            sent_bytes: traffic.sent(),
+            received_bytes: traffic.received(),
+            snapshots_sent: transfers.sent(),
+            snapshots_installed: transfers.installed(),
+            log_syncs: self.consensus.log_syncs(),
+        }
+    }
+
+    /// See `Node::metrics_text`.
+    pub fn metrics_text(&self) -> String {
+        text(&figures(&self.status(), &self.counted()))
+    }
+
+    /// Tells the recorder that the application has installed.
+    fn record_metrics(&self) {
+        let mut recorded = self.recorded.lock();
+        let figures = figures(&self.status(), &self.counted());
+        // Looked at now: whoever comes after the end must not bring its state back.
+        if self.stopped().is_none_or(|e| e.kind() != ErrorKind::Closed) {
+            recorded.tell(&figures);
+        }
+    }
+}
+
+/// How long closing waits for the application's recorder.
+const END: Duration = Duration::from_secs(1);
+
+impl ClusterCore {
+    /// Tells the recorder that the node is gone. It is the application's code: whatever it does, closing goes on.
+    pub(crate) async fn record_end(&self) {
+        // Where the lock is taken it is being told, and may never come back.
+        let free = async {
+            loop {
+                if let Some(recorded) =
+                    self.recorded.try_lock().map(|mut r| std::mem::take(&mut *r))
+                {
+                    break recorded;
+                }
+                env::sleep(Duration::from_millis(1)).await;
+            }
+        };
+        let Ok(mut recorded) = env::timeout(END, free).await else { return };
+        if !recorded.is_heard() {
+            return;
+        }
+        let figures = figures(&self.status(), &self.counted());
+        let told = blocking::run(move || recorded.end(figures));
+        match env::timeout(END, told).await {
+            Ok(Ok(())) => {}
+            Ok(Err(e)) => tracing::warn!(error = %e, "the recorder of metrics failed"),
+            Err(_) => tracing::warn!("the recorder of metrics takes long: closing goes on"),
+        }
+    }
+}
+
+/// Starts the task that tells the application's recorder, if there is one; it ends with the node.
+pub fn start(core: &Arc<ClusterCore>) {
+    if !core.recorded.lock().begin(core.node_id()) {
+        return;
+    }
+    let weak: Weak<ClusterCore> = Arc::downgrade(core);
+    let task = async move {
+        while let Some(core) = weak.upgrade() {
+            let stopped = core.stopped().is_some();
+            // It may wait, or panic.
+            if let Err(e) = blocking::run(move || core.record_metrics()).await {
+                tracing::warn!(error = %e, "the recorder of metrics failed");
+            }
+            if stopped {
+                return;
+            }
+            env::sleep(RECORDS).await;
+        }
+    };
+    env::spawn(task.in_current_span());
+}

@@ -1,0 +1,252 @@
+//! Joining, on the side of the leader: what a node that wants to be a member may change.
+//!
+//! A request may arrive late, twice, or from a process that has gone. So none of them changes a member of
+//! another data directory, unless it names that one, and a node is let in only while it answers.
+
+use std::time::Duration;
+
+use quorumlite_base::env::Mistake;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::role::Role;
+use quorumlite_transport::Local;
+
+use super::levels::no_level_yet;
+use super::members::belongs_to;
+use crate::consensus::member::{directory_from_proto, directory_to_proto};
+use crate::consensus::{CurrentMembership, MemberChange, MemberEntry, MemberInfo};
+use crate::{ClusterCore, proto};
+
+/// How long the leader tries to reach a node that it is to let in: a new connection takes some round trips.
+const REACH: Duration = Duration::from_secs(4);
+
+impl ClusterCore {
+    /// Carries out a join on this node, which must lead: see [`proto::JoinRequest`]. Others may join and leave
+    /// while this one catches up.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_NODE_ID`) where the name belongs to another node that is alive, `Conflict`
+    /// (`MEMBER_REPLACED`) where it belongs to another directory by now, `Forbidden` (`FORBIDDEN_REMOVED`)
+    /// where the node was removed, `Corruption` where its data is not that of the cluster.
+    pub(crate) async fn carry_out_join(
+        &self,
+        request: &proto::JoinRequest,
+    ) -> Result<proto::MemberResponse> {
+        // Only the leader may answer, even where there is nothing to do.
+        let mut index = self.consensus.log_barrier().await?;
+        if self.identity.level() == 0 {
+            return Err(no_level_yet());
+        }
+        if request.prepare {
+            return self.make_way(request, index).await;
+        }
+        let id = &request.node_id;
+        let (mut was_member, mut stored) = (false, false);
+        loop {
+            let seen = self.consensus.current_membership().await?;
+            let present = seen.find(id);
+            if present.is_none() && (was_member || request.only_members) {
+                return Err(removed(id));
+            }
+            let info = match &present {
+                Some(member) => updated(member, request)?,
+                None => {
+                    self.check_history(request, index)?;
+                    self.new_member(request, &seen)?
+                }
+            };
+            let Some(member) = present.filter(|member| member.info == info) else {
+                self.refuse_if_elsewhere(request, &seen).await?;
+                let change = MemberChange::Set(id.clone(), info);
+                if let Some(at) = self.consensus.change_members(&seen, vec![change]).await? {
+                    (index, was_member) = (at, true);
+                }
+                continue;
+            };
+            was_member = true;
+            let told =
+                |joining| MemberChange::Set(id.clone(), MemberInfo { joining, ..info.clone() });
+            let changes = match (info.wanted, member.role) {
+                // The cluster has the voters that it keeps.
+                _ if info.joining && !has_room(&seen) => vec![told(false)],
+                (Role::Voter, Role::Learner) if info.joining => {
+                    if !stored {
+                        self.consensus.wait_until_stored(&seen, id, index).await?;
+                        stored = true;
+                        // A lot may have happened meanwhile.
+                        self.consensus.check_leads()?;
+                        continue;
+                    }
+                    vec![told(false), MemberChange::Promote(id.clone())]
+                }
+                (Role::Learner, Role::Voter) => {
+                    self.check_quorum_without(id, &seen).await?;
+                    vec![MemberChange::Demote(id.clone())]
+                }
+                // An earlier request has begun the change. Who is told that it is in counts on being able to lose a voter.
+                _ if seen.is_joint() => Vec::new(),
+                _ => return Ok(proto::MemberResponse { index, listed: None }),
+            };
+            if let Some(at) = self.consensus.change_members(&seen, changes).await? {
+                return Ok(proto::MemberResponse { index: at, listed: None });
+            }
+        }
+    }
+
+    /// Removes the earlier member whose directory the request names, and says who has the name then.
+    async fn make_way(
+        &self,
+        request: &proto::JoinRequest,
+        mut index: u64,
+    ) -> Result<proto::MemberResponse> {
+        loop {
+            let seen = self.consensus.current_membership().await?;
+            let listed = seen.find(&request.node_id);
+            let directory = |member: &MemberEntry| directory_to_proto(member.info.directory);
+            let may_go = |member: &MemberEntry| {
+                let directory = directory(member);
+                request.replaces.as_ref() == Some(&directory) && directory != request.directory
+                    || Mistake::LatePrepare.is_made()
+            };
+            if listed.as_ref().is_some_and(|member| directory(member) != request.directory) {
+                self.refuse_if_elsewhere(request, &seen).await?;
+            }
+            if !listed.as_ref().is_some_and(may_go) {
+                let listed = listed.map(|member| proto::ListedMember {
+                    directory: directory(&member),
+                    votes: member.role == Role::Voter,
+                });
+                return Ok(proto::MemberResponse { index, listed });
+            }
+            let change = MemberChange::Remove(request.node_id.clone());
+            if let Some(at) = self.consensus.change_members(&seen, vec![change]).await? {
+                index = at;
+            }
+        }
+    }
+
+    /// Whether the node that asks is the one of its name: it must answer where it says that it is, and nobody
+    /// may answer where the membership says so. Two directories with one name would push each other out.
+    async fn refuse_if_elsewhere(
+        &self,
+        request: &proto::JoinRequest,
+        seen: &CurrentMembership,
+    ) -> Result<()> {
+        let me = (request.node_id == self.node_id()).then(|| self.identities.instance());
+        if let Some(member) = seen.find(&request.node_id) {
+            let instance = match &me {
+                Some(mine) => Some(mine.clone()),
+                None if member.info.address == request.address => None,
+                None => {
+                    let pong = self.ping(&member.info.address, &member.node_id).await;
+                    pong.map(|pong| pong.instance)
+                }
+            };
+            if instance.is_some_and(|instance| instance != request.instance) {
+                return Err(belongs_to(&member));
+            }
+        }
+        if me.is_some() {
+            return Ok(());
+        }
+        match self.try_ping(&request.address, &request.node_id, REACH).await {
+            Ok(pong) if pong.instance == request.instance => return Ok(()),
+            // It says which of the two must be upgraded.
+            Err(e) if e.code() == "FORBIDDEN_VERSION" => return Err(e),
+            _ => {}
+        }
+        Err(Error::new(
+            ErrorKind::Unavailable,
+            "PEER_UNREACHABLE",
+            format!(
+                "the leader, {:?}, does not reach {:?} at {}: is that the address at which others reach it \
+                 (advertise), and does no firewall stand between?",
+                self.node_id(),
+                request.node_id,
+                request.address
+            ),
+        ))
+    }
+
+    /// A node that comes back with its data may have applied only what the cluster has.
+    fn check_history(&self, request: &proto::JoinRequest, committed: u64) -> Result<()> {
+        match request.applied {
+            Some(end) if !self.consensus.has_committed(end.term, end.index, committed) => {
+                Err(Error::new(
+                    ErrorKind::Corruption,
+                    "CORRUPTION_HISTORY",
+                    format!(
+                        "{:?} has applied entry {} of term {}, which the cluster does not have: its data \
+                         differs. Remove its directory and let it join again, empty",
+                        request.node_id, end.index, end.term
+                    ),
+                ))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn new_member(
+        &self,
+        request: &proto::JoinRequest,
+        seen: &CurrentMembership,
+    ) -> Result<MemberInfo> {
+        let role = role(request);
+        Ok(MemberInfo {
+            address: request.address.clone(),
+            directory: directory_from_proto(&request.directory)?,
+            failure_domain: request.failure_domain.clone(),
+            opened_as: role,
+            wanted: role,
+            joining: role == Role::Voter,
+            voter_policy: seen.voter_policy(),
+            ..MemberInfo::default()
+        })
+    }
+}
+
+/// What the membership says of a member after its node was opened anew. A role that a call gave it stays until
+/// it is opened with another one.
+fn updated(member: &MemberEntry, request: &proto::JoinRequest) -> Result<MemberInfo> {
+    let directory = directory_from_proto(&request.directory)?;
+    if member.info.directory.is_some_and(|id| directory != Some(id)) {
+        return Err(Error::new(
+            ErrorKind::Conflict,
+            "MEMBER_REPLACED",
+            format!("the name {:?} belongs to a member with another directory now", member.node_id),
+        ));
+    }
+    let role = role(request);
+    let (wanted, joining) = match role == member.info.opened_as {
+        true => (member.info.wanted, member.info.joining),
+        false => (role, role == Role::Voter && member.role == Role::Learner),
+    };
+    Ok(MemberInfo {
+        address: request.address.clone(),
+        directory,
+        failure_domain: request.failure_domain.clone(),
+        opened_as: role,
+        wanted,
+        joining,
+        ..member.info.clone()
+    })
+}
+
+fn role(request: &proto::JoinRequest) -> Role {
+    if request.learner { Role::Learner } else { Role::Voter }
+}
+
+/// Whether one more member may vote.
+pub(super) fn has_room(seen: &CurrentMembership) -> bool {
+    seen.voter_policy().is_none_or(|policy| seen.voters() < policy.voters as usize)
+}
+
+fn removed(node_id: &str) -> Error {
+    Error::new(
+        ErrorKind::Forbidden,
+        "FORBIDDEN_REMOVED",
+        format!(
+            "{node_id:?} was removed from the cluster: open it with join=[the address of a member] to let it \
+             join again"
+        ),
+    )
+}

@@ -1,0 +1,124 @@
+//! Raising the apply level of the cluster: the leader does it once all members run a build that knows more. From
+//! then on none of them can go back to an older one.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_sqlite::FIRST_LEVEL;
+use tracing::Instrument;
+
+use crate::ClusterCore;
+use crate::consensus::{CurrentMembership, MemberEntry};
+
+/// How often the leader looks whether all members can do more...
+const LOOK: Duration = Duration::from_secs(2);
+/// ...and how often at least is looked whether this node leads, where nothing says that it has changed.
+const REST: Duration = Duration::from_secs(60);
+
+impl ClusterCore {
+    /// From here on this node says to others at which level its cluster is.
+    pub(crate) fn say_level(&self) {
+        self.identity.follow_level(self.consensus.database().level());
+    }
+
+    fn may_be_raised(&self) -> bool {
+        self.consensus.level() < self.build().newest_level
+    }
+
+    /// Raises the cluster, which this node must lead, to what all members know. Each is asked now: one that was
+    /// asked before may have been started anew since then, with an older build.
+    pub async fn raise_level(&self) -> Result<()> {
+        while self.may_be_raised() {
+            let seen = self.consensus.current_membership().await?;
+            let Some(level) = self.level_for_all(&seen).await else { return Ok(()) };
+            if level <= self.consensus.level() {
+                return Ok(());
+            }
+            if let Some(index) = self.consensus.raise_level(&seen, level).await? {
+                tracing::info!(level, index, "the cluster goes to a newer apply level");
+                return Ok(());
+            }
+        }
+        Ok(())
+    }
+
+    /// The newest level that all know who are members, or with whom this cluster begins. None where that cannot
+    /// be said now.
+    async fn level_for_all(&self, seen: &CurrentMembership) -> Option<u32> {
+        // An older build may be what can go on.
+        if self.consensus.database().halted().is_some() {
+            return None;
+        }
+        let build = self.build();
+        let members = seen.members();
+        let others = members.iter().filter(|m| m.node_id != self.node_id());
+        let asked = join_all(others.map(|m| self.newest_level_of(m))).await;
+        let known = asked.into_iter().chain([Some(build.newest_level)]).min().flatten()?;
+        let coming = self.known_by_founders(&members).await;
+        if members.len() == 1 && coming.contains(&None) {
+            // All of them have met, and one is away again: it may know no more than this.
+            return Some(build.oldest_level);
+        }
+        Some(coming.into_iter().flatten().fold(known, u32::min))
+    }
+
+    async fn newest_level_of(&self, member: &MemberEntry) -> Option<u32> {
+        let pong = self.ping(&self.consensus.address_of(member), &member.node_id).await?;
+        // Versions that do not say know the first only.
+        (pong.halted_index == 0).then_some(pong.newest_level.max(FIRST_LEVEL))
+    }
+
+    /// The newest levels of those in `peers` that have not joined yet; none for one that does not answer.
+    async fn known_by_founders(&self, members: &[MemberEntry]) -> Vec<Option<u32>> {
+        if members.len() >= self.founders.len() {
+            return Vec::new();
+        }
+        let is_other = |address: &&String| {
+            !self.is_own(address) && !members.iter().any(|m| m.info.address == **address)
+        };
+        let others = self.founders.iter().filter(is_other).cloned().collect();
+        let hellos = self.greet_all(others).await.into_iter();
+        hellos
+            // One that says where it is has been a member.
+            .filter(|(_, hello)| hello.as_ref().map_or(true, |peer| peer.address.is_none()))
+            .map(|(_, hello)| Some(hello.ok()?.build.newest_level))
+            .collect()
+    }
+}
+
+/// The error of a cluster that does not know yet at which level it begins.
+pub(crate) fn no_level_yet() -> Error {
+    Error::new(
+        ErrorKind::Unavailable,
+        "STARTING",
+        "the cluster is just beginning, and has no apply level yet; try again",
+    )
+}
+
+/// Starts the task of one node; it ends with it, or once the cluster is where this build can go.
+pub fn start(core: &Arc<ClusterCore>) {
+    let weak: Weak<ClusterCore> = Arc::downgrade(core);
+    let task = async move {
+        while let Some(core) = weak.upgrade().filter(|core| core.stopped().is_none()) {
+            if !core.may_be_raised() {
+                return;
+            }
+            // Before it is looked: nothing may change in between.
+            let mut news = core.consensus.watch_leader();
+            if !core.leads() {
+                drop(core);
+                news.changed(env::now() + REST).await;
+                continue;
+            }
+            if let Err(e) = core.raise_level().await {
+                tracing::debug!(error = %e, "the apply level is left as it is for now");
+            }
+            drop(core);
+            env::sleep(LOOK).await;
+        }
+    };
+    env::spawn(task.in_current_span());
+}

@@ -1,0 +1,93 @@
+//! How a node learns that it was removed. Whoever removes it cannot tell it: from then on it is sent nothing
+//! any more. But the members say at each ping which membership they know, and whether this node is in it; who
+//! hears of no leader asks them.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::sync::Mutex;
+
+use crate::{ClusterCore, proto};
+
+/// How often a member that starts again, and hears of no leader, asks the others.
+const ASK: Duration = Duration::from_millis(250);
+/// How often is looked whether there is a leader.
+const LOOK: Duration = Duration::from_secs(1);
+
+/// The term and index of a committed membership without this node; none where there is none.
+#[derive(Default)]
+pub struct Removal(Mutex<Option<(u64, u64)>>);
+
+impl ClusterCore {
+    /// That this node is no member any more, if that is so.
+    pub(crate) fn removed(&self) -> Option<Error> {
+        let without = (*self.removal.0.lock())?;
+        // It may have joined again.
+        match self.consensus.listed_here_at() {
+            Some(listed) if listed >= without => None,
+            _ => Some(not_a_member()),
+        }
+    }
+
+    /// Takes in what another member has said of the membership.
+    pub(super) fn hear_membership(&self, pong: &proto::PingResponse) {
+        let Some(known) = pong.membership else { return };
+        // A node that joins is not in the memberships before that.
+        if !pong.listed
+            && self.consensus.listed_here_at().is_some_and(|at| at < (known.term, known.index))
+        {
+            let mut without = self.removal.0.lock();
+            if without.replace((known.term, known.index)).is_none() {
+                tracing::warn!("this node was removed from its cluster");
+            }
+        }
+    }
+
+    /// This node was removed at the log index `index`, as it had asked for.
+    pub(super) fn left_at(&self, index: u64) {
+        *self.removal.0.lock() = Some((self.consensus.term(), index));
+    }
+
+    /// Asks the other members until one of them knows that this node was removed.
+    pub(crate) async fn learn_removal(&self) {
+        loop {
+            self.ask_for_membership().await;
+            if self.removed().is_some() {
+                return;
+            }
+            env::sleep(ASK).await;
+        }
+    }
+
+    async fn ask_for_membership(&self) {
+        let members = self.consensus.members();
+        let others = members.iter().filter(|m| m.node_id != self.node_id());
+        futures_util::future::join_all(others.map(|m| self.answers(m))).await;
+    }
+}
+
+/// Starts the task of one node; it ends with it.
+pub fn start(core: &Arc<ClusterCore>) {
+    let weak: Weak<ClusterCore> = Arc::downgrade(core);
+    env::spawn(async move {
+        while let Some(core) = weak.upgrade().filter(|core| core.stopped().is_none()) {
+            if core.consensus.leader().is_none() && core.removed().is_none() {
+                core.ask_for_membership().await;
+            }
+            drop(core);
+            env::sleep(LOOK).await;
+        }
+    });
+}
+
+pub(crate) fn not_a_member() -> Error {
+    Error::new(
+        ErrorKind::Unavailable,
+        "NOT_A_MEMBER",
+        "this node was removed from its cluster: close it. To let it join again with its data, open it with \
+         join=[the address of a member]; reads at \"none\" go on meanwhile",
+    )
+    .with_retryable(false)
+}

@@ -1,0 +1,77 @@
+//! Handing the leadership to a certain voter.
+
+use std::time::{Duration, Instant};
+
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::role::Role;
+
+use super::member_changes::unknown_member;
+use crate::ClusterCore;
+use crate::consensus::codec;
+use crate::proto::{self, Method};
+use crate::routing::leader::remaining_ms;
+
+/// How often is looked who leads, while nothing else says that it has changed.
+const LOOK: Duration = Duration::from_millis(50);
+
+impl ClusterCore {
+    /// Hands leadership over and waits until the new leader is known. It is asked for once.
+    ///
+    /// # Errors
+    /// `Config` where the voter cannot lead now (`CONFIG_TRANSFER`) or there is no such member
+    /// (`CONFIG_MEMBER`), `Unavailable` (`TRANSFER_FAILED`) where it did not take over.
+    pub async fn transfer_leadership(&self, node_id: &str, deadline: Instant) -> Result<()> {
+        let request = proto::MemberRequest {
+            node_id: node_id.to_owned(),
+            timeout_ms: remaining_ms(deadline),
+            ..Default::default()
+        };
+        let local = || self.carry_out_transfer(node_id);
+        let body = codec::encode(&request);
+        let term = self.member_change(deadline, Method::TransferLeadership, body, local).await?;
+        let mut watch = self.consensus.watch_leader();
+        loop {
+            let now = self.consensus.term();
+            let why = match self.consensus.leader() {
+                Some(leader) if leader == node_id => return Ok(()),
+                Some(leader) if now > term => format!("{leader} leads now"),
+                _ if env::now() >= deadline => "nobody has in time".to_owned(),
+                _ => {
+                    watch.changed(deadline.min(env::now() + LOOK)).await;
+                    if let Some(e) = self.stopped() {
+                        return Err(e);
+                    }
+                    continue;
+                }
+            };
+            return Err(Error::new(
+                ErrorKind::Unavailable,
+                "TRANSFER_FAILED",
+                format!("{node_id} was asked to lead and did not take over: {why}"),
+            ));
+        }
+    }
+
+    /// Hands over from this node, which must lead, and returns the term in which it has led.
+    pub(crate) async fn carry_out_transfer(&self, node_id: &str) -> Result<u64> {
+        self.consensus.check_leads()?;
+        let term = self.consensus.term();
+        let members = self.consensus.members();
+        let Some(member) = members.iter().find(|m| m.node_id == node_id) else {
+            return Err(unknown_member(node_id, &members));
+        };
+        if member.role == Role::Learner {
+            return Err(refused(node_id, "it is a learner: promote it first"));
+        }
+        if !self.answers(member).await {
+            return Err(refused(node_id, "it does not answer: start it, or name another voter"));
+        }
+        self.consensus.transfer_leadership(node_id).await?;
+        Ok(term)
+    }
+}
+
+fn refused(node_id: &str, why: &str) -> Error {
+    Error::config("CONFIG_TRANSFER", format!("{node_id:?} cannot lead now: {why}"))
+}

@@ -1,0 +1,186 @@
+//! Who should vote: the decision of a leader whose cluster keeps its voters by itself, as a function of what
+//! it knows. It makes one change at a time, and none after which the voters that answer are no majority.
+//!
+//! It comes to rest: every change brings the number of voters closer to what it should be, or else leaves
+//! fewer voters that are away, or else spreads them better, or else has fewer of them stand in for others.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorumlite_base::voter_policy::VoterPolicy;
+
+/// A member as the leader sees it.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Candidate {
+    pub(super) node_id: String,
+    pub(super) votes: bool,
+    /// Whether it is the leader itself.
+    pub(super) leads: bool,
+    /// Whether it is to vote when it is needed; others stay learners.
+    pub(super) may_vote: bool,
+    /// Empty: it fails alone.
+    pub(super) failure_domain: String,
+    /// In whose place it votes.
+    pub(super) stands_in_for: Option<String>,
+    /// Whether it answers.
+    pub(super) answers: bool,
+    /// How long that has been so.
+    pub(super) since: Duration,
+    /// Whether it has the log, but for its end.
+    pub(super) caught_up: bool,
+}
+
+/// What to change.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Choice {
+    /// A learner gets a vote.
+    Promote(String),
+    /// A voter becomes a learner.
+    Demote(String),
+    /// Both at once. `seat`: the member in whose place it votes from then on, if in anybody's.
+    Replace { voter: String, by: String, seat: Option<String> },
+    /// A member that was away for long is removed.
+    Remove(String),
+}
+
+impl Candidate {
+    /// Whether it can be given a vote now.
+    fn is_ready(&self, policy: &VoterPolicy) -> bool {
+        !self.votes
+            && self.may_vote
+            && self.answers
+            && self.caught_up
+            && self.since >= policy.replace_after
+    }
+
+    fn is_away(&self, at_least: Duration) -> bool {
+        !self.answers && self.since >= at_least
+    }
+}
+
+/// The next change, if one is due.
+pub(super) fn choose(members: &[Candidate], policy: &VoterPolicy) -> Option<Choice> {
+    let voters: Vec<_> = members.iter().filter(|m| m.votes).collect();
+    // A change has to be acknowledged by a majority of those that vote before it, too.
+    if !is_quorum(&voters) {
+        return None;
+    }
+    let wanted = policy.voters as usize;
+    let choices = [
+        (voters.len() > wanted).then(|| one_too_many(&voters)).flatten(),
+        replace_one_away(members, &voters, policy),
+        (voters.len() < wanted).then(|| one_too_few(members, policy)).flatten(),
+        give_back_seat(members, &voters, policy),
+        spread(members, &voters, policy),
+        remove_one_gone(members, policy),
+    ];
+    // They keep to that by themselves; whoever adds one cannot forget it.
+    choices.into_iter().flatten().find(|choice| is_quorum(&after(members, choice)))
+}
+
+fn is_quorum(voters: &[&Candidate]) -> bool {
+    voters.iter().filter(|m| m.answers).count() > voters.len() / 2
+}
+
+/// The voters that there are once a choice is carried out.
+fn after<'a>(members: &'a [Candidate], choice: &Choice) -> Vec<&'a Candidate> {
+    let votes = |m: &&Candidate| match choice {
+        Choice::Promote(id) => m.votes || m.node_id == *id,
+        Choice::Demote(id) | Choice::Remove(id) => m.votes && m.node_id != *id,
+        Choice::Replace { voter, by, .. } => m.votes && m.node_id != *voter || m.node_id == *by,
+    };
+    members.iter().filter(votes).collect()
+}
+
+/// How unevenly the voters are spread over failure domains: the sum of the squares.
+fn crowding(voters: &[&Candidate]) -> usize {
+    let mut domains = BTreeMap::<_, usize>::new();
+    for m in voters {
+        // One without a label shares nothing with anybody.
+        let alone = if m.failure_domain.is_empty() { m.node_id.as_str() } else { "" };
+        *domains.entry((m.failure_domain.as_str(), alone)).or_default() += 1;
+    }
+    domains.values().map(|count| count * count).sum()
+}
+
+/// The best of `choices`: it leaves the voters spread best, and among equals comes first.
+fn best(members: &[Candidate], choices: impl Iterator<Item = Choice>) -> Option<Choice> {
+    choices.min_by_key(|choice| crowding(&after(members, choice)))
+}
+
+fn one_too_many(voters: &[&Candidate]) -> Option<Choice> {
+    let others = voters.iter().filter(|m| !m.leads);
+    let without = |gone: &str| {
+        let left: Vec<_> = voters.iter().copied().filter(|m| m.node_id != gone).collect();
+        crowding(&left)
+    };
+    let least = others.min_by_key(|m| (m.answers, m.stands_in_for.is_none(), without(&m.node_id)));
+    least.map(|m| Choice::Demote(m.node_id.clone()))
+}
+
+fn one_too_few(members: &[Candidate], policy: &VoterPolicy) -> Option<Choice> {
+    let ready = members.iter().filter(|m| m.is_ready(policy));
+    best(members, ready.map(|m| Choice::Promote(m.node_id.clone())))
+}
+
+fn replace_one_away(
+    members: &[Candidate],
+    voters: &[&Candidate],
+    policy: &VoterPolicy,
+) -> Option<Choice> {
+    let away = voters.iter().find(|m| m.is_away(policy.replace_after))?;
+    let seat = away.stands_in_for.as_ref().unwrap_or(&away.node_id);
+    let ready = members.iter().filter(|m| m.is_ready(policy));
+    let replace = |m: &Candidate| Choice::Replace {
+        voter: away.node_id.clone(),
+        by: m.node_id.clone(),
+        // Whoever comes back to its own seat stands in for nobody.
+        seat: Some(seat.clone()).filter(|seat| *seat != m.node_id),
+    };
+    best(members, ready.map(replace))
+}
+
+/// A member that is back votes again in place of the one that stood in for it, unless the voters are spread
+/// better as they are.
+fn give_back_seat(
+    members: &[Candidate],
+    voters: &[&Candidate],
+    policy: &VoterPolicy,
+) -> Option<Choice> {
+    let back = |deputy: &&Candidate| {
+        let owner = deputy.stands_in_for.as_ref()?;
+        let owner = members.iter().find(|m| m.node_id == *owner && m.is_ready(policy))?;
+        Some(Choice::Replace {
+            voter: deputy.node_id.clone(),
+            by: owner.node_id.clone(),
+            seat: None,
+        })
+    };
+    let now = crowding(voters);
+    voters.iter().filter_map(back).find(|choice| crowding(&after(members, choice)) <= now)
+}
+
+fn spread(members: &[Candidate], voters: &[&Candidate], policy: &VoterPolicy) -> Option<Choice> {
+    let now = crowding(voters);
+    let ready: Vec<_> = members.iter().filter(|m| m.is_ready(policy)).collect();
+    let replaceable = voters.iter().filter(|m| !m.leads);
+    let swaps = replaceable.flat_map(|voter| {
+        ready.iter().map(|by| Choice::Replace {
+            voter: voter.node_id.clone(),
+            by: by.node_id.clone(),
+            seat: None,
+        })
+    });
+    best(members, swaps).filter(|choice| crowding(&after(members, choice)) < now)
+}
+
+/// A voter is not removed: while nobody can vote in its place, it may be needed again.
+fn remove_one_gone(members: &[Candidate], policy: &VoterPolicy) -> Option<Choice> {
+    let away = policy.remove_after?;
+    let gone = members.iter().find(|m| !m.votes && m.is_away(away))?;
+    Some(Choice::Remove(gone.node_id.clone()))
+}
+
+#[cfg(test)]
+#[path = "voter_choice_tests.rs"]
+mod tests;

@@ -1,0 +1,225 @@
+use quorumlite_base::testing::fuzz;
+use quorumlite_base::testing::fuzz::Random;
+
+use super::*;
+
+const LONG: Duration = Duration::from_secs(60);
+
+/// A member of which nothing is amiss.
+fn member(node_id: &str, votes: bool) -> Candidate {
+    Candidate {
+        node_id: node_id.to_owned(),
+        votes,
+        leads: false,
+        may_vote: true,
+        failure_domain: String::new(),
+        stands_in_for: None,
+        answers: true,
+        since: LONG,
+        caught_up: true,
+    }
+}
+
+/// The first of them leads; those from `voters` on are learners.
+fn cluster(count: usize, voters: usize) -> Vec<Candidate> {
+    let mut members: Vec<_> =
+        (0..count).map(|i| member(&format!("n{}", i + 1), i < voters)).collect();
+    members[0].leads = true;
+    members
+}
+
+fn away(member: &mut Candidate, since: Duration) {
+    (member.answers, member.since, member.caught_up) = (false, since, false);
+}
+
+fn in_domains(members: &mut [Candidate], domains: &[&str]) {
+    for (member, domain) in members.iter_mut().zip(domains) {
+        member.failure_domain = (*domain).to_owned();
+    }
+}
+
+fn replace(voter: &str, by: &str, seat: Option<&str>) -> Option<Choice> {
+    Some(Choice::Replace {
+        voter: voter.to_owned(),
+        by: by.to_owned(),
+        seat: seat.map(str::to_owned),
+    })
+}
+
+fn carry_out(members: &mut Vec<Candidate>, choice: &Choice) {
+    let mut set = |id: &str, votes: bool, seat: Option<String>| {
+        let member = members.iter_mut().find(|m| m.node_id == id).expect("a member");
+        assert_ne!(member.votes, votes, "{choice:?} changes nothing");
+        (member.votes, member.stands_in_for) = (votes, seat);
+    };
+    match choice {
+        Choice::Promote(id) => set(id, true, None),
+        Choice::Demote(id) => set(id, false, None),
+        Choice::Replace { voter, by, seat } => {
+            set(voter, false, None);
+            set(by, true, seat.clone());
+        }
+        Choice::Remove(id) => members.retain(|m| m.node_id != *id),
+    }
+}
+
+#[test]
+fn a_healthy_cluster_is_left_alone() {
+    let policy = VoterPolicy::new(3).remove_after(LONG);
+    for count in 1..6 {
+        assert_eq!(choose(&cluster(count, count.min(3)), &policy), None, "{count}");
+    }
+}
+
+#[test]
+fn a_voter_that_was_away_for_long_is_replaced_by_a_learner_that_has_the_log() {
+    let policy = VoterPolicy::new(3);
+    let mut members = cluster(5, 3);
+    away(&mut members[1], policy.replace_after - Duration::from_secs(1));
+    assert_eq!(choose(&members, &policy), None, "it may be restarting");
+    away(&mut members[1], policy.replace_after);
+    assert_eq!(choose(&members, &policy), replace("n2", "n4", Some("n2")));
+    members[3].caught_up = false;
+    assert_eq!(choose(&members, &policy), replace("n2", "n5", Some("n2")));
+    members[4].may_vote = false;
+    assert_eq!(choose(&members, &policy), None, "nobody may take its place");
+}
+
+#[test]
+fn who_comes_back_gets_its_vote_back_after_a_while() {
+    let policy = VoterPolicy::new(3);
+    let mut members = cluster(4, 3);
+    away(&mut members[1], LONG);
+    let choice = choose(&members, &policy).expect("a replacement");
+    carry_out(&mut members, &choice);
+    assert_eq!(choose(&members, &policy), None);
+    (members[1].answers, members[1].caught_up) = (true, true);
+    members[1].since = Duration::from_secs(3);
+    assert_eq!(choose(&members, &policy), None, "it may go again");
+    members[1].since = LONG;
+    assert_eq!(choose(&members, &policy), replace("n4", "n2", None));
+    // A deputy that goes too is replaced in the same seat.
+    away(&mut members[1], LONG);
+    away(&mut members[3], LONG);
+    members.push(member("n5", false));
+    assert_eq!(choose(&members, &policy), replace("n4", "n5", Some("n2")));
+}
+
+#[test]
+fn the_number_of_voters_is_kept() {
+    let policy = VoterPolicy::new(3);
+    assert_eq!(choose(&cluster(3, 1), &policy), Some(Choice::Promote("n2".to_owned())));
+    let mut members = cluster(5, 5);
+    assert_eq!(choose(&members, &policy), Some(Choice::Demote("n2".to_owned())), "not the leader");
+    members[3].stands_in_for = Some("n9".to_owned());
+    assert_eq!(choose(&members, &policy), Some(Choice::Demote("n4".to_owned())));
+    away(&mut members[4], Duration::ZERO);
+    assert_eq!(choose(&members, &policy), Some(Choice::Demote("n5".to_owned())));
+}
+
+#[test]
+fn voters_are_spread_over_failure_domains() {
+    let policy = VoterPolicy::new(3);
+    let mut members = cluster(5, 3);
+    in_domains(&mut members, &["a", "a", "b", "b", "c"]);
+    assert_eq!(choose(&members, &policy), replace("n2", "n5", None));
+    // The replacement comes from where nobody votes yet.
+    in_domains(&mut members, &["a", "b", "c", "a", "c"]);
+    away(&mut members[2], LONG);
+    assert_eq!(choose(&members, &policy), replace("n3", "n5", Some("n3")));
+    // A seat is not given back where that would crowd the voters.
+    let mut members = cluster(4, 4);
+    in_domains(&mut members, &["a", "b", "a", "c"]);
+    (members[2].votes, members[3].stands_in_for) = (false, Some("n3".to_owned()));
+    assert_eq!(choose(&members, &policy), None);
+}
+
+#[test]
+fn the_dead_are_removed_only_if_asked_to_and_never_a_voter() {
+    let policy = VoterPolicy::new(3);
+    let mut members = cluster(4, 3);
+    away(&mut members[3], LONG);
+    assert_eq!(choose(&members, &policy), None);
+    let policy = policy.remove_after(LONG);
+    assert_eq!(choose(&members, &policy), Some(Choice::Remove("n4".to_owned())));
+    members.pop();
+    away(&mut members[2], LONG);
+    assert_eq!(choose(&members, &policy), None, "nobody can vote in its place");
+}
+
+#[test]
+fn without_a_majority_nothing_is_changed() {
+    let policy = VoterPolicy::new(3).remove_after(LONG);
+    let mut members = cluster(6, 3);
+    away(&mut members[1], LONG);
+    away(&mut members[2], LONG);
+    away(&mut members[5], LONG);
+    assert_eq!(choose(&members, &policy), None);
+}
+
+#[test]
+fn a_member_that_comes_and_goes_moves_no_votes() {
+    let policy = VoterPolicy::new(3);
+    for flapping in [1, 3] {
+        let mut members = cluster(4, 3);
+        for second in 0..1_000 {
+            let since = Duration::from_secs(second % 29);
+            let answers = second / 29 % 2 == 0;
+            (members[flapping].answers, members[flapping].since) = (answers, since);
+            assert_eq!(choose(&members, &policy), None, "n{} at {second}", flapping + 1);
+        }
+    }
+}
+
+fn random_cluster(random: &mut Random) -> Vec<Candidate> {
+    let count = 1 + random.below(9);
+    let mut members = cluster(count, 1 + random.below(count));
+    for member in &mut members {
+        let seat = format!("n{}", 1 + random.below(10));
+        member.answers = member.leads || random.below(3) > 0;
+        member.since = [Duration::ZERO, Duration::from_secs(29), LONG][random.below(3)];
+        member.caught_up = random.below(4) > 0;
+        member.may_vote = random.below(5) > 0;
+        member.failure_domain = ["", "a", "b", "c"][random.below(4)].to_owned();
+        if member.votes && seat != member.node_id && random.below(3) == 0 {
+            member.stands_in_for = Some(seat);
+        }
+    }
+    members
+}
+
+/// Whatever the cluster looks like: the voters that answer are a majority after each change, and as long as
+/// nobody comes or goes the changes come to an end.
+#[test]
+fn a_majority_always_answers_and_the_changes_end() {
+    fuzz::run("choice of voters", |random| {
+        let mut members = random_cluster(random);
+        let mut policy = VoterPolicy::new([3, 5, 7, 9][random.below(4)]);
+        if random.below(2) == 0 {
+            policy = policy.remove_after(Duration::from_secs(31));
+        }
+        let begun = members.clone();
+        let mut past = Vec::new();
+        while let Some(choice) = choose(&members, &policy) {
+            let (before, is_voter) = (members.clone(), |m: &&Candidate| m.votes);
+            if let Choice::Replace { voter, .. } | Choice::Demote(voter) = &choice
+                && members.iter().any(|m| m.leads && m.node_id == *voter)
+            {
+                // It hands over first.
+                let next = members.iter().position(|m| m.votes && m.answers && !m.leads);
+                let next = next.expect("somebody to lead");
+                members.iter_mut().for_each(|m| m.leads = false);
+                members[next].leads = true;
+            }
+            carry_out(&mut members, &choice);
+            assert!(is_quorum(&members.iter().filter(is_voter).collect::<Vec<_>>()), "{choice:?}");
+            let count = |members: &[Candidate]| members.iter().filter(is_voter).count();
+            let wanted = policy.voters as usize;
+            assert!(count(&members).abs_diff(wanted) <= count(&before).abs_diff(wanted));
+            let state: Vec<_> =
+                members.iter().map(|m| (m.votes, m.stands_in_for.clone())).collect();
+            assert!(!past.contains(&state), "{choice:?} leads back: {begun:?}");
+            past.push(state);
+        }
+    });
+}

@@ -1,0 +1,63 @@
+//! What replaces the whole content by that of a file.
+
+use bytes::Bytes;
+
+/// The body of an entry that carries out a step of a load.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct LoadEntry {
+    /// Names the load; drawn by whoever began it.
+    #[prost(fixed64, tag = "1")]
+    pub load: u64,
+    #[prost(oneof = "load_entry::Act", tags = "2, 3, 4")]
+    pub act: Option<load_entry::Act>,
+    /// The leader's clock, microseconds since 1970. Only a restore to a time looks at it.
+    #[prost(sint64, tag = "5")]
+    pub timestamp_us: i64,
+}
+
+pub(crate) mod load_entry {
+    /// What is done.
+    #[derive(Clone, PartialEq, prost::Oneof)]
+    pub enum Act {
+        #[prost(message, tag = "2")]
+        Keep(super::LoadPiece),
+        #[prost(message, tag = "3")]
+        Install(super::LoadEnd),
+        #[prost(message, tag = "4")]
+        Abandon(super::LoadAbandoned),
+    }
+}
+
+/// A piece of the file.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct LoadPiece {
+    /// Its place, from 0 on. The first one ends every other load.
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// LZ4 block with its uncompressed size in front.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub bytes: Bytes,
+    /// CRC32C of the uncompressed bytes.
+    #[prost(fixed32, tag = "3")]
+    pub crc: u32,
+}
+
+/// All pieces are there: the file takes the place of the content.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct LoadEnd {
+    #[prost(uint64, tag = "1")]
+    pub pieces: u64,
+}
+
+/// The pieces are forgotten.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct LoadAbandoned {}
+
+/// Has the leader carry out a step.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct LoadRequest {
+    #[prost(message, optional, tag = "1")]
+    pub step: Option<LoadEntry>,
+    #[prost(uint64, tag = "2")]
+    pub timeout_ms: u64,
+}

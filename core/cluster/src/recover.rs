@@ -1,0 +1,113 @@
+//! [`recover_lost_quorum`]: makes one data directory the start of a new cluster.
+
+use std::path::Path;
+
+use quorumlite_base::error::{Error, Result};
+use quorumlite_log::{Log, LogOptions};
+use quorumlite_sqlite::Database;
+
+use crate::consensus::{MemberInfo, agreement, history, repair};
+use crate::{DataDirectory, StoredIdentity, hex};
+
+/// What [`recover_lost_quorum`] has done.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Recovery {
+    /// The node's id, as before.
+    pub node_id: String,
+    /// The id of the new cluster, 32 hexadecimal digits.
+    pub cluster_id: String,
+    /// The index of the last entry of the old cluster that this directory has, and so the new one.
+    pub last_log_index: u64,
+    /// The members of the old cluster that are none of the new one.
+    pub removed: Vec<String>,
+}
+
+/// Makes the data directory at `path` the start of a new cluster, of which its node is the only
+/// member, with all the data that it has. For a cluster that lost its majority for good, and for
+/// nothing else: **what only the lost nodes had is lost**, which may be writes that were
+/// acknowledged; and writes that were under way may turn out to be applied.
+///
+/// No node may have the directory open. Take the copy that knows most (see
+/// [`CheckReport`](crate::check::CheckReport)), and keep a copy of the directory. Afterwards open the node,
+/// and let empty directories join it. Members of the old cluster are refused
+/// (`FORBIDDEN_CLUSTER`): stop them and remove their directories.
+///
+/// After a crash in the middle the directory does not open (`CONFIG_RECOVERY`): call this again.
+/// Blocks.
+///
+/// # Errors
+/// `Config` where the directory is in use or holds no member of a cluster, `Corruption` where it is
+/// damaged, `Unavailable` where the disk fails.
+pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
+    let path = path.as_ref();
+    let directory = DataDirectory::open_existing(path)?;
+    let path = directory.path();
+    let Some(identity) = directory.identity()? else { return Err(nothing_to_recover(path)) };
+    let (database, writer) = Database::open(path)?;
+    let (applied, owner) = (writer.applied(), writer.owner());
+    drop(writer);
+    // The log will let go of what the database holds.
+    database.barrier()?;
+    database.close();
+    let options = LogOptions { owner: identity.directory_id, ..Default::default() };
+    let log = Log::open(&path.join("log"), options)?;
+    let refuse = |e: Error| {
+        // Nothing may be made of it that was not there.
+        log.give_up(&std::io::Error::other(e.clone()));
+        e
+    };
+    agreement::check_owners(identity.directory_id, &log, owner, &applied).map_err(refuse)?;
+    let summary = repair::summarize(&log, Some(&applied));
+    if let Some(problem) = summary.problems.into_iter().next() {
+        return Err(refuse(problem));
+    }
+    if summary.members.is_empty() {
+        return Err(refuse(nothing_to_recover(path)));
+    }
+    let me = &identity.node_id;
+    let listed = summary.members.iter().find(|m| m.node_id == *me);
+    let info = MemberInfo {
+        address: listed.map(|m| m.info.address.clone()).unwrap_or_default(),
+        directory: identity.directory_id,
+        failure_domain: listed.map(|m| m.info.failure_domain.clone()).unwrap_or_default(),
+        voter_policy: summary.members.iter().find_map(|m| m.info.voter_policy),
+        ..Default::default()
+    };
+
+    // The cluster id first: a log in which this node is alone must never meet the old members under
+    // the old id. The mark keeps the node from opening in between.
+    let cluster = match identity.cluster_id {
+        Some(begun) if identity.recovering => begun,
+        _ => agreement::random_id()?,
+    };
+    let begun = StoredIdentity {
+        cluster_id: Some(cluster),
+        // Members of the old cluster may go on to take it for one of theirs.
+        founder: false,
+        recovering: true,
+        ..identity.clone()
+    };
+    directory.save_identity(&begun)?;
+    repair::become_only_member(&log, &applied, me, info)?;
+    log.close().map_err(|e| log.error().unwrap_or_else(|| Error::closed().with_source(e)))?;
+    history::remove_mark(path)?;
+    directory.save_identity(&StoredIdentity { recovering: false, ..begun })?;
+    Ok(Recovery {
+        node_id: me.clone(),
+        cluster_id: hex(&cluster),
+        last_log_index: summary.last.map_or(0, |last| last.index),
+        removed: summary.members.into_iter().map(|m| m.node_id).filter(|id| id != me).collect(),
+    })
+}
+
+fn nothing_to_recover(path: &Path) -> Error {
+    Error::config(
+        "CONFIG_RECOVERY",
+        format!(
+            "{} holds no member of a cluster: its node never finished to start or to join, so there \
+             is nothing to recover",
+            path.display()
+        ),
+    )
+}

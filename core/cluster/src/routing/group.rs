@@ -1,0 +1,173 @@
+//! Writes that travel together and are carried out one after the other, each for itself: they come into one log
+//! entry, as commands of their own.
+
+use std::time::Instant;
+
+use bytes::Bytes;
+use prost::Message;
+use quorumlite_base::env;
+use quorumlite_base::error::{ErrorKind, Result};
+use quorumlite_base::statement::Statement;
+use quorumlite_sqlite::{CommandResult, Key, refuse_early, result_dropped};
+use quorumlite_transport::WireError;
+
+use super::leader::{MAX_ATTEMPT, Request, maybe_applied, remaining_ms};
+use super::router::{deadline, replaced, too_late};
+use super::writes::check_size;
+use crate::ClusterCore;
+use crate::consensus::{MAX_COMMANDS, Proposed, codec, time_on_the_way};
+use crate::proto::{self, Method};
+
+/// What the results of a group may take in a message, in bytes: as much as those of one write.
+const MAX_RESULTS: usize = 16 << 20;
+
+/// Of longer messages of errors only so many characters travel, since there may be many.
+const MAX_MESSAGE: usize = 2000;
+
+/// One of several writes.
+pub struct GroupedWrite {
+    pub statement: Statement,
+    pub key: Option<Key>,
+}
+
+impl ClusterCore {
+    /// Carries out writes in their order, each exactly once, and gives a result for each. There are no more of them
+    /// than [`MAX_COMMANDS`].
+    pub async fn execute_group(
+        &self,
+        writes: &[GroupedWrite],
+        deadline: Instant,
+    ) -> Vec<CommandResult> {
+        let mut refusals = Vec::with_capacity(writes.len());
+        for GroupedWrite { statement, .. } in writes {
+            refusals.push(self.refuse(statement, deadline).await.err());
+        }
+        let accepted = writes.iter().zip(&refusals).filter(|(_, refusal)| refusal.is_none());
+        let accepted: Vec<_> =
+            accepted.map(|(write, _)| (write, self.identities.begin())).collect();
+        let mut bytes = 0;
+        let commands: Vec<_> = accepted
+            .iter()
+            .map(|(GroupedWrite { statement, key }, identity)| {
+                bytes += statement.size();
+                identity.command(std::slice::from_ref(statement), &[], key.as_ref())
+            })
+            .collect();
+        let sent = match commands.len() {
+            0 => Ok(Vec::new()),
+            _ => self.send_group(commands, bytes, deadline).await,
+        };
+        let mut results = sent.as_ref().map(|results| results.iter().cloned());
+        let mut next = || match &mut results {
+            Ok(results) => {
+                results.next().unwrap_or_else(|| Err(codec::malformed("the results of writes")))
+            }
+            Err(e) => Err((*e).clone()),
+        };
+        refusals.into_iter().map(|refusal| refusal.map_or_else(&mut next, Err)).collect()
+    }
+
+    /// What is wrong with a write before it goes anywhere.
+    async fn refuse(&self, statement: &Statement, deadline: Instant) -> Result<()> {
+        check_size(statement.size(), 1)?;
+        refuse_early(std::slice::from_ref(statement))?;
+        self.preflight(std::iter::once(statement.sql.as_str()), deadline).await
+    }
+
+    async fn send_group(
+        &self,
+        commands: Vec<proto::Command>,
+        bytes: usize,
+        deadline: Instant,
+    ) -> Result<Vec<CommandResult>> {
+        // It is sent again after that: no leader shall keep many copies. To the leader, and from there to the others.
+        let attempt = MAX_ATTEMPT + time_on_the_way(2 * bytes);
+        let timeout_ms = remaining_ms(deadline.min(env::now() + attempt));
+        let body = codec::encode(&proto::GroupRequest { commands: commands.clone(), timeout_ms });
+        let local = || async {
+            let room = self.consensus.room(bytes, 0).await;
+            let commands = commands.iter().cloned().map(Proposed::from_proto);
+            let commands = commands.collect::<Result<_>>()?;
+            self.consensus.propose_together(commands, room).await.map(|few| few.into_vec())
+        };
+        let request = Request::new(Method::ExecuteGroup, body);
+        self.on_leader(false, deadline, request, local, |body| {
+            let response: proto::GroupResponse = codec::decode(body, "the results of writes")?;
+            response.results.into_iter().map(result_from_proto).collect()
+        })
+        .await
+    }
+
+    /// Carries out writes of another node.
+    pub(super) async fn answer_group(&self, body: Bytes) -> Result<Bytes> {
+        let bytes = body.len();
+        let proto::GroupRequest { commands, timeout_ms } = codec::decode(body, "writes")?;
+        if commands.len() > MAX_COMMANDS {
+            return Err(codec::malformed("writes"));
+        }
+        let mut refusals = Vec::with_capacity(commands.len());
+        let mut accepted = Vec::with_capacity(commands.len());
+        for command in commands {
+            let command = Proposed::from_proto(command)?;
+            let compiled = self.preflight(command.texts(), deadline(timeout_ms)).await;
+            match compiled {
+                Ok(()) => {
+                    accepted.push(command);
+                    refusals.push(None);
+                }
+                // An earlier leader may have proposed it.
+                Err(e) if e.kind() == ErrorKind::Timeout => return Err(too_late()),
+                // Its sender has compiled it: this node is slower, and an earlier leader may have proposed it.
+                Err(e) => refusals.push(Some(maybe_applied(e.message()))),
+            }
+        }
+        let mut results = Vec::new().into_iter();
+        if !accepted.is_empty() {
+            let proposed = async {
+                let room = self.consensus.room(bytes, 0).await;
+                self.consensus
+                    .propose_together(accepted.into(), room)
+                    .await
+                    .map(|few| few.into_vec())
+            };
+            let (me, at) = ((self.node_id(), ""), deadline(timeout_ms));
+            let proposed = self.unless_replaced(me, Method::ExecuteGroup, at, proposed).await;
+            results = proposed.ok_or_else(replaced)?.map_err(|_| too_late())??.into_iter();
+        }
+        let mut left = MAX_RESULTS;
+        let next = |refusal: Option<_>| match refusal {
+            Some(e) => Some(result_to_proto(Err(e), &mut left)),
+            None => results.next().map(|result| result_to_proto(result, &mut left)),
+        };
+        let results = refusals.into_iter().map_while(next).collect();
+        Ok(codec::encode(&proto::GroupResponse { results }))
+    }
+}
+
+/// `left`: what the message has room for.
+fn result_to_proto(result: CommandResult, left: &mut usize) -> proto::GroupResult {
+    let error = match result {
+        Ok(results) => {
+            let done = codec::results_to_proto(&results);
+            if let Some(rest) = left.checked_sub(done.encoded_len()) {
+                *left = rest;
+                return proto::GroupResult { done: Some(done), error: None };
+            }
+            result_dropped(results.last().map_or(0, |result| result.index))
+        }
+        Err(e) if e.message().len() > MAX_MESSAGE => {
+            let message = e.message().chars().take(MAX_MESSAGE).collect();
+            e.with_message(message)
+        }
+        Err(e) => e,
+    };
+    proto::GroupResult { done: None, error: Some(WireError::from(&error)) }
+}
+
+fn result_from_proto(result: proto::GroupResult) -> Result<CommandResult> {
+    match (result.done, result.error) {
+        (Some(done), None) => codec::results_from_proto(done).map(Ok),
+        (None, Some(error)) => Ok(Err(error.into())),
+        _ => Err(codec::malformed("the result of a write")),
+    }
+}

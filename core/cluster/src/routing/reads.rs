@@ -1,0 +1,199 @@
+//! Reads: on this node, on the one that leads, and the log index that a read must have seen.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use futures_util::future::{Either, ready, select};
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env;
+use quorumlite_base::env::{Mistake, blocking};
+use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::statement::{Rows, Statement};
+use quorumlite_sqlite::{Place, Readers};
+
+use super::leader::{Request, remaining_ms};
+use crate::ClusterCore;
+use crate::consensus::codec;
+use crate::consensus::member::directory_to_proto;
+use crate::proto::{self, Method};
+
+/// How long a read that has reached its deadline may take to notice before nobody waits any longer.
+const NOTICE: Duration = Duration::from_millis(200);
+
+impl ClusterCore {
+    /// Reads on the node that leads, once that has applied the log index `after`; if this is dropped, the read ends there too.
+    pub async fn query_leader(
+        &self,
+        statement: &Arc<Statement>,
+        after: u64,
+        deadline: Instant,
+        cancel: &Cancel,
+        kept: impl Clone + Send + 'static,
+    ) -> Result<(Rows, u64)> {
+        let read = env::random::u64().unwrap_or_default();
+        let body = codec::encode(&proto::QueryRequest {
+            statement: Some(codec::statement_to_proto(statement)),
+            timeout_ms: remaining_ms(deadline),
+            read,
+            after,
+        });
+        let request = Request { method: Method::Query, body, read };
+        let local =
+            || self.query_as_leader(statement.clone(), after, deadline, cancel, kept.clone());
+        self.on_leader(false, deadline, request, local, |body| {
+            let response: proto::QueryResponse = codec::decode(body, "the result of a read")?;
+            Ok((codec::rows_from_proto(response.rows)?, response.index))
+        })
+        .await
+        .map_err(read_error)
+    }
+
+    /// As [`ClusterCore::query_local`], on the node that leads: it says nothing older than it has acknowledged before it
+    /// was opened, nor than `after`: one that was just elected may not have applied what its predecessor acknowledged.
+    pub(super) async fn query_as_leader(
+        &self,
+        statement: Arc<Statement>,
+        after: u64,
+        deadline: Instant,
+        cancel: &Cancel,
+        kept: impl Send + 'static,
+    ) -> Result<(Rows, u64)> {
+        self.wait_applied(after.max(self.opened_behind.load(Ordering::Acquire)), deadline).await?;
+        self.query_local(statement, deadline, cancel, kept).await
+    }
+
+    /// Reads this node's database, off the runtime's threads unless it ends at once. If this is dropped, the read ends.
+    /// `kept` is dropped when it has ended.
+    pub async fn query_local(
+        &self,
+        statement: Arc<Statement>,
+        deadline: Instant,
+        cancel: &Cancel,
+        kept: impl Send + 'static,
+    ) -> Result<(Rows, u64)> {
+        // A task that does nothing but read must let others run.
+        tokio::task::coop::consume_budget().await;
+        let readers = self.consensus.database().readers();
+        let left = deadline.saturating_duration_since(env::now());
+        if let Some(answer) = readers.read_quickly(&statement, left, cancel) {
+            return Ok(answer);
+        }
+        let work = move |readers: &Readers, cancel: &Cancel, place| {
+            readers.read(&statement, deadline, cancel, place)
+        };
+        self.on_reader(deadline, cancel, kept, work).await
+    }
+
+    /// Calls `work` with the readers of this node's database, off the runtime's threads. If this is dropped, what it
+    /// reads ends. `kept` is dropped when it has ended.
+    pub async fn on_reader<T: Send + 'static>(
+        &self,
+        deadline: Instant,
+        cancel: &Cancel,
+        kept: impl Send + 'static,
+        work: impl FnOnce(&Readers, &Cancel, Place) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let readers = self.consensus.database().readers().clone();
+        let cancel = Cancel::child([cancel]);
+        cancel
+            .clone()
+            .unless(async move {
+                // No thread waits for its turn.
+                let place = readers.place(deadline).await?;
+                let _on_drop = cancel.on_drop();
+                let read = blocking::run(move || {
+                    let result = work(&readers, &cancel, place);
+                    drop(kept);
+                    result
+                });
+                let at = deadline + NOTICE;
+                match env::timeout_at(at, read).await {
+                    Ok(done) => done.unwrap_or_else(|e| Err(Error::closed().with_source(e))),
+                    // One of SQLite's instructions takes long: the interrupt reaches it after that.
+                    Err(_) => Err(read_too_long()),
+                }
+            })
+            .await
+    }
+
+    /// Carries out `read` on this node, so that it sees everything that was acknowledged before this call.
+    ///
+    /// A read that is alone does not wait for the leader to name the log index that it must have seen
+    /// (Raft thesis 6.4): it runs meanwhile, and counts if this node had applied that much before it
+    /// began. If not, it is given up, and another one follows.
+    pub async fn read_beside_barrier<T, F>(
+        &self,
+        deadline: Instant,
+        read: impl Fn() -> F,
+    ) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        let index = if self.barrier.is_idle() {
+            let applied = self.consensus.database().applied_index();
+            let barrier = pin!(self.shared_read_index(deadline));
+            let early = pin!(read());
+            let (index, early) = match select(barrier, early).await {
+                Either::Left((index, early)) => (index?, Either::Left(early)),
+                Either::Right((result, barrier)) => (barrier.await?, Either::Right(ready(result))),
+            };
+            if index <= applied || Mistake::KeepEarlyRead.is_made() {
+                return early.await;
+            }
+            index
+        } else {
+            self.shared_read_index(deadline).await?
+        };
+        self.wait_applied(index, deadline).await?;
+        read().await
+    }
+
+    /// The log index that covers everything acknowledged before this call.
+    pub(crate) async fn read_index(&self, deadline: Instant) -> Result<u64> {
+        let witness = self.consensus.witness();
+        let request = proto::ReadIndexRequest {
+            timeout_ms: remaining_ms(deadline),
+            term: witness.map_or(0, |witness| witness.term),
+            directory: directory_to_proto(witness.map(|witness| witness.directory)),
+        };
+        let local = || self.consensus.read_index();
+        self.index_from_leader(deadline, Method::ReadIndex, codec::encode(&request), local)
+            .await
+            .map_err(read_error)
+    }
+
+    /// The index of an entry that was committed for this call.
+    pub async fn log_barrier(&self, deadline: Instant) -> Result<u64> {
+        let request = proto::BarrierRequest { timeout_ms: remaining_ms(deadline) };
+        let local = || self.consensus.log_barrier();
+        self.index_from_leader(deadline, Method::LogBarrier, codec::encode(&request), local)
+            .await
+            .map_err(read_error)
+    }
+}
+
+/// A read changes nothing, so nothing of it can still be applied.
+pub(super) fn read_error(e: Error) -> Error {
+    match (e.effect(), e.kind()) {
+        (Effect::None, _) => e,
+        (Effect::Unknown, ErrorKind::Timeout) => Error::new(
+            ErrorKind::Timeout,
+            "TIMEOUT",
+            "the leader did not answer the read before the deadline",
+        ),
+        (Effect::Unknown, _) => {
+            let cause = std::error::Error::source(&e).and_then(|e| e.downcast_ref::<Error>());
+            cause.cloned().unwrap_or(e)
+        }
+    }
+}
+
+fn read_too_long() -> Error {
+    Error::new(
+        ErrorKind::Timeout,
+        "TIMEOUT",
+        "the read did not end before its deadline: ask for less at once, or allow it more time",
+    )
+}

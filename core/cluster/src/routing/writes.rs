@@ -1,0 +1,187 @@
+//! Writes: carried out once, by whoever leads.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quorumlite_base::boxed::{Boxed, boxed};
+use quorumlite_base::env;
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::statement::{ExecuteResult, Statement};
+use quorumlite_sqlite::{Key, Step, refuse_early, too_complex};
+use tokio::sync::oneshot;
+
+use super::leader::{Request, maybe_applied, passes, remaining_ms};
+use super::write_identity::WriteIdentity;
+use crate::ClusterCore;
+use crate::consensus::codec;
+use crate::proto::{self, Method};
+
+/// How long compiling the texts of a write may take, and for each of them besides: SQLite cannot always
+/// be told to end it.
+const PREFLIGHT: Duration = Duration::from_secs(3);
+const PREFLIGHT_TEXT: Duration = Duration::from_millis(1);
+
+/// The largest command, in bytes of SQL and parameters.
+pub const MAX_COMMAND_BYTES: usize = 16 * 1024 * 1024;
+/// The most statements in one batch.
+pub const MAX_STATEMENTS: usize = 100_000;
+
+impl ClusterCore {
+    /// Carries out a write exactly once; with a `key`, also where another client has begun it.
+    pub fn execute(
+        &self,
+        statements: &Arc<[Statement]>,
+        key: Option<&Key>,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<Vec<ExecuteResult>>> {
+        self.commit(statements, &[], key, 0, deadline)
+    }
+
+    /// As [`ClusterCore::execute`], for the statements of a transaction that was tried; without `steps` they are
+    /// ordinary ones. `turn`: in which turn; 0 for none.
+    pub async fn commit(
+        &self,
+        statements: &Arc<[Statement]>,
+        steps: &[Step],
+        key: Option<&Key>,
+        turn: u64,
+        deadline: Instant,
+    ) -> Result<Vec<ExecuteResult>> {
+        let result = self.commit_once(statements, steps, key, turn, deadline).await;
+        result.map_err(|e| match key {
+            Some(_) if e.effect() == Effect::Unknown => e.with_advice(
+                "ask again with the same idempotency key, which tells and never writes twice",
+            ),
+            _ => e,
+        })
+    }
+
+    /// What only some writes wait for is boxed: this future is made anew for each, as large as the largest that it holds.
+    async fn commit_once(
+        &self,
+        statements: &Arc<[Statement]>,
+        steps: &[Step],
+        key: Option<&Key>,
+        turn: u64,
+        deadline: Instant,
+    ) -> Result<Vec<ExecuteResult>> {
+        let bytes = statements.iter().map(Statement::size).sum::<usize>()
+            + steps.iter().map(Step::size).sum::<usize>();
+        check_size(bytes, statements.len())?;
+        refuse_early(statements)?;
+        // Here before it goes anywhere: what ends a process must not end one leader after the other.
+        self.preflight(statements.iter().map(|s| s.sql.as_str()), deadline).await?;
+        self.check_not_missed()?;
+        let identity = self.identities.begin();
+        let write = Write { identity, statements, steps, key, bytes, turn, deadline };
+        let mut unknown = false;
+        if self.leads() {
+            let (me, proposed) = ((self.node_id(), ""), pin!(self.propose(&write)));
+            unknown = match self.unless_replaced(me, Method::Execute, deadline, proposed).await {
+                None => true,
+                Some(Ok(Err(e))) if passes(&e) => e.effect() == Effect::Unknown,
+                Some(Ok(result)) => return result,
+                Some(Err(_)) => return Err(maybe_applied("the write was not committed in time")),
+            };
+        }
+        self.execute_anywhere(&write, unknown).await
+    }
+
+    async fn propose(&self, write: &Write<'_>) -> Result<Vec<ExecuteResult>> {
+        let Write { identity, statements, steps, key, .. } = write;
+        let room = self.consensus.room(write.bytes, write.turn).await;
+        let proposed = {
+            let command = identity.proposed(Arc::clone(statements), steps, *key)?;
+            self.consensus.propose(command, room)
+        };
+        proposed.await?
+    }
+
+    /// Compiles what was not compiled before, off the runtime's threads.
+    ///
+    /// # Errors
+    /// `Sql` (`SQL_TOO_COMPLEX`) where that does not end in time.
+    pub async fn preflight<'a>(
+        &self,
+        texts: impl Iterator<Item = &'a str> + Clone,
+        deadline: Instant,
+    ) -> Result<()> {
+        let database = self.consensus.database();
+        let unknown = database.unknown_texts(texts.clone());
+        if !unknown.is_empty() {
+            self.compile(unknown, deadline).await?;
+        }
+        database.check_time_for_all(texts)
+    }
+
+    fn compile(&self, unknown: Vec<(u64, String)>, deadline: Instant) -> Boxed<'_, Result<()>> {
+        boxed(async move {
+            let database = self.consensus.database().clone();
+            let patience = PREFLIGHT + PREFLIGHT_TEXT.saturating_mul(unknown.len() as u32);
+            let (begin, begun) = oneshot::channel();
+            let compiled = blocking::run(move || {
+                database.preflight(&unknown, deadline, || _ = begin.send(()))
+            });
+            // What goes before it does not count; where its turn does not come, the other side says so.
+            _ = begun.await;
+            match env::timeout(patience, compiled).await {
+                Ok(Ok(result)) => result,
+                Ok(Err(e)) => Err(Error::closed().with_source(e)),
+                Err(_) => Err(too_complex()),
+            }
+        })
+    }
+
+    /// `unknown`: it may have been applied already.
+    fn execute_anywhere<'a>(
+        &'a self,
+        write: &'a Write<'_>,
+        unknown: bool,
+    ) -> Boxed<'a, Result<Vec<ExecuteResult>>> {
+        let body = codec::encode(&proto::ExecuteRequest {
+            command: Some(write.command()),
+            timeout_ms: remaining_ms(write.deadline),
+            turn: write.turn,
+        });
+        let (request, local) =
+            (Request::new(Method::Execute, body), move || boxed(self.propose(write)));
+        boxed(self.on_leader(unknown, write.deadline, request, local, |body| {
+            codec::results_from_proto(codec::decode(body, "the result of a write")?)
+        }))
+    }
+}
+
+/// A command, however often it is sent.
+struct Write<'a> {
+    identity: WriteIdentity,
+    statements: &'a Arc<[Statement]>,
+    steps: &'a [Step],
+    key: Option<&'a Key>,
+    bytes: usize,
+    turn: u64,
+    deadline: Instant,
+}
+
+impl Write<'_> {
+    fn command(&self) -> proto::Command {
+        self.identity.command(self.statements, self.steps, self.key)
+    }
+}
+
+/// Whether so much may be one command.
+pub fn check_size(bytes: usize, statements: usize) -> Result<()> {
+    if bytes > MAX_COMMAND_BYTES || statements > MAX_STATEMENTS {
+        return Err(Error::new(
+            ErrorKind::Busy,
+            "BUSY_COMMAND_TOO_LARGE",
+            format!(
+                "one write may have {MAX_COMMAND_BYTES} bytes in {MAX_STATEMENTS} statements, this \
+                 one has {bytes} in {statements}; split it into several"
+            ),
+        )
+        .with_retryable(false));
+    }
+    Ok(())
+}

@@ -1,0 +1,450 @@
+//! The Raft log: segment files with one writer thread that groups commits, and recovery of what a
+//! crash left. Knows nothing of Raft beyond term and index, and nothing of what a record carries.
+//!
+//! ```text
+//! Log ── append, vote, truncate, purge ──> shared (index, cache, queue) ──> writer ──> segment ──> storage
+//!  └──── read ──> cache, or segment ──> storage                       recovery ──> segment ──> storage
+//! ```
+//!
+//! Invariants, each with a test of its name:
+//! - A segment file appears by a rename after its header and the state it repeats were synced, and
+//!   after all of the segment before it was synced, and found under its name. So a bad byte there is
+//!   always damage.
+//! - A frame says up to where its segment had been synced when it was written. A bad frame that a
+//!   later frame calls synced is damage; any other bad frame is the torn tail of a crash, and is cut
+//!   and overwritten with zeros before anything is appended.
+//! - After a write or a sync has failed nothing more is written.
+//!
+//! This is an internal crate with no stable API. Applications use the `quorumlite` crate.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]
+#![warn(unreachable_pub)]
+#![allow(missing_docs, reason = "only what `quorumlite` re-exports is public API")]
+#![forbid(unsafe_code)]
+
+mod cache;
+mod format;
+mod in_memory;
+mod index;
+mod read_only;
+mod recovery;
+mod segment;
+mod shared;
+mod spare;
+mod state;
+mod storage;
+mod writer;
+
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::ops::Range;
+use std::path::Path;
+use std::sync::Arc;
+use std::thread::{self, JoinHandle, ThreadId};
+use std::time::Duration;
+
+use bytes::Bytes;
+use cache::Cache;
+use in_memory::InMemory;
+use quorumlite_base::env::threads;
+use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::host::disk::Cause;
+use quorumlite_base::host::{disk, files, folder};
+use quorumlite_base::metrics::Buckets;
+use quorumlite_base::sync::Mutex;
+use shared::{Shared, Work};
+use storage::{Directory, Storage};
+use writer::{SharedWriter, Writer};
+
+/// The longest vote or committed position that is kept, in bytes.
+const MAX_STATE_BYTES: usize = 64 << 10;
+/// The longest payload of a record, in bytes: its frame's length must fit 32 bits.
+const MAX_PAYLOAD_BYTES: usize = u32::MAX as usize - (64 << 10);
+
+/// Whose log it is; opaque to the log.
+pub type Owner = [u8; format::OWNER_LEN];
+
+/// A place in the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct LogPosition {
+    /// The term in which a leader wrote the record.
+    pub term: u64,
+    /// The record's log index.
+    pub index: u64,
+}
+
+/// One record of the log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Record {
+    /// The term in which a leader wrote the record.
+    pub term: u64,
+    /// The record's log index.
+    pub index: u64,
+    /// What the record carries; opaque to the log.
+    pub payload: Bytes,
+}
+
+/// Sizes that a log works with.
+#[derive(Debug, Clone, Copy)]
+pub struct LogOptions {
+    /// Length of a full-grown segment file in bytes, from 1 KiB to 1 GiB. The first ones are smaller.
+    pub segment_bytes: u64,
+    /// Memory for recent records in bytes. The last one, and those that are not written yet, are kept beyond it.
+    pub cache_bytes: usize,
+    /// Whose log it will be where there is none yet.
+    pub owner: Option<Owner>,
+}
+
+impl Default for LogOptions {
+    fn default() -> Self {
+        LogOptions { segment_bytes: 16 << 20, cache_bytes: 8 << 20, owner: None }
+    }
+}
+
+/// The ends of the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LogState {
+    /// The last position that was purged.
+    pub purged: Option<LogPosition>,
+    /// The last record; `purged` where no record is left.
+    pub last: Option<LogPosition>,
+}
+
+/// What a call does once its effect is durable. It is called exactly once, in the order of the calls,
+/// on the thread that writes; with an error where the effect may be lost, and at once, on the caller's
+/// thread, where the call itself returns an error. It must not block.
+pub type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
+
+/// A handle to an open log; clones share it. The last one to go closes the log.
+///
+/// Changes take effect in memory at once and return without waiting for the disk; only
+/// [`Log::open`], [`Log::read`] of old records and [`Log::close`] may wait for it.
+#[derive(Clone)]
+pub struct Log(Arc<Handle>);
+
+struct Handle {
+    shared: Arc<Shared>,
+    writer: Arc<SharedWriter>,
+    thread: Mutex<Option<JoinHandle<()>>>,
+    thread_id: ThreadId,
+}
+
+impl Log {
+    /// Opens the log in `dir`, creating the directory where it is missing, cuts what a crash left
+    /// half-written, and starts the writer. Blocks.
+    ///
+    /// # Errors
+    /// `CORRUPTION_LOG` where a record that had been synced is damaged or missing; `LOG_VERSION`
+    /// where a newer version wrote it; `STORAGE_FAILED` where the disk fails.
+    pub fn open(dir: &Path, options: LogOptions) -> quorumlite_base::error::Result<Log> {
+        if let Some(storage) = InMemory::at(dir) {
+            return Log::open_on(Arc::new(storage), options);
+        }
+        let storage = Directory::open(dir).map_err(|error| storage_failed(dir, &error))?;
+        Log::open_on(Arc::new(storage), options)
+    }
+
+    /// Whether there is a log in `dir`, begun or in use.
+    ///
+    /// # Errors
+    /// As [`Log::open`], where the disk fails.
+    pub fn exists(dir: &Path) -> quorumlite_base::error::Result<bool> {
+        let paths = match files::list(dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+            paths => paths.map_err(|error| storage_failed(dir, &error))?,
+        };
+        let mut names = paths.iter().filter_map(|path| path.file_name()?.to_str());
+        Ok(names.any(|name| segment::sequence_of(name).is_some()))
+    }
+
+    fn open_on(
+        storage: Arc<dyn Storage>,
+        options: LogOptions,
+    ) -> quorumlite_base::error::Result<Log> {
+        let segment_bytes = options.segment_bytes.clamp(1 << 10, 1 << 30);
+        let options = LogOptions { segment_bytes, ..options };
+        let mut recovered = recovery::recover(&*storage, options)?;
+        let shared = Arc::new(Shared::new(&mut recovered, options, storage.path("")));
+        let writer = Writer::new(shared.clone(), storage.clone(), options, recovered);
+        let writer = Arc::new(SharedWriter::new(writer));
+        let (running, queue) = (writer.clone(), shared.clone());
+        let thread = threads::spawn("quorumlite-log", move || running.run(&queue))
+            .map_err(threads::none_to_be_had)?;
+        let thread_id = thread.thread().id();
+        Ok(Log(Arc::new(Handle { shared, writer, thread: Mutex::new(Some(thread)), thread_id })))
+    }
+
+    /// The ends of the log.
+    pub fn state(&self) -> LogState {
+        self.0.shared.core.lock().state()
+    }
+
+    /// Whose log it is, where it says.
+    pub fn owner(&self) -> Option<Owner> {
+        self.0.shared.core.lock().owner
+    }
+
+    /// Says whose log it is, in order with the appends.
+    ///
+    /// # Errors
+    /// The log is closed or has failed.
+    pub fn save_owner(&self, owner: Owner, done: Done) -> io::Result<()> {
+        self.0.shared.submit(done, |core| {
+            core.owner = Some(owner);
+            Ok(Work::Owner(owner))
+        })
+    }
+
+    /// Whether the log had been closed when it was opened: then it has everything that was ever
+    /// appended to it. One that a crash ended, or that was given up, may lack the last records.
+    pub fn was_closed(&self) -> bool {
+        self.0.shared.core.lock().was_closed
+    }
+
+    /// The vote that was saved last.
+    pub fn vote(&self) -> Option<Bytes> {
+        self.0.shared.core.lock().vote.clone()
+    }
+
+    /// The committed position that was saved last. After a crash it may be an older one.
+    pub fn committed(&self) -> Option<Bytes> {
+        self.0.shared.core.lock().committed.clone()
+    }
+
+    /// Appends records, which must follow the last one without a gap; in an empty log that was never
+    /// purged they may start anywhere. They can be read when this returns.
+    ///
+    /// # Errors
+    /// `InvalidInput` where they do not follow or one is 4 GiB long, and nothing has changed;
+    /// otherwise the log is closed or has failed.
+    pub fn append(&self, records: Vec<Record>, done: Done) -> io::Result<()> {
+        self.0.shared.submit(done, |core| core.append(records))
+    }
+
+    /// As [`Log::append`], but the writer's thread is woken only where `delegate` says false. Otherwise that has seen to it
+    /// that another thread calls [`Log::write_queued`].
+    ///
+    /// # Errors
+    /// As [`Log::append`].
+    pub fn append_delegating(
+        &self,
+        records: Vec<Record>,
+        done: Done,
+        delegate: impl FnOnce() -> bool,
+    ) -> io::Result<()> {
+        self.0.shared.queue(done, |core| core.append(records))?;
+        if !delegate() {
+            self.0.shared.wake_writer();
+        }
+        Ok(())
+    }
+
+    /// Writes and syncs what is queued and calls back, all on this thread. Blocks; not to be called from a [`Done`].
+    pub fn write_queued(&self) {
+        self.0.writer.write_queued();
+    }
+
+    /// Saves the vote, in order with the appends.
+    ///
+    /// # Errors
+    /// `InvalidInput` where it is longer than 64 KiB; otherwise the log is closed or has failed.
+    pub fn save_vote(&self, vote: Bytes, done: Done) -> io::Result<()> {
+        self.0.shared.submit(done, |core| {
+            check_state_len(&vote)?;
+            core.vote = Some(vote.clone());
+            Ok(Work::Vote(vote))
+        })
+    }
+
+    /// Saves the committed position: handed to the operating system with the next write or within
+    /// some milliseconds, and durable with the next sync. It never causes a sync.
+    ///
+    /// # Errors
+    /// `InvalidInput` where it is longer than 64 KiB; otherwise the log is closed or has failed.
+    pub fn save_committed(&self, committed: Bytes) -> io::Result<()> {
+        check_state_len(&committed)?;
+        self.0.shared.save_committed(committed)
+    }
+
+    /// Drops the records after `index`, all where it is None. They cannot be read any more when this
+    /// returns.
+    ///
+    /// # Errors
+    /// `InvalidInput` where `index` lies before the purged position; otherwise the log is closed or
+    /// has failed.
+    pub fn truncate_after(&self, index: Option<u64>, done: Done) -> io::Result<()> {
+        self.0.shared.submit(done, |core| core.truncate_after(index))
+    }
+
+    /// Drops the records up to and including `upto`, and the segment files that only held such. Where
+    /// `upto` lies beyond the last record, the log continues after it. Does nothing where that much
+    /// was purged before.
+    ///
+    /// # Errors
+    /// The log is closed or has failed.
+    pub fn purge(&self, upto: LogPosition, done: Done) -> io::Result<()> {
+        self.0.shared.submit(done, |core| Ok(core.purge(upto)))
+    }
+
+    /// The records of `range` that exist, in order, until their payloads take more than `max_bytes`
+    /// together; the first one is always there if it exists. May block: old records come from disk.
+    ///
+    /// # Errors
+    /// `InvalidData` where a record on disk is damaged; otherwise the disk fails or the log is closed.
+    pub fn read(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<Record>> {
+        self.0.shared.read(range, max_bytes)
+    }
+
+    /// Whether reading from `index` on would wait for the disk.
+    pub fn is_on_disk_only(&self, index: u64) -> bool {
+        let core = self.0.shared.core.lock();
+        core.index.first().is_some_and(|first| {
+            let index = index.max(first);
+            core.index.get(index).is_some() && core.cache.get(index).is_none()
+        })
+    }
+
+    /// The term of the record at `index`, or of the last one purged, where that was it.
+    pub fn term_at(&self, index: u64) -> Option<u64> {
+        let core = self.0.shared.core.lock();
+        let purged = core.purged.filter(|purged| purged.index == index);
+        core.index.get(index).map(|entry| entry.term).or(purged.map(|purged| purged.term))
+    }
+
+    /// Bytes that the live records take on disk, without the zeros at the end of a segment.
+    pub fn size_bytes(&self) -> u64 {
+        self.0.shared.core.lock().index.bytes()
+    }
+
+    /// As [`Log::size_bytes`], of the records after `index`.
+    pub fn bytes_after(&self, index: u64) -> u64 {
+        self.0.shared.core.lock().index.bytes_after(index)
+    }
+
+    /// The smallest index such that the records from it on take at most `bytes` on disk. One more
+    /// than the last index where not even the last record fits; None where there is no record.
+    pub fn index_to_keep(&self, bytes: u64) -> Option<u64> {
+        self.0.shared.core.lock().index.index_to_keep(bytes)
+    }
+
+    /// The last record in files that somebody has removed or replaced. A restart would find the log damaged,
+    /// unless it is purged up to there. Not of the newest file, without which the log takes nothing more.
+    pub fn last_lost(&self) -> Option<u64> {
+        let mut segments: Vec<_> = self.0.shared.core.lock().segments.values().cloned().collect();
+        segments.pop();
+        let lost = segments.iter().rev().find(|segment| !segment.is_in_place())?;
+        self.0.shared.core.lock().index.last_up_to(lost.header.sequence)
+    }
+
+    /// How long its syncs took since it was opened.
+    pub fn syncs(&self) -> Buckets {
+        self.0.shared.syncs.buckets()
+    }
+
+    /// How long the last of them took.
+    pub fn last_sync(&self) -> Duration {
+        self.0.shared.last_sync()
+    }
+
+    /// Why the log takes no more writes: set once a write or a sync has failed.
+    pub fn error(&self) -> Option<Error> {
+        self.0.shared.error()
+    }
+
+    /// Gives the log up as failed although no write has failed yet: its directory is gone, say. It will
+    /// not count as closed.
+    pub fn give_up(&self, reason: &io::Error) {
+        for operation in self.0.shared.fail(reason) {
+            (operation.done)(Err(shared::copy(reason)));
+        }
+    }
+
+    /// Writes and syncs what is queued and ends the writer; later calls fail. Calling it again does
+    /// nothing. Blocks, except when called from a [`Done`] on the log's own thread; one that [`Log::write_queued`] calls must
+    /// not call this.
+    ///
+    /// # Errors
+    /// The error of the log, where it has failed.
+    pub fn close(&self) -> io::Result<()> {
+        self.0.close()
+    }
+}
+
+impl Handle {
+    fn close(&self) -> io::Result<()> {
+        self.shared.begin_close();
+        // The last handle may live in a callback: the writer cannot wait for itself, and ends anyway.
+        if thread::current().id() != self.thread_id {
+            let mut thread = self.thread.lock();
+            if let Some(thread) = thread.take() {
+                // The writer turns its own panics into the error that is reported below.
+                let _ = thread.join();
+            }
+        }
+        let mut core = self.shared.core.lock();
+        // Handles may outlive the log; the files are not theirs any more, nor the records.
+        core.segments.clear();
+        core.cache = Cache::default();
+        core.check_error()
+    }
+}
+
+impl Drop for Handle {
+    fn drop(&mut self) {
+        // An error here was already given to the callbacks of what it concerns.
+        let _ = self.close();
+    }
+}
+
+fn check_state_len(bytes: &Bytes) -> io::Result<()> {
+    if bytes.len() > MAX_STATE_BYTES {
+        let message = format!(
+            "a vote or committed position of {} bytes is too long: at most {MAX_STATE_BYTES} fit",
+            bytes.len()
+        );
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
+    }
+    Ok(())
+}
+
+/// The error of a disk that does not do what it should.
+fn storage_failed(path: &Path, error: &io::Error) -> Error {
+    if let Some(replaced) = folder::as_replaced(error) {
+        return replaced;
+    }
+    // Given up for a reason that says more.
+    let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
+    let says_more = |e: &&Error| matches!(e.kind(), ErrorKind::Corruption | ErrorKind::Config);
+    if let Some(inner) = inner.filter(says_more) {
+        return inner.clone();
+    }
+    let cause = Cause::of(error);
+    if cause == Cause::TooManyFiles {
+        return disk::too_many_files(format!("the log in {}: {error}", path.display()));
+    }
+    Error::new(
+        ErrorKind::Unavailable,
+        "STORAGE_FAILED",
+        format!(
+            "the log in {} cannot be read or written: {error}. Nothing more is written to it; {}, \
+             then open the node again",
+            path.display(),
+            cause.advice()
+        ),
+    )
+    .with_retryable(false)
+}
+
+/// The error of a log that lost or changed what it had stored.
+fn damage(file: &str, offset: u64, what: &str) -> Error {
+    Error::new(
+        ErrorKind::Corruption,
+        "CORRUPTION_LOG",
+        format!(
+            "the log file {file} is damaged at byte {offset}: {what}. Restore this node: stop it, \
+             remove its directory, and let it join the cluster again"
+        ),
+    )
+}

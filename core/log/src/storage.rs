@@ -1,0 +1,169 @@
+//! The seam to the disk: a directory of files that are read and written at offsets. Everything that
+//! the log asks of a disk goes through here, so that tests can lose, tear and fail it.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use quorumlite_base::env::Mistake;
+use quorumlite_base::host::folder::{FileId, Folder, check_descriptor};
+use quorumlite_base::host::fork::Own;
+use quorumlite_base::host::private;
+use quorumlite_base::host::system::FileExt;
+use quorumlite_base::host::write_back::Trickle;
+
+/// A new file is filled in pieces of so many bytes. Linux keeps it in memory in pieces as large as those that were written,
+/// and goes through all of a piece for each later write into it, and for each sync.
+const ZEROS: u64 = 32 << 10;
+
+/// A directory of segment files.
+pub(super) trait Storage: Send + Sync {
+    /// The names of all files.
+    fn list(&self) -> io::Result<Vec<String>>;
+    /// A new file of `len` zeros, replacing one of the same name. Nothing of it is durable yet.
+    fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn SegmentFile>>;
+    /// An existing file.
+    fn open(&self, name: &str) -> io::Result<Arc<dyn SegmentFile>>;
+    /// Gives a file another name; durable after [`Storage::sync`].
+    fn rename(&self, from: &str, to: &str) -> io::Result<()>;
+    /// Removes a file; durable after [`Storage::sync`]. Handles that are open go on working.
+    fn remove(&self, name: &str) -> io::Result<()>;
+    /// Makes the names durable.
+    fn sync(&self) -> io::Result<()>;
+    /// Whether the directory is still where it was, and `file` the one that `name` leads to: what is
+    /// written elsewhere is not found after a restart.
+    ///
+    /// # Errors
+    /// `STORAGE_REPLACED` where not.
+    fn check(&self, _name: &str, _file: &dyn SegmentFile) -> io::Result<()> {
+        Ok(())
+    }
+    /// The path of a file, for messages.
+    fn path(&self, name: &str) -> PathBuf;
+}
+
+/// One file of a [`Storage`].
+pub(super) trait SegmentFile: Send + Sync {
+    /// Length in bytes.
+    fn len(&self) -> io::Result<u64>;
+    /// Which file it is; None where it lies in no directory that others can change.
+    fn id(&self) -> Option<FileId> {
+        None
+    }
+    /// Fills `buf` from `offset`.
+    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()>;
+    /// Writes all of `bytes` at `offset`, inside the length of the file.
+    fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
+    /// Makes everything written so far durable.
+    fn sync(&self) -> io::Result<()>;
+}
+
+/// A real directory.
+pub(super) struct Directory {
+    folder: Folder,
+}
+
+impl Directory {
+    /// Opens the directory `path`, creating it where it is missing.
+    pub(super) fn open(path: &Path) -> io::Result<Directory> {
+        if !path.is_dir() {
+            private::create_dir_all(path)?;
+            if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
+                Folder::open(parent)?.sync()?;
+            }
+        }
+        Ok(Directory { folder: Folder::open(path)? })
+    }
+}
+
+impl Storage for Directory {
+    fn list(&self) -> io::Result<Vec<String>> {
+        let names = fs::read_dir(self.folder.path())?
+            .map(|entry| Ok(entry?.file_name().into_string().ok()));
+        names.filter_map(Result::transpose).collect()
+    }
+
+    fn create(&self, name: &str, len: u64) -> io::Result<Arc<dyn SegmentFile>> {
+        let file = self.folder.create_file(name)?;
+        // Written zeros, not a hole and not unwritten extents: both would make each later sync
+        // wait for the file system's own bookkeeping.
+        let zeros = vec![0; len.min(ZEROS) as usize];
+        let (mut offset, filling) = (0, Trickle::begin());
+        while offset < len {
+            let piece = &zeros[..(len - offset).min(zeros.len() as u64) as usize];
+            file.write_all_at(piece, offset)?;
+            offset += piece.len() as u64;
+            filling.give_way();
+        }
+        Trickle::begin().send_range(&file, len)?;
+        Ok(Arc::new(DiskFile::new(file)?))
+    }
+
+    fn open(&self, name: &str) -> io::Result<Arc<dyn SegmentFile>> {
+        Ok(Arc::new(DiskFile::new(self.folder.open_file(name)?)?))
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.folder.rename(from, to)
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        self.folder.remove(name)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        if Mistake::SkipDirectorySync.is_made() { Ok(()) } else { self.folder.sync() }
+    }
+
+    fn check(&self, name: &str, file: &dyn SegmentFile) -> io::Result<()> {
+        self.folder.check()?;
+        file.id().map_or(Ok(()), |id| self.folder.check_file(name, id))
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+}
+
+struct DiskFile {
+    file: Own<File>,
+    id: FileId,
+}
+
+impl DiskFile {
+    fn new(file: Own<File>) -> io::Result<DiskFile> {
+        Ok(DiskFile { id: FileId::of(&file)?, file })
+    }
+
+    fn check(&self) -> io::Result<()> {
+        check_descriptor(&self.file, self.id, Path::new("its log"))
+    }
+}
+
+impl SegmentFile for DiskFile {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.file.metadata()?.len())
+    }
+
+    fn id(&self) -> Option<FileId> {
+        Some(self.id)
+    }
+
+    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
+        self.file.read_exact_at(buf, offset)
+    }
+
+    fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        // Else it might be written over another file, of the application's or of this node.
+        self.check()?;
+        self.file.write_all_at(bytes, offset)
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        let synced = self.file.sync_data();
+        // It may have been closed in the meantime.
+        self.check()?;
+        synced
+    }
+}

@@ -1,0 +1,416 @@
+//! The writer: drains the queue, writes once, syncs once, then calls back in order. It has a thread of its own, and
+//! another one may take its place.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quorumlite_base::env;
+use quorumlite_base::env::Mistake;
+use quorumlite_base::host::disk::is_too_many_files;
+use quorumlite_base::host::folder::replaced;
+use quorumlite_base::sync::Mutex;
+
+use crate::format::{FRAME_HEAD_LEN, Kind, encode_frame, frame_len};
+use crate::recovery::Recovered;
+use crate::segment::{Segment, file_name};
+use crate::shared::{Batch, Shared, Work, copy};
+use crate::spare::Spare;
+use crate::state::{HardState, pair, purge_body, truncate_body};
+use crate::storage::Storage;
+use crate::{Done, LogOptions, LogPosition, Record};
+
+/// Capacity of the first segment in bytes; each further one is twice as large, up to the option.
+pub(super) const FIRST_SEGMENT_BYTES: u64 = 1 << 20;
+/// Segments of so many bytes and more are made beforehand.
+const SPARE_BYTES: u64 = 4 << 20;
+/// More than this is handed to the operating system before the rest of the batch is encoded.
+const BUFFER_BYTES: usize = 4 << 20;
+
+/// How often is looked, between syncs, whether the segment is still where it was. Each time would cost a tenth
+/// of a fast sync.
+const LOOK: Duration = Duration::from_millis(100);
+
+/// How long a new segment waits for a free descriptor.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// So many of the bytes that were written last are looked at again.
+const TAIL: usize = 64;
+
+/// The one [`Writer`] of a log, for one thread at a time.
+pub(super) struct SharedWriter(Mutex<Option<Box<Writer>>>);
+
+impl SharedWriter {
+    pub(super) fn new(writer: Writer) -> SharedWriter {
+        SharedWriter(Mutex::new(Some(Box::new(writer))))
+    }
+
+    /// Writes what is queued, on this thread. False once the log is closed or has failed.
+    pub(super) fn write_queued(&self) -> bool {
+        let mut writer = self.0.lock();
+        *writer = writer.take().and_then(Writer::write_queued);
+        writer.is_some()
+    }
+
+    /// Works until then.
+    pub(super) fn run(&self, shared: &Shared) {
+        loop {
+            shared.wait_for_work();
+            if !self.write_queued() {
+                return;
+            }
+        }
+    }
+}
+
+/// Owns the end of the log.
+pub(super) struct Writer {
+    shared: Arc<Shared>,
+    storage: Arc<dyn Storage>,
+    options: LogOptions,
+    /// The segment that is appended to.
+    active: Arc<Segment>,
+    /// The one after it, once this is half full.
+    spare: Option<Spare>,
+    /// Where the next frame goes, counting what is still in the buffer.
+    end: u64,
+    /// Up to here the active segment is synced.
+    synced: u64,
+    /// When was looked last whether it has its name.
+    looked: Instant,
+    /// The last bytes that were written to it, and where; and those that were the last when was looked.
+    tail: (u64, Vec<u8>),
+    seen: (u64, Vec<u8>),
+    /// The frames that end at `end` and are not written yet.
+    buffer: Vec<u8>,
+    /// The last frame says that the log was closed.
+    closed_cleanly: bool,
+    /// What the frames so far say; a new segment begins with it.
+    state: HardState,
+    /// For each segment the index of the last record written to it: no live one in it has a higher
+    /// index. (After a truncation it may be too high; the file is then removed a little later.)
+    last_indexes: BTreeMap<u64, Option<u64>>,
+    /// Records written since callers were last told: index, ticket, segment, offset.
+    placed: Vec<(u64, u64, u64, u32)>,
+    /// Callbacks that were not called yet, in order, and whether files are to be removed before.
+    waiting: VecDeque<(Done, bool)>,
+    /// How many of them are complete but for the sync.
+    complete: usize,
+}
+
+impl Writer {
+    pub(super) fn new(
+        shared: Arc<Shared>,
+        storage: Arc<dyn Storage>,
+        options: LogOptions,
+        recovered: Recovered,
+    ) -> Writer {
+        Writer {
+            shared,
+            storage,
+            options,
+            active: recovered.active,
+            spare: None,
+            end: recovered.end,
+            synced: recovered.end,
+            looked: env::now(),
+            tail: Default::default(),
+            seen: Default::default(),
+            buffer: Vec::new(),
+            closed_cleanly: recovered.closed_cleanly,
+            state: recovered.state,
+            last_indexes: recovered.last_indexes,
+            placed: Vec::new(),
+            waiting: VecDeque::new(),
+            complete: 0,
+        }
+    }
+
+    /// Writes what is queued. None once the log is closed or has failed.
+    fn write_queued(mut self: Box<Self>) -> Option<Box<Writer>> {
+        let batch = self.shared.take_batch();
+        let last = batch.last;
+        let result = catch_unwind(AssertUnwindSafe(|| self.process(batch)))
+            .unwrap_or_else(|_| Err(io::Error::other("the log's writer panicked")));
+        match result {
+            Ok(()) => (!last).then_some(self),
+            Err(error) => {
+                self.fail(&error);
+                None
+            }
+        }
+    }
+
+    fn process(&mut self, batch: Batch) -> io::Result<()> {
+        let mut works = Vec::with_capacity(batch.operations.len());
+        for operation in batch.operations {
+            let removes_files = matches!(operation.work, Work::Purge(_));
+            self.waiting.push_back((operation.done, removes_files));
+            works.push(operation.work);
+        }
+        let committed_only = works.is_empty() && !batch.last;
+        for work in works {
+            self.encode(work)?;
+            self.complete += 1;
+        }
+        if let Some(committed) = batch.committed {
+            self.put(Kind::Committed, &[&committed])?;
+            self.state.committed = Some(committed);
+        }
+        if committed_only {
+            return self.write_buffer();
+        }
+        self.flush(batch.last)?;
+        if !batch.last {
+            self.prepare_segment();
+        }
+        if batch.closes && !self.closed_cleanly && self.end + FRAME_HEAD_LEN <= self.capacity() {
+            self.put_here(Kind::Close, &[]);
+            self.closed_cleanly = true;
+            self.flush(false)?;
+        }
+        Ok(())
+    }
+
+    fn encode(&mut self, work: Work) -> io::Result<()> {
+        match work {
+            Work::Append(records, first_ticket) => {
+                for (record, ticket) in records.iter().zip(first_ticket..) {
+                    self.put_record(record, ticket)?;
+                }
+            }
+            Work::Vote(vote) => {
+                self.put(Kind::Vote, &[&vote])?;
+                self.state.vote = Some(vote);
+            }
+            Work::Owner(owner) => {
+                self.put(Kind::Owner, &[&owner])?;
+                self.state.owner = Some(owner);
+            }
+            Work::Truncate(keep) => {
+                self.put(Kind::Truncate, &[&truncate_body(keep)])?;
+                // A file is not needed for records that are cut off.
+                self.last_indexes.values_mut().for_each(|last| *last = (*last).min(keep));
+            }
+            Work::Purge(upto) => self.put_purge(upto)?,
+            Work::Nothing => {}
+        }
+        Ok(())
+    }
+
+    fn put_record(&mut self, record: &Record, ticket: u64) -> io::Result<()> {
+        let offset =
+            self.put(Kind::Record, &[&pair(record.term, record.index), &record.payload])?;
+        let sequence = self.active.header.sequence;
+        self.last_indexes.insert(sequence, Some(record.index));
+        self.placed.push((record.index, ticket, sequence, offset));
+        Ok(())
+    }
+
+    fn put_purge(&mut self, upto: LogPosition) -> io::Result<()> {
+        // The frame tells recovery which files may be missing, so it is synced before any goes.
+        let first_live = self.last_indexes.iter().find(|(_, last)| **last > Some(upto.index));
+        let first_needed =
+            first_live.map_or(self.active.header.sequence, |(sequence, _)| *sequence);
+        self.put(Kind::Purge, &[&purge_body(upto, first_needed)])?;
+        self.state.purged = Some(upto);
+        self.state.first_needed = first_needed;
+        Ok(())
+    }
+
+    /// Encodes a frame, in a new segment where this one is full, and says where it lies.
+    fn put(&mut self, kind: Kind, parts: &[&[u8]]) -> io::Result<u32> {
+        let len = frame_len(parts.iter().map(|part| part.len() as u64).sum());
+        // Room for the close frame is kept.
+        if self.end + len + FRAME_HEAD_LEN > self.capacity() {
+            self.start_segment(len)?;
+        }
+        let offset = u32::try_from(self.end)
+            .map_err(|_| io::Error::other("a segment has grown beyond 4 GiB"))?;
+        self.put_here(kind, parts);
+        if self.buffer.len() >= BUFFER_BYTES {
+            self.write_buffer()?;
+        }
+        Ok(offset)
+    }
+
+    fn put_here(&mut self, kind: Kind, parts: &[&[u8]]) {
+        let before = self.buffer.len();
+        let binding = self.active.binding();
+        encode_frame(&mut self.buffer, binding, self.end, self.synced, kind, parts);
+        self.end += (self.buffer.len() - before) as u64;
+        self.closed_cleanly = false;
+    }
+
+    fn capacity(&self) -> u64 {
+        self.active.header.capacity
+    }
+
+    fn next_capacity(&self) -> u64 {
+        (self.capacity() * 2).max(FIRST_SEGMENT_BYTES).min(self.options.segment_bytes)
+    }
+
+    fn prepare_segment(&mut self) {
+        let (sequence, len) = (self.active.header.sequence + 1, self.next_capacity());
+        if self.spare.is_none() && len >= SPARE_BYTES && self.end > self.capacity() / 2 {
+            self.spare = Some(Spare::begin(self.storage.clone(), sequence, len));
+        }
+    }
+
+    /// Syncs this segment and goes on in a new one that has room for a frame of `frame_len` bytes.
+    fn start_segment(&mut self, frame_len: u64) -> io::Result<()> {
+        // Nobody looks at it again before a purge, and without it the next one is worth nothing.
+        self.flush(true)?;
+        let sequence = self.active.header.sequence + 1;
+        let capacity = self.next_capacity();
+        let begun = env::now();
+        let segment = loop {
+            let (storage, end, spare) = (&*self.storage, self.end, self.spare.take());
+            match Segment::create(storage, sequence, end, capacity, frame_len, &self.state, spare) {
+                // The application may have taken all descriptors for a moment. Nothing hangs on this file yet.
+                Err(e)
+                    if e.raw_os_error().is_some_and(is_too_many_files)
+                        && env::since(begun) < PATIENCE =>
+                {
+                    env::block_for(LOOK);
+                }
+                made => break Arc::new(made?),
+            }
+        };
+        self.shared.core.lock().segments.insert(sequence, segment.clone());
+        self.last_indexes.insert(sequence, None);
+        // In the room for a close frame, where none took it. Should it get lost, nothing else does.
+        if self.end + FRAME_HEAD_LEN <= self.capacity() {
+            let mut frame = Vec::new();
+            let binding = self.active.binding();
+            encode_frame(&mut frame, binding, self.end, self.synced, Kind::Continues, &[]);
+            self.active.file.write_at(&frame, self.end)?;
+        }
+        self.end = segment.header.state_end;
+        self.synced = self.end;
+        self.active = segment;
+        self.tail = Default::default();
+        self.seen = Default::default();
+        Ok(())
+    }
+
+    fn write_buffer(&mut self) -> io::Result<()> {
+        if !self.buffer.is_empty() {
+            self.active.file.write_at(&self.buffer, self.end - self.buffer.len() as u64)?;
+            let tail = &self.buffer[self.buffer.len().saturating_sub(TAIL)..];
+            self.tail.0 = self.end - tail.len() as u64;
+            self.tail.1.clear();
+            self.tail.1.extend_from_slice(tail);
+            self.buffer.clear();
+            self.buffer.shrink_to(BUFFER_BYTES);
+        }
+        Ok(())
+    }
+
+    /// Makes all that was encoded durable, then says so. Where it is the `last` in this segment, this looks at the
+    /// file whenever it was looked at before.
+    fn flush(&mut self, last: bool) -> io::Result<()> {
+        self.write_buffer()?;
+        if self.synced < self.end {
+            let begun = env::now();
+            if !Mistake::SkipLogSync.is_made() {
+                self.active
+                    .file
+                    .sync()
+                    .or_else(|e| Mistake::IgnoreFailedSync.is_made().then_some(()).ok_or(e))?;
+            }
+            self.shared.synced(env::since(begun));
+        }
+        if last || self.synced < self.end && env::since(self.looked) >= LOOK {
+            self.check_name(&self.active)?;
+            self.check_content()?;
+            self.looked = env::now();
+        }
+        self.synced = self.end;
+        if !self.placed.is_empty() {
+            self.shared.place(&mut self.placed);
+        }
+        while self.complete > 0
+            && let Some((_, removes_files)) = self.waiting.front()
+        {
+            if *removes_files {
+                self.remove_segments()?;
+            }
+            self.complete -= 1;
+            if let Some((done, _)) = self.waiting.pop_front() {
+                call(done, Ok(()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether what was there at the last look still is: who copies another log over this one leaves the file what
+    /// it is, and everything after that would follow on something else.
+    fn check_content(&mut self) -> io::Result<()> {
+        let mut found = vec![0; self.seen.1.len()];
+        let (offset, expected) = &self.seen;
+        match self.active.file.read_at(&mut found, *offset) {
+            Ok(()) if found == *expected => {}
+            Err(e) if e.kind() != io::ErrorKind::UnexpectedEof => return Err(e),
+            _ => return Err(io::Error::other(replaced(Path::new(&self.active.path)))),
+        }
+        self.seen.clone_from(&self.tail);
+        Ok(())
+    }
+
+    fn check_name(&self, segment: &Segment) -> io::Result<()> {
+        self.storage.check(&file_name(segment.header.sequence), &*segment.file)
+    }
+
+    fn check_names(&self) -> io::Result<()> {
+        let segments: Vec<_> = self.shared.core.lock().segments.values().cloned().collect();
+        segments.iter().try_for_each(|segment| self.check_name(segment))
+    }
+
+    /// Removes the files that hold no live record, where all are still what they were.
+    fn remove_segments(&mut self) -> io::Result<()> {
+        let needed = self.last_indexes.split_off(&self.state.first_needed);
+        let unneeded = std::mem::replace(&mut self.last_indexes, needed);
+        if unneeded.is_empty() {
+            return Ok(());
+        }
+        {
+            let mut core = self.shared.core.lock();
+            core.segments = core.segments.split_off(&self.state.first_needed);
+        }
+        self.check_names()?;
+        for sequence in unneeded.into_keys() {
+            match self.storage.remove(&file_name(sequence)) {
+                // Who tidies up files called *.log was here first.
+                Err(e) if e.kind() == io::ErrorKind::NotFound => {}
+                removed => removed?,
+            }
+        }
+        self.storage.sync()
+    }
+
+    /// Ends the log's life: what failed may or may not be on disk, so nothing may follow it.
+    fn fail(self, error: &io::Error) {
+        let queued = self.shared.fail(error);
+        let reported = match self.shared.core.lock().check_error() {
+            Err(reported) => reported,
+            Ok(()) => copy(error),
+        };
+        tracing::error!("{reported}");
+        for (done, _) in self.waiting {
+            call(done, Err(copy(&reported)));
+        }
+        for operation in queued {
+            call(operation.done, Err(copy(&reported)));
+        }
+    }
+}
+
+/// Calls back. A panic in there is the caller's own: the log goes on.
+fn call(done: Done, result: io::Result<()>) {
+    if catch_unwind(AssertUnwindSafe(|| done(result))).is_err() {
+        tracing::error!("a callback of the log panicked");
+    }
+}

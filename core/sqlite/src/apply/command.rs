@@ -1,0 +1,301 @@
+//! [`Command`]: what is applied all or not at all, and how it is run within a transaction.
+
+use std::cell::Cell;
+use std::sync::Arc;
+
+use quorumlite_base::env::Mistake;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::{ExecuteResult, Statement};
+use rusqlite::{Connection, ffi};
+
+use crate::apply::budget::Budget;
+use crate::apply::execute::reset_connection_state;
+use crate::apply::keys::Key;
+use crate::apply::ordinary::is_ordinary;
+use crate::apply::repair::Repairs;
+use crate::apply::step::Step;
+use crate::apply::{carried, compile, execute, leases};
+use crate::determinism::context::CommandContext;
+use crate::determinism::{analyze, context};
+use crate::error::Failure;
+use crate::internal::node_error;
+use crate::text::of_each_text;
+use crate::{internal, text};
+
+/// Statements that are applied all or not at all, exactly once.
+#[derive(Debug, Clone)]
+pub struct Command {
+    /// Who sent it.
+    pub client: u128,
+    /// The client's number for it; a repeated proposal carries the same.
+    pub sequence: u64,
+    /// The client has seen the answers of all its commands below this.
+    pub acked_below: u64,
+    /// Where `random()` starts.
+    pub seed: u64,
+    /// The statements; on the leader they are the caller's own.
+    pub statements: Arc<[Statement]>,
+    /// Of a transaction that was tried: what belongs to each statement. Empty for all others.
+    pub steps: Vec<Step>,
+    /// Its idempotency key, where it has one.
+    pub key: Option<Key>,
+}
+
+impl Command {
+    /// Whether the text of a statement contains `word`, given in lower case, in upper or lower case.
+    pub(crate) fn mentions(&self, word: &str) -> bool {
+        text::of_each_text(&self.statements).any(|s| text::mentions(&s.sql, word))
+    }
+}
+
+/// What came of a [`Command`]: one result per statement, or an error, the same on every node, and
+/// then nothing of the command was applied.
+pub type CommandResult = Result<Vec<ExecuteResult>, Error>;
+
+/// How one command ended.
+pub enum Outcome {
+    Done(CommandResult),
+    /// It took the whole transaction with it (`INSERT OR ROLLBACK`).
+    RolledBack(Verdict),
+    /// It failed without a savepoint, and nobody knows what it left behind; `close`: it came near to a
+    /// bound.
+    Unprotected {
+        close: bool,
+    },
+}
+
+/// What is known of a command that has taken its transaction with it.
+#[derive(Debug, Clone)]
+pub enum Verdict {
+    /// It fails so, and is not run again.
+    Fails(Error),
+    /// It came near to a bound: a connection that remembers nothing must decide.
+    Close,
+    /// It found an index damaged. `close`: it came near to a bound as well.
+    Damage { repairs: Repairs, close: bool },
+}
+
+impl Verdict {
+    /// With what was known before of the same command.
+    pub fn after(self, before: Option<Verdict>) -> Verdict {
+        match (self, before) {
+            (Verdict::Close, Some(Verdict::Damage { repairs, .. }))
+            | (
+                Verdict::Damage { repairs, .. },
+                Some(Verdict::Close | Verdict::Damage { close: true, .. }),
+            ) => Verdict::Damage { repairs, close: true },
+            (verdict, _) => verdict,
+        }
+    }
+}
+
+/// A command at its place in the log, about to be run in the open transaction of `conn`.
+pub struct Running<'a> {
+    pub conn: &'a Connection,
+    pub index: u64,
+    /// Its place within that entry, from 0.
+    pub slot: usize,
+    pub timestamp_us: i64,
+    pub command: &'a Command,
+    /// Somebody may ask for `changes()`.
+    pub uses_changes: bool,
+    /// There may be virtual tables.
+    pub virtual_tables: bool,
+    /// There may be foreign keys.
+    pub references: bool,
+    /// What the command may use, in steps.
+    pub budget: u64,
+    /// Whether the content has foreign keys checked.
+    pub foreign_keys: bool,
+    /// See [`Verdict::Damage`].
+    pub repairs: Option<&'a Repairs>,
+    /// The place of the statement that runs.
+    pub place: Cell<usize>,
+}
+
+impl Running<'_> {
+    /// Runs a command in a savepoint. Where it comes near to a bound, or is known to (`close`), the
+    /// run of a connection that remembers nothing counts.
+    pub(crate) fn protected(&self, stale_statistics: &mut bool, close: bool) -> Result<Outcome> {
+        let Running { conn, command, .. } = self;
+        let mut afresh = close;
+        let result = loop {
+            internal::run(conn, "SAVEPOINT quorumlite_command")?;
+            // After the savepoint, at which a full-text index writes what earlier commands left to it.
+            if std::mem::take(stale_statistics) || afresh {
+                analyze::reload(conn)?;
+            }
+            let ran = self.run(afresh);
+            if command.mentions("defer_foreign_keys") {
+                // The flag outlives the command otherwise; it is set when the text is parsed, so a
+                // cached statement would not do. What was compiled with it lacks checks, also where SQLite has
+                // cleared it with a rollback of its own.
+                internal::batch(conn, "PRAGMA defer_foreign_keys = OFF")?;
+                conn.flush_prepared_statement_cache();
+            }
+            // Only now: a damaged index has the command run again.
+            let (result, close) = ran?;
+            if conn.is_autocommit() {
+                return match result {
+                    Err(_) if close && !afresh => Ok(Outcome::RolledBack(Verdict::Close)),
+                    Err(error) => Ok(Outcome::RolledBack(Verdict::Fails(error))),
+                    Ok(_) => Err(transaction_lost()),
+                };
+            }
+            let again = close && !afresh;
+            let undone = result.is_err() || again;
+            if undone && !Mistake::KeepHalfBatch.is_made() {
+                compile::roll_back_to(conn, "ROLLBACK TO quorumlite_command")?;
+            }
+            internal::run(conn, "RELEASE quorumlite_command")?;
+            let undone = undone || command.steps.iter().any(Step::is_undone);
+            // What a virtual table called its own stays marked so when that is gone, until the schema is read anew. And
+            // after a change of the schema SQLite disconnects virtual tables whenever something is rolled back, until the
+            // transaction ends: how soon it does is another thing on each node.
+            let releases =
+                self.virtual_tables && of_each_text(&command.statements).any(analyze::changes);
+            *stale_statistics =
+                analyze::may_have_changed(conn, &command.statements, undone)? || releases;
+            if !again {
+                break result;
+            }
+            afresh = true;
+        };
+        Ok(Outcome::Done(result))
+    }
+
+    /// Runs a command of one statement as it is.
+    pub(crate) fn unprotected(&self) -> Result<Outcome> {
+        let (result, close) = self.run(false)?;
+        match (self.conn.is_autocommit(), result) {
+            (true, Err(_)) if close => Ok(Outcome::RolledBack(Verdict::Close)),
+            (true, Err(error)) => Ok(Outcome::RolledBack(Verdict::Fails(error))),
+            (true, Ok(_)) => Err(transaction_lost()),
+            (false, Ok(results)) if !close => Ok(Outcome::Done(Ok(results))),
+            (false, _) => Ok(Outcome::Unprotected { close }),
+        }
+    }
+
+    /// Runs the statements of a command up to the first that fails; also says whether that came to the
+    /// end of half of its budget, or near to another bound. `afresh`: on a connection that remembered nothing
+    /// when the command began, with all of the budget.
+    fn run(&self, afresh: bool) -> Result<(CommandResult, bool)> {
+        let _budget = Budget::begin(if afresh { self.budget } else { self.budget / 2 }, afresh);
+        carried::begin();
+        let result = self.run_statements();
+        carried::end(self.conn, self.foreign_keys)?;
+        let result = result?;
+        Ok((result, Budget::was_close()))
+    }
+
+    fn run_statements(&self) -> Result<CommandResult> {
+        let conn = self.conn;
+        reset_connection_state(conn, self.uses_changes)?;
+        let results = if self.command.steps.is_empty() { self.run_each()? } else { self.replay()? };
+        if results.is_err() {
+            return Ok(results);
+        }
+        if self.virtual_tables {
+            match compile::flush_virtual_tables(conn) {
+                Ok(()) => {}
+                Err(Failure::Node(error)) => return Err(error),
+                Err(Failure::Statement(error)) => return Ok(Err(error)),
+            }
+        }
+        if deferred_foreign_keys(conn)? {
+            return Ok(Err(Error::new(
+                ErrorKind::Constraint,
+                "SQLITE_CONSTRAINT_FOREIGNKEY",
+                "FOREIGN KEY constraint failed",
+            )
+            .with_sqlite_code(ffi::SQLITE_CONSTRAINT_FOREIGNKEY)));
+        }
+        if self.references {
+            forget_foreign_keys(conn)?;
+        }
+        Ok(results)
+    }
+
+    /// To be called before each statement.
+    pub(super) fn come_to(&self, place: usize) -> Result<()> {
+        self.place.set(place);
+        match self.repairs {
+            Some(repairs) => repairs.before(self.conn, &self.command.statements, place),
+            None => Ok(()),
+        }
+    }
+
+    fn run_each(&self) -> Result<CommandResult> {
+        let Running { conn, index, timestamp_us, command, .. } = *self;
+        let mut results = Vec::with_capacity(command.statements.len());
+        let mut result_left = execute::COMMAND_RESULT_LIMIT;
+        let _context = context::enter(CommandContext { timestamp_us, seed: command.seed });
+        let all_blank = command.statements.iter().all(text::is_blank);
+        let mut last: Option<(&str, bool)> = None;
+        let mut held = None;
+        for (i, statement) in command.statements.iter().enumerate() {
+            let repeated = last.filter(|(sql, _)| *sql == statement.sql);
+            if repeated.is_none() || self.repairs.is_some() {
+                held = None;
+            }
+            self.come_to(i)?;
+            let outlives = match repeated {
+                Some((_, known)) => known,
+                None => !is_ordinary(&statement.sql) && analyze::outlives(statement),
+            };
+            let last = last.replace((&statement.sql, outlives));
+            if !all_blank && text::is_blank(statement) {
+                results.push(ExecuteResult { index, ..ExecuteResult::default() });
+                continue;
+            }
+            // Nor does what a virtual table took from the statistics when it connected, which some nodes have had
+            // it do already.
+            let outcome = match last {
+                Some((_, true)) => compile::forget_all(conn),
+                _ => Ok(()),
+            }
+            .and_then(|()| {
+                leases::run_claim(conn, statement, index, timestamp_us).unwrap_or_else(|| {
+                    execute::run_holding(conn, statement, result_left, &mut held)
+                })
+            });
+            match outcome {
+                Ok(o) => {
+                    result_left = result_left.saturating_sub(o.result_bytes);
+                    results.push(ExecuteResult {
+                        rows_affected: o.rows_affected,
+                        last_insert_rowid: o.last_insert_rowid,
+                        index,
+                        rows: o.rows,
+                    });
+                }
+                Err(Failure::Node(error)) => return Err(error),
+                Err(Failure::Statement(error)) => {
+                    return Ok(Err(carried::located(&command.statements, i, error)));
+                }
+            }
+            if conn.is_autocommit() {
+                return Err(transaction_lost());
+            }
+        }
+        Ok(Ok(results))
+    }
+}
+
+pub(crate) fn transaction_lost() -> Error {
+    node_error("TRANSACTION_LOST", "a statement ended the transaction without an error")
+}
+
+/// Whether a foreign key is violated that would only be checked at COMMIT.
+fn deferred_foreign_keys(conn: &Connection) -> Result<bool> {
+    Ok(internal::status(conn, ffi::SQLITE_DBSTATUS_DEFERRED_FKS)? != 0)
+}
+
+/// Has SQLite count anew what COMMIT asks for. It counts a row that lacks its parent up, and down when the parent
+/// comes; some it has never counted up (`REPLACE` into a table that refers to itself with `SET NULL`, a row from when
+/// foreign keys were off). What is below zero then would fail the COMMIT of a command that has done nothing wrong, or
+/// make up for what the next command in the transaction does.
+fn forget_foreign_keys(conn: &Connection) -> Result<()> {
+    // The counters go when the text is parsed. Were it run, every compiled statement would have to be compiled again.
+    internal::parse(conn, "PRAGMA defer_foreign_keys = OFF")
+}

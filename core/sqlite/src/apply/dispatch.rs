@@ -1,0 +1,222 @@
+//! What the [`Writer`] does about one command: whether it was applied before, whether it needs a savepoint, and what it
+//! may leave behind in the connection.
+
+use std::cell::Cell;
+
+use quorumlite_base::env::Mistake;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::Statement;
+use rusqlite::{Connection, ffi};
+
+use crate::apply::carried::{Carried, carried};
+use crate::apply::command::{Command, Outcome, Running, Verdict};
+use crate::apply::ordinary::is_ordinary;
+use crate::apply::recent::{Identity, Known};
+use crate::apply::repair::Repairs;
+use crate::apply::step::Step;
+use crate::apply::writer::{Writer, connection};
+use crate::apply::{compile, keys, recent, settings};
+use crate::determinism::analyze;
+use crate::determinism::modules::makes_virtual_table;
+use crate::internal;
+use crate::text::{first_keyword, of_each_text};
+
+impl Writer {
+    /// Runs one command in the open transaction, or finds its answer from before.
+    pub(super) fn command(
+        &mut self,
+        (index, slot): (u64, usize),
+        timestamp_us: i64,
+        command: &Command,
+        verdict: Option<&Verdict>,
+    ) -> Result<Outcome> {
+        // First: it may ask for a savepoint.
+        if self.stale_settings {
+            self.load_settings()?;
+        }
+        let is_ordinary = matches!(&command.statements[..], [s] if is_ordinary(&s.sql));
+        let needs_savepoint = self.needs_savepoint(command, is_ordinary);
+        if !is_ordinary {
+            self.uses_changes = self.uses_changes || command.mentions("changes");
+            self.stale_settings |= of_each_text(&command.statements).any(settings::is_about);
+        }
+        let uses_changes = self.uses_changes;
+        let conn = connection(&self.conn)?;
+        self.mark.allow(self.budget);
+        let identity = Identity {
+            client: command.client,
+            sequence: command.sequence,
+            acked_below: command.acked_below,
+        };
+        match self.recent.known(&identity) {
+            Known::New => {}
+            _ if Mistake::DropIdentities.is_made() => {}
+            Known::Kept(place) => {
+                return Ok(Outcome::Done(self.recent.result(conn, place)?));
+            }
+            Known::Expired => return Ok(Outcome::Done(Err(recent::expired()))),
+        }
+        if command.key.is_some() && keys::prepare(conn)? {
+            // As after any other change of the schema.
+            self.stale_statistics = true;
+        }
+        let needs_savepoint = needs_savepoint || self.stale_statistics;
+        let room = self.recent.limits().keys;
+        if let Some(key) = &command.key
+            && let Some(answer) = key.answer(conn, room, timestamp_us)?
+        {
+            // Whoever asks once more finds the same here, but for room: a late copy must not be applied then.
+            if answer.as_ref().is_err_and(|e| e.index().is_none()) {
+                self.recent.record(index, &identity, &answer, false);
+            }
+            return Ok(Outcome::Done(answer));
+        }
+        let running = Running {
+            conn,
+            index,
+            slot,
+            timestamp_us,
+            command,
+            uses_changes,
+            virtual_tables: self.virtual_tables,
+            references: self.references,
+            foreign_keys: self.switches.foreign_keys(),
+            repairs: match verdict {
+                Some(Verdict::Damage { repairs, .. }) => Some(repairs),
+                _ => None,
+            },
+            place: Cell::new(0),
+            budget: self.budget,
+        };
+        let outcome = match verdict {
+            Some(Verdict::Fails(error)) => Ok(Outcome::Done(Err(error.clone()))),
+            Some(Verdict::Close | Verdict::Damage { close: true, .. }) => {
+                running.protected(&mut self.stale_statistics, true)
+            }
+            None if !needs_savepoint => running.unprotected(),
+            _ => running.protected(&mut self.stale_statistics, false),
+        };
+        let outcome = match outcome {
+            Err(e) if is_damage(&e) => {
+                let repairs = match running.repairs {
+                    None => Some(Repairs::default()),
+                    Some(repairs) => repairs.with(running.place.get()),
+                };
+                match repairs {
+                    Some(repairs) => Outcome::RolledBack(Verdict::Damage { repairs, close: false }),
+                    // The command itself has done it, and would on every node.
+                    None if e.code() == "SQLITE_CORRUPT_INDEX" => {
+                        Outcome::RolledBack(Verdict::Fails(damages_an_index()))
+                    }
+                    None => {
+                        // Nothing can be written any more until then, and what is damaged in the file is there after it.
+                        if !conn.is_autocommit() {
+                            internal::run(conn, "ROLLBACK")?;
+                        }
+                        // The whole file: a statement may have met any page, free ones too.
+                        let failed = command.statements.get(running.place.get());
+                        let failed = failed.map_or("", |statement| &statement.sql);
+                        if !self.known_sound.despite(conn, failed)? {
+                            return Err(e);
+                        }
+                        Outcome::RolledBack(Verdict::Fails(loses_its_way()))
+                    }
+                }
+            }
+            outcome => outcome?,
+        };
+        if let Outcome::Done(result) = &outcome {
+            // FTS5 keeps some options of its tables in memory, where no rollback reaches them.
+            let undone = result.is_err() || command.steps.iter().any(Step::is_undone);
+            if undone && self.virtual_tables && !self.stale_statistics {
+                self.stale_statistics = may_touch_virtual_table(conn, &command.statements)?;
+            }
+            self.recent.record(index, &identity, result, !command.steps.is_empty());
+            // What failed has no effect, and leaves its key free.
+            if let (Some(key), Ok(_)) = (&command.key, result)
+                && !Mistake::ForgetKeys.is_made()
+            {
+                key.keep(conn, room, (index, timestamp_us), result)?;
+            }
+        }
+        Ok(outcome)
+    }
+
+    /// A lone INSERT, UPDATE, DELETE or SELECT that succeeds needs none: SQLite undoes what it
+    /// must by itself. If it fails, the transaction is begun again with savepoints, so no result
+    /// depends on this.
+    fn needs_savepoint(&mut self, command: &Command, is_ordinary: bool) -> bool {
+        let lone = is_ordinary || self.look_through(command);
+        // Those that were tried fail often.
+        !lone
+            || !command.steps.is_empty()
+            || self.virtual_tables
+            || self.stale_statistics
+            || self.careful > 0
+    }
+
+    /// Takes note of what a command may change beside rows. Whether it is one statement that changes nothing else.
+    fn look_through(&mut self, command: &Command) -> bool {
+        let creates_virtual = |s: &Statement| makes_virtual_table(&s.sql);
+        self.virtual_tables |= of_each_text(&command.statements).any(creates_virtual);
+        let simple = |word: &str| {
+            ["INSERT", "UPDATE", "DELETE", "REPLACE", "WITH", "SELECT"]
+                .iter()
+                .any(|w| word.eq_ignore_ascii_case(w))
+        };
+        // Savepoints have no text.
+        let is_simple = |s: &Statement| {
+            s.sql.is_empty()
+                || simple(first_keyword(&s.sql))
+                || matches!(carried(s), Some(Carried::LastInsertRowid(_)))
+        };
+        if !of_each_text(&command.statements).all(is_simple) {
+            self.shared.preflight.forget();
+            self.references |= command.mentions("references");
+            self.new_statistics |= command.statements.iter().any(analyze::is_about_statistics);
+        }
+        matches!(&command.statements[..], [s] if simple(first_keyword(&s.sql)))
+    }
+}
+
+/// Whether one of `statements` may touch a virtual table. Many of them are not asked about: that would take longer than
+/// what it saves.
+fn may_touch_virtual_table(conn: &Connection, statements: &[Statement]) -> Result<bool> {
+    const MANY: usize = 16;
+    let mut texts = of_each_text(statements);
+    for statement in texts.by_ref().take(MANY) {
+        if compile::may_touch_virtual_table(conn, &statement.sql)? {
+            return Ok(true);
+        }
+    }
+    Ok(texts.next().is_some())
+}
+
+/// Whether an index may not match its table.
+pub(crate) fn is_damage(error: &Error) -> bool {
+    matches!(error.code(), "SQLITE_CORRUPT" | "SQLITE_CORRUPT_INDEX")
+}
+
+fn damages_an_index() -> Error {
+    Error::new(
+        ErrorKind::Sql,
+        "SQLITE_CORRUPT_INDEX",
+        "SQLite damages an index when it carries this statement out, so it has no effect: REPLACE deletes a row here, \
+         and a foreign key or a trigger then changes the one that is being written. Delete that row first, in a \
+         statement of its own. Or it did so before, and a row with the same value in a UNIQUE column was let in since: \
+         delete the newer one first",
+    )
+}
+
+/// `OP_IdxDelete` leaves the entry of an index on an expression where it is if the row that takes the place of the old one
+/// has the same, and SQLite then follows it for a foreign key to a row that is not there yet.
+fn loses_its_way() -> Error {
+    Error::new(
+        ErrorKind::Sql,
+        "SQLITE_CORRUPT",
+        "SQLite cannot carry this statement out, though the data are sound, so it has no effect: it writes the key of \
+         rows that a foreign key refers to, in a table with an index on an expression. Leave the key out of SET where it \
+         stays the same, or drop that index first",
+    )
+    .with_sqlite_code(ffi::SQLITE_CORRUPT)
+}

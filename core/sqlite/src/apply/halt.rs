@@ -1,0 +1,635 @@
+//! The mark in the file `applying`: what this node applies at the moment, so that a command which
+//! ends the process is known after it. Without it, such a command would end the process again at each
+//! start, on every replica.
+//!
+//! The mark is a `pwrite` a transaction and never synced: it must survive the end of the process, not
+//! that of the machine. What a power cut makes of it is told by the boot id where the system has one,
+//! and else costs one suspicion. How it is judged:
+//!
+//! * The first death makes everything in the transaction **suspect**, and says little: a busy node is
+//!   always applying something when it is killed. From then on the suspects are applied one by one,
+//!   and the mark says whether a statement is running, so that the next deaths name one entry.
+//! * An entry with [`HALT`] points is not applied any more. A statement that crashes has them after
+//!   the first death and two of its own. One is not enough: a process that is killed again and again,
+//!   each time soon after its start, may well be hit in the same statement once. Deaths that probably
+//!   came from outside count half: after more than half a second of applying, or at a moment when no
+//!   statement ran. Of these it takes five.
+//! * An error of this node's own that stops it says more than a death, since nobody outside causes
+//!   it: the second one halts. Those that have nothing to do with the command do not count: a full
+//!   disk, damage.
+//! * Where the machine was started anew meanwhile, nothing is counted.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use quorumlite_base::env::threads::ProcessorTime;
+use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::host::descriptors::open_above;
+use quorumlite_base::host::folder::{FileId, check_descriptor};
+use quorumlite_base::host::memory_folder::MemoryFolder;
+use quorumlite_base::host::private;
+use quorumlite_base::host::system::FileExt;
+use quorumlite_base::status::Halted;
+
+const FILE: &str = "applying";
+const MAGIC: [u8; 8] = *b"QLAPPLY1";
+
+/// What counts, with its checksum.
+const CHECKED: usize = 56;
+/// What is written for each transaction.
+const HEAD: usize = 64;
+const SLOW_AT: u64 = 60;
+const RUNNING_AT: u64 = 61;
+const FAILED_AT: u64 = 62;
+const REASON_AT: u64 = 64;
+const LENGTH: usize = 512;
+
+/// Points of an error, of a death in a statement that ran by itself, and of any other death.
+const ERROR: u32 = 3;
+const FULL: u32 = 2;
+const HALF: u32 = 1;
+/// With so many points an entry is not applied any more.
+const HALT: u32 = 5;
+
+const DIED: &str = "the process ended while it was applied";
+
+/// Entries that were being applied when the process ended, all of them or one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+struct Suspect {
+    first: u64,
+    last: u64,
+    deaths: u32,
+    points: u32,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+struct Record {
+    /// What is being applied; 0 where nothing is.
+    first: u64,
+    last: u64,
+    boot: u64,
+    suspect: Suspect,
+}
+
+/// What a file says.
+#[derive(Debug, Default)]
+struct Found {
+    record: Record,
+    slow: bool,
+    running: bool,
+    failed: bool,
+    reason: String,
+}
+
+impl Record {
+    fn encode(&self) -> [u8; HEAD] {
+        let mut out = [0; HEAD];
+        let Suspect { first, last, deaths, points } = self.suspect;
+        out[..8].copy_from_slice(&MAGIC);
+        for (i, word) in [self.first, self.last, self.boot, first, last].into_iter().enumerate() {
+            out[8 + 8 * i..16 + 8 * i].copy_from_slice(&word.to_le_bytes());
+        }
+        out[48..52].copy_from_slice(&deaths.to_le_bytes());
+        out[52..56].copy_from_slice(&points.to_le_bytes());
+        let crc = crc32c::crc32c(&out[..CHECKED]);
+        out[CHECKED..CHECKED + 4].copy_from_slice(&crc.to_le_bytes());
+        out
+    }
+}
+
+fn decode(bytes: &[u8]) -> Option<Found> {
+    let word = |at: usize| Some(u64::from_le_bytes(bytes.get(at..at + 8)?.try_into().ok()?));
+    let half = |at: usize| Some(u32::from_le_bytes(bytes.get(at..at + 4)?.try_into().ok()?));
+    if bytes.get(..8)? != MAGIC || half(CHECKED)? != crc32c::crc32c(bytes.get(..CHECKED)?) {
+        return None;
+    }
+    let suspect =
+        Suspect { first: word(32)?, last: word(40)?, deaths: half(48)?, points: half(52)? };
+    let flag = |at: u64| bytes.get(at as usize).is_some_and(|b| *b != 0);
+    let reason = bytes.get(REASON_AT as usize..).unwrap_or_default();
+    let end = reason.iter().position(|b| *b == 0).unwrap_or(reason.len());
+    Some(Found {
+        record: Record { first: word(8)?, last: word(16)?, boot: word(24)?, suspect },
+        slow: flag(SLOW_AT),
+        running: flag(RUNNING_AT),
+        failed: flag(FAILED_AT),
+        reason: String::from_utf8_lossy(&reason[..end]).into_owned(),
+    })
+}
+
+impl Found {
+    /// The suspect there is now, if the database has come as far as `applied`.
+    fn judge(&self, applied: u64, boot: u64) -> Suspect {
+        let Record { first, last, suspect, .. } = self.record;
+        let known = if suspect.last > applied { suspect } else { Suspect::default() };
+        if last <= applied || self.record.boot != boot {
+            return known;
+        }
+        let one_by_one = known.last >= first && known.first <= last;
+        let points = match (self.failed, one_by_one && self.running) {
+            _ if self.slow => HALF,
+            (true, _) => ERROR,
+            (false, true) => FULL,
+            (false, false) => HALF,
+        };
+        if one_by_one {
+            let (deaths, points) = (known.deaths + 1, known.points + points);
+            Suspect { first, last, deaths, points }
+        } else {
+            Suspect { first, last, deaths: 1, points }
+        }
+    }
+}
+
+/// No command is taken back that has used less.
+const LEAST: Duration = Duration::from_secs(30);
+
+/// What a step of a command's budget stands for at most, on a slow machine: some seconds are two minutes
+/// there.
+const STEP: Duration = Duration::from_nanos(480);
+
+/// What the apply thread and the one who watches its pace share.
+#[derive(Debug)]
+pub struct ApplyPace {
+    file: Option<MarkFile>,
+    /// The number of the transaction that is applied, 0 where none is.
+    busy: AtomicU64,
+    /// The entry whose command runs, 0 where none does, and how many have begun to.
+    entry: AtomicU64,
+    commands: AtomicU64,
+    /// What a command may use, in steps.
+    steps: AtomicU64,
+    /// That of the apply thread.
+    time: OnceLock<ProcessorTime>,
+    after_reboot: bool,
+}
+
+/// The longest that one command was seen to run.
+#[derive(Debug, Default)]
+pub struct Longest {
+    command: u64,
+    /// What the apply thread had used when it was first seen.
+    since: Duration,
+}
+
+impl ApplyPace {
+    fn new(file: Option<MarkFile>, after_reboot: bool) -> ApplyPace {
+        ApplyPace {
+            file,
+            busy: AtomicU64::new(0),
+            entry: AtomicU64::new(0),
+            commands: AtomicU64::new(0),
+            steps: AtomicU64::new(0),
+            time: OnceLock::new(),
+            after_reboot,
+        }
+    }
+
+    /// The entry whose command runs.
+    pub fn applying(&self) -> Option<u64> {
+        Some(self.entry.load(Ordering::Acquire)).filter(|entry| *entry > 0)
+    }
+
+    /// Whether a transaction is being applied, also between two of its commands.
+    pub fn is_busy(&self) -> bool {
+        self.busy.load(Ordering::Acquire) != 0
+    }
+
+    /// Whether the machine was started anew since the node was open the last time.
+    pub fn is_after_reboot(&self) -> bool {
+        self.after_reboot
+    }
+
+    /// The entry whose command has used far more of a processor than its budget stands for, or more than
+    /// `bound`. `seen` is the caller's, from call to call.
+    pub fn runaway(&self, seen: &mut Longest, bound: Option<Duration>) -> Option<u64> {
+        let command = self.commands.load(Ordering::Acquire);
+        let entry = self.entry.load(Ordering::Acquire);
+        let used = self.time.get()?.used();
+        if entry == 0 || command != seen.command {
+            *seen = Longest { command, since: used };
+            return None;
+        }
+        let steps = u32::try_from(self.steps.load(Ordering::Relaxed)).unwrap_or(u32::MAX);
+        let bound = bound.unwrap_or(STEP.saturating_mul(steps).max(LEAST));
+        (used.saturating_sub(seen.since) > bound).then_some(entry)
+    }
+
+    /// To be called twice a second: notes where one transaction takes long. `seen` is what the call
+    /// before returned.
+    pub fn watch(&self, seen: u64) -> u64 {
+        let busy = self.busy.load(Ordering::Acquire);
+        if busy != 0 && busy == seen {
+            // At worst this falls on the next transaction, which then counts for less.
+            write(self.file.as_ref(), SLOW_AT, &[1]);
+        }
+        busy
+    }
+}
+
+/// See the module's documentation.
+#[derive(Debug)]
+pub struct ApplyMark {
+    pace: Arc<ApplyPace>,
+    record: Record,
+    reason: String,
+    transactions: u64,
+    one_by_one: bool,
+}
+
+impl ApplyMark {
+    /// Judges what is left in `dir`, a node's directory, of the process before. A file that cannot be
+    /// read or written costs no more than what it is for.
+    pub fn open(dir: &Path, applied: u64) -> ApplyMark {
+        if MemoryFolder::holds(dir) {
+            // No process comes after this one.
+            return ApplyMark::new(ApplyPace::new(None, false), Record::default(), String::new());
+        }
+        let path = dir.join(FILE);
+        let file = open_above(|| private::create_file().read(true).truncate(false).open(&path));
+        let mut bytes = Vec::new();
+        let file = file.and_then(|mut file| {
+            Read::by_ref(&mut file).take(LENGTH as u64).read_to_end(&mut bytes)?;
+            if bytes.len() < LENGTH {
+                file.set_len(LENGTH as u64)?;
+            }
+            Ok(MarkFile { id: FileId::of(&file)?, file })
+        });
+        let file = file.inspect_err(|e| {
+            tracing::warn!(error = %e, path = %path.display(), "a crash while applying will not be noticed");
+        });
+        let boot = boot_id();
+        let found = decode(&bytes).unwrap_or_default();
+        let after_reboot = !bytes.is_empty() && found.record.boot != boot;
+        let suspect = found.judge(applied, boot);
+        let reason = match (suspect.deaths > found.record.suspect.deaths, found.failed) {
+            (true, false) => DIED.to_owned(),
+            _ => found.reason,
+        };
+        if suspect.deaths > 0 {
+            let Suspect { first, last, deaths, .. } = suspect;
+            tracing::warn!(first, last, deaths, reason, "applying did not end the last time");
+        }
+        let record = Record { first: 0, last: 0, boot, suspect };
+        let mark = ApplyMark::new(ApplyPace::new(file.ok(), after_reboot), record, reason);
+        mark.write_all(false);
+        mark
+    }
+
+    fn new(pace: ApplyPace, record: Record, reason: String) -> ApplyMark {
+        ApplyMark { pace: Arc::new(pace), record, reason, transactions: 0, one_by_one: false }
+    }
+
+    pub fn pace(&self) -> Arc<ApplyPace> {
+        self.pace.clone()
+    }
+
+    /// What must not be applied any more, if there is such a thing.
+    pub fn halted(&self) -> Option<Halted> {
+        let Suspect { first, last, deaths, points } = self.record.suspect;
+        (first == last && points >= HALT).then(|| Halted {
+            index: first,
+            attempts: deaths,
+            reason: self.reason.clone(),
+        })
+    }
+
+    /// Whether this entry is to be applied in a transaction of its own.
+    pub(crate) fn is_suspect(&self, index: u64) -> bool {
+        index <= self.record.suspect.last
+    }
+
+    /// A transaction begins.
+    pub fn begin(&mut self, first: u64, last: u64) {
+        self.one_by_one = self.is_suspect(first);
+        (self.record.first, self.record.last) = (first, last);
+        write(self.pace.file.as_ref(), 0, &self.record.encode());
+        self.transactions += 1;
+        self.pace.time.get_or_init(ProcessorTime::of_this_thread);
+        self.pace.busy.store(self.transactions, Ordering::Release);
+    }
+
+    /// A command of this entry begins to run, or has ended.
+    pub fn command(&self, entry: Option<u64>) {
+        if entry.is_some() {
+            self.pace.commands.fetch_add(1, Ordering::Release);
+        }
+        self.pace.entry.store(entry.unwrap_or(0), Ordering::Release);
+        if self.one_by_one {
+            write(self.pace.file.as_ref(), RUNNING_AT, &[u8::from(entry.is_some())]);
+        }
+    }
+
+    /// So many steps a command may use.
+    pub(crate) fn allow(&self, steps: u64) {
+        self.pace.steps.store(steps, Ordering::Relaxed);
+    }
+
+    /// The transaction was committed or rolled back.
+    pub fn ended(&mut self, applied: u64) {
+        self.idle();
+        if self.record.suspect.last <= applied {
+            self.record.suspect = Suspect::default();
+        }
+    }
+
+    /// The node stops for `error`.
+    pub fn failed(&mut self, error: &Error) {
+        self.idle();
+        if !counts(error) {
+            return self.clear();
+        }
+        self.reason = format!("{}: {}", error.code(), error.message());
+        self.write_all(true);
+    }
+
+    /// The next try at what is halted is the last one again.
+    pub fn retry(&mut self) {
+        self.record.suspect.points = self.record.suspect.points.min(HALT - FULL);
+        self.clear();
+    }
+
+    /// Nothing is being applied.
+    pub fn clear(&mut self) {
+        (self.record.first, self.record.last) = (0, 0);
+        self.write_all(false);
+    }
+
+    fn idle(&self) {
+        self.pace.busy.store(0, Ordering::Release);
+        self.pace.entry.store(0, Ordering::Release);
+    }
+
+    fn write_all(&self, failed: bool) {
+        let mut out = [0; LENGTH];
+        out[..HEAD].copy_from_slice(&self.record.encode());
+        out[FAILED_AT as usize] = u8::from(failed);
+        // A zero stays behind the text.
+        let room = &mut out[REASON_AT as usize..LENGTH - 1];
+        let reason = &self.reason.as_bytes()[..self.reason.len().min(room.len())];
+        room[..reason.len()].copy_from_slice(reason);
+        write(self.pace.file.as_ref(), 0, &out);
+    }
+}
+
+/// What the file in `dir`, a node's directory that nobody has open, says is halted.
+pub fn halted_in(dir: &Path, applied: u64) -> Option<Halted> {
+    let found = decode(&std::fs::read(dir.join(FILE)).ok()?)?;
+    let suspect = found.judge(applied, boot_id());
+    (suspect.first == suspect.last && suspect.points >= HALT).then(|| Halted {
+        index: suspect.first,
+        attempts: suspect.deaths,
+        reason: if found.reason.is_empty() { DIED.to_owned() } else { found.reason },
+    })
+}
+
+/// Whether the command may be to blame. Whatever kind of error it is: what SQLite says of a COMMIT, say, is that
+/// of a statement, and what looks like a damaged file may come from its SQL. But a full disk is not its fault.
+fn counts(error: &Error) -> bool {
+    match error.code() {
+        "TRANSACTION_LOST" => true,
+        "SQLITE_FULL" | "SQLITE_NOTADB" => false,
+        code => code.starts_with("SQLITE_"),
+    }
+}
+
+impl Halted {
+    /// The error of everything that needs what is not applied.
+    pub fn error(&self) -> Error {
+        let Halted { index, attempts, reason } = self;
+        Error::new(
+            ErrorKind::Unavailable,
+            "APPLY_HALTED",
+            format!(
+                "this node has stopped applying before the command at log index {index}, which it \
+                 tried {attempts} times and did not get over ({reason}); reads at \"none\" and \
+                 \"session\" go on. void_command({index}) takes the command back on all nodes, \
+                 retry_apply() tries it once more on this one"
+            ),
+        )
+        .with_retryable(false)
+    }
+}
+
+/// Tells one run of the machine from another; 0 where the system does not say.
+fn boot_id() -> u64 {
+    let id = quorumlite_base::host::boot::id();
+    // FNV-1a: only has to differ.
+    let hash = |h: u64, b: &u8| (h ^ u64::from(*b)).wrapping_mul(0x0100_0000_01b3);
+    if id.is_empty() { 0 } else { id.iter().fold(0xcbf2_9ce4_8422_2325, hash) }
+}
+
+/// The file, and which one it was when it was opened: the application may have closed its number, and another file may
+/// have got that.
+#[derive(Debug)]
+struct MarkFile {
+    file: File,
+    id: FileId,
+}
+
+fn write(file: Option<&MarkFile>, at: u64, bytes: &[u8]) {
+    let Some(MarkFile { file, id }) = file else { return };
+    let written =
+        check_descriptor(file, *id, Path::new(FILE)).and_then(|()| file.write_all_at(bytes, at));
+    if let Err(e) = written {
+        tracing::debug!(error = %e, "the mark of what is being applied was not written");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What a process leaves that dies in `f`, and what the next one finds.
+    fn die(dir: &Path, applied: u64, f: impl FnOnce(&mut ApplyMark)) -> ApplyMark {
+        f(&mut ApplyMark::open(dir, applied));
+        ApplyMark::open(dir, applied)
+    }
+
+    fn in_a_statement(mark: &mut ApplyMark) {
+        mark.begin(8, 8);
+        mark.command(Some(8));
+    }
+
+    #[test]
+    fn two_deaths_in_the_same_statement_halt_after_a_first_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let mark = die(dir.path(), 5, |mark| mark.begin(6, 9));
+        assert_eq!(mark.halted(), None);
+        assert!(mark.is_suspect(9) && !mark.is_suspect(10));
+        assert_eq!(die(dir.path(), 7, in_a_statement).halted(), None, "it may have been a kill");
+        let mark = die(dir.path(), 7, in_a_statement);
+        let halted = mark.halted().unwrap();
+        assert_eq!((halted.index, halted.attempts), (8, 3));
+        assert_eq!(halted.reason, DIED);
+        assert_eq!(halted_in(dir.path(), 7), Some(halted));
+        assert_eq!(ApplyMark::open(dir.path(), 8).halted(), None, "it was applied after all");
+    }
+
+    #[test]
+    fn what_was_committed_is_no_death() {
+        let dir = tempfile::tempdir().unwrap();
+        die(dir.path(), 5, |mark| mark.begin(6, 9));
+        let mark = ApplyMark::open(dir.path(), 9);
+        assert_eq!(mark.record.suspect, Suspect::default());
+    }
+
+    #[test]
+    fn a_death_in_another_entry_begins_anew() {
+        let dir = tempfile::tempdir().unwrap();
+        die(dir.path(), 5, |mark| mark.begin(6, 6));
+        let mark = die(dir.path(), 6, in_a_statement);
+        assert_eq!(mark.halted(), None);
+        assert_eq!(mark.record.suspect, Suspect { first: 8, last: 8, deaths: 1, points: HALF });
+    }
+
+    #[test]
+    fn a_death_that_may_come_from_outside_counts_half() {
+        let dir = tempfile::tempdir().unwrap();
+        let killed_late = |mark: &mut ApplyMark| {
+            in_a_statement(mark);
+            let seen = mark.pace().watch(0);
+            mark.pace().watch(seen);
+        };
+        for deaths in 1..=4 {
+            let mark = die(dir.path(), 7, killed_late);
+            assert_eq!(mark.halted(), None, "after {deaths}");
+        }
+        assert_eq!(die(dir.path(), 7, killed_late).halted().unwrap().attempts, 5);
+
+        let dir = tempfile::tempdir().unwrap();
+        for _ in 0..2 {
+            die(dir.path(), 7, in_a_statement);
+        }
+        let committing = |mark: &mut ApplyMark| {
+            in_a_statement(mark);
+            mark.command(None);
+        };
+        assert_eq!(die(dir.path(), 7, committing).halted(), None);
+        assert!(die(dir.path(), 7, in_a_statement).halted().is_some());
+    }
+
+    #[test]
+    fn only_a_command_that_works_for_long_is_a_runaway() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut mark = ApplyMark::open(dir.path(), 0);
+        let (pace, mut seen) = (mark.pace(), Longest::default());
+        let bound = Some(Duration::from_millis(50));
+        let work = || {
+            let time = ProcessorTime::of_this_thread();
+            let begun = time.used();
+            while time.used() - begun < Duration::from_millis(60) {}
+        };
+        mark.begin(7, 9);
+        for _ in 0..3 {
+            mark.command(Some(7));
+            assert_eq!(pace.runaway(&mut seen, bound), None, "another one each time");
+            work();
+        }
+        assert_eq!(pace.runaway(&mut seen, None), None);
+        assert_eq!(pace.runaway(&mut seen, bound), Some(7));
+        mark.command(None);
+        assert_eq!(pace.runaway(&mut seen, bound), None);
+        if cfg!(any(windows, target_os = "linux", target_vendor = "apple")) {
+            mark.command(Some(8));
+            assert_eq!(pace.runaway(&mut seen, bound), None);
+            std::thread::sleep(Duration::from_millis(60));
+            assert_eq!(pace.runaway(&mut seen, bound), None, "it waits for the disk");
+        }
+    }
+
+    #[test]
+    fn a_statement_that_is_not_slow_is_not_called_so() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut mark = ApplyMark::open(dir.path(), 0);
+        let mut seen = 0;
+        for index in 1..10 {
+            mark.begin(index, index);
+            seen = mark.pace().watch(seen);
+            mark.ended(index);
+        }
+        assert!(!decode(&std::fs::read(dir.path().join(FILE)).unwrap()).unwrap().slow);
+    }
+
+    #[test]
+    fn the_second_error_halts_but_a_full_disk_does_not_count() {
+        let dir = tempfile::tempdir().unwrap();
+        let error = |code| Error::new(ErrorKind::Unavailable, code, "x");
+        let fail = |code| {
+            die(dir.path(), 7, move |mark| {
+                in_a_statement(mark);
+                mark.failed(&error(code));
+            })
+        };
+        for _ in 0..3 {
+            assert_eq!(fail("SQLITE_FULL").halted(), None);
+        }
+        assert_eq!(fail("SQLITE_NOMEM").halted(), None);
+        let halted = fail("SQLITE_NOMEM").halted().unwrap();
+        assert_eq!((halted.index, halted.attempts), (8, 2));
+        assert_eq!(halted.reason, "SQLITE_NOMEM: x");
+    }
+
+    #[test]
+    fn a_retry_is_one_more_chance() {
+        let dir = tempfile::tempdir().unwrap();
+        for _ in 0..2 {
+            die(dir.path(), 7, in_a_statement);
+        }
+        let mut mark = die(dir.path(), 7, in_a_statement);
+        assert!(mark.halted().is_some());
+        mark.retry();
+        assert_eq!(mark.halted(), None);
+        assert_eq!(ApplyMark::open(dir.path(), 7).halted(), None);
+        assert_eq!(die(dir.path(), 7, in_a_statement).halted().unwrap().attempts, 4);
+    }
+
+    #[test]
+    fn another_run_of_the_machine_is_no_death() {
+        let dir = tempfile::tempdir().unwrap();
+        let mark = die(dir.path(), 7, |mark| {
+            mark.record.boot ^= 1;
+            in_a_statement(mark);
+        });
+        assert_eq!(mark.record.suspect, Suspect::default());
+    }
+
+    #[test]
+    fn damage_is_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        die(dir.path(), 7, in_a_statement);
+        let path = dir.path().join(FILE);
+        let whole = std::fs::read(&path).unwrap();
+        assert_eq!(whole.len(), LENGTH);
+        for at in 0..CHECKED + 4 {
+            let mut bytes = whole.clone();
+            bytes[at] ^= 0x40;
+            assert!(decode(&bytes).is_none(), "byte {at}");
+        }
+        for length in [0, 1, 8, HEAD - 10] {
+            assert!(decode(&whole[..length]).is_none());
+        }
+    }
+
+    #[test]
+    fn the_kind_of_an_error_says_nothing_of_whose_it_is() {
+        for (kind, code, counts) in [
+            (ErrorKind::Constraint, "SQLITE_CONSTRAINT_FOREIGNKEY", true),
+            (ErrorKind::Corruption, "SQLITE_CORRUPT_INDEX", true),
+            (ErrorKind::Corruption, "SQLITE_CORRUPT", true),
+            (ErrorKind::Corruption, "SQLITE_NOTADB", false),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            let fail = |mark: &mut ApplyMark| {
+                in_a_statement(mark);
+                mark.failed(&Error::new(kind, code, "x"));
+            };
+            die(dir.path(), 7, fail);
+            assert_eq!(die(dir.path(), 7, fail).halted().is_some(), counts, "{code}");
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Applying a transaction that was tried: every statement runs again, at its place in the log, and must show
+//! its caller what it showed him then. Otherwise nothing of it is applied. A read is left out where the log itself says
+//! that it would ([`Step::holds_after`]).
+//!
+//! So what is committed is what its caller saw, as if he had been alone: transactions are strictly
+//! serializable, by their places in the log.
+
+use quorumlite_base::env::Mistake;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::{ExecuteResult, Statement};
+use rusqlite::Connection;
+
+use crate::apply::carried::carried;
+use crate::apply::command::{CommandResult, Running, transaction_lost};
+use crate::apply::execute::{COMMAND_RESULT_LIMIT, StatementOutcome};
+use crate::apply::step::{Act, Step};
+use crate::apply::undone::Undone;
+use crate::apply::{compile, execute};
+use crate::determinism::authorizer::InTransaction;
+use crate::determinism::context;
+use crate::determinism::context::CommandContext;
+use crate::error::Failure;
+use crate::internal;
+use crate::overlay::trial::{RELEASE_SAVEPOINT, RETURN_TO_SAVEPOINT, SAVEPOINT};
+
+/// Runs one statement of a transaction, on trial and when it is applied. Virtual tables write what they hold back:
+/// otherwise that would count as what a later statement did, or fail at a savepoint.
+pub(crate) fn run_whole(
+    conn: &Connection,
+    statement: &Statement,
+    virtual_tables: bool,
+) -> Result<StatementOutcome, Failure> {
+    let in_transaction = InTransaction::begin();
+    let outcome = execute::run(conn, statement, COMMAND_RESULT_LIMIT)?;
+    drop(in_transaction);
+    if virtual_tables && !conn.is_autocommit() {
+        compile::flush_virtual_tables(conn)?;
+    }
+    Ok(outcome)
+}
+
+impl Running<'_> {
+    /// Runs the steps of a transaction up to the first that differs. The results are without rows, which the caller
+    /// has seen.
+    pub(super) fn replay(&self) -> Result<CommandResult> {
+        let Running { conn, command, index, .. } = *self;
+        let nothing = ExecuteResult { index, ..ExecuteResult::default() };
+        let mut results = Vec::with_capacity(command.statements.len());
+        let mut undone = Undone::default();
+        let mut number = 0;
+        for (i, (statement, step)) in command.statements.iter().zip(&command.steps).enumerate() {
+            self.come_to(i)?;
+            results.push(nothing.clone());
+            match step.act {
+                Act::Run => {}
+                Act::Savepoint => {
+                    internal::run(conn, SAVEPOINT)?;
+                    undone.savepoint();
+                    continue;
+                }
+                Act::Release => {
+                    internal::run(conn, RELEASE_SAVEPOINT)?;
+                    undone.release();
+                    continue;
+                }
+                Act::Return => {
+                    compile::roll_back_to(conn, RETURN_TO_SAVEPOINT)?;
+                    internal::run(conn, RELEASE_SAVEPOINT)?;
+                    undone.returns();
+                    continue;
+                }
+            }
+            if undone.is_due(statement)
+                && let Err(error) = known(compile::forget_all(conn))?
+            {
+                return Ok(Err(error));
+            }
+            number += usize::from(carried(statement).is_none());
+            if self.slot == 0 && step.holds_after.is_some_and(|last| last == index - 1) {
+                continue;
+            }
+            // On trial it had no effect, whatever it had done until it failed.
+            let fails = step.seen.error.is_some();
+            if fails {
+                internal::run(conn, "SAVEPOINT quorumlite_statement")?;
+            }
+            let context = CommandContext { timestamp_us: step.timestamp_us, seed: step.seed };
+            let context = context::enter(context);
+            let now = known(match &step.answers {
+                Some(answers) => answers.replay(conn, statement, self.virtual_tables),
+                None => run_whole(conn, statement, self.virtual_tables),
+            })?;
+            drop(context);
+            if conn.is_autocommit() {
+                return match now {
+                    Err(_) => Ok(Err(conflict(number, step, "end the transaction"))),
+                    Ok(_) => Err(transaction_lost()),
+                };
+            }
+            if let Err(error) = &now
+                && !fails
+                && error.code() == "SQL_TOO_LONG"
+            {
+                // Trying again would not help.
+                return Ok(Err(error.clone()));
+            }
+            let difference = step.seen.difference(statement, &now);
+            if let Some(difference) = difference.filter(|_| !Mistake::SkipDigest.is_made()) {
+                return Ok(Err(conflict(number, step, difference)));
+            }
+            if let (Ok(now), Some(result)) = (now, results.last_mut()) {
+                result.rows_affected = now.rows_affected;
+                result.last_insert_rowid = now.last_insert_rowid;
+            }
+            if fails {
+                compile::roll_back_to(conn, "ROLLBACK TO quorumlite_statement")?;
+                internal::run(conn, "RELEASE quorumlite_statement")?;
+            }
+            undone.ran(statement, fails);
+        }
+        Ok(Ok(results))
+    }
+}
+
+/// Tells this node's trouble, outside, from what is the same on every node.
+fn known<T>(result: Result<T, Failure>) -> Result<Result<T, Error>> {
+    match result {
+        Ok(value) => Ok(Ok(value)),
+        Err(Failure::Statement(error)) => Ok(Err(error)),
+        Err(Failure::Node(error)) => Err(error),
+    }
+}
+
+/// `difference` completes "would now".
+fn conflict(number: usize, step: &Step, difference: &str) -> Error {
+    let of = match &step.tables[..] {
+        [] => String::new(),
+        [table] => format!(" (table {table})"),
+        tables => format!(" (tables {})", tables.join(", ")),
+    };
+    Error::new(
+        ErrorKind::Conflict,
+        "CONFLICT",
+        format!(
+            "somebody else wrote meanwhile: statement {number} of the transaction{of} would now {difference}. \
+             Nothing of it was applied: run the transaction again"
+        ),
+    )
+}

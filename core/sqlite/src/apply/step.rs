@@ -1,0 +1,227 @@
+//! [`Step`]: one statement of a transaction as it was tried, with what its caller saw of it. The digest is part
+//! of the replicated format.
+
+use std::sync::Arc;
+
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::statement::{Rows, Statement};
+use quorumlite_base::value::Value;
+use sha2::{Digest, Sha256};
+
+use crate::apply::answers::Answers;
+use crate::apply::execute::StatementOutcome;
+use crate::text::tokens;
+
+/// What a step does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Act {
+    /// It runs its statement.
+    #[default]
+    Run,
+    /// It marks a place; these nest.
+    Savepoint,
+    /// It takes back all since the last such place, which is forgotten.
+    Return,
+    /// It forgets the last such place.
+    Release,
+}
+
+/// See the module's documentation.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Step {
+    /// What it does; all but [`Act::Run`] have an empty statement and saw nothing.
+    pub act: Act,
+    /// What `'now'` was, in microseconds since 1970.
+    pub timestamp_us: i64,
+    /// Where `random()` started.
+    pub seed: u64,
+    /// What its caller saw.
+    pub seen: Seen,
+    /// The tables that it reads and writes, for messages.
+    pub tables: Vec<String>,
+    /// Of a statement that only reads: a log index up to which nobody has written what it depends on. Where the transaction is the
+    /// very next command, it does not run again.
+    pub holds_after: Option<u64>,
+    /// Of a write that calls functions of the application.
+    pub answers: Option<Arc<Answers>>,
+}
+
+impl Step {
+    /// The size that counts towards limits, in bytes: no less than it takes in a message.
+    pub fn size(&self) -> usize {
+        let answers = self.answers.as_ref().map_or(0, |answers| answers.size());
+        108 + answers + self.tables.iter().map(|table| table.len() + 6).sum::<usize>()
+    }
+
+    /// Whether something is taken back within the transaction.
+    pub(super) fn is_undone(&self) -> bool {
+        self.act == Act::Return || self.seen.error.is_some()
+    }
+}
+
+/// What the caller looked at: it must be the same when the transaction is applied.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Seen {
+    /// Its error, by [`digest_error`]; none where it succeeded, which every caller sees.
+    pub error: Option<[u8; 16]>,
+    /// Its rows, by [`digest`].
+    pub rows: Option<[u8; 16]>,
+    /// `rows_affected`.
+    pub rows_affected: Option<u64>,
+    /// `last_insert_rowid`.
+    pub last_insert_rowid: Option<i64>,
+}
+
+impl Seen {
+    /// What would be another now than it was, if anything. `now` is what came of `statement`.
+    pub(super) fn difference(
+        &self,
+        statement: &Statement,
+        now: &Result<StatementOutcome, Error>,
+    ) -> Option<&'static str> {
+        let now = match (now, self.error) {
+            (Err(error), Some(seen)) if digest_error(error) == seen => return None,
+            (Err(error), _) if Answers::were_lacking(error) => {
+                return Some("call a function of the application with other values");
+            }
+            (Err(_), Some(_)) => return Some("fail for another reason"),
+            (Err(_), None) => return Some("fail"),
+            (Ok(_), Some(_)) => return Some("succeed, though it had failed"),
+            (Ok(now), None) => now,
+        };
+        if self.rows.is_some_and(|rows| rows != digest(statement, &now.rows)) {
+            return Some("give other rows");
+        }
+        if self.rows_affected.is_some_and(|rows| rows != now.rows_affected) {
+            return Some("change another number of rows");
+        }
+        if self.last_insert_rowid.is_some_and(|rowid| rowid != now.last_insert_rowid) {
+            return Some("insert at another rowid");
+        }
+        None
+    }
+}
+
+/// 128 bits that stand for the names of the columns and the rows of `statement`. Their order counts only where it asks
+/// for one: otherwise another plan may give another one.
+pub fn digest(statement: &Statement, rows: &Rows) -> [u8; 16] {
+    let mut each: Vec<[u8; 32]> = rows.values().iter().map(|row| hash_row(row)).collect();
+    if each.len() > 1 && !tokens(&statement.sql).any(|word| word.eq_ignore_ascii_case("ORDER")) {
+        each.sort_unstable();
+    }
+    let mut all = Sha256::new();
+    all.update((rows.columns().len() as u64).to_le_bytes());
+    for name in rows.columns().iter() {
+        update(&mut all, TEXT, name.as_bytes());
+    }
+    each.iter().for_each(|row| all.update(row));
+    half(all)
+}
+
+/// 128 bits that stand for an error: its code, and its message, which says which column it is about.
+pub fn digest_error(error: &Error) -> [u8; 16] {
+    let mut hash = Sha256::new();
+    update(&mut hash, TEXT, error.code().as_bytes());
+    update(&mut hash, TEXT, error.message().as_bytes());
+    half(hash)
+}
+
+/// The first 128 bits.
+pub(super) fn half(hash: Sha256) -> [u8; 16] {
+    let hash: [u8; 32] = hash.finalize().into();
+    std::array::from_fn(|i| hash[i])
+}
+
+pub(super) const NULL: u8 = 0;
+pub(super) const INTEGER: u8 = 1;
+pub(super) const REAL: u8 = 2;
+pub(super) const TEXT: u8 = 3;
+pub(super) const BLOB: u8 = 4;
+
+pub(super) fn hash_row(row: &[Value]) -> [u8; 32] {
+    let mut hash = Sha256::new();
+    for value in row {
+        match value {
+            Value::Null => update(&mut hash, NULL, &[]),
+            Value::Integer(v) => update(&mut hash, INTEGER, &v.to_le_bytes()),
+            Value::Real(v) => update(&mut hash, REAL, &v.to_bits().to_le_bytes()),
+            Value::Text(v) => update(&mut hash, TEXT, v.as_bytes()),
+            Value::Blob(v) => update(&mut hash, BLOB, v),
+        }
+    }
+    hash.finalize().into()
+}
+
+/// Adds `bytes` so that nothing else looks the same.
+pub(super) fn update(hash: &mut Sha256, tag: u8, bytes: &[u8]) {
+    hash.update([tag]);
+    hash.update((bytes.len() as u64).to_le_bytes());
+    hash.update(bytes);
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn value() -> impl Strategy<Value = Value> {
+        prop_oneof![
+            Just(Value::Null),
+            (-2i64..3).prop_map(Value::Integer),
+            prop_oneof![Just(0.0), Just(-0.0), Just(1.0)].prop_map(Value::Real),
+            "[ab]{0,2}".prop_map(Value::Text),
+            vec(0u8..2, 0..3).prop_map(Value::Blob),
+        ]
+    }
+
+    /// A spelling of the rows in an order of their own.
+    fn spelled(rows: &[Vec<Value>]) -> Vec<String> {
+        let mut rows: Vec<String> = rows.iter().map(|row| format!("{row:?}")).collect();
+        rows.sort_unstable();
+        rows
+    }
+
+    proptest! {
+        #[test]
+        fn digests_are_equal_exactly_where_the_rows_are_in_any_order(
+            a in vec(vec(value(), 2), 0..4),
+            b in vec(vec(value(), 2), 0..4),
+            turn in 0usize..4,
+        ) {
+            let of = |rows: Vec<Vec<Value>>| {
+                digest(&"SELECT x, y".into(), &Rows::new(vec!["x".into(), "y".into()], rows))
+            };
+            let mut turned = a.clone();
+            if !turned.is_empty() {
+                turned.rotate_left(turn % a.len());
+            }
+            prop_assert_eq!(of(a.clone()), of(turned));
+            prop_assert_eq!(of(a.clone()) == of(b.clone()), spelled(&a) == spelled(&b));
+        }
+    }
+
+    #[test]
+    fn other_names_of_columns_are_seen() {
+        let of = |name: &str, rows| digest(&"".into(), &Rows::new(vec![name.to_string()], rows));
+        assert_ne!(of("a", vec![vec![Value::Null]]), of("b", vec![vec![Value::Null]]));
+        assert_ne!(of("a", vec![vec![Value::Null]]), of("a", Vec::new()));
+    }
+
+    #[test]
+    fn the_order_of_rows_counts_where_the_statement_asks_for_one() {
+        let rows = |numbers: [i64; 2]| {
+            Rows::new(vec!["a".to_string()], numbers.map(|n| vec![Value::Integer(n)]).into())
+        };
+        for (sql, counts) in [
+            ("SELECT a FROM t ORDER BY b", true),
+            ("select a from t order/**/by b", true),
+            ("SELECT a FROM t -- ORDER", false),
+            ("SELECT a FROM \"order\" WHERE b <> 'ORDER'", false),
+        ] {
+            let of = |numbers| digest(&sql.into(), &rows(numbers));
+            assert_eq!(of([1, 2]) != of([2, 1]), counts, "{sql}");
+        }
+    }
+}

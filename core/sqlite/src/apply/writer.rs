@@ -1,0 +1,558 @@
+//! [`Writer`]: applies log entries to the database, exactly once and the same on every node.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorumlite_base::env::simulation::simulator;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use rusqlite::Connection;
+
+use crate::apply::brake::RolledBack;
+use crate::apply::command::{Command, CommandResult, Outcome, Verdict};
+use crate::apply::halt::ApplyMark;
+use crate::apply::meta::{Applied, Owner, Position, Raised};
+use crate::apply::recent::Recent;
+use crate::apply::record::{result_dropped, size_of_rows};
+use crate::apply::settings::Switches;
+use crate::apply::{meta, settings};
+use crate::database::Shared;
+use crate::determinism::analyze;
+use crate::internal::node_error;
+use crate::levels::Levels;
+use crate::storage::file_lock::FileLock;
+use crate::storage::load::LoadStep;
+use crate::storage::soundness::KnownSound;
+use crate::{internal, levels};
+
+/// A committed entry of the log.
+#[derive(Debug, Clone)]
+pub struct Entry {
+    /// Where it stands in the log.
+    pub position: Position,
+    /// What it carries.
+    pub kind: EntryKind,
+}
+
+/// What an [`Entry`] carries.
+#[derive(Debug, Clone)]
+pub enum EntryKind {
+    /// Nothing: a new leader's first entry.
+    Blank,
+    /// A membership, opaque here.
+    Membership(Bytes),
+    /// Commands, applied in order.
+    Commands {
+        /// The leader's clock when it proposed, in microseconds since 1970 (UTC).
+        timestamp_us: i64,
+        /// The commands.
+        commands: Vec<Command>,
+    },
+    /// The commands of the entry with this index, which stands before it, were taken back: nobody
+    /// has applied them. With 0 it was decided to take nothing back.
+    Void(u64),
+    /// The time of the commands after it begins here, whatever it was before.
+    ResetClock(i64),
+    /// What the entries after it mean; see [`Levels`].
+    Level(u32),
+    /// The content is replaced by that of a file, or comes nearer to it.
+    Load(LoadStep),
+}
+
+impl Entry {
+    fn commands(&self) -> &[Command] {
+        match &self.kind {
+            EntryKind::Commands { commands, .. } => commands,
+            EntryKind::Blank
+            | EntryKind::Membership(_)
+            | EntryKind::Void(_)
+            | EntryKind::ResetClock(_)
+            | EntryKind::Level(_)
+            | EntryKind::Load(_) => &[],
+        }
+    }
+}
+
+/// The only one who changes the database.
+///
+/// After an error that is this node's own (a full disk, say) it refuses everything: what was
+/// committed stands, the rest is applied again from the log after a restart.
+pub struct Writer {
+    pub shared: Arc<Shared>,
+    /// None only when reopening after an install failed.
+    pub(crate) conn: Option<Connection>,
+    pub(crate) recent: Recent,
+    pub applied: Applied,
+    /// The planner's statistics in memory, or the options of a full-text index, may not be those of
+    /// the file: the next command begins with reading the schema anew.
+    pub(crate) stale_statistics: bool,
+    /// The open transaction may have made other statistics, which transactions on trial do not notice.
+    pub(crate) new_statistics: bool,
+    /// There may be virtual tables. They write what they hold back at each savepoint, so there must
+    /// be one for each command.
+    pub virtual_tables: bool,
+    /// There may be foreign keys.
+    pub references: bool,
+    /// A statement, or a trigger or view, may ask for `changes()`.
+    pub(crate) uses_changes: bool,
+    /// How many transactions are to come in which each command gets a savepoint: after a failure
+    /// another one is likely.
+    pub(crate) careful: u32,
+    /// What one command may use, in steps: part of the content, or of a content that was rolled back
+    /// where the settings are stale. The switches are in force on the connection.
+    pub(crate) budget: u64,
+    pub(crate) stale_settings: bool,
+    pub(crate) switches: Switches,
+    pub mark: ApplyMark,
+    /// Entries that are not applied yet, and that a committed entry after them takes back.
+    pub voids: BTreeSet<u64>,
+    /// Whose database it is, where it says.
+    pub owner: Option<Owner>,
+    /// What this build can apply.
+    pub levels: Levels,
+    pub(crate) known_sound: KnownSound,
+    /// Goes after the connection.
+    pub lock: Arc<FileLock>,
+}
+
+/// So many bytes of rows may wait for the commit of what was applied together: hundreds of commands, each of which may
+/// return 16 MiB. Those beyond are told that they were applied, and to ask again for their rows.
+const MOST_HELD: usize = if cfg!(test) { 40 << 20 } else { 256 << 20 };
+
+/// The [`Writer::careful`] after a failure. Few in tests, which are full of failures.
+const CAREFUL_TRANSACTIONS: u32 = if cfg!(test) { 1 } else { 16 };
+
+/// How one try at a transaction ended.
+enum Attempt {
+    Committed(Vec<Vec<CommandResult>>),
+    /// A command took the whole transaction with it (`INSERT OR ROLLBACK`); nothing was applied.
+    RolledBack {
+        entry: usize,
+        slot: usize,
+        verdict: Verdict,
+    },
+    /// A command without a savepoint failed, and nobody knows what it left behind; the transaction
+    /// is still open.
+    Unprotected,
+    /// One of its entries was voided meanwhile.
+    TakenBack,
+    /// It was applied ahead of the log, which has not committed it; the transaction is still open.
+    Uncommitted,
+}
+
+/// Is asked before a transaction is committed, maybe more than once, whether the log has committed its entries.
+pub type IsCommitted<'a> = &'a mut dyn FnMut() -> bool;
+
+/// Commands that are known to take the transaction with them, by entry and slot.
+type Doomed = HashMap<(usize, usize), Verdict>;
+
+impl Writer {
+    /// How far the database has come.
+    pub fn applied(&self) -> Applied {
+        self.applied.clone()
+    }
+
+    /// Whose database it is, where it says.
+    pub fn owner(&self) -> Option<Owner> {
+        self.owner
+    }
+
+    /// Says whose database it is. Durable with what is applied next, or with a barrier.
+    ///
+    /// # Errors
+    /// This node must stop.
+    pub fn set_owner(&mut self, owner: Owner) -> Result<()> {
+        self.shared.check()?;
+        let shared = self.shared.clone();
+        let _write = shared.write_lock.lock();
+        meta::store_owner(connection(&self.conn)?, owner).map_err(|e| shared.fail(e))?;
+        self.owner = Some(owner);
+        Ok(())
+    }
+
+    /// Frees the locks that another cluster has left in the database, before a new one begins with it.
+    pub fn forget_locks(&mut self) -> Result<()> {
+        let _write = self.shared.write_lock.lock();
+        super::leases::forget_all(connection(&self.conn)?)
+    }
+
+    /// Applies `entries`, which follow what was applied in rising order, and answers one list of
+    /// results per entry (empty for an entry without commands). Usually one transaction.
+    ///
+    /// # Errors
+    /// This node must stop. Whole entries from the front of `entries` may have been committed.
+    pub fn apply(&mut self, entries: Vec<Entry>) -> Result<Vec<Vec<CommandResult>>> {
+        self.shared.check()?;
+        self.check_levels(&entries).map_err(|e| self.shared.fail(e))?;
+        self.apply_all(&entries).map_err(|e| self.failed(e))
+    }
+
+    /// As [`Writer::apply`], for an entry of commands that the log is about to commit. None where that did not: then all is as
+    /// before.
+    ///
+    /// # Errors
+    /// This node must stop.
+    pub fn apply_ahead(
+        &mut self,
+        entry: Entry,
+        is_committed: IsCommitted<'_>,
+    ) -> Result<Option<Vec<CommandResult>>> {
+        let entries = [entry];
+        self.shared.check()?;
+        self.check_levels(&entries).map_err(|e| self.shared.fail(e))?;
+        Ok(self.apply_if(&entries, is_committed).map_err(|e| self.failed(e))?.pop())
+    }
+
+    fn failed(&mut self, error: Error) -> Error {
+        let cause = self.shared.fail_in_files(error);
+        self.mark.failed(&cause);
+        cause
+    }
+
+    /// From here on this node applies what is of these levels. A database without commands may be of any.
+    ///
+    /// # Errors
+    /// As [`Levels::check`], where the database is of another one.
+    pub fn support(&mut self, levels: Levels) -> Result<()> {
+        self.levels = levels;
+        self.check_content(&self.applied)
+    }
+
+    /// # Errors
+    /// As [`Levels::check`], where this build cannot go on after `applied`.
+    pub(crate) fn check_content(&self, applied: &Applied) -> Result<()> {
+        match applied.has_level() {
+            true => self.levels.check(applied.level()),
+            false => Ok(()),
+        }
+    }
+
+    /// Before anything of `entries` is applied, since none of them could be after that.
+    fn check_levels(&self, entries: &[Entry]) -> Result<()> {
+        let mut level = self.applied.level();
+        for entry in entries {
+            match &entry.kind {
+                EntryKind::Level(raised) => {
+                    // Two leaders may have come to it one after the other.
+                    level = level.max(*raised);
+                    self.levels.check(level)?;
+                }
+                EntryKind::Commands { commands, .. } if !commands.is_empty() => {
+                    self.levels.check(level)?;
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// A committed entry takes back the commands of entry `index`: they are skipped if they were not
+    /// applied yet.
+    pub fn void(&mut self, index: u64) {
+        if index > self.applied.index() {
+            self.voids.insert(index);
+            self.publish_halted();
+        }
+    }
+
+    /// Tries what is halted once more.
+    pub fn retry(&mut self) {
+        self.mark.retry();
+        self.publish_halted();
+    }
+
+    /// The node is closed.
+    pub fn finish(&mut self) {
+        self.mark.clear();
+    }
+
+    /// Says what is not applied any more because it ended the process before.
+    pub(crate) fn publish_halted(&mut self) {
+        self.mark.ended(self.applied.index());
+        let halted = self.mark.halted().filter(|h| !self.voids.contains(&h.index));
+        self.shared.publish_halted(halted);
+    }
+
+    /// Reads the settings where no transaction is open, and tells the readers.
+    pub(crate) fn publish_settings(&mut self) -> Result<()> {
+        self.load_settings()?;
+        self.stale_settings = false;
+        self.shared.readers.switch(self.switches);
+        Ok(())
+    }
+
+    /// Reads the settings as the connection sees them, and puts the switches into force.
+    pub(super) fn load_settings(&mut self) -> Result<()> {
+        let conn = connection(&self.conn)?;
+        self.budget = settings::write_steps(conn)?;
+        let switches = settings::switches(conn)?;
+        switches.put_into_force(conn)?;
+        // SQLite remembers what the columns of a view are, which it worked out by the old ones.
+        self.stale_statistics |= std::mem::replace(&mut self.switches, switches) != switches;
+        Ok(())
+    }
+
+    /// Applies `entries`, none of which replaces the file.
+    pub(crate) fn apply_entries(&mut self, entries: &[Entry]) -> Result<Vec<Vec<CommandResult>>> {
+        self.apply_if(entries, &mut || true)
+    }
+
+    fn apply_if(
+        &mut self,
+        entries: &[Entry],
+        is_committed: IsCommitted<'_>,
+    ) -> Result<Vec<Vec<CommandResult>>> {
+        let shared = self.shared.clone();
+        let _write = shared.write_lock.lock();
+        let mut results = Vec::with_capacity(entries.len());
+        let mut doomed = Doomed::new();
+        let mut range = 0..entries.len();
+        while !range.is_empty() {
+            if entries.get(range.start).is_some_and(|e| self.mark.is_suspect(e.position.index)) {
+                range.end = range.start + 1;
+            }
+            let attempt = match self.transaction(entries, range.clone(), &doomed, is_committed) {
+                Ok(committed @ Attempt::Committed(_)) => Ok(committed),
+                other => match self.shared.brake.rolled_back() {
+                    RolledBack::ByItself => other,
+                    RolledBack::TakenBack => Ok(Attempt::TakenBack),
+                    RolledBack::Abandoned => Err(Error::closed()),
+                },
+            };
+            match attempt {
+                Ok(Attempt::Committed(more)) => {
+                    results.extend(more);
+                    range = range.end..entries.len();
+                }
+                Ok(Attempt::RolledBack { entry, slot, verdict }) => {
+                    // With a savepoint of its own the next one may not take along what was done before it.
+                    self.careful = CAREFUL_TRANSACTIONS;
+                    // The command as a whole has no effect and its error is known, so in the next
+                    // attempt it is not run, or it is run in a way that does not depend on what came
+                    // before: no replica can tell how many attempts there were. An
+                    // entry stays in one transaction; those before it go first, to be done once.
+                    self.recent.rolled_back();
+                    let before = doomed.remove(&(entry, slot));
+                    doomed.insert((entry, slot), verdict.after(before));
+                    self.check_statistics(entries.get(range.clone()).unwrap_or_default())?;
+                    if entry > range.start {
+                        range.end = entry;
+                    }
+                }
+                Ok(Attempt::TakenBack) => self.take_back()?,
+                Ok(Attempt::Uncommitted) => {
+                    self.take_back()?;
+                    self.mark.ended(self.applied.index());
+                    self.mark.clear();
+                    break;
+                }
+                Ok(Attempt::Unprotected) => {
+                    self.recent.rolled_back();
+                    internal::run(connection(&self.conn)?, "ROLLBACK")?;
+                    self.careful = CAREFUL_TRANSACTIONS;
+                    self.check_statistics(entries.get(range.clone()).unwrap_or_default())?;
+                }
+                Err(error) => {
+                    self.recent.rolled_back();
+                    let conn = connection(&self.conn)?;
+                    if !conn.is_autocommit()
+                        && let Err(e) = internal::run(conn, "ROLLBACK")
+                    {
+                        tracing::warn!(error = %e, "rolling back after a failure failed too");
+                    }
+                    return Err(error);
+                }
+            }
+        }
+        Ok(results)
+    }
+
+    /// Rolls the open transaction back, and trusts nothing that the connection remembers of it.
+    fn take_back(&mut self) -> Result<()> {
+        self.recent.rolled_back();
+        let conn = connection(&self.conn)?;
+        if !conn.is_autocommit() {
+            // An R*Tree keeps one of its own under way, and with it the interrupt.
+            internal::reset_statements(conn);
+            internal::run(conn, "ROLLBACK")?;
+        }
+        (self.stale_statistics, self.stale_settings) = (true, true);
+        Ok(())
+    }
+
+    /// `entries` were rolled back: what the planner made of them is not.
+    fn check_statistics(&mut self, entries: &[Entry]) -> Result<()> {
+        // See `Writer::command`.
+        self.stale_statistics |= self.virtual_tables;
+        let conn = connection(&self.conn)?;
+        for command in entries.iter().flat_map(Entry::commands) {
+            self.stale_statistics |= analyze::may_have_changed(conn, &command.statements, true)?;
+        }
+        Ok(())
+    }
+
+    fn transaction(
+        &mut self,
+        entries: &[Entry],
+        range: std::ops::Range<usize>,
+        doomed: &Doomed,
+        is_committed: IsCommitted<'_>,
+    ) -> Result<Attempt> {
+        let mut applied = self.applied.clone();
+        let mut results = Vec::with_capacity(range.len());
+        let mut held = 0;
+        if let Some([first, .., last] | [first @ last]) = entries.get(range.clone()) {
+            let (first, last) = (first.position.index, last.position.index);
+            self.mark.begin(first, last);
+            self.voids.extend(self.shared.brake.begin(connection(&self.conn)?, first..=last));
+        }
+        internal::run(connection(&self.conn)?, "BEGIN IMMEDIATE")?;
+        if std::mem::take(&mut self.stale_settings) {
+            self.load_settings()?;
+        }
+        for i in range {
+            let Some(entry) = entries.get(i) else { break };
+            let at = entry.position;
+            if applied.position.is_some_and(|last| at.index <= last.index) {
+                return Err(node_error(
+                    "APPLY_OUT_OF_ORDER",
+                    format!("entry {} came after {} was applied", at.index, applied.index()),
+                ));
+            }
+            let mut answers = Vec::new();
+            let voided = self.voids.contains(&at.index).then(|| Verdict::Fails(voided()));
+            if voided.is_some() {
+                applied.voided.push(at.index);
+            }
+            match &entry.kind {
+                EntryKind::Blank => {}
+                EntryKind::Membership(bytes) => {
+                    applied.membership = Some((Some(at), bytes.clone()));
+                }
+                EntryKind::Commands { timestamp_us, commands } => {
+                    applied.timestamp_us = applied.timestamp_us.max(*timestamp_us);
+                    answers.reserve(commands.len());
+                    self.shared.written.lock().note(at.index, commands);
+                    for (slot, command) in commands.iter().enumerate() {
+                        let verdict = voided.as_ref().or_else(|| doomed.get(&(i, slot)));
+                        let now = levels::time_at(applied.level(), applied.timestamp_us);
+                        self.mark.command(Some(at.index));
+                        if let Some(simulator) = simulator() {
+                            simulator.apply();
+                        }
+                        let outcome = self.command((at.index, slot), now, command, verdict)?;
+                        self.mark.command(None);
+                        match outcome {
+                            // What refused the command is there once this entry is applied; an
+                            // answer that was kept has the index of its own entry already.
+                            Outcome::Done(Err(error)) if error.index().is_none() => {
+                                answers.push(Err(error.with_index(at.index)));
+                            }
+                            Outcome::Done(result) => {
+                                let size =
+                                    result.as_ref().map_or(0, |results| size_of_rows(results));
+                                // Only rows make room: what has none is answered as ever.
+                                let is_kept = size == 0 || held + size <= MOST_HELD;
+                                held += if is_kept { size } else { 0 };
+                                answers.push(if is_kept {
+                                    result
+                                } else {
+                                    Err(result_dropped(at.index))
+                                });
+                            }
+                            Outcome::RolledBack(verdict) => {
+                                // After damage SQLite takes no more writes until then.
+                                let conn = connection(&self.conn)?;
+                                if !conn.is_autocommit() {
+                                    internal::run(conn, "ROLLBACK")?;
+                                }
+                                return Ok(Attempt::RolledBack { entry: i, slot, verdict });
+                            }
+                            Outcome::Unprotected { close: false } => {
+                                return Ok(Attempt::Unprotected);
+                            }
+                            Outcome::Unprotected { close: true } => {
+                                internal::run(connection(&self.conn)?, "ROLLBACK")?;
+                                let verdict = Verdict::Close;
+                                return Ok(Attempt::RolledBack { entry: i, slot, verdict });
+                            }
+                        }
+                    }
+                }
+                EntryKind::ResetClock(time) => applied.timestamp_us = *time,
+                // Two leaders may both have raised it.
+                EntryKind::Level(level) if *level <= applied.level() => {}
+                EntryKind::Level(level) => {
+                    let after = if applied.timestamp_us == 0 { 0 } else { at.index };
+                    applied.raised = Some(Raised { level: *level, after });
+                }
+                EntryKind::Load(step) => {
+                    let (result, changes_schema) = step.apply(connection(&self.conn)?)?;
+                    self.stale_statistics |= changes_schema;
+                    answers.push(result.map_err(|e| e.with_index(at.index)));
+                }
+                // Nothing is taken back after all.
+                EntryKind::Void(0) => {}
+                EntryKind::Void(index) => {
+                    if !applied.voided.contains(index) {
+                        return Err(applied_before(*index, at.index));
+                    }
+                }
+            }
+            applied.position = Some(at);
+            results.push(answers);
+        }
+        let conn = connection(&self.conn)?;
+        let carried = self.recent.store(conn, &applied)?;
+        applied.store(&self.applied, carried, conn)?;
+        // First: what is committed meanwhile may take it back.
+        if !is_committed() {
+            return Ok(Attempt::Uncommitted);
+        }
+        if !self.shared.brake.may_commit()? {
+            return Ok(Attempt::TakenBack);
+        }
+        self.shared.publish_committing(&applied);
+        internal::run(conn, "COMMIT")?;
+        self.recent.committed();
+        if std::mem::take(&mut self.new_statistics) {
+            self.shared.readers.has_new_statistics();
+        }
+        self.careful = self.careful.saturating_sub(1);
+        self.applied = applied;
+        if !self.voids.is_empty() {
+            self.voids = self.voids.split_off(&(self.applied.index() + 1));
+        }
+        self.mark.ended(self.applied.index());
+        if self.stale_settings {
+            self.publish_settings()?;
+        }
+        self.shared.publish_applied(&self.applied);
+        Ok(Attempt::Committed(results))
+    }
+}
+
+/// The result of every command of an entry that was taken back.
+pub fn voided() -> Error {
+    Error::new(
+        ErrorKind::Sql,
+        "COMMAND_VOIDED",
+        "the write was taken back before any node had applied it, and has no effect: it, or another write \
+         in its log entry, held up the cluster for minutes, or had ended the nodes that applied it",
+    )
+}
+
+fn applied_before(index: u64, at: u64) -> Error {
+    Error::new(
+        ErrorKind::Corruption,
+        "CORRUPTION_VOIDED",
+        format!(
+            "entry {at} of the log voids the command at index {index}, which this node has applied: its \
+             data differs from that of the others. Remove this node's directory and let it join again"
+        ),
+    )
+}
+
+pub fn connection(conn: &Option<Connection>) -> Result<&Connection> {
+    conn.as_ref().ok_or_else(Error::closed)
+}

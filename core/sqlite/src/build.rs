@@ -1,0 +1,154 @@
+//! What decides what a command does, beside the command: two builds that differ in it could compute
+//! different rows, so nodes compare it before they replicate.
+
+use std::collections::HashSet;
+use std::sync::OnceLock;
+
+use quorumlite_base::host::fork;
+use rusqlite::{Connection, ffi};
+use sha2::{Digest, Sha256};
+
+use crate::determinism::{functions, modules, regexp, zones};
+use crate::levels::FIRST_LEVEL;
+use crate::{allocator, connection};
+
+/// Compile options of SQLite's that decide what a statement does. The others name the compiler or the
+/// platform.
+const OPTIONS: [&str; 5] = ["ENABLE_", "OMIT_", "MAX_", "DQS=", "LIKE_"];
+/// Those among them that do not.
+const NEITHER: [&str; 2] = ["MAX_MMAP_SIZE", "MAX_WORKER_THREADS"];
+
+/// A time between two milliseconds, which SQLite computes as `seconds * 1000.0 + 210866760000000.0`: the
+/// nearer one is another where the compiler has joined both steps into one that rounds once.
+const ROUNDING: &str = "SELECT strftime('%f', 1769073074.2034843, 'unixepoch')";
+const ROUNDED_TWICE: &str = "14.204";
+
+/// [`regexp::sizes`] of the builds that were made before anyone asked.
+const PATTERNS: [usize; 2] = [2308, 1100];
+
+/// The version of the SQLite that is built in, such as `3.54.1`.
+pub fn version() -> &'static str {
+    rusqlite::version()
+}
+
+/// 16 hexadecimal digits: equal for builds that compute the same at each level that they share.
+///
+/// So it holds nothing that a later level brings (a function, say): that has to be left out here. Where it is
+/// forgotten, builds refuse each other that could work together, and nothing worse.
+pub fn fingerprint() -> &'static str {
+    static FINGERPRINT: OnceLock<String> = OnceLock::new();
+    fork::once::<String>(&FINGERPRINT, || {
+        let mut hash = Sha256::new();
+        for part in parts() {
+            hash.update((part.len() as u64).to_le_bytes());
+            hash.update(part);
+        }
+        hash.finalize().iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+    })
+}
+
+/// The functions of which the fingerprint speaks, as a writer has them.
+pub(crate) fn known_functions() -> Option<&'static HashSet<String>> {
+    static KNOWN: OnceLock<Option<HashSet<String>>> = OnceLock::new();
+    fork::once(&KNOWN, || {
+        let conn = Connection::open_in_memory().ok()?;
+        functions::install(&conn).ok()?;
+        modules::install(&conn).ok()?;
+        modules::functions(&conn).ok()
+    })
+    .as_ref()
+}
+
+fn parts() -> Vec<String> {
+    let mut parts = vec![
+        // Not the newest one: builds with different levels work together.
+        format!("level {FIRST_LEVEL}"),
+        // They came within that level, before the first release. A build without them would refuse what the others apply.
+        "locks, migrations, answers of functions".to_owned(),
+        format!("sqlite {}", source_id()),
+        format!("pointers {}", usize::BITS),
+        format!("little-endian {}", cfg!(target_endian = "little")),
+        format!("limits {}", connection::limits()),
+        format!("time zones {}", zones::version()),
+        format!("characters {}", regexp::characters()),
+        // Peers are greeted before the database is opened.
+        format!("memory bounded {}", allocator::is_bounded()),
+    ];
+    let patterns = regexp::sizes();
+    if patterns != PATTERNS {
+        parts.push(format!("patterns {patterns:?}"));
+    }
+    let conn = Connection::open_in_memory();
+    // From now on others come too late.
+    known_functions();
+    // A connection that cannot be made gives a fingerprint that equals nobody's.
+    let listed = conn.map_err(|e| e.to_string()).and_then(|conn| {
+        functions::install(&conn).map_err(|e| e.to_string())?;
+        functions::install_seeded_random(&conn).map_err(|e| e.to_string())?;
+        let options = "SELECT compile_options FROM pragma_compile_options ORDER BY 1";
+        let all = "SELECT name || ' ' || type || ' ' || narg || ' ' || flags || ' ' || builtin \
+                   FROM pragma_function_list ORDER BY 1";
+        Ok((list(&conn, options)?, list(&conn, all)?, list(&conn, ROUNDING)?))
+    });
+    match listed {
+        Ok((options, functions, rounding)) => {
+            let matters = |option: &String| {
+                OPTIONS.iter().any(|o| option.starts_with(o))
+                    && !NEITHER.iter().any(|o| option.starts_with(o))
+            };
+            parts.extend(options.into_iter().filter(matters));
+            parts.extend(functions);
+            // Most builds round alike, and those that were made before anyone asked must go on with them.
+            if rounding != [ROUNDED_TWICE] {
+                parts.push(format!("multiplies and adds in one step: {rounding:?}"));
+            }
+        }
+        Err(e) => parts.push(e),
+    }
+    parts
+}
+
+fn list(conn: &Connection, sql: &str) -> Result<Vec<String>, String> {
+    let mut statement = conn.prepare(sql).map_err(|e| e.to_string())?;
+    let rows = statement.query_map([], |row| row.get(0)).map_err(|e| e.to_string())?;
+    rows.collect::<Result<_, _>>().map_err(|e| e.to_string())
+}
+
+fn source_id() -> String {
+    // SAFETY: SQLite answers with a string of its own that lives for ever.
+    let id = unsafe { std::ffi::CStr::from_ptr(ffi::sqlite3_sourceid()) };
+    id.to_string_lossy().into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fingerprint_is_made_of_everything_that_matters_and_of_no_compiler() {
+        let parts = parts();
+        for expected in
+            ["level ", "locks", "sqlite 20", "pointers 64", "limits ", "ENABLE_FTS5", "uuid7 s "]
+        {
+            assert!(parts.iter().any(|p| p.starts_with(expected)), "{expected}: {parts:?}");
+        }
+        assert!(!parts.iter().any(|p| p.contains("COMPILER") || p.contains("MUTEX")), "{parts:?}");
+        assert_eq!(parts, super::parts());
+        assert_eq!(fingerprint().len(), 16);
+    }
+
+    /// Another version of the engine makes this a build that does not replicate with those before: is that meant?
+    #[test]
+    fn this_build_compiles_patterns_as_the_others_do() {
+        assert_eq!(regexp::sizes(), PATTERNS);
+    }
+
+    #[test]
+    fn this_build_rounds_as_all_others_do() {
+        assert!(!parts().iter().any(|p| p.contains("one step")), "CFLAGS need -ffp-contract=off");
+        // And the question tells the two apart.
+        let (seconds, epoch) = (1769073074.2034843_f64, 210866760000000.0);
+        let (twice, once) = (seconds * 1000.0 + epoch, seconds.mul_add(1000.0, epoch));
+        assert_ne!((twice + 0.5).floor(), (once + 0.5).floor());
+    }
+}

@@ -1,0 +1,287 @@
+//! [`Callbacks`]: code of the application that the statements of one session may call.
+
+use std::cmp::Ordering;
+use std::fmt;
+use std::num::NonZeroU32;
+use std::sync::Arc;
+
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::value::Value;
+
+/// Functions, collations, an authorizer and a progress handler, for `Session::set_callbacks`.
+///
+/// They run on this node alone.
+///
+/// **A write may call functions that are `deterministic`**, also through indexes, triggers, views and DEFAULTs. It is tried here
+/// first, and what they answer goes through the log with it: no other node needs them, and none can compute something else.
+/// Where somebody else has written meanwhile, so that they would be asked other things, the commit is a `Conflict`; outside
+/// of a transaction the statement is tried again. Other functions, aggregates and collations are refused in writes
+/// (`FORBIDDEN_CALLBACK`), and all of them in generated columns and CHECK constraints.
+///
+/// **A read may call all of them.** Within a transaction it sees what the transaction wrote; as no other node can repeat it,
+/// the commit is a `Conflict` where somebody else has written meanwhile to a table on which it depends, or where that
+/// cannot be told.
+///
+/// A name that SQL has already keeps its meaning, which is the same in reads and in writes.
+///
+/// All are called on a thread of the node's, maybe more often than the result shows, and must not wait for their own session.
+#[derive(Clone, Default)]
+pub struct Callbacks(pub(crate) Option<Arc<Registered>>);
+
+#[derive(Clone, Default)]
+pub struct Registered {
+    /// Of two with the same name and arity the later one counts.
+    pub functions: Vec<Function>,
+    pub collations: Vec<(String, Arc<Compare>)>,
+    pub authorizer: Option<Arc<Authorize>>,
+    pub progress: Option<(NonZeroU32, Arc<GoesOn>)>,
+}
+
+impl Registered {
+    /// What `name` means with so many arguments.
+    pub(crate) fn function(&self, name: &str, arguments: u8) -> Option<&Function> {
+        let of = |arity| {
+            self.functions.iter().rfind(|f| f.arity == arity && f.name.eq_ignore_ascii_case(name))
+        };
+        of(Some(arguments)).or_else(|| of(None))
+    }
+}
+
+type Compute = dyn Fn(Vec<Value>) -> Result<Value> + Send + Sync;
+pub type Begin = dyn Fn() -> Result<Box<dyn Aggregate>> + Send + Sync;
+type Compare = dyn Fn(&str, &str) -> Result<Ordering> + Send + Sync;
+type Authorize = dyn Fn(&Action<'_>) -> Authorization + Send + Sync;
+type GoesOn = dyn Fn() -> bool + Send + Sync;
+
+#[derive(Clone)]
+pub struct Function {
+    pub name: String,
+    pub arity: Option<u8>,
+    pub body: Body,
+}
+
+#[derive(Clone)]
+pub enum Body {
+    Scalar { compute: Arc<Compute>, deterministic: bool },
+    Aggregate { begin: Arc<Begin>, window: bool, also_empty: bool },
+}
+
+/// The state of an aggregate function for one group of rows (<https://www.sqlite.org/windowfunctions.html#udfwinfunc>). An
+/// error is that of the statement.
+pub trait Aggregate: Send {
+    /// Adds a row.
+    fn step(&mut self, arguments: Vec<Value>) -> Result<()>;
+
+    /// The result; nothing is called after it.
+    fn finalize(&mut self) -> Result<Value>;
+
+    /// Of a window function: takes out the oldest row.
+    fn inverse(&mut self, _arguments: Vec<Value>) -> Result<()> {
+        Err(Callbacks::failure("the window function has no inverse()"))
+    }
+
+    /// Of a window function: the result so far.
+    fn value(&mut self) -> Result<Value> {
+        Err(Callbacks::failure("the window function has no value()"))
+    }
+}
+
+/// What an authorizer is asked about (<https://www.sqlite.org/c3ref/c_alter_table.html>).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Action<'a> {
+    /// SQLite's number for it.
+    pub code: i32,
+    /// What they name depends on the code: a table and its column, for example.
+    pub names: [Option<&'a str>; 2],
+    /// `main`, where it concerns a database.
+    pub database: Option<&'a str>,
+    /// The trigger or view that does it.
+    pub on_behalf_of: Option<&'a str>,
+}
+
+/// The answer of an authorizer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Authorization {
+    /// It may be done, unless the node itself refuses it.
+    Allow,
+    /// The statement fails with `SQLITE_AUTH`.
+    Deny,
+    /// The column reads as NULL. A statement that writes is refused (`FORBIDDEN_CALLBACK`).
+    Ignore,
+}
+
+impl Callbacks {
+    /// Adds a function of `arity` arguments, or of any number. `deterministic`: SQLite may use a result more than once,
+    /// and writes may call it if its name is made of ASCII letters, digits and `_`.
+    #[must_use]
+    pub fn function(
+        self,
+        name: impl Into<String>,
+        arity: Option<u8>,
+        deterministic: bool,
+        compute: impl Fn(Vec<Value>) -> Result<Value> + Send + Sync + 'static,
+    ) -> Self {
+        let body = Body::Scalar { compute: Arc::new(compute), deterministic };
+        self.with(|all| all.functions.push(Function { name: name.into(), arity, body }))
+    }
+
+    /// Adds an aggregate function; `begin` is called for the first row of each group, and one without rows is NULL.
+    /// `window`: it may be used with OVER.
+    #[must_use]
+    pub fn aggregate(
+        self,
+        name: impl Into<String>,
+        arity: Option<u8>,
+        window: bool,
+        begin: impl Fn() -> Result<Box<dyn Aggregate>> + Send + Sync + 'static,
+    ) -> Self {
+        let body = Body::Aggregate { begin: Arc::new(begin), window, also_empty: false };
+        self.with(|all| all.functions.push(Function { name: name.into(), arity, body }))
+    }
+
+    /// As [`Callbacks::aggregate`], but a group without rows is begun and finalized like any other, as `count()` gives 0.
+    #[must_use]
+    pub fn fold(
+        self,
+        name: impl Into<String>,
+        arity: Option<u8>,
+        window: bool,
+        begin: impl Fn() -> Result<Box<dyn Aggregate>> + Send + Sync + 'static,
+    ) -> Self {
+        let body = Body::Aggregate { begin: Arc::new(begin), window, also_empty: true };
+        self.with(|all| all.functions.push(Function { name: name.into(), arity, body }))
+    }
+
+    /// Adds an order of texts, for COLLATE.
+    #[must_use]
+    pub fn collation(
+        self,
+        name: impl Into<String>,
+        compare: impl Fn(&str, &str) -> Result<Ordering> + Send + Sync + 'static,
+    ) -> Self {
+        self.with(|all| all.collations.push((name.into(), Arc::new(compare))))
+    }
+
+    /// Asks `authorize` about all that a statement would do, each time before it runs. Writes are tried on this node first
+    /// then, as those of a transaction are.
+    #[must_use]
+    pub fn authorizer(
+        self,
+        authorize: impl Fn(&Action<'_>) -> Authorization + Send + Sync + 'static,
+    ) -> Self {
+        self.with(|all| all.authorizer = Some(Arc::new(authorize)))
+    }
+
+    /// Asks `goes_on` after about so many instructions of SQLite's virtual machine; where these are fewer than some hundred,
+    /// when a statement begins and then after some hundred. False ends it with `SQLITE_INTERRUPT`. Writes are tried on this
+    /// node first then.
+    #[must_use]
+    pub fn progress(
+        self,
+        instructions: NonZeroU32,
+        goes_on: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.with(|all| all.progress = Some((instructions, Arc::new(goes_on))))
+    }
+
+    /// For a callback that waits for something: whether its statement was cancelled, or has passed its deadline.
+    pub fn must_end() -> bool {
+        crate::Running::has_ended()
+    }
+
+    /// The error with which SQLite reports that a function has failed.
+    pub fn failure(message: impl Into<String>) -> Error {
+        Error::new(ErrorKind::Sql, "SQLITE_ERROR", message).with_sqlite_code(1)
+    }
+
+    fn with(mut self, change: impl FnOnce(&mut Registered)) -> Self {
+        change(Arc::make_mut(self.0.get_or_insert_default()));
+        self
+    }
+
+    #[doc(hidden)]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_none()
+    }
+
+    /// Whether there is one that has a say in every statement.
+    #[doc(hidden)]
+    pub fn watches(&self) -> bool {
+        self.0.as_ref().is_some_and(|all| all.authorizer.is_some() || all.progress.is_some())
+    }
+
+    /// Which of them `error` says that SQLite does not know.
+    #[doc(hidden)]
+    pub fn missed_by(&self, error: &Error) -> Option<Missed> {
+        let all = self.0.as_ref().filter(|_| error.code().starts_with("SQLITE_ERROR"))?;
+        if let Some(name) = missed_function(error) {
+            let found = all.functions.iter().find(|f| f.name.eq_ignore_ascii_case(name))?;
+            return Some(Missed::Function(found.name.to_ascii_lowercase()));
+        }
+        let (_, name) = error.message().split_once("no such collation sequence: ")?;
+        let (found, _) = all.collations.iter().find(|(n, _)| n.eq_ignore_ascii_case(name))?;
+        Some(Missed::Collation(found.to_ascii_lowercase()))
+    }
+
+    /// The function for want of which a write has failed with `error`, in lower case, if writes may call it.
+    #[doc(hidden)]
+    pub fn for_writes(&self, error: &Error) -> Option<String> {
+        let Missed::Function(name) = self.missed_by(error)? else { return None };
+        let all = self.0.as_ref()?;
+        let mut meanings = (0..=u8::MAX).filter_map(|arguments| all.function(&name, arguments));
+        let may = meanings.any(|f| matches!(f.body, Body::Scalar { deterministic: true, .. }));
+        may.then_some(name)
+    }
+
+    /// The error of a write, with the reason where it has failed for want of one of them.
+    #[doc(hidden)]
+    pub fn explain(&self, error: Error) -> Error {
+        match self.missed_by(&error) {
+            Some(Missed::Function(name)) => not_deterministic(&name),
+            Some(Missed::Collation(name)) => not_in_writes(&format!("the collation {name}")),
+            None => error,
+        }
+    }
+}
+
+/// By its name in lower case.
+#[derive(PartialEq)]
+pub enum Missed {
+    Function(String),
+    Collation(String),
+}
+
+/// The function that `error` says SQLite does not know: one that a statement calls, or an index or a DEFAULT.
+pub(crate) fn missed_function(error: &Error) -> Option<&str> {
+    let after = |words| error.message().split_once(words).map(|(_, name)| name);
+    let name =
+        after("no such function: ").or_else(|| after("unknown function: ")?.strip_suffix("()"));
+    name.filter(|_| error.code().starts_with("SQLITE_ERROR"))
+}
+
+pub(crate) fn not_deterministic(name: &str) -> Error {
+    let error = not_in_writes(&format!("the function {name}()"));
+    let message = format!(
+        "{}; or declare it deterministic, if it is a scalar function with a plain name that always gives the same \
+         for the same arguments",
+        error.message()
+    );
+    error.with_message(message)
+}
+
+pub fn not_in_writes(what: &str) -> Error {
+    Error::new(
+        ErrorKind::Forbidden,
+        "FORBIDDEN_CALLBACK",
+        format!(
+            "{what} is known to this connection only, and a write runs on every node: use it in a SELECT, \
+             and write what that gives as parameters"
+        ),
+    )
+}
+
+impl fmt::Debug for Callbacks {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Callbacks").finish_non_exhaustive()
+    }
+}

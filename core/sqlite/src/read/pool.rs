@@ -1,0 +1,370 @@
+//! [`Pool`]: the read-only connections, who has them, and what happens where no more can be opened.
+
+use std::mem::ManuallyDrop;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::thread::ThreadId;
+use std::time::{Duration, Instant};
+
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::host::descriptors;
+use quorumlite_base::host::disk::too_many_files;
+use quorumlite_base::host::memory_folder::MemoryFolder;
+use quorumlite_base::statement::Statement;
+use quorumlite_base::sync::{Condvar, Mutex, MutexGuard};
+use rusqlite::{Connection, InterruptHandle};
+
+use crate::apply::settings::Switches;
+use crate::connection::open_reader;
+use crate::error;
+use crate::overlay::changed::AllChanged;
+use crate::overlay::trial::Trial;
+use crate::read::queue::{Place, Queue};
+use crate::read::quick::Quick;
+use crate::read::running::{PROGRESS_INSTRUCTIONS, Running};
+use crate::read::temporary::tables::AllTemporary;
+use crate::storage::file_names::FileNames;
+
+/// A transaction that was begun so shortly before is likely to end while a gate waits.
+const SHORT: Duration = Duration::from_millis(20);
+/// How long fewer connections are kept after one could not be opened, and by how many: the log and the
+/// connections to other nodes need descriptors, too.
+const SHORTAGE: Duration = Duration::from_secs(60);
+const SPARE: usize = 4;
+/// How many descriptors must be free before one more is opened: what it takes, and some for them. SQLite
+/// keeps that of the main file when a connection is closed, as long as there are others.
+const FREE: usize = 2 + 4;
+/// How often a read that waits looks whether it must end.
+const WAIT_SLICE: Duration = Duration::from_millis(50);
+
+pub(super) struct Shared {
+    pub(super) path: PathBuf,
+    /// The log index that the latest commit of the writer has reached, published after it.
+    pub(super) applied: Arc<AtomicU64>,
+    /// The [`Switches`] of the content, by their bits.
+    pub(super) switches: AtomicU8,
+    /// How often the writer has committed other statistics of the planner: the schema's version does not tell.
+    pub(super) statistics: AtomicU64,
+    /// Set while a gate asks the running reads to end.
+    pub(super) interrupt: Arc<AtomicBool>,
+    /// Ends everything.
+    pub(super) closing: Cancel,
+    pub(super) pool: Mutex<Pool>,
+    /// `running` fell to 0, the last gate went, or the pool was closed.
+    pub(super) changed: Condvar,
+    /// A connection is free, or was closed.
+    pub(super) returned: Condvar,
+    pub(super) max_idle: usize,
+    /// Held while one is opened: each looks at what the others have left.
+    pub(super) opening: Mutex<()>,
+    /// The files that connections must find.
+    pub(super) names: OnceLock<Arc<FileNames>>,
+    pub(super) quick: Quick,
+    /// The connections that may have a large page cache.
+    pub(super) large_caches: Queue,
+    pub(super) reads: Queue,
+    /// Of the reads, those that may wait for callbacks.
+    pub(super) calling: Queue,
+    pub(super) streams: Queue,
+    pub(super) snapshots: Queue,
+    /// What transactions on trial have changed.
+    pub(super) all_changed: AllChanged,
+    /// The connections that sessions have for their temporary tables.
+    pub(super) temporary: AllTemporary,
+    /// One content hash at a time: a second one of the same content would only slow it down.
+    pub(super) hashes: Queue,
+    /// How many reads there may be, and how many streams, for the messages.
+    pub(super) places: usize,
+}
+
+#[derive(Default)]
+pub(super) struct Pool {
+    pub(super) idle: Vec<Reader>,
+    /// Reads that run, or are about to: each has a turn.
+    pub(super) running: usize,
+    /// How many of those have a connection.
+    pub(super) leased: usize,
+    /// The most that had one at once since the last gate.
+    pub(super) most_leased: usize,
+    /// Those of streams, which may wait for their consumers while a gate wants them to end.
+    pub(super) streams: Vec<Registered>,
+    pub(super) next_stream: u64,
+    pub(super) gates: usize,
+    pub(super) closed: bool,
+    pub(super) shortage: Option<Shortage>,
+}
+
+/// Who holds a connection for longer than a call.
+pub(super) struct Registered {
+    pub(super) id: u64,
+    /// Makes it look whether it must end.
+    pub(super) wake: Arc<dyn Fn() + Send + Sync>,
+    /// Until then it may end by itself.
+    pub(super) short_until: Option<Instant>,
+    /// Of a transaction.
+    used: Option<LastUsed>,
+}
+
+/// When a statement of a transaction has ended last; none while a stream reads its state.
+pub(super) type LastUsed = Arc<Mutex<Option<Instant>>>;
+
+/// One more connection could not be opened.
+#[derive(Clone, Copy)]
+pub(super) struct Shortage {
+    /// How many there may be for a while.
+    most: usize,
+    since: Instant,
+}
+
+/// A connection, and what interrupts it.
+pub(super) struct Reader {
+    /// Goes first: it reads the state that the connection holds.
+    pub(super) trial: Option<Box<Trial>>,
+    pub(super) conn: Connection,
+    pub(super) handle: Arc<InterruptHandle>,
+    /// Those that are in force on it.
+    pub(super) switches: Switches,
+    /// The thread of its last quick read, whose processor may still have it in its caches.
+    pub(super) thread: Option<ThreadId>,
+    /// Where it has a large page cache.
+    pub(super) large_cache: Option<Place>,
+}
+
+impl Reader {
+    /// Whether it is known that trying `statement` on it ends at once.
+    pub(super) fn is_brief(&self, statement: &Statement) -> bool {
+        self.trial.as_ref().is_some_and(|trial| trial.is_brief(statement))
+    }
+}
+
+impl Shared {
+    /// Whether a connection that was opened just now has found the files that it must.
+    pub(super) fn check_names(&self) -> quorumlite_base::error::Result<()> {
+        self.names.get().map_or(Ok(()), |names| names.check())
+    }
+
+    /// Opens a connection: the `only` one, or one more, for which there must be room.
+    fn connect(&self, only: bool) -> quorumlite_base::error::Result<Reader> {
+        self.connect_by(only, open_reader)
+    }
+
+    /// As [`Shared::connect`], in the way that `open` has.
+    pub(super) fn connect_by(
+        &self,
+        only: bool,
+        open: impl FnOnce(&Path) -> quorumlite_base::error::Result<Connection>,
+    ) -> quorumlite_base::error::Result<Reader> {
+        let opening = self.opening.lock();
+        if !only && !MemoryFolder::holds(&self.path) && !descriptors::are_free(FREE) {
+            return Err(too_many_files("opening one more connection to the database"));
+        }
+        let mut conn = open(&self.path)?;
+        drop(opening);
+        self.check_names()?;
+        let interrupt = self.interrupt.clone();
+        let must_end = move || interrupt.load(Ordering::Relaxed) || Running::must_end();
+        conn.progress_handler(PROGRESS_INSTRUCTIONS, Some(must_end)).map_err(error::internal)?;
+        let handle = Arc::new(conn.get_interrupt_handle());
+        Ok(Reader {
+            trial: None,
+            conn,
+            handle,
+            switches: Switches::default(),
+            thread: None,
+            large_cache: None,
+        })
+    }
+
+    /// Waits for a moment, or until `on` is notified.
+    pub(super) fn wait(
+        &self,
+        on: &Condvar,
+        pool: &mut MutexGuard<'_, Pool>,
+        deadline: Instant,
+        cancel: &Cancel,
+    ) -> quorumlite_base::error::Result<()> {
+        on.wait_until(pool, deadline.min(env::now() + WAIT_SLICE));
+        if cancel.asks() {
+            pool.unlocked(|| cancel.ask());
+        }
+        match cancel.why() {
+            Some(error) => Err(error),
+            None if env::now() >= deadline => Err(timeout()),
+            None => Ok(()),
+        }
+    }
+
+    /// Registers a stream, which `wake` makes look whether it must end.
+    pub(super) fn add_stream(&self, wake: Arc<dyn Fn() + Send + Sync>) -> u64 {
+        self.register(wake, None)
+    }
+
+    /// As [`Shared::add_stream`], for a transaction, which is likely to be short.
+    pub(super) fn add_snapshot(&self, wake: Arc<dyn Fn() + Send + Sync>, used: LastUsed) -> u64 {
+        self.register(wake, Some((env::now() + SHORT, used)))
+    }
+
+    fn register(
+        &self,
+        wake: Arc<dyn Fn() + Send + Sync>,
+        snapshot: Option<(Instant, LastUsed)>,
+    ) -> u64 {
+        let (short_until, used) = snapshot.unzip();
+        let mut pool = self.pool.lock();
+        let id = pool.next_stream;
+        pool.next_stream += 1;
+        pool.streams.push(Registered { id, wake, short_until, used });
+        id
+    }
+
+    /// Lets the oldest state go whose transaction has had no statement for `idle`.
+    pub(super) fn oldest_snapshot_gives_way(&self, idle: Duration) {
+        let pool = self.pool.lock();
+        let count = pool.streams.len();
+        let lies_idle = |used: &LastUsed| used.lock().is_some_and(|used| env::since(used) >= idle);
+        let held = pool.streams.iter().filter(|held| held.used.as_ref().is_some_and(lies_idle));
+        let oldest_first: Vec<_> = held.map(|held| held.wake.clone()).collect();
+        drop(pool);
+        for wake in oldest_first {
+            wake();
+            if self.pool.lock().streams.len() < count {
+                return;
+            }
+        }
+    }
+
+    pub(super) fn remove_stream(&self, id: u64) {
+        self.pool.lock().streams.retain(|held| held.id != id);
+    }
+}
+
+impl Pool {
+    /// An idle connection, the last one used if it does not matter which.
+    fn idle(&mut self, trial: bool) -> Option<Reader> {
+        let fits = |reader: &Reader| reader.trial.is_some() == trial;
+        match self.idle.iter().rposition(fits) {
+            Some(at) => Some(self.idle.remove(at)),
+            None => self.idle.pop(),
+        }
+    }
+
+    /// Takes out the connections that were not needed since the last gate, but for `kept`.
+    pub(super) fn take_surplus(&mut self, kept: usize) -> Vec<Reader> {
+        let needed = std::mem::replace(&mut self.most_leased, self.leased).max(kept);
+        let surplus = self.idle.len().saturating_sub(needed);
+        // Those that were used least recently.
+        self.idle.drain(..surplus).collect()
+    }
+
+    /// How many connections there may be.
+    fn most(&self) -> usize {
+        self.shortage.filter(|s| env::since(s.since) < SHORTAGE).map_or(usize::MAX, |s| s.most)
+    }
+}
+
+/// Whether another connection could be opened if there were fewer: descriptors or memory lack.
+fn is_shortage(error: &Error) -> bool {
+    ["TOO_MANY_OPEN_FILES", "SQLITE_CANTOPEN", "SQLITE_NOMEM", "SQLITE_IOERR"]
+        .iter()
+        .any(|code| error.code().starts_with(code))
+}
+
+pub(super) fn timeout() -> Error {
+    Error::new(
+        ErrorKind::Timeout,
+        "TIMEOUT",
+        "the read did not end before its deadline: ask for less at once, or allow it more time",
+    )
+}
+
+/// The place of a running read in the count, until it is dropped.
+pub(super) struct Turn<'a> {
+    pub(super) shared: &'a Shared,
+    pub(super) has_connection: bool,
+}
+
+impl<'a> Turn<'a> {
+    /// Takes a connection or opens one; where that lacks what others have, waits for theirs.
+    pub(super) fn connection(
+        mut self,
+        mut pool: MutexGuard<'a, Pool>,
+        trial: bool,
+        deadline: Instant,
+        cancel: &Cancel,
+    ) -> quorumlite_base::error::Result<(Reader, Turn<'a>)> {
+        let mut lacking: Option<Error> = None;
+        loop {
+            let idle = pool.idle(trial);
+            let only = idle.is_none() && pool.leased == 0;
+            if idle.is_some() || pool.leased < pool.most() {
+                pool.leased += 1;
+                pool.most_leased = pool.most_leased.max(pool.leased);
+                self.has_connection = true;
+                drop(pool);
+                let error = match idle.map_or_else(|| self.shared.connect(only), Ok) {
+                    Ok(reader) => return Ok((reader, self)),
+                    Err(error) => error,
+                };
+                pool = self.shared.pool.lock();
+                pool.leased -= 1;
+                self.has_connection = false;
+                if only || !is_shortage(&error) {
+                    drop(pool);
+                    return Err(error);
+                }
+                let most = pool.leased.saturating_sub(SPARE).max(1).min(pool.most());
+                pool.shortage = Some(Shortage { most, since: env::now() });
+                lacking = Some(error);
+                if !pool.idle.is_empty() || pool.leased == 0 {
+                    continue;
+                }
+            }
+            let waited = self.shared.wait(&self.shared.returned, &mut pool, deadline, cancel);
+            if let Err(ended) = waited {
+                drop(pool);
+                return Err(match lacking {
+                    Some(error) if ended.code() == "TIMEOUT" => {
+                        error.context("no other read has ended")
+                    }
+                    _ => ended,
+                });
+            }
+        }
+    }
+
+    /// Puts the connection back into the pool, or closes it where there is no room, and ends the
+    /// turn.
+    pub(super) fn give_back(self, reader: Reader) {
+        let mut pool = self.shared.pool.lock();
+        let kept = pool.idle.len() + pool.leased <= pool.most();
+        // Where many are needed at once, opening them takes longer than what they are for.
+        if !pool.closed && kept && pool.idle.len() < pool.most_leased.max(self.shared.max_idle) {
+            pool.idle.push(reader);
+            ManuallyDrop::new(self).end(pool);
+        }
+    }
+
+    fn end(&self, mut pool: MutexGuard<'_, Pool>) {
+        pool.running -= 1;
+        if self.has_connection {
+            pool.leased -= 1;
+            self.shared.returned.notify_one();
+        }
+        if pool.running == 0 && (pool.gates > 0 || pool.closed) {
+            if pool.gates > 0 {
+                self.shared.interrupt.store(false, Ordering::Relaxed);
+            }
+            drop(pool);
+            self.shared.changed.notify_all();
+        }
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        self.end(self.shared.pool.lock());
+    }
+}

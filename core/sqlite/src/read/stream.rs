@@ -1,0 +1,368 @@
+//! [`RowSource`]: a read whose rows are handed over piece by piece. A thread of its own carries it
+//! out and waits, with the snapshot, until its consumer wants more.
+
+use std::cell::Cell;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
+
+use quorumlite_base::cancel::{Cancel, CancelOnDrop};
+use quorumlite_base::env;
+use quorumlite_base::env::{Unparked, park_until, threads};
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::{Rows, Statement};
+use quorumlite_base::sync::Mutex;
+use quorumlite_base::value::Value;
+use rusqlite::Connection;
+use tokio::sync::mpsc;
+
+use crate::apply::execute;
+use crate::error::Failure;
+use crate::read::pool::timeout;
+use crate::read::queue::Place;
+use crate::read::readers::Readers;
+use crate::read::running::Running;
+use crate::read::snapshot::Guest;
+
+/// A batch ends at so many rows, or so many bytes...
+const BATCH_ROWS: usize = 1000;
+const BATCH_BYTES: usize = 1 << 20;
+/// ...or when the consumer would wait for longer than this.
+const BATCH_TIME: Duration = Duration::from_millis(100);
+/// While the consumer takes its time there is no deadline.
+const NO_DEADLINE: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// What bounds a stream in time.
+#[derive(Debug, Clone, Copy)]
+pub struct Pace {
+    /// How long each batch may take, the first one with the waiting for a place.
+    pub batch: Duration,
+    /// How long the consumer may leave a batch that is ready.
+    pub idle: Duration,
+}
+
+/// Rows, and a log index that the read has seen for certain.
+type Batch = (Rows, u64);
+
+/// The rows of one read, batch by batch. Dropping it ends the read.
+pub struct RowSource {
+    batches: mpsc::Receiver<Batch>,
+    end: Arc<End>,
+    /// Came while the read was opened.
+    first: Option<Rows>,
+    /// No rows, with their columns.
+    head: Rows,
+    index: u64,
+    ended: bool,
+    cancel: Cancel,
+    _on_drop: CancelOnDrop,
+}
+
+/// How the read ended, with the last batch; none while it goes on. It is not sent: nobody shall have
+/// to wait for the consumer to take it.
+type End = Mutex<Option<Result<Option<Batch>>>>;
+
+impl Readers {
+    /// Begins to read, for a `guest` the state of his transaction; the first batch is due at `deadline`. `kept` is
+    /// dropped when the read has ended.
+    ///
+    /// # Errors
+    /// As [`Readers::read`], and `BUSY_STREAMS`.
+    pub async fn stream(
+        &self,
+        statement: Statement,
+        guest: Option<Guest>,
+        pace: Pace,
+        deadline: Instant,
+        cancel: &Cancel,
+        kept: impl Send + 'static,
+    ) -> Result<RowSource> {
+        let place = self.0.streams.place(deadline).await;
+        let place = place.ok_or_else(|| too_many(self.0.places))?;
+        let cancel = Cancel::child(std::iter::once(cancel).chain(guest.as_ref().map(Guest::leave)));
+        let on_drop = cancel.on_drop();
+        let (sender, mut batches) = mpsc::channel(1);
+        let end = Arc::new(End::default());
+        let producer = Producer {
+            readers: self.clone(),
+            statement,
+            guest,
+            pace,
+            cancel: cancel.clone(),
+            batches: sender,
+            end: end.clone(),
+            _place: place,
+        };
+        let work = move || {
+            producer.run(deadline);
+            drop(kept);
+        };
+        threads::spawn("quorumlite-stream", work).map_err(|e| no_thread(&e))?;
+        let mut ended = false;
+        let first = match batches.recv().await {
+            Some(batch) => Some(batch),
+            None => {
+                ended = true;
+                take_end(&end)?
+            }
+        };
+        let (rows, index) = first.ok_or_else(ended_badly)?;
+        let head = rows.like(Vec::new());
+        let first = (!rows.is_empty()).then_some(rows);
+        Ok(RowSource { batches, end, first, head, index, ended, cancel, _on_drop: on_drop })
+    }
+}
+
+impl RowSource {
+    /// No rows, with the columns of those that come.
+    pub fn head(&self) -> &Rows {
+        &self.head
+    }
+
+    /// A log index that the read has seen for certain.
+    pub fn index(&self) -> u64 {
+        self.index
+    }
+
+    /// What ends the read.
+    pub fn cancel(&self) -> &Cancel {
+        &self.cancel
+    }
+
+    /// The next batch, never empty; none at the end, and after an error.
+    pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Rows>>> {
+        if let Some(first) = self.first.take() {
+            return Poll::Ready(Some(Ok(first)));
+        }
+        if self.ended {
+            return Poll::Ready(None);
+        }
+        match self.batches.poll_recv(cx) {
+            Poll::Pending => Poll::Pending,
+            Poll::Ready(Some((rows, _))) => Poll::Ready(Some(Ok(rows))),
+            Poll::Ready(None) => {
+                self.ended = true;
+                let last = take_end(&self.end).map(|last| last.map(|(rows, _)| rows));
+                Poll::Ready(last.transpose())
+            }
+        }
+    }
+}
+
+fn take_end(end: &End) -> Result<Option<Batch>> {
+    end.lock().take().unwrap_or_else(|| Err(ended_badly()))
+}
+
+fn ended_badly() -> Error {
+    Error::new(
+        ErrorKind::Unavailable,
+        "INTERNAL",
+        "the thread of the read ended without a word; please report this with the node's log",
+    )
+    .with_retryable(false)
+}
+
+fn too_many(max: usize) -> Error {
+    Error::new(
+        ErrorKind::Busy,
+        "BUSY_STREAMS",
+        format!(
+            "{max} streams are open on this node, which is the most, and none of them ended before \
+             the deadline: read them to their end or close them, or use query() for small results"
+        ),
+    )
+}
+
+fn no_thread(e: &std::io::Error) -> Error {
+    Error::new(
+        ErrorKind::Busy,
+        "BUSY_STREAMS",
+        format!(
+            "the system gives no thread for another stream ({e}): close some, or raise its limit"
+        ),
+    )
+}
+
+fn interrupted() -> Error {
+    Error::new(
+        ErrorKind::Busy,
+        "BUSY_READ_INTERRUPTED",
+        "SQLite's write-ahead log grew too large while this stream held its snapshot, which was given \
+         up to let a checkpoint or a copy to another node complete; the rows so far are sound, but \
+         not all: begin again, and read faster or in parts",
+    )
+}
+
+fn idle(limit: Duration) -> Error {
+    Error::new(
+        ErrorKind::Busy,
+        "BUSY_STREAM_IDLE",
+        format!(
+            "nobody took the next rows of this stream for {} seconds, so the snapshot that it held \
+             was given up; the rows so far are sound, but not all: begin again, read without long \
+             pauses, close streams that are not read to their end, or allow more with idle_timeout",
+            limit.as_secs_f64()
+        ),
+    )
+}
+
+struct Producer {
+    readers: Readers,
+    statement: Statement,
+    guest: Option<Guest>,
+    pace: Pace,
+    cancel: Cancel,
+    batches: mpsc::Sender<Batch>,
+    end: Arc<End>,
+    _place: Place,
+}
+
+/// What was read and not handed over.
+struct Gathered {
+    rows: Vec<Vec<Value>>,
+    bytes: usize,
+    since: Instant,
+}
+
+impl Gathered {
+    fn new() -> Self {
+        Gathered { rows: Vec::new(), bytes: 0, since: env::now() }
+    }
+
+    fn is_full(&self) -> bool {
+        self.rows.len() >= BATCH_ROWS
+            || self.bytes >= BATCH_BYTES
+            || env::since(self.since) >= BATCH_TIME
+    }
+}
+
+/// While it lives, a stream is told when it must end though its consumer does not want more.
+struct Registered<'a>(&'a Readers, u64);
+
+impl Drop for Registered<'_> {
+    fn drop(&mut self) {
+        self.0.0.remove_stream(self.1);
+    }
+}
+
+impl Producer {
+    fn run(self, deadline: Instant) {
+        let end = self.produce(deadline);
+        *self.end.lock() = Some(end);
+        // Only now may the consumer see that nothing more comes.
+        drop(self.batches);
+    }
+
+    fn produce(&self, deadline: Instant) -> Result<Option<Batch>> {
+        let thread = std::thread::current();
+        let wake = Arc::new(move || thread.unpark());
+        let _listening = self.cancel.listen(wake.clone());
+        match &self.guest {
+            Some(guest) => self.produce_for(guest, deadline),
+            None => self.produce_from_pool(&wake, deadline),
+        }
+    }
+
+    fn produce_from_pool(
+        &self,
+        wake: &Arc<impl Fn() + Send + Sync + 'static>,
+        mut deadline: Instant,
+    ) -> Result<Option<Batch>> {
+        let (mut handed_over, mut interrupted_once) = (false, false);
+        loop {
+            let registered = Registered(&self.readers, self.readers.0.add_stream(wake.clone()));
+            let lease = self.readers.lease(deadline, &self.cancel)?;
+            // Loaded before the read begins: its snapshot is at least as new.
+            let index = self.readers.0.applied.load(Ordering::Acquire);
+            let until = |at| lease.until(at);
+            match self.read(&lease.reader.conn, index, &until, &mut handed_over) {
+                Ok(last) => {
+                    lease.give_back();
+                    drop(registered);
+                    return Ok(last);
+                }
+                Err(failure) => match lease.failed(failure) {
+                    Some(error) => return Err(error),
+                    // What was handed over is of a snapshot that is gone.
+                    None if handed_over || interrupted_once => return Err(interrupted()),
+                    None => interrupted_once = true,
+                },
+            }
+            deadline = deadline.max(env::now() + self.pace.batch);
+        }
+    }
+
+    /// Reads the state of a transaction, which cannot begin again with another one.
+    fn produce_for(&self, guest: &Guest, deadline: Instant) -> Result<Option<Batch>> {
+        let conn = guest.connect(deadline, &self.cancel)?;
+        let running = Running::begin(deadline, &self.cancel);
+        let deadline = Cell::new(deadline);
+        let until = |at| {
+            deadline.set(at);
+            Running::until(at);
+        };
+        let result = self.read(&conn, guest.index(), &until, &mut false);
+        drop(running);
+        result.map_err(|failure| match failure.into_error() {
+            error if error.code() == "SQLITE_INTERRUPT" => {
+                let late = || (env::now() >= deadline.get()).then(timeout);
+                self.cancel.why().or_else(late).unwrap_or_else(interrupted)
+            }
+            error => error,
+        })
+    }
+
+    /// Reads to the end, and gives the rows that were not handed over. `until` sets the deadline of what SQLite does.
+    fn read(
+        &self,
+        conn: &Connection,
+        index: u64,
+        until: &dyn Fn(Instant),
+        handed_over: &mut bool,
+    ) -> Result<Option<Batch>, Failure> {
+        let mut gathered = Gathered::new();
+        let mut head: Option<Rows> = None;
+        let columns = execute::read_each(conn, &self.statement, &mut |statement, row, size| {
+            gathered.rows.push(row);
+            gathered.bytes += size;
+            if gathered.is_full() {
+                if head.is_none() {
+                    let columns = execute::columns(statement);
+                    head = Some(head_of(columns.map_err(crate::error::failure)?));
+                }
+                let rows = std::mem::take(&mut gathered.rows);
+                let rows = head.as_ref().map(|head| head.like(rows)).unwrap_or_default();
+                self.hand_over(until, (rows, index))?;
+                gathered = Gathered::new();
+                *handed_over = true;
+            }
+            Ok(())
+        })?;
+        let last = head.unwrap_or_else(|| head_of(columns)).like(gathered.rows);
+        Ok((!*handed_over || !last.is_empty()).then_some((last, index)))
+    }
+
+    /// Waits until the consumer has taken the batch before this one.
+    fn hand_over(&self, until: &dyn Fn(Instant), batch: Batch) -> Result<(), Failure> {
+        until(env::now() + NO_DEADLINE);
+        let must_end = || self.readers.0.interrupt.load(Ordering::Relaxed) || self.cancel.ended();
+        let patience = env::now().checked_add(self.pace.idle);
+        let permit = match park_until(self.batches.reserve(), patience, must_end) {
+            Ok(Ok(permit)) => permit,
+            Ok(Err(_)) => return Err(Failure::Statement(Error::closed())),
+            Err(Unparked::Late) => return Err(Failure::Statement(idle(self.pace.idle))),
+            Err(Unparked::MustEnd) => {
+                let code = "SQLITE_INTERRUPT";
+                return Err(Failure::Node(Error::new(ErrorKind::Unavailable, code, "interrupted")));
+            }
+        };
+        permit.send(batch);
+        until(env::now() + self.pace.batch);
+        Ok(())
+    }
+}
+
+fn head_of((names, types): execute::Columns) -> Rows {
+    Rows::new(names, Vec::new()).with_types(types)
+}

@@ -1,0 +1,299 @@
+//! [`Names`]: those of a session's temporary objects, and which statements are about them.
+//!
+//! The text decides, and not a compiler: that would need the replicated schema, in which this node may be behind or which the open
+//! transaction may have changed. The text is enough, since SQLite looks for a name in `temp` first, and since replicated views and
+//! triggers mean replicated tables only. In doubt a word counts as a table, which costs a refusal at worst.
+
+use std::collections::HashMap;
+
+use quorumlite_base::error::Result;
+use rusqlite::Connection;
+
+use crate::internal;
+use crate::read::describe::first_statement;
+use crate::text::{first_keyword, identifier, mentions, tokens, verb};
+
+/// The pragmas whose argument is a table or an index.
+const OF_OBJECTS: &str = "table_info table_xinfo table_list index_list index_info index_xinfo \
+                          foreign_key_list foreign_key_check integrity_check quick_check";
+
+/// What a statement is about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    /// Nothing temporary.
+    Replicated,
+    /// Nothing else.
+    Temporary,
+    /// It may read what is replicated, too.
+    Both,
+    /// It writes what is replicated, and reads what is temporary.
+    Refused,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Table,
+    View,
+    Index,
+}
+
+/// See the module's documentation. In lower case.
+#[derive(Clone, Default)]
+pub(super) struct Names(HashMap<String, Kind>);
+
+/// A name as a statement has it, in lower case.
+struct Name<'a> {
+    schema: Option<String>,
+    name: String,
+    /// The words after it.
+    rest: &'a [&'a str],
+}
+
+impl Scope {
+    /// That of `sql` in a session without temporary objects.
+    pub fn of_first(sql: &str) -> Scope {
+        if !first_keyword(sql).eq_ignore_ascii_case("CREATE") || !mentions(sql, "temp") {
+            return Scope::Replicated;
+        }
+        Names::default().scope(sql)
+    }
+}
+
+impl Names {
+    pub(super) fn of(conn: &Connection) -> Result<Names> {
+        internal::with(conn, "SELECT name, type FROM sqlite_temp_schema", |all| {
+            let entry = |row: &rusqlite::Row<'_>| {
+                let kind = match row.get_ref(1)?.as_str()? {
+                    "view" => Kind::View,
+                    "index" => Kind::Index,
+                    _ => Kind::Table,
+                };
+                Ok((row.get_ref(0)?.as_str()?.to_ascii_lowercase(), kind))
+            };
+            all.query_map([], entry)?.collect::<rusqlite::Result<_>>().map(Names)
+        })
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// That of the first statement of `sql`.
+    pub(super) fn scope(&self, sql: &str) -> Scope {
+        let plain = plain(sql);
+        let (sql, _) = first_statement(&plain);
+        let words: Vec<&str> = tokens(sql).collect();
+        if let Some(explained) = after(&words, "EXPLAIN") {
+            let explained = skip(skip(explained, "QUERY"), "PLAN");
+            let Some(first) = explained.first().filter(|word| !is(word, "EXPLAIN")) else {
+                return Scope::Replicated;
+            };
+            return self.scope(&sql[first.as_ptr().addr() - sql.as_ptr().addr()..]);
+        }
+        let verb = verb(sql);
+        let at = words.iter().position(|word| word.as_ptr() == verb.as_ptr());
+        let rest = at.map_or(&[][..], |at| &words[at + 1..]);
+        let is_table = |words| name(words).is_some_and(|name| self.has_table(&name));
+        let only = |is_temporary| if is_temporary { Scope::Temporary } else { Scope::Replicated };
+        let writes_temporary = match &*verb.to_ascii_uppercase() {
+            "SELECT" | "VALUES" => return self.of_reads(&words).unwrap_or(Scope::Replicated),
+            "INSERT" | "REPLACE" | "UPDATE" | "DELETE" => {
+                let rest = after(rest, "OR").and_then(|rest| rest.get(1..)).unwrap_or(rest);
+                is_table(skip(rest, "INTO FROM"))
+            }
+            "CREATE" => {
+                let is_temporary = self.creates(rest);
+                // Only a table is filled when it is made.
+                if after(skip(rest, "TEMP TEMPORARY"), "TABLE").is_none() {
+                    return only(is_temporary);
+                }
+                is_temporary
+            }
+            "DROP" => {
+                let dropped = name(skip_condition(rest.get(1..).unwrap_or_default()));
+                return only(dropped.is_some_and(|name| match rest[0] {
+                    kind if is(kind, "INDEX") => self.has(&name, &[Kind::Index]),
+                    kind if is(kind, "TRIGGER") => self.has(&name, &[]),
+                    _ => self.has_table(&name),
+                }));
+            }
+            "ALTER" => return only(is_table(skip(rest, "TABLE"))),
+            "ANALYZE" | "REINDEX" => {
+                let is_temporary = |name: Name<'_>| {
+                    self.has(&name, &[Kind::Table, Kind::View, Kind::Index])
+                        || is(verb, "ANALYZE") && name.schema.is_none() && name.name == "temp"
+                };
+                return only(name(rest).is_some_and(is_temporary));
+            }
+            "PRAGMA" => {
+                let scope = name(rest).and_then(|pragma| self.of_pragma(&pragma));
+                return scope.unwrap_or(Scope::Replicated);
+            }
+            _ => return Scope::Replicated,
+        };
+        match (writes_temporary, self.of_reads(&words)) {
+            (true, None | Some(Scope::Temporary)) => Scope::Temporary,
+            (true, _) => Scope::Both,
+            (false, None | Some(Scope::Replicated)) => Scope::Replicated,
+            (false, _) => Scope::Refused,
+        }
+    }
+
+    fn has(&self, name: &Name<'_>, kinds: &[Kind]) -> bool {
+        match &name.schema {
+            Some(schema) => schema == "temp",
+            None => self.0.get(&name.name).is_some_and(|kind| kinds.contains(kind)),
+        }
+    }
+
+    fn has_table(&self, name: &Name<'_>) -> bool {
+        self.has(name, &[Kind::Table, Kind::View])
+            || name.schema.is_none() && is(&name.name, "sqlite_temp_schema sqlite_temp_master")
+    }
+
+    /// Whether it is something temporary that the `words` after a CREATE make.
+    fn creates(&self, words: &[&str]) -> bool {
+        let Some((kind, rest)) = skip(words, "UNIQUE VIRTUAL").split_first() else { return false };
+        if is(kind, "TEMP TEMPORARY") {
+            return true;
+        }
+        let Some(made) = name(skip_condition(rest)) else { return false };
+        if made.schema.is_some() || !is(kind, "INDEX TRIGGER") {
+            return self.has(&made, &[]);
+        }
+        // These go where their table is.
+        let on = made.rest.iter().position(|word| is(word, "ON"));
+        on.and_then(|on| name(&made.rest[on + 1..])).is_some_and(|table| self.has_table(&table))
+    }
+
+    /// None where it is not about tables and indexes.
+    fn of_pragma(&self, pragma: &Name<'_>) -> Option<Scope> {
+        if !is(&pragma.name, OF_OBJECTS) {
+            return None;
+        }
+        let argument = pragma.rest.get(1).and_then(|word| identifier(word));
+        let kind = argument.as_ref().map(|argument| self.0.get(&argument.to_ascii_lowercase()));
+        let is_list = pragma.name == "table_list";
+        let is_temporary = match (&pragma.schema, kind) {
+            (Some(schema), _) => schema == "temp",
+            (None, Some(kind)) => kind.is_some(),
+            (None, None) => is_list,
+        };
+        // The columns of a view are those of the tables that it reads.
+        let tells_of_both = kind == Some(Some(&Kind::View)) || is_list && pragma.schema.is_none();
+        Some(match (is_temporary, tells_of_both) {
+            (false, _) => Scope::Replicated,
+            (true, false) => Scope::Temporary,
+            (true, true) => Scope::Both,
+        })
+    }
+
+    /// That of the tables which stand after FROM, JOIN and IN; none where there are none.
+    fn of_reads(&self, words: &[&str]) -> Option<Scope> {
+        let mut scope = None;
+        // For each open parenthesis: whether a comma there stands between tables.
+        let (mut is_list, mut outer) = (false, Vec::new());
+        let (mut table_follows, mut before) = (false, "");
+        for (i, &word) in words.iter().enumerate() {
+            let is_table = std::mem::take(&mut table_follows);
+            match word {
+                "(" => {
+                    table_follows = is_table && !is(before, "IN");
+                    outer.push(std::mem::replace(&mut is_list, table_follows));
+                }
+                ")" => is_list = outer.pop().unwrap_or(false),
+                "," => table_follows = is_list,
+                _ if is(word, "FROM") && !is(before, "DISTINCT") => {
+                    (is_list, table_follows) = (true, true);
+                }
+                _ if is(word, "JOIN IN") => table_follows = true,
+                // None of them can be a name.
+                _ if is(word, "SELECT VALUES WHERE GROUP ORDER LIMIT SET RETURNING") => {
+                    is_list = false;
+                }
+                _ if is_table => {
+                    if let Some(found) = name(&words[i..]).and_then(|name| self.of_read(&name)) {
+                        let is_alike = scope.is_none_or(|scope| scope == found);
+                        scope = Some(if is_alike { found } else { Scope::Both });
+                    }
+                }
+                _ => {}
+            }
+            before = word;
+        }
+        scope
+    }
+
+    /// None for a function that reads no table.
+    fn of_read(&self, table: &Name<'_>) -> Option<Scope> {
+        if self.has_table(table) {
+            let is_view = self.0.get(&table.name) == Some(&Kind::View);
+            let is_function = table.name.starts_with("pragma_");
+            return Some(if is_view || is_function { Scope::Both } else { Scope::Temporary });
+        }
+        if is(&table.name, "json_each json_tree jsonb_each jsonb_tree") {
+            return None;
+        }
+        let pragma = table.name.strip_prefix("pragma_").filter(|name| is(name, OF_OBJECTS));
+        match (pragma, table.rest) {
+            (Some(pragma), ["(", text, ")", ..]) if text.starts_with('\'') => {
+                self.of_pragma(&Name { schema: None, name: pragma.to_owned(), rest: table.rest })
+            }
+            // Which table it is asked about shows only when it runs.
+            (Some(_), _) if !self.is_empty() => Some(Scope::Both),
+            _ => Some(Scope::Replicated),
+        }
+    }
+}
+
+/// `sql`, written so that [`tokens`] parts it as SQLite does. To that a vertical tab is a blank where it follows on one, and
+/// the number of a parameter ends with its digits.
+fn plain(sql: &str) -> String {
+    let mut plain = String::with_capacity(sql.len());
+    let (mut end, mut before) = (0, "");
+    for token in tokens(sql) {
+        let start = token.as_ptr().addr() - sql.as_ptr().addr();
+        plain.push_str(&sql[end..start]);
+        let word = token.trim_start_matches(|letter: char| letter.is_ascii_digit());
+        if token == "\x0b" {
+            plain.push(' ');
+        } else if before == "?" && start == end {
+            plain.extend([&token[..token.len() - word.len()], " ", word]);
+        } else {
+            plain.push_str(token);
+        }
+        (end, before) = (start + token.len(), token);
+    }
+    plain
+}
+
+/// Whether `word` is one of `words`, which have blanks between them.
+fn is(word: &str, words: &str) -> bool {
+    words.split(' ').any(|one| one.eq_ignore_ascii_case(word))
+}
+
+/// What follows the first of `words`, if that is one of `first`.
+fn after<'a>(words: &'a [&'a str], first: &str) -> Option<&'a [&'a str]> {
+    words.split_first().filter(|(word, _)| is(word, first)).map(|(_, rest)| rest)
+}
+
+fn skip<'a>(words: &'a [&'a str], first: &str) -> &'a [&'a str] {
+    after(words, first).unwrap_or(words)
+}
+
+/// Without IF EXISTS or IF NOT EXISTS.
+fn skip_condition<'a>(words: &'a [&'a str]) -> &'a [&'a str] {
+    after(words, "IF").and_then(|rest| after(skip(rest, "NOT"), "EXISTS")).unwrap_or(words)
+}
+
+/// The name with which `words` begin.
+fn name<'a>(words: &'a [&'a str]) -> Option<Name<'a>> {
+    let lower = |word: &str| identifier(word).map(|name| name.to_ascii_lowercase());
+    match words {
+        [schema, ".", name, rest @ ..] => {
+            Some(Name { schema: Some(lower(schema)?), name: lower(name)?, rest })
+        }
+        [name, rest @ ..] => Some(Name { schema: None, name: lower(name)?, rest }),
+        [] => None,
+    }
+}

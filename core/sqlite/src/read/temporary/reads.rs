@@ -1,0 +1,85 @@
+//! What a statement about temporary objects reads of the replicated tables, told by its instructions as in
+//! [`program`](crate::program).
+//!
+//! No other node could run it again. So its transaction records a stand-in for each of those tables, which the commit takes for a
+//! read that cannot be compared: nobody may have written the table meanwhile.
+
+use std::collections::BTreeSet;
+
+use rusqlite::Connection;
+
+use crate::apply::budget::Budget;
+use crate::apply::compile::with_deep_stack;
+use crate::callbacks::Callbacks;
+use crate::error::Failure;
+use crate::memory::Allowance;
+use crate::read::calling::{Calling, Purpose};
+use crate::read::catalog;
+use crate::read::describe::first_statement;
+use crate::text::first_keyword;
+use crate::{error, internal};
+
+/// Stands in for what depends on the schema.
+const SCHEMA: &str = "SELECT 1 FROM sqlite_schema LIMIT 1";
+/// And for a virtual table, which may read anything.
+const ANYTHING: &str = "SELECT 1 FROM json_each(0)";
+/// The virtual tables that do not: they know the schema at most.
+const HARMLESS: &str = "SELECT 1 FROM sqlite_schema, sqlite_master, json_each(0), json_tree(0), jsonb_each(0), \
+     jsonb_tree(0), pragma_table_list, pragma_table_info(0), pragma_table_xinfo(0), pragma_index_list(0), \
+     pragma_index_info(0), pragma_index_xinfo(0), pragma_foreign_key_list(0)";
+
+#[derive(Default)]
+struct Opened {
+    /// Roots in the main database.
+    pages: BTreeSet<i64>,
+    /// By their addresses.
+    virtual_tables: BTreeSet<String>,
+    uses_main: bool,
+}
+
+/// The stand-ins for `sql`.
+///
+/// # Errors
+/// It does not compile.
+pub(super) fn stand_ins(
+    conn: &Connection,
+    sql: &str,
+    callbacks: &Callbacks,
+) -> Result<BTreeSet<String>, Failure> {
+    let (sql, _) = first_statement(sql);
+    if first_keyword(sql).eq_ignore_ascii_case("EXPLAIN") {
+        return Ok(BTreeSet::new());
+    }
+    let compile = || opened_by(conn, sql).map_err(error::failure);
+    let opened = Calling::run(conn, callbacks, Purpose::Compile, compile).0?;
+    let mut found = BTreeSet::from_iter(opened.uses_main.then(|| SCHEMA.to_owned()));
+    for page in opened.pages.into_iter().filter(|page| *page != 1) {
+        let table = "SELECT tbl_name FROM main.sqlite_schema WHERE rootpage = ?";
+        let table = internal::with(conn, table, |s| s.query_row([page], |row| row.get(0)));
+        let table: String = table.map_err(Failure::Node)?;
+        found.insert(format!("SELECT 1 FROM \"{}\" LIMIT 1", table.replace('"', "\"\"")));
+    }
+    let are_harmless = |all: Opened| opened.virtual_tables.is_subset(&all.virtual_tables);
+    if !opened.virtual_tables.is_empty() && !opened_by(conn, HARMLESS).is_ok_and(are_harmless) {
+        found.insert(ANYTHING.to_owned());
+    }
+    Ok(found)
+}
+
+fn opened_by(conn: &Connection, sql: &str) -> rusqlite::Result<Opened> {
+    let _bounds = (Budget::free(), Allowance::compiling());
+    let sql = format!("EXPLAIN {}", catalog::shown(sql));
+    let mut explained = with_deep_stack(|| conn.prepare(&sql))??;
+    let mut instructions = explained.raw_query();
+    let mut opened = Opened::default();
+    while let Some(row) = instructions.next()? {
+        let (p1, p2, p3): (i64, i64, i64) = (row.get(2)?, row.get(3)?, row.get(4)?);
+        match row.get_ref(1)?.as_str()? {
+            "OpenRead" | "ReopenIdx" if p3 == 0 => _ = opened.pages.insert(p2),
+            "VOpen" => _ = opened.virtual_tables.insert(row.get(5)?),
+            "Transaction" => opened.uses_main |= p1 == 0,
+            _ => {}
+        }
+    }
+    Ok(opened)
+}

@@ -1,0 +1,203 @@
+//! [`TemporaryTables`]: what a session has of them, and what its transaction may go back to.
+//!
+//! Not by a transaction of SQLite's: that would go on holding the state of the main database. The first change after a BEGIN or a
+//! SAVEPOINT leaves a copy behind instead.
+
+use std::sync::{Arc, Weak};
+
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::sync::Mutex;
+use rusqlite::Connection;
+
+use super::image::Image;
+use super::names::{Names, Scope};
+use super::{MOST_KEPT_PAGES, MOST_PAGES, too_large};
+use crate::apply::compile::reload_schema;
+use crate::connection::open_guest;
+use crate::determinism::analyze;
+use crate::internal;
+use crate::overlay::vfs;
+use crate::overlay::wal_index::LogState;
+use crate::read::pool::{Reader, Shared};
+
+/// See the module's documentation. Each method waits for the statement that is under way, if there is one.
+#[derive(Default)]
+pub struct TemporaryTables(pub(super) Arc<Mutex<Content>>);
+
+#[derive(Default)]
+pub(super) struct Content {
+    pub(super) pages: Pages,
+    pub(super) names: Names,
+    /// By rising depth.
+    marks: Vec<Mark>,
+}
+
+/// Where they are.
+pub(super) enum Pages {
+    Open(Box<Reader>),
+    Closed(Image),
+    /// The names stay: what was meant for these tables must not reach others.
+    Lost(Error),
+}
+
+impl Default for Pages {
+    fn default() -> Pages {
+        Pages::Closed(Image::default())
+    }
+}
+
+/// How it was before the first change under so many savepoints.
+struct Mark {
+    depth: usize,
+    image: Image,
+    names: Names,
+}
+
+/// Those of all sessions that have had a connection.
+#[derive(Default)]
+pub(in crate::read) struct AllTemporary(Mutex<Vec<Weak<Mutex<Content>>>>);
+
+impl TemporaryTables {
+    /// What `sql` is about.
+    pub fn scope(&self, sql: &str) -> Scope {
+        self.0.lock().names.scope(sql)
+    }
+
+    /// Whether there are none, nor any to come back.
+    pub fn is_empty(&self) -> bool {
+        let content = self.0.lock();
+        content.names.is_empty() && content.marks.is_empty()
+    }
+
+    /// Whether something can still be taken back.
+    pub fn has_changes(&self) -> bool {
+        !self.0.lock().marks.is_empty()
+    }
+
+    /// Takes back what was changed under `depth` savepoints or more; with 0, in the whole transaction.
+    pub fn undo(&self, depth: usize) {
+        let content = &mut *self.0.lock();
+        let kept = content.marks.partition_point(|mark| mark.depth < depth);
+        if let Some(mark) = content.marks.drain(kept..).next() {
+            (content.pages, content.names) = (Pages::Closed(mark.image), mark.names);
+        }
+    }
+
+    /// Only `depth` savepoints are left: what was changed under more belongs to the last of these.
+    pub fn release(&self, depth: usize) {
+        let marks = &mut self.0.lock().marks;
+        let first = marks.partition_point(|mark| mark.depth < depth);
+        marks.truncate(first + 1);
+        if let Some(mark) = marks.get_mut(first) {
+            mark.depth = depth;
+        }
+    }
+
+    /// Nothing will be taken back.
+    pub fn commit(&self) {
+        self.0.lock().marks.clear();
+    }
+}
+
+impl Drop for TemporaryTables {
+    /// Under the lock, so that whoever closes all connections waits for this one.
+    fn drop(&mut self) {
+        *self.0.lock() = Content::default();
+    }
+}
+
+impl Content {
+    /// The connection, on the `state` that `host` holds.
+    pub(super) fn connect(
+        &mut self,
+        shared: &Shared,
+        host: &Reader,
+        state: &LogState,
+    ) -> Result<&mut Reader> {
+        let show = |conn: &mut Connection| vfs::index_of(conn)?.copy_state(&host.conn, state);
+        if let Pages::Closed(image) = &self.pages {
+            let own = shared.connect_by(false, |path| open_guest(path, show))?;
+            // Pages that never leave the cache need no file. With `temp_store` large sorts would be in memory too.
+            let settings = format!(
+                "PRAGMA query_only = OFF; PRAGMA temp.journal_mode = MEMORY; PRAGMA cache_spill = OFF; \
+                 PRAGMA temp.cache_size = {}; PRAGMA temp.max_page_count = {MOST_PAGES}",
+                2 * MOST_PAGES
+            );
+            internal::batch(&own.conn, &settings)?;
+            image.put_into(&own.conn)?;
+            self.pages = Pages::Open(Box::new(own));
+        }
+        let own = match &mut self.pages {
+            Pages::Open(own) => own,
+            Pages::Lost(error) => return Err(error.clone()),
+            Pages::Closed(_) => return Err(Error::closed()),
+        };
+        show(&mut own.conn)?;
+        if own.switches != host.switches {
+            host.switches.put_into_force(&own.conn)?;
+            analyze::reload(&own.conn)?;
+            own.switches = host.switches;
+        }
+        reload_schema(&own.conn)?;
+        Ok(own)
+    }
+
+    /// To be called, when connected, before a change in a transaction that has `depth` savepoints.
+    pub(super) fn mark(&mut self, depth: usize) -> Result<()> {
+        let Pages::Open(own) = &self.pages else { return Err(Error::closed()) };
+        if self.marks.last().is_some_and(|mark| mark.depth >= depth) {
+            return Ok(());
+        }
+        let kept: u32 = self.marks.iter().map(|mark| mark.image.pages).sum();
+        if kept + Image::pages_of(&own.conn)? > MOST_KEPT_PAGES {
+            return Err(too_large(
+                "each open savepoint keeps a copy of the temporary tables, and these would take more than 256 MiB: \
+                 release some",
+            ));
+        }
+        self.marks.push(Mark { depth, image: Image::of(&own.conn)?, names: self.names.clone() });
+        Ok(())
+    }
+
+    /// Nobody knows what the connection holds.
+    pub(super) fn lose(&mut self, cause: Error) {
+        let advice = "the temporary tables of this session are lost, open another one";
+        self.pages = Pages::Lost(cause.context(advice).with_retryable(false));
+    }
+}
+
+impl AllTemporary {
+    pub(super) fn add(&self, tables: &TemporaryTables) {
+        let (mut all, new) = (self.0.lock(), Arc::downgrade(&tables.0));
+        all.retain(|other| other.strong_count() > 0 && !other.ptr_eq(&new));
+        all.push(new);
+    }
+
+    fn all(&self) -> Vec<Arc<Mutex<Content>>> {
+        self.0.lock().iter().filter_map(Weak::upgrade).collect()
+    }
+
+    /// Closes their connections, under a gate, and keeps what these hold.
+    pub(in crate::read) fn disconnect(&self) {
+        for content in self.all() {
+            let mut content = content.lock();
+            let Pages::Open(own) = &content.pages else { continue };
+            match Image::of(&own.conn) {
+                Ok(image) => content.pages = Pages::Closed(image),
+                Err(error) => content.lose(error),
+            }
+        }
+    }
+
+    /// Closes them for good. `is_quiet`: no statement runs, which would have to be waited for.
+    pub(in crate::read) fn close(&self, is_quiet: bool) {
+        for content in self.all() {
+            if let Some(mut content) =
+                if is_quiet { Some(content.lock()) } else { content.try_lock() }
+            {
+                content.pages = Pages::Lost(Error::closed());
+                content.marks.clear();
+            }
+        }
+    }
+}

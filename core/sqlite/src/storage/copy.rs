@@ -1,0 +1,290 @@
+//! A copy of the database for other programs: a plain file of SQLite, without what the node keeps in it.
+//!
+//! It begins as a page image, which holds nobody up. The write-ahead log is copied along where the image is an older one,
+//! which another node is being sent: as long as an image lives, the log only grows, and SQLite takes from it what is
+//! complete.
+
+use std::ffi::{OsString, c_int};
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::disk::{backup_failed, check_room};
+use quorumlite_base::host::files;
+use quorumlite_base::host::files::File;
+use quorumlite_base::host::write_back::WriteBack;
+use rusqlite::config::DbConfig;
+use rusqlite::types::{ToSqlOutput, ValueRef};
+use rusqlite::{Connection, OpenFlags};
+
+use crate::apply::meta::Applied;
+use crate::connection::vfs_of;
+use crate::database::{Database, Files};
+use crate::determinism::authorizer::INTERNAL_PREFIX;
+use crate::internal::node_error;
+use crate::storage::image::{Image, prepare_to_check};
+use crate::storage::soundness;
+use crate::storage::stand_ins::with_stand_ins;
+use crate::storage::temporary::TemporaryFiles;
+use crate::{error, internal};
+
+/// So many bytes are copied at once.
+const CHUNK: usize = 1 << 20;
+/// How often it is begun where the image has to go before all is copied.
+const ATTEMPTS: u32 = 3;
+/// SQLite's instructions between two looks whether to go on.
+pub(crate) const INSTRUCTIONS: c_int = 10_000;
+
+impl Database {
+    /// Writes all that is applied by now to the new file `copy`, and says at which index of the log that is.
+    ///
+    /// # Errors
+    /// `Busy` (`BUSY_IMAGE`) where too much was written meanwhile, several times; what `cancel` says; `BACKUP_FAILED`.
+    pub fn copy_to(&self, copy: &Path, cancel: &Cancel) -> Result<u64> {
+        self.copy_telling(copy, cancel, &|_, _| {})
+    }
+
+    /// As [`Database::copy_to`]; `tell` hears how many bytes of how many are copied.
+    pub fn copy_telling(
+        &self,
+        copy: &Path,
+        cancel: &Cancel,
+        tell: &dyn Fn(u64, u64),
+    ) -> Result<u64> {
+        self.copy_patiently(copy, cancel, tell)?;
+        on_copy(copy, cancel, prepare_to_check, make_plain)
+    }
+
+    /// As [`Database::copy_to`], but it stays the database of a replica, on which the log can go on.
+    pub fn copy_replica_to(&self, copy: &Path, cancel: &Cancel) -> Result<u64> {
+        self.copy_patiently(copy, cancel, &|_, _| {})?;
+        on_copy(copy, cancel, prepare_to_check, |conn| Ok(Applied::load(conn)?.index()))
+    }
+
+    /// Makes ready where such a copy has to lie to be the database in `dir`.
+    pub fn place_in(dir: &Path) -> Result<PathBuf> {
+        Files::prepare(dir).map(|files| files.main)
+    }
+
+    fn copy_patiently(&self, copy: &Path, cancel: &Cancel, tell: &dyn Fn(u64, u64)) -> Result<()> {
+        for attempt in 1.. {
+            match self.copy_pages(copy, cancel, tell) {
+                Err(e) if e.code() == "BUSY_IMAGE" && attempt < ATTEMPTS => {}
+                result => {
+                    result?;
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn copy_pages(&self, copy: &Path, cancel: &Cancel, tell: &dyn Fn(u64, u64)) -> Result<()> {
+        let wanted = self.applied_index();
+        let image = self.image_sparing(cancel)?;
+        // Of an attempt before: SQLite would put it over what is copied now.
+        remove(&beside(copy, "-wal"))?;
+        let mut file = create(copy)?;
+        leave_room(&file, image.len()).map_err(|e| backup_failed("write", copy, e))?;
+        let (mut offset, mut disk) = (0, WriteBack::default());
+        while offset < image.len() {
+            go_on(cancel)?;
+            let bytes = image.read(offset, CHUNK)?;
+            let has_room = leave_room(&file, bytes.len() as u64);
+            has_room
+                .and_then(|()| file.write_all(&bytes))
+                .and_then(|()| disk.wrote(&file, bytes.len(), self.applied_index() > wanted))
+                .map_err(|e| backup_failed("write", copy, e))?;
+            offset += bytes.len() as u64;
+            tell(offset, image.len());
+        }
+        if image.applied().index() < wanted {
+            self.copy_log(&image, &beside(copy, "-wal"), cancel)?;
+        }
+        Ok(())
+    }
+
+    /// Copies what was committed since the image was made.
+    fn copy_log(&self, image: &Image, copy: &Path, cancel: &Cancel) -> Result<()> {
+        let log = &self.shared.files.wal;
+        let failed = |e| backup_failed("write", copy, e);
+        let mut from = File::open(log).map_err(|e| backup_failed("read", log, e))?;
+        let mut left = from.len().map_err(failed)?;
+        let mut to = create(copy)?;
+        while left > 0 {
+            go_on(cancel)?;
+            let some = left.min(CHUNK as u64);
+            let copied =
+                leave_room(&to, some).and_then(|()| io::copy(&mut (&mut from).take(some), &mut to));
+            match copied.map_err(failed)? {
+                0 => break,
+                bytes => left -= bytes,
+            }
+        }
+        image.check()
+    }
+}
+
+/// Checks every page of a copy, as the pages of an image are checked that a node receives.
+///
+/// # Errors
+/// `Corruption` (`CORRUPTION_DATABASE`); what `cancel` says.
+pub fn check_copy(copy: &Path, cancel: &Cancel) -> Result<()> {
+    on_copy(copy, cancel, prepare_to_check, |conn| {
+        soundness::problems(conn)?.first().map_or(Ok(()), |problem| Err(damaged(problem)))
+    })
+}
+
+/// Writes a copy once more, to the new file `to`, without free pages, and with those of each table side by side. Rowids
+/// stay as they are.
+///
+/// # Errors
+/// `BACKUP_FAILED`; what `cancel` says.
+pub fn vacuum_copy(copy: &Path, to: &Path, cancel: &Cancel) -> Result<()> {
+    // SQLite takes an empty file, and leaves it its permissions.
+    let file = create(to)?;
+    files::len(copy)
+        .and_then(|bytes| leave_room(&file, bytes))
+        .map_err(|e| backup_failed("write", to, e))?;
+    on_copy(copy, cancel, prepare_to_check, |conn| vacuum_into(conn, to))
+}
+
+/// Writes the database of `conn` anew into `to`, which is empty.
+pub(super) fn vacuum_into(conn: &Connection, to: &Path) -> Result<()> {
+    // Not always UTF-8.
+    let name = ToSqlOutput::Borrowed(ValueRef::Text(to.as_os_str().as_encoded_bytes()));
+    // What fails is rolled back, which leaves the file empty.
+    with_stand_ins(conn, || internal::with(conn, "VACUUM INTO ?1", |s| s.execute([&name])))
+        .map(drop)
+}
+
+/// Takes away what makes the database a replica; returns the index that was applied.
+fn make_plain(conn: &Connection) -> Result<u64> {
+    // What ours have left in their pages is nobody's business.
+    internal::batch(conn, "PRAGMA secure_delete = ON; PRAGMA foreign_keys = OFF")?;
+    // With write-ahead logging a file cannot be opened where nothing can be written beside it.
+    keep_journal(conn, "delete")?;
+    let index = Applied::load(conn)?.index();
+    let own = "SELECT name FROM sqlite_schema WHERE type = 'table' AND substr(name, 1, ?1) = ?2";
+    let own: Vec<String> = internal::with(conn, own, |s| {
+        s.query_map((INTERNAL_PREFIX.len() as i64, INTERNAL_PREFIX), |row| row.get(0))?.collect()
+    })?;
+    let drop: String = own.iter().map(|name| format!("DROP TABLE {name};")).collect();
+    internal::batch(conn, &format!("BEGIN; {drop} COMMIT"))?;
+    Ok(index)
+}
+
+/// Has the file have this journal mode from now on.
+pub(crate) fn keep_journal(conn: &Connection, wanted: &str) -> Result<()> {
+    let mode: Option<String> =
+        internal::with(conn, &format!("PRAGMA journal_mode = {wanted}"), |s| {
+            let (mut rows, mut mode) = (s.raw_query(), None);
+            // To the end: it writes.
+            while let Some(row) = rows.next()? {
+                mode = row.get(0)?;
+            }
+            Ok(mode)
+        })?;
+    if mode.as_deref() == Some(wanted) {
+        return Ok(());
+    }
+    Err(node_error("BACKUP_FAILED", format!("its journal mode stays {mode:?}")))
+}
+
+/// Calls `work` with a connection to a copy, which nobody else has open, made ready by `prepare`. What becomes of the file where that fails does not
+/// matter.
+pub(crate) fn on_copy<T>(
+    copy: &Path,
+    cancel: &Cancel,
+    prepare: fn(&Connection) -> Result<()>,
+    work: impl FnOnce(&Connection) -> Result<T>,
+) -> Result<T> {
+    with_copy(copy, cancel, prepare, work).map_err(|e| {
+        let message = format!("SQLite cannot write {}: {}", copy.display(), e.message());
+        match e.kind() {
+            _ if !e.code().starts_with("SQLITE_") => e,
+            ErrorKind::Corruption => damaged(e.message()).with_source(e),
+            _ => Error::new(ErrorKind::Unavailable, "BACKUP_FAILED", message).with_source(e),
+        }
+    })
+}
+
+/// As [`on_copy`], for a file that is not a backup: errors are SQLite's own.
+pub(crate) fn with_copy<T>(
+    copy: &Path,
+    cancel: &Cancel,
+    prepare: fn(&Connection) -> Result<()>,
+    work: impl FnOnce(&Connection) -> Result<T>,
+) -> Result<T> {
+    let result = open(copy, cancel).and_then(|conn| {
+        let temporary = TemporaryFiles::of(&conn);
+        let result = prepare(&conn).and_then(|()| {
+            // What came with the write-ahead log belongs into the file.
+            conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, false)
+                .map_err(error::internal)?;
+            work(&conn)
+        });
+        drop(temporary);
+        // Closing may write.
+        let closed = conn.close().map_err(|(_, e)| error::internal(e));
+        result.and_then(|result| closed.map(|()| result))
+    });
+    result.map_err(|e| match e.code() {
+        "SQLITE_INTERRUPT" => cancel.why().unwrap_or(e),
+        _ => e,
+    })
+}
+
+fn open(copy: &Path, cancel: &Cancel) -> Result<Connection> {
+    let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
+    let mut conn =
+        Connection::open_with_flags_and_vfs(copy, flags, vfs_of(copy)?).map_err(error::internal)?;
+    let cancel = cancel.clone();
+    conn.progress_handler(INSTRUCTIONS, Some(move || cancel.ended())).map_err(error::internal)?;
+    // Who has made the copy syncs it, once.
+    internal::batch(&conn, "PRAGMA synchronous = OFF")?;
+    Ok(conn)
+}
+
+/// So much stays free on the disk where a copy is made: it may be the node's own, which stops where that is full.
+pub(crate) const LEFT: u64 = 64 << 20;
+
+/// # Errors
+/// There are not `bytes` more to be had without that.
+pub fn leave_room(file: &File, bytes: u64) -> io::Result<()> {
+    file.on_disk().map_or(Ok(()), |file| check_room(file, bytes, LEFT))
+}
+
+fn remove(path: &Path) -> Result<()> {
+    match files::remove_file(path) {
+        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(backup_failed("remove", path, e)),
+        _ => Ok(()),
+    }
+}
+
+fn create(path: &Path) -> Result<File> {
+    File::create(path).map_err(|e| backup_failed("create", path, e))
+}
+
+pub fn go_on(cancel: &Cancel) -> Result<()> {
+    cancel.why().map_or(Ok(()), Err)
+}
+
+/// The file that SQLite calls like `path`, with `ending`.
+pub fn beside(path: &Path, ending: &str) -> PathBuf {
+    let mut name = OsString::from(path);
+    name.push(ending);
+    name.into()
+}
+
+fn damaged(problem: &str) -> Error {
+    Error::new(
+        ErrorKind::Corruption,
+        "CORRUPTION_DATABASE",
+        format!(
+            "the copy of the database is damaged: {problem}. If it is again, the database of this node is: back \
+             another node up, remove this node's directory and let it join again"
+        ),
+    )
+}

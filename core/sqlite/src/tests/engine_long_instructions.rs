@@ -1,0 +1,170 @@
+//! What takes long within one instruction of SQLite's, where it does not look whether it was interrupted.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::params;
+
+use super::engine_strings::Random;
+use super::*;
+use crate::read::readers::Readers;
+use crate::read::running::Running;
+
+const SNIPPET: &str = "SELECT snippet(f, 0, '[', ']', '', 8) FROM f('a')";
+
+fn readers(engine: &Engine) -> Readers {
+    Readers::new(&engine.path, Arc::default())
+}
+
+fn after(milliseconds: u64) -> Instant {
+    Instant::now() + Duration::from_millis(milliseconds)
+}
+
+/// With one document of a million hits.
+fn with_index() -> Engine {
+    let engine = Engine::new();
+    engine.run("CREATE VIRTUAL TABLE f USING fts5(body)");
+    engine.run(Statement::new("INSERT INTO f VALUES (?)", params!["a b ".repeat(1_000_000)]));
+    engine
+}
+
+/// Each runs for minutes or hours where nothing ends it.
+fn long_reads() -> Vec<Statement> {
+    let long = "a".repeat(15 << 20);
+    let mut random = Random(7);
+    let noise: String = (0..2 << 20).map(|_| ['a', 'b'][random.below(2)]).collect();
+    let tree = format!(r#"{{"{}": [{}0]}}"#, "k".repeat(4 << 20), "0,".repeat(1 << 20));
+    vec![
+        Statement::new("SELECT ? LIKE ?", params![&*long, format!("%{}b", "a".repeat(9000))]),
+        Statement::new(
+            "SELECT ? LIKE ? ESCAPE '!'",
+            params![&*long, format!("%{}b", "!a".repeat(4000))],
+        ),
+        Statement::new("SELECT ? GLOB ?", params![&*long, format!("*{}b", "[a-z]".repeat(1500))]),
+        Statement::new("SELECT ? REGEXP 'a[ab]{1500}c'", params![noise]),
+        Statement::new("SELECT count(path) FROM json_tree(?)", params![tree]),
+        SNIPPET.into(),
+        "SELECT highlight(f, 0, '[', ']') FROM f('a')".into(),
+    ]
+}
+
+#[test]
+fn a_read_ends_within_a_long_instruction() {
+    let engine = with_index();
+    let readers = readers(&engine);
+    for statement in long_reads() {
+        let error = readers.query(&statement, after(200)).expect_err(&statement.sql);
+        assert_eq!(error.code(), "TIMEOUT", "{}: {error}", statement.sql);
+        // As Ctrl-C does in Python, which has to be asked for.
+        let asked = AtomicU64::new(0);
+        let cancel = Cancel::asking(move || asked.fetch_add(1, Ordering::Relaxed) < 2);
+        let read = readers.read(&statement, after(600_000), &cancel, readers.wait_for_place());
+        let error = read.expect_err(&statement.sql);
+        assert_eq!(error.code(), "CANCELLED", "{}: {error}", statement.sql);
+    }
+    let rows =
+        readers.query(&"SELECT length(body || body) FROM f".into(), after(60_000)).unwrap().0;
+    assert_eq!(rows.into_values(), [[Value::Integer(8_000_000)]]);
+}
+
+/// FTS5 passes over it where the first of its questions fails, and takes the document for one without hits.
+#[test]
+fn a_read_that_is_cut_short_gives_no_answer() {
+    let engine = Engine::new();
+    engine.run("CREATE VIRTUAL TABLE f USING fts5(body)");
+    let body = format!("{}the needle is here", "x ".repeat(200));
+    engine.run(Statement::new("INSERT INTO f VALUES (?)", params![body]));
+    let (reader, ended) = (engine.reader(), Cancel::new());
+    ended.cancel();
+    let sql = "SELECT snippet(f, 0, '[', ']', '', 4) FROM f('needle')";
+    // So that the look at the end of the read comes at each place in turn.
+    for steps in 19_000..20_000 {
+        assert!(Running::goes_on_after(u64::MAX), "there is no read");
+        assert!(Running::goes_on_after(steps));
+        let _running = Running::begin(after(60_000), &ended);
+        match execute::read(&reader, &sql.into()) {
+            Ok(rows) => assert_eq!(rows.into_values(), [[text("the [needle] is here")]]),
+            Err(failure) => assert_eq!(failure.into_error().code(), "SQLITE_INTERRUPT"),
+        }
+    }
+}
+
+#[test]
+fn like_and_glob_find_rows_by_an_index() {
+    let engine = Engine::new();
+    engine.run("CREATE TABLE t(exact TEXT UNIQUE, loose TEXT COLLATE NOCASE UNIQUE)");
+    engine.run(r#"INSERT INTO t SELECT value, value FROM json_each('["aa", "Ab", "a%", "b"]')"#);
+    let reader = engine.reader();
+    let read = |sql: String| execute::read(&reader, &sql.as_str().into()).unwrap().into_values();
+    for (condition, by_index, found) in [
+        ("loose LIKE 'a%'", true, 3),
+        ("loose LIKE 'a!%%' ESCAPE '!'", true, 1),
+        ("exact GLOB 'a*'", true, 2),
+        ("exact GLOB 'a[a-z]'", true, 1),
+        // The index is in another order.
+        ("exact LIKE 'a%'", false, 3),
+        ("loose GLOB 'a*'", false, 2),
+    ] {
+        let query = format!("SELECT * FROM t WHERE {condition}");
+        let plan = read(format!("EXPLAIN QUERY PLAN {query}"));
+        assert_eq!(plan[0][3].as_str().unwrap().starts_with("SEARCH"), by_index, "{condition}");
+        assert_eq!(read(query).len(), found, "{condition}");
+    }
+}
+
+#[test]
+fn a_long_search_for_a_regular_expression_answers_as_a_short_one() {
+    let engine = Engine::new();
+    let readers = readers(&engine);
+    let filling = "x".repeat(100_000);
+    for (end, pattern, expected) in [
+        ("ab", "ab$", 1),
+        ("abc", "ab$", 0),
+        ("abc", "(?i)AB", 1),
+        ("", "^y", 0),
+        ("", "^x*$", 1),
+        ("é", r"x\w$", 1),
+        (" ab", r"\bab\b", 1),
+        ("éab", r"\bab\b", 0),
+        ("é ab", r"\bab\b", 1),
+    ] {
+        let search =
+            Statement::new("SELECT ? REGEXP ?", params![format!("{filling}{end}"), pattern]);
+        let rows = readers.query(&search, after(60_000)).unwrap().0;
+        assert_eq!(rows.into_values(), [[Value::Integer(expected)]], "{pattern} in …{end}");
+    }
+}
+
+#[test]
+fn a_write_pays_for_its_excerpts() {
+    let engine = with_index();
+    engine.run("CREATE TABLE log(a)");
+    engine.run("INSERT INTO f VALUES ('one two three')");
+    engine.run("INSERT INTO log SELECT snippet(f, 0, '[', ']', '', 8) FROM f('two')");
+    assert_eq!(engine.one("SELECT a FROM log"), text("one [two] three"));
+    Budget::pretend(Some(budget::DEFAULT_STEPS / 8));
+    // Of the function that ranks nobody asks the authorizer.
+    let rank = "SELECT rank FROM f('a') WHERE rank MATCH 'snippet(0, ''['', '']'', '''', 8)'";
+    let highlight = "SELECT length(highlight(f, 0, '[', ']')) FROM f('a')";
+    engine.run("CREATE VIRTUAL TABLE g USING fts5(title, body UNINDEXED)");
+    engine.run("INSERT INTO g SELECT 'x', body FROM f");
+    let unindexed = &format!(
+        "SELECT length(snippet(g, -1, '', '', '', 1)) FROM g('x') CROSS JOIN json_each('{:?}')",
+        [0; 100]
+    );
+    for query in [SNIPPET, rank, highlight, unindexed] {
+        let error = engine.refused(format!("INSERT INTO log {query}").as_str());
+        assert_eq!(error.code(), "SQL_TOO_LONG", "{query}: {error}");
+    }
+}
+
+#[test]
+fn excerpts_of_too_many_hits_of_too_many_words_are_refused() {
+    let engine = Engine::new();
+    engine.run("CREATE VIRTUAL TABLE f USING fts5(body)");
+    engine.run(Statement::new("INSERT INTO f VALUES (?)", params!["a ".repeat(200)]));
+    let search = format!("SELECT highlight(f, 0, '[', ']') FROM f('{}')", "a ".repeat(2000));
+    assert!(read_error(&engine, &search).message().contains("search for fewer"));
+}

@@ -1,0 +1,96 @@
+//! What a statement holds is counted, whatever it is, and at the bound it is the statement that fails.
+
+use super::*;
+use crate::apply::command::CommandResult;
+use crate::memory;
+use crate::memory::Allowance;
+
+const MANY: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT";
+
+fn outcome(result: &CommandResult) -> &str {
+    result.as_ref().map_or_else(|error| error.code(), |_| "done")
+}
+
+fn texts(count: usize, bytes: usize) -> String {
+    vec![format!("CAST(zeroblob({bytes}) AS TEXT)"); count].join(", ")
+}
+
+/// SQLite puts a NUL after each text that somebody asks for, and may have to move it for that.
+#[test]
+fn a_text_is_taken_where_no_memory_is_left() {
+    let engine = Engine::new();
+    let all = format!("SELECT {}", texts(268, 1_000_000));
+    assert_eq!(engine.refused(all.as_str()).code(), "BUSY_RESULT_TOO_LARGE");
+    assert_eq!(read_error(&engine, &all).code(), "BUSY_RESULT_TOO_LARGE");
+    // The first text of a function of ours.
+    engine.run("CREATE TABLE t(a)");
+    for function in ["regexp('a', ", "lpad(1, 2, ", "json_patch('{}', ", "stddev_pop("] {
+        let sql = format!(
+            "SELECT length(coalesce(max({}, {function}{})), ''))",
+            texts(120, 2_000_000),
+            texts(1, 16_000_000)
+        );
+        let read = execute::read(&engine.reader(), &sql.as_str().into());
+        let read = read.map_err(|failure| failure.into_error());
+        let written = engine.try_run(format!("INSERT INTO t {sql}").as_str());
+        let written = written.map_err(|failure| failure.into_error());
+        for error in [read.err(), written.err()].into_iter().flatten() {
+            assert!(!error.message().contains("panic"), "{function}: {error}");
+        }
+    }
+}
+
+#[test]
+fn a_text_is_taken_where_no_steps_are_left() {
+    let mut r = state_support::Replica::new();
+    r.execute(&["PRAGMA quorumlite_write_steps = 1000000"]).unwrap();
+    for bytes in (1_000_000..16_000_000).step_by(1_000_000) {
+        let result = r.execute(&[&format!("SELECT {}", texts(1, bytes))]);
+        assert!(["done", "SQL_TOO_LONG"].contains(&outcome(&result)), "{bytes}");
+    }
+}
+
+#[test]
+fn pieces_of_each_size_have_a_limit() {
+    for bytes in [100, 111, 112, 200, 255, 256, 4095, 4096, 4368, 8191, 8192, 1 << 20] {
+        let _allowance = Allowance::running(false);
+        let taken = (0..).take_while(|_| memory::take(bytes).is_some()).count();
+        assert!(taken * bytes as usize <= 512 << 20, "{bytes}");
+    }
+}
+
+/// An index holds back what it is given as long as it was told to.
+#[test]
+fn the_words_of_a_full_text_index_are_paid_for() {
+    let mut r = state_support::Replica::new();
+    for sql in [
+        "CREATE VIRTUAL TABLE docs USING fts5(body, content='')",
+        "INSERT INTO docs(docs, rank) VALUES ('hashsize', 2000000000)",
+        "PRAGMA quorumlite_write_steps = 1000000",
+    ] {
+        r.execute(&[sql]).unwrap();
+    }
+    let words: Vec<String> = (0..100_000).map(|n| format!("x{n:x}")).collect();
+    let result = r.execute(&[&format!("INSERT INTO docs VALUES ('{}')", words.join(" "))]);
+    assert_eq!(outcome(&result), "SQL_TOO_LONG");
+}
+
+/// It does so in few instructions.
+#[test]
+fn what_a_search_of_an_rtree_looks_at_is_paid_for() {
+    let mut r = state_support::Replica::new();
+    for sql in [
+        "CREATE VIRTUAL TABLE rt USING rtree(id, x0, x1)",
+        "CREATE TABLE log(a)",
+        &format!("INSERT INTO rt {MANY} 5000) SELECT i, 0, 2 FROM n"),
+        "PRAGMA quorumlite_write_steps = 1000000",
+    ] {
+        r.execute(&[sql]).unwrap();
+    }
+    let mut search = |times: usize| {
+        let search = format!("{MANY} {times}) SELECT rt.id FROM n, rt WHERE rt.x0 >= 0.5 + i * 0");
+        outcome(&r.execute(&[&format!("INSERT INTO log {search}")])).to_owned()
+    };
+    assert_eq!(search(10), "done");
+    assert_eq!(search(2000), "SQL_TOO_LONG");
+}

@@ -1,0 +1,224 @@
+//! Indexes that SQLite has left damaged are made anew, each by itself, and only where the command needs them.
+
+use quorumlite_base::error::ErrorKind;
+
+use super::state_support::*;
+use super::state_transactions::{begin, run};
+use crate::apply::budget::Budget;
+
+/// REPLACE deletes row 1, whose foreign key action changes row 2, which is just being updated.
+fn damaged(r: &mut Replica, table: &str, unique: &str) {
+    for sql in [
+        format!(
+            "CREATE TABLE {table}(id INTEGER PRIMARY KEY, u UNIQUE, p {unique} REFERENCES {table} ON DELETE SET NULL, \
+             filler)"
+        ),
+        format!("CREATE INDEX {table}_p ON {table}(p)"),
+        format!("INSERT INTO {table}(id, u, p) VALUES (1, 'a', NULL), (2, 'b', 1)"),
+        format!("UPDATE OR REPLACE {table} SET u = 'a' WHERE id = 2"),
+    ] {
+        r.execute(&[&sql]).unwrap_or_else(|e| panic!("{sql}: {e}"));
+    }
+}
+
+/// The index on `a.p` has let in two rows with the same value, so it cannot be made anew.
+fn let_in_twice(r: &mut Replica) {
+    damaged(r, "a", "UNIQUE");
+    r.execute(&["INSERT INTO a(id, u, p) VALUES (1, 'c', NULL)"]).unwrap();
+    r.execute(&["INSERT INTO a(id, u, p) VALUES (3, 'd', 1)"]).unwrap();
+}
+
+#[test]
+fn an_index_that_cannot_be_made_anew_is_no_hindrance_to_the_others() {
+    let mut r = Replica::new();
+    let_in_twice(&mut r);
+    damaged(&mut r, "b", "");
+    r.execute(&["DELETE FROM b WHERE id = 2"]).unwrap();
+    assert_eq!(r.count("b"), 0);
+    // Until one of the two rows is gone.
+    assert_eq!(code(&r.execute(&["DELETE FROM a WHERE id = 2"])), "SQLITE_CORRUPT_INDEX");
+    r.execute(&["DELETE FROM a WHERE id = 3"]).unwrap();
+    r.execute(&["DELETE FROM a WHERE id = 2"]).unwrap();
+    assert_eq!(r.query("PRAGMA integrity_check"), [["ok".into()]]);
+}
+
+/// It ends there, and says what helps.
+#[test]
+fn a_transaction_that_meets_a_damaged_index_says_what_to_do() {
+    let mut r = Replica::new();
+    damaged(&mut r, "b", "");
+    let delete = "DELETE FROM b WHERE id = 2".into();
+    let error = run(&begin(&r.db).unwrap(), &delete).unwrap_err();
+    assert!(error.message().contains("execute(\"REINDEX\")"), "{error}");
+    r.execute(&["REINDEX"]).unwrap();
+    assert!(run(&begin(&r.db).unwrap(), &delete).unwrap().outcome.is_ok());
+}
+
+/// That of `b` is still damaged after a command that had to do with `a` alone.
+#[test]
+fn only_the_indexes_of_the_tables_concerned_are_made_anew() {
+    let mut r = Replica::new();
+    damaged(&mut r, "a", "");
+    damaged(&mut r, "b", "");
+    r.execute(&["DELETE FROM a WHERE id = 2"]).unwrap();
+    let problems = r.query("PRAGMA integrity_check");
+    assert!(format!("{problems:?}").contains("b_p"), "{problems:?}");
+    r.execute(&["CREATE TABLE c(x)", "INSERT INTO c VALUES (1)", "DELETE FROM b"]).unwrap();
+    assert_eq!(r.query("PRAGMA integrity_check"), [["ok".into()]]);
+}
+
+#[test]
+fn a_command_may_damage_an_index_in_some_places_and_not_in_any_number() {
+    let again = [
+        "INSERT INTO b(id, u, p) VALUES (1, 'a', NULL), (2, 'b', 1)",
+        "UPDATE OR REPLACE b SET u = 'a' WHERE id = 2",
+        "DELETE FROM b WHERE id = 2",
+    ];
+    let mut r = Replica::new();
+    damaged(&mut r, "b", "");
+    r.execute(&["DELETE FROM b"]).unwrap();
+    r.execute(&again.repeat(4)).unwrap();
+    assert_eq!(code(&r.execute(&again.repeat(5))), "SQLITE_CORRUPT_INDEX");
+    assert_eq!(r.count("b"), 0);
+    assert_eq!(r.query("PRAGMA integrity_check"), [["ok".into()]]);
+}
+
+/// The row that is deleted is found, and its index is damaged as on every node. But the table cannot be read to its end,
+/// which is this node's own trouble: others carry the command out.
+#[test]
+fn a_node_that_cannot_make_an_index_anew_stops() {
+    let mut r = Replica::new();
+    damaged(&mut r, "b", "");
+    for id in 10..60 {
+        let insert =
+            format!("INSERT INTO b(id, filler) VALUES ({id}, '{}')", "filler ".repeat(200));
+        r.execute(&[&insert]).unwrap();
+    }
+    r.execute(&["INSERT INTO b(id, filler) VALUES (60, 'the last row')"]).unwrap();
+    let path = r.db.shared.files.main.clone();
+    let Replica { dir, db, writer, .. } = r;
+    drop((db, writer));
+    let conn = rusqlite::Connection::open(&path).unwrap();
+    conn.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |_| Ok(())).unwrap();
+    drop(conn);
+    let mut bytes = std::fs::read(&path).unwrap();
+    let at = memchr::memmem::find(&bytes, b"the last row").unwrap();
+    let page = at - at % 4096;
+    bytes[page..page + 8].fill(0xff);
+    std::fs::write(&path, bytes).unwrap();
+
+    let mut r = Replica::open(dir, Default::default());
+    let index = r.writer.applied().index() + 1;
+    let delete = command(u128::from(index) << 64, 1, 0, &["DELETE FROM b WHERE id = 2"]);
+    let stopped = r.writer.apply(vec![entry(index, vec![delete])]).unwrap_err();
+    assert_eq!((stopped.kind(), stopped.code()), (ErrorKind::Corruption, "SQLITE_CORRUPT"));
+}
+
+/// SQLite 3.54 leaves the entry of an index on an expression in place, follows it to a row that is just being written, and
+/// takes the file for damaged.
+#[test]
+fn a_statement_in_which_sqlite_loses_its_way_ends_no_node() {
+    let mut r = Replica::new();
+    r.execute(&[
+        "CREATE TABLE cat(id INTEGER PRIMARY KEY, name TEXT, parent INTEGER REFERENCES cat(id))",
+        "CREATE INDEX lower_name ON cat(lower(name)) WHERE parent IS NOT NULL",
+        "INSERT INTO cat VALUES (1, 'a', NULL), (2, 'b', 1), (3, 'c', 2), (4, 'd', 2)",
+    ])
+    .unwrap();
+    for sql in [
+        "UPDATE cat SET id = id",
+        "WITH c AS (SELECT 1) UPDATE cat SET id = id WHERE (SELECT count(*) FROM c)",
+        "INSERT INTO cat(id, name, parent) VALUES (2, 'B', 1), (3, 'C', 2) ON CONFLICT(id) DO UPDATE \
+         SET id = excluded.id, name = excluded.name, parent = excluded.parent",
+    ] {
+        let error = r.execute(&[sql]).unwrap_err();
+        assert_eq!(
+            (error.kind(), error.code()),
+            (ErrorKind::Sql, "SQLITE_CORRUPT"),
+            "{sql}: {error}"
+        );
+    }
+    r.execute(&["UPDATE cat SET name = upper(name)"]).unwrap();
+    assert_eq!(r.query("SELECT group_concat(name) FROM cat"), [["A,B,C,D".into()]]);
+    assert_eq!(r.query("PRAGMA integrity_check"), [["ok".into()]]);
+}
+
+/// Whether the file is sound does not depend on a full-text index that SQLite itself has confused.
+#[test]
+fn a_confused_index_is_no_damage_of_the_file() {
+    let mut r = Replica::new();
+    let words = "a1 hen é eel ß fox hen a1 ß dog hen ß cat ".repeat(50);
+    let insert = format!("INSERT INTO f(a, b) VALUES (NULL, '{words}')");
+    for sql in [
+        "CREATE VIRTUAL TABLE f USING fts5(a UNINDEXED, b, prefix='1', columnsize=0)",
+        "INSERT INTO f(f, rank) VALUES ('secure-delete', 1)",
+        &insert,
+        "UPDATE f SET a = b",
+        "DELETE FROM f",
+        "CREATE TABLE cat(id INTEGER PRIMARY KEY, name TEXT, parent INTEGER REFERENCES cat(id))",
+        "CREATE INDEX lower_name ON cat(lower(name)) WHERE parent IS NOT NULL",
+        "INSERT INTO cat VALUES (1, 'a', NULL), (2, 'b', 1), (3, 'c', 2), (4, 'd', 2)",
+    ] {
+        r.execute(&[sql]).unwrap();
+    }
+    let checked = r.query("PRAGMA integrity_check");
+    assert_ne!(checked, [["ok".into()]], "SQLite has learned it: another example is needed");
+    _ = r.execute(&["UPDATE cat SET id = id"]);
+    r.execute(&["INSERT INTO cat VALUES (5, 'e', NULL)"]).unwrap();
+}
+
+/// SQLite compares an index with what the connection that asks has read of it last.
+#[test]
+fn a_full_text_index_that_grows_is_sound() {
+    let mut r = Replica::new();
+    r.execute(&["CREATE VIRTUAL TABLE f USING fts5(a)"]).unwrap();
+    for text in ["one", "two", "three"] {
+        for check in ["PRAGMA integrity_check", "PRAGMA quick_check"] {
+            assert_eq!(r.query(check), [["ok".into()]], "{check}");
+        }
+        r.execute(&[&format!("INSERT INTO f VALUES ('{text}')")]).unwrap();
+    }
+}
+
+/// On a sound file: see [`a_statement_in_which_sqlite_loses_its_way_ends_no_node`].
+const LOST: &str = "UPDATE cat SET id = id";
+const CATS: [&str; 3] = [
+    "CREATE TABLE cat(id INTEGER PRIMARY KEY, name TEXT, parent INTEGER REFERENCES cat(id))",
+    "CREATE INDEX lower_name ON cat(lower(name)) WHERE parent IS NOT NULL",
+    "INSERT INTO cat VALUES (1, 'a', NULL), (2, 'b', 1), (3, 'c', 2), (4, 'd', 2)",
+];
+
+#[test]
+fn a_command_that_is_long_and_finds_damage_comes_to_its_end() {
+    let mut r = Replica::new();
+    r.execute(&CATS).unwrap();
+    r.execute(&["CREATE TABLE t(a)"]).unwrap();
+    Budget::pretend(Some(1_000_000));
+    // More than half of that.
+    let long = "INSERT INTO t WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 40000) SELECT i FROM n";
+    let error = r.execute(&[long, LOST]).unwrap_err();
+    Budget::pretend(None);
+    assert_eq!(error.code(), "SQLITE_CORRUPT");
+    assert_eq!(r.count("t"), 0);
+}
+
+/// What was compiled while they were deferred lacks the check.
+#[test]
+fn foreign_keys_are_checked_at_once_again_after_damage() {
+    let setup = [
+        "CREATE TABLE p(id INTEGER PRIMARY KEY)",
+        "CREATE TABLE c(p REFERENCES p ON DELETE RESTRICT)",
+        "CREATE TRIGGER gone BEFORE DELETE ON p BEGIN DELETE FROM log; END",
+        "CREATE TABLE log(a)",
+        "INSERT INTO p VALUES (1)",
+        "INSERT INTO c VALUES (1)",
+    ];
+    let delete = "DELETE FROM p WHERE id = 1";
+    let mut r = Replica::new();
+    r.execute(&CATS).unwrap();
+    for sql in setup {
+        r.execute(&[sql]).unwrap();
+    }
+    r.execute(&["PRAGMA defer_foreign_keys = ON", delete, LOST]).unwrap_err();
+    assert_eq!(r.execute(&[delete]).unwrap_err().code(), "SQLITE_CONSTRAINT_TRIGGER");
+}

@@ -1,0 +1,89 @@
+//! What a command makes of the schema's text is its own affair: whatever SQLite then says of it is the
+//! command's error, wholly rolled back, and no node's.
+
+use quorumlite_base::error::Result;
+use quorumlite_base::statement::ExecuteResult;
+
+use super::state_support::*;
+
+/// The outcome of a command that may fail, but never as the node; equal after it is opened again.
+fn outcome(r: &mut Replica, sql: &str) -> String {
+    let result: Result<Vec<ExecuteResult>> = r.execute(&[sql]);
+    result.map_or_else(|e| e.code().to_string(), |_| "done".to_string())
+}
+
+/// Looking through what a statement made is not charged to the statement: there is no number of rows at
+/// which it has enough for itself, and not for that.
+#[test]
+fn what_a_command_has_left_of_its_budget_does_not_matter_to_the_checks_after_it() {
+    let mut r = Replica::new();
+    r.execute(&["PRAGMA quorumlite_write_steps = 5000000"]).unwrap();
+    let columns: Vec<String> = (1..=2000).map(|n| format!("i AS c{n}")).collect();
+    let columns = columns.join(", ");
+    let mut is_done = |rows: u32| {
+        let sql = format!(
+            "CREATE TABLE y AS WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT {rows}) \
+             SELECT {columns} FROM n"
+        );
+        match &*outcome(&mut r, &sql) {
+            "done" => r.execute(&["DROP TABLE y"]).is_ok(),
+            "SQL_TOO_LONG" => false,
+            other => panic!("{rows} rows: {other}"),
+        }
+    };
+    let (mut most, mut too_many) = (1, 5000);
+    assert!(is_done(most) && !is_done(too_many));
+    while too_many - most > 1 {
+        let rows = most.midpoint(too_many);
+        *(if is_done(rows) { &mut most } else { &mut too_many }) = rows;
+    }
+    for rows in most.saturating_sub(10)..most {
+        assert!(is_done(rows), "{rows} of {most}");
+    }
+}
+
+/// The schema keeps texts that are longer than those which made them.
+#[test]
+fn a_schema_whose_text_grows_too_long_is_the_commands_error() {
+    let mut r = Replica::new();
+    // Each is there twice in a join, with a name of its own.
+    let names: Vec<String> = (0..50).map(|n| format!("\"{}{n}\"", "x".repeat(15_000))).collect();
+    let long = "y\"".repeat(300_000);
+    let trigger = format!(
+        "CREATE TRIGGER u AFTER INSERT ON t BEGIN SELECT {}; END",
+        vec!["new.a"; 1900].join(", ")
+    );
+    r.execute(&[
+        "CREATE TABLE t(a)",
+        &format!("CREATE TABLE l({})", names.join(", ")),
+        &format!("CREATE TABLE r({})", names.join(", ")),
+        &trigger,
+    ])
+    .unwrap();
+    let before = r.state().content.0;
+    for sql in [
+        &format!("CREATE TABLE y AS SELECT 1 AS [{}]", "\"".repeat(600_000)),
+        "CREATE TABLE y AS SELECT * FROM l, r",
+        &format!("ALTER TABLE t RENAME COLUMN a TO [{}]", "y".repeat(1000)),
+        &format!("ALTER TABLE t RENAME TO [{long}]"),
+        &format!("ALTER TABLE l ADD COLUMN [{long}]"),
+    ] {
+        let code = outcome(&mut r, sql);
+        assert!(["SQLITE_TOOBIG", "SQLITE_ERROR"].contains(&&*code), "{:.60}: {code}", sql);
+        assert_eq!(r.state().content.0, before, "{:.60}", sql);
+    }
+    let mut r = r.reopen();
+    assert_eq!(r.state().content.0, before);
+    r.execute(&["INSERT INTO t VALUES (1)"]).unwrap();
+}
+
+/// A statement of 20 KB in the schema, read anew late in a command.
+#[test]
+fn a_schema_that_is_read_late_in_a_command_is_read_whole() {
+    let mut r = Replica::new();
+    r.execute(&["CREATE TABLE t(a)"]).unwrap();
+    r.execute(&[&format!("CREATE VIEW v AS SELECT '{}'", "x".repeat(20_000))]).unwrap();
+    let long = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 8000000) \
+                INSERT INTO t SELECT count(*) FROM n";
+    r.execute(&[long, "INSERT INTO t VALUES (1)"]).unwrap();
+}

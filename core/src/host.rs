@@ -1,0 +1,10 @@
+//! The tokio [`runtime`] that the language bindings run on. `docs/embedding.md` describes how a node
+//! affects the threads, signals and files of its host process.
+
+pub use quorumlite_base::env::runtime::{Runtime, runtime};
+#[doc(hidden)]
+pub use quorumlite_base::{
+    env::threads::start as spawn_thread,
+    host::{absolute, system::open_last},
+    logging::{LogRecord, start_logging},
+};

@@ -1,0 +1,340 @@
+//! [`Client`]: a node as a tool sees it.
+
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use futures_util::{SinkExt, StreamExt};
+use prost::Message;
+use tokio::io::AsyncWriteExt;
+
+use super::session::ClientSession;
+use super::status::for_ever;
+use super::wire::{
+    Ask, BackupStart, FileToLoad, Frames, HELLO, Io, LONGEST_REQUEST, Removal, Reply, Request, Say,
+    Summary, frames, to_micros,
+};
+use super::{SOCKET, guest};
+use crate::backup::{BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, LoadOptions, Pieces};
+use quorumlite_cluster::backup_file::{SparingFile, Target};
+use quorumlite_base::cancel::Cancel;
+use quorumlite_cluster::consensus::codec::{encode, malformed};
+use quorumlite_base::host::disk::backup_failed;
+use quorumlite_base::env::local_socket;
+use quorumlite_base::env::local_socket::Bell;
+use quorumlite_base::env;
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::folder::FileId;
+use quorumlite_base::host::{absolute, system};
+use crate::node::{FOR_EVER, Node, WriteOptions};
+use crate::script::ScriptSummary;
+use crate::session::SessionOptions;
+use quorumlite_base::status::{Member, Status};
+
+/// How long a node may take to let a tool in, where nothing is said.
+const PATIENCE: Duration = Duration::from_secs(10);
+const LOOK_AGAIN: Duration = Duration::from_millis(5);
+/// Bytes on their way within the process.
+const PIPE: usize = 1 << 20;
+
+/// Each call has a connection of its own, so that it ends in the node when it is dropped. It fails as that of a [`Node`]
+/// does, and with `Unavailable` (`ATTACH_FAILED`) where the node has gone or does not let it in.
+#[derive(Debug, Clone)]
+pub struct Client {
+    place: Place,
+    timeout: Option<Duration>,
+}
+
+#[derive(Debug, Clone)]
+enum Place {
+    Here(Node),
+    Directory(PathBuf),
+}
+
+impl Client {
+    /// For a node of this process. `timeout` is that of each call; the node's if unset.
+    pub fn of(node: Node, timeout: Option<Duration>) -> Client {
+        Client { place: Place::Here(node), timeout }
+    }
+
+    /// For the node that runs in `dir`; none where none is there that lets tools in.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_PERMISSION`, `CONFIG_ATTACH`) where it is of another user or version; `Busy` (`BUSY_ATTACHED`);
+    /// `ATTACH_FAILED`.
+    pub async fn attach(dir: &Path, timeout: Option<Duration>) -> Result<Option<Client>> {
+        let dir = absolute(dir.to_owned());
+        let found = Line::to(&dir, timeout).await?;
+        Ok(found.map(|_| Client { place: Place::Directory(dir), timeout }))
+    }
+
+    async fn line(&self) -> Result<Line> {
+        match &self.place {
+            Place::Directory(dir) => Line::to(dir, self.timeout).await?.ok_or_else(gone),
+            Place::Here(node) => {
+                let (node, (near, mut far)) = (node.clone(), tokio::io::duplex(PIPE));
+                env::spawn(async move { guest::serve(node, &mut far).await });
+                Line::over(Box::new(near)).await?.ok_or_else(gone)
+            }
+        }
+    }
+
+    async fn call(&self, ask: Ask) -> Result<Option<Say>> {
+        self.line().await?.call(ask, self.timeout).await
+    }
+
+    /// As [`Node::session`].
+    pub async fn session(&self, options: &SessionOptions) -> Result<ClientSession> {
+        let session = ClientSession::new(self.line().await?);
+        session.begin(options).await.map(|_| session)
+    }
+
+    /// As [`Node::status`].
+    pub async fn status(&self) -> Result<Status> {
+        let Some(Say::Status(status)) = self.call(Ask::Status(())).await? else {
+            return Err(unexpected());
+        };
+        Ok((*status).into())
+    }
+
+    /// As [`Node::members`].
+    pub async fn members(&self) -> Result<Vec<Member>> {
+        let Some(Say::Members(all)) = self.call(Ask::Members(())).await? else {
+            return Err(unexpected());
+        };
+        Ok(all.members.into_iter().map(Into::into).collect())
+    }
+
+    /// As [`Node::remove_member`].
+    pub async fn remove_member(&self, node_id: &str, force: bool) -> Result<()> {
+        self.call(Ask::Remove(Removal { node_id: node_id.to_owned(), force })).await.map(drop)
+    }
+
+    /// As [`Node::transfer_leadership`].
+    pub async fn transfer_leadership(&self, node_id: &str) -> Result<()> {
+        self.call(Ask::Transfer(node_id.to_owned())).await.map(drop)
+    }
+
+    /// As [`Node::backup`]. The file is written by this process, with its rights and where it sees `path`.
+    pub async fn backup(
+        &self,
+        path: &Path,
+        options: BackupOptions,
+        mut tell: impl FnMut(BackupProgress),
+    ) -> Result<BackupSummary> {
+        if let Place::Here(node) = &self.place {
+            // It need not be copied once more.
+            let backup = node.begin_backup(Some(path.to_owned()), options);
+            loop {
+                match backup.next().await? {
+                    BackupStep::Progress(now) => tell(now),
+                    BackupStep::Bytes(_) => {}
+                    BackupStep::Done(done) => return Ok(done),
+                }
+            }
+        }
+        let target = Target::prepare(path, options.overwrite)?;
+        let received = target.file("received");
+        let mut file = SparingFile::create(&received)?;
+        let write = async |bytes: Vec<u8>| {
+            file.write_all(&bytes).map_err(|e| backup_failed("write", path, e))
+        };
+        let done = self.backup_to(&options, tell, write).await?;
+        // On Windows it might keep its folder from going.
+        drop(file);
+        let published = blocking::run(move || target.publish(&received, &Cancel::new())).await;
+        published.map_err(|e| Error::closed().with_source(e))?.map(|_| done)
+    }
+
+    /// As [`Node::backup_to`], with a function that takes the bytes.
+    pub async fn backup_to<E: From<Error>>(
+        &self,
+        options: &BackupOptions,
+        mut tell: impl FnMut(BackupProgress),
+        mut write: impl AsyncFnMut(Vec<u8>) -> Result<(), E>,
+    ) -> Result<BackupSummary, E> {
+        let format = match options.format {
+            BackupFormat::Sqlite => "sqlite",
+            BackupFormat::Sql => "sql",
+        };
+        let BackupOptions { vacuum, compress, after, .. } = *options;
+        let tables = options.tables.clone();
+        let start = BackupStart { format: format.to_owned(), vacuum, compress, after, tables };
+        let mut line = self.line().await?;
+        line.call(Ask::Backup(start), None).await?;
+        loop {
+            match line.call(Ask::MoreBackup(()), None).await? {
+                Some(Say::Progress(now)) => tell(BackupProgress {
+                    stage: for_ever(now.stage),
+                    done: now.done,
+                    total: now.total,
+                }),
+                Some(Say::Piece(bytes)) => write(bytes).await?,
+                last => return Ok(of_file(summary(last)?)),
+            }
+        }
+    }
+
+    /// As [`Node::load`]. The node reads the file.
+    pub async fn load(&self, path: &Path) -> Result<BackupSummary> {
+        let found = system::canonicalize(path).and_then(|real| Ok((FileId::behind(&real)?, real)));
+        let (found, real) = found.map_err(|e| {
+            Error::config("CONFIG_LOAD", format!("{} cannot be read: {e}", path.display()))
+        })?;
+        let (device, inode) = found.numbers();
+        let file = FileToLoad { path: real.into_os_string().into_encoded_bytes(), device, inode };
+        summary(self.call(Ask::LoadFile(file)).await?).map(of_file)
+    }
+
+    /// As [`Node::load_from`].
+    pub async fn load_from(&self, from: Box<dyn Read + Send>) -> Result<BackupSummary> {
+        if let Place::Here(node) = &self.place {
+            let options = LoadOptions { timeout: self.timeout, ..LoadOptions::default() };
+            return node.load_from(from, options).await;
+        }
+        self.upload(from, Ask::LoadUpload(())).await.map(of_file)
+    }
+
+    /// As [`Node::execute_script_from`]. A node of another process begins once it has all of it.
+    pub async fn execute_script(&self, from: Box<dyn Read + Send>) -> Result<ScriptSummary> {
+        if let Place::Here(node) = &self.place {
+            let options = WriteOptions { timeout: self.timeout, ..WriteOptions::default() };
+            return node.execute_script_from(from, options).await;
+        }
+        let Summary { statements, rows_affected, index, commands, .. } =
+            self.upload(from, Ask::RunUpload(())).await?;
+        Ok(ScriptSummary { statements, rows_affected, index, commands })
+    }
+
+    async fn upload(&self, from: Box<dyn Read + Send>, then: Ask) -> Result<Summary> {
+        let (mut line, mut from) = (self.line().await?, Pieces(Some(from)));
+        while let Some(piece) = from.next().await? {
+            line.call(Ask::Piece(piece), None).await?;
+        }
+        summary(line.call(then, self.timeout).await?)
+    }
+}
+
+fn summary(said: Option<Say>) -> Result<Summary> {
+    match said {
+        Some(Say::Summary(summary)) => Ok(summary),
+        _ => Err(unexpected()),
+    }
+}
+
+fn of_file(summary: Summary) -> BackupSummary {
+    BackupSummary { index: summary.index, bytes: summary.bytes }
+}
+
+/// One connection.
+pub(super) struct Line {
+    frames: Frames<Box<dyn Io>>,
+    /// That of the last request.
+    id: u64,
+    /// Its reply has not been read.
+    is_waiting: bool,
+}
+
+impl Line {
+    /// None where nobody is there.
+    async fn to(dir: &Path, timeout: Option<Duration>) -> Result<Option<Line>> {
+        let deadline = env::now() + timeout.unwrap_or(PATIENCE).min(FOR_EVER);
+        let attempts = async {
+            loop {
+                let has_bell = Bell::ring(dir);
+                match local_socket::connect(dir, SOCKET).await {
+                    Ok(stream) => {
+                        // Otherwise the socket has gone just now, and is rung for again.
+                        if let Some(line) = Line::over(Box::new(stream)).await? {
+                            return Ok(Some(line));
+                        }
+                    }
+                    Err(e) if e.kind() == io::ErrorKind::PermissionDenied => {
+                        let dir = dir.display();
+                        let message =
+                            format!("only the user of the node in {dir} may attach to it");
+                        return Err(Error::config("CONFIG_PERMISSION", message));
+                    }
+                    Err(e) if e.kind() != io::ErrorKind::WouldBlock && !has_bell => {
+                        return Ok(None);
+                    }
+                    Err(_) => {}
+                }
+                env::sleep(LOOK_AGAIN).await;
+            }
+        };
+        env::timeout_at(deadline, attempts).await.unwrap_or_else(|_| {
+            Err(failed(format!(
+                "the node in {} lets nobody in: its process is suspended or out of descriptors, or no socket can be made \
+                 in that directory, as its log says then",
+                dir.display()
+            )))
+        })
+    }
+
+    /// None where the connection ends without a word.
+    async fn over(mut io: Box<dyn Io>) -> Result<Option<Line>> {
+        // Who refuses does not wait for it, and has said why.
+        let _ = io.write_all(HELLO).await;
+        let mut line = Line { frames: frames(io), id: 0, is_waiting: false };
+        match line.reply().await {
+            Ok(_) => Ok(Some(line)),
+            Err(e) if e.code() == "ATTACH_FAILED" => Ok(None),
+            Err(e) => Err(e),
+        }
+    }
+
+    pub(super) async fn call(
+        &mut self,
+        ask: Ask,
+        timeout: Option<Duration>,
+    ) -> Result<Option<Say>> {
+        // The node may be writing a long reply to a call that was dropped, and would not read a long request meanwhile.
+        if self.is_waiting {
+            self.exchange(Ask::Forget(()), None).await?;
+        }
+        self.exchange(ask, timeout).await
+    }
+
+    async fn exchange(&mut self, ask: Ask, timeout: Option<Duration>) -> Result<Option<Say>> {
+        self.id += 1;
+        let request = Request { id: self.id, timeout_us: timeout.map(to_micros), ask: Some(ask) };
+        if request.encoded_len() > LONGEST_REQUEST {
+            let message = "more than 64 MB cannot be sent at once: send it in parts";
+            return Err(Error::new(ErrorKind::Busy, "BUSY_COMMAND_TOO_LARGE", message));
+        }
+        self.is_waiting = true;
+        self.frames.send(encode(&request)).await.map_err(|e| gone().with_source(e))?;
+        self.reply().await
+    }
+
+    async fn reply(&mut self) -> Result<Option<Say>> {
+        loop {
+            let frame = self.frames.next().await.ok_or_else(gone)?;
+            let frame = frame.map_err(|e| gone().with_source(e))?;
+            let reply = Reply::decode(frame).map_err(|_| unexpected())?;
+            if reply.id == self.id {
+                self.is_waiting = false;
+                return match reply.say {
+                    Some(Say::Error(error)) => Err(error.into()),
+                    say => Ok(say),
+                };
+            }
+        }
+    }
+}
+
+fn failed(message: String) -> Error {
+    Error::new(ErrorKind::Unavailable, "ATTACH_FAILED", message)
+}
+
+fn gone() -> Error {
+    let message = "the node was closed, or its process has ended. An open transaction is rolled back; a write that was \
+                   under way may have been applied";
+    failed(message.to_owned()).with_retryable(false)
+}
+
+pub(super) fn unexpected() -> Error {
+    malformed("an answer of the node")
+}

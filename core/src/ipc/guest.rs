@@ -1,0 +1,274 @@
+//! One connection, as the node sees it. All that it has begun ends with it: its transaction, its read, its backup.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{SinkExt, StreamExt};
+use prost::Message;
+use tokio::io::AsyncReadExt;
+
+use super::status::Members;
+use super::wire::{
+    Ask, Changes, FileToLoad, Frames, HELLO, Io, LONGEST_REQUEST, Progress, Reply, Request, Say,
+    SessionStart, Summary, frames,
+};
+use crate::backup::{Backup, BackupOptions, BackupStep, BackupSummary, LoadOptions, Upload};
+use quorumlite_base::boxed::{Boxed, boxed};
+use quorumlite_base::consistency::Consistency;
+use quorumlite_cluster::consensus::codec::{encode, rows_to_proto, statement_from_proto};
+use quorumlite_base::env;
+use quorumlite_base::env::local_socket::Stream;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::host::folder::FileId;
+use quorumlite_base::host::fork::Own;
+use quorumlite_base::host::system::path_of;
+use crate::node::{Node, ReadOptions, WriteOptions};
+use crate::row_stream::RowStream;
+use crate::session::{Session, SessionOptions};
+use quorumlite_base::statement::Rows;
+use quorumlite_base::status::VERSION;
+
+/// How long a connection may keep a place without a word.
+const SILENCE: Duration = Duration::from_secs(10);
+
+/// Says why a connection is not served. A new one has room for that.
+pub(super) fn refuse(stream: Own<Stream>, why: &Error) {
+    let reply = Reply { id: 0, say: Some(Say::Error(why.into())) }.encode_to_vec();
+    let frame = [&(reply.len() as u32).to_be_bytes()[..], &reply].concat();
+    #[cfg(unix)]
+    let _ = socket2::SockRef::from(&*stream).send_with_flags(&frame, NO_SIGNAL);
+    // A pipe is written to only by waiting, and not closed before the other one has written: he might not read then.
+    #[cfg(windows)]
+    env::spawn(env::timeout(SILENCE, async move {
+        let mut stream = stream;
+        stream.read_exact(&mut [0; HELLO.len()]).await?;
+        tokio::io::AsyncWriteExt::write_all(&mut *stream, &frame).await
+    }));
+}
+
+#[cfg(any(target_os = "linux", target_os = "android"))]
+const NO_SIGNAL: i32 = libc::MSG_NOSIGNAL;
+/// The threads of the runtime block signals.
+#[cfg(not(any(windows, target_os = "linux", target_os = "android")))]
+const NO_SIGNAL: i32 = 0;
+
+/// Answers requests until the connection ends, or says what is none.
+pub(super) fn serve<'a>(node: Node, io: &'a mut dyn Io) -> Boxed<'a, ()> {
+    boxed(async move {
+        let mut hello = [0; HELLO.len()];
+        let heard = env::timeout(SILENCE, io.read_exact(&mut hello)).await;
+        let name = ..HELLO.len() - 1;
+        if !matches!(heard, Ok(Ok(_))) || hello[name] != HELLO[name] {
+            return;
+        }
+        let mut frames = frames(io);
+        let welcome = if hello == *HELLO { Ok(None) } else { Err(other_version()) };
+        if !reply(&mut frames, 0, welcome).await || hello != *HELLO {
+            return;
+        }
+        let mut guest = Guest { node, session: None, consistency: None, begun: Begun::Nothing };
+        let mut next = request(&mut frames).await;
+        while let Some(Request { id, timeout_us, ask }) = next {
+            let answer = tokio::select! {
+                biased;
+                answer = guest.answer(ask, timeout_us.map(Duration::from_micros)) => answer,
+                instead = request(&mut frames) => {
+                    next = instead;
+                    continue;
+                }
+            };
+            if !reply(&mut frames, id, answer).await {
+                return;
+            }
+            next = request(&mut frames).await;
+        }
+    })
+}
+
+async fn request(frames: &mut Frames<&mut dyn Io>) -> Option<Request> {
+    let longest = frames.codec().max_frame_length();
+    let frame = std::future::poll_fn(|cx| {
+        frames.codec_mut().set_max_frame_length(LONGEST_REQUEST);
+        let frame = frames.poll_next_unpin(cx);
+        frames.codec_mut().set_max_frame_length(longest);
+        frame
+    });
+    Request::decode(frame.await?.ok()?).ok()
+}
+
+/// Whether it was sent.
+async fn reply(frames: &mut Frames<&mut dyn Io>, id: u64, answer: Result<Option<Say>>) -> bool {
+    let say = answer.unwrap_or_else(|error| Some(Say::Error((&error).into())));
+    let frame: Bytes = encode(&Reply { id, say });
+    frames.send(frame).await.is_ok()
+}
+
+struct Guest {
+    node: Node,
+    session: Option<Session>,
+    /// That of the session.
+    consistency: Option<Consistency>,
+    begun: Begun,
+}
+
+/// What the next request may go on with. Any other one ends it.
+enum Begun {
+    Nothing,
+    Rows(Box<RowStream>),
+    Backup(Backup),
+    Upload(Upload),
+}
+
+impl Guest {
+    async fn answer(&mut self, ask: Option<Ask>, timeout: Option<Duration>) -> Result<Option<Say>> {
+        let (node, begun) = (&self.node, std::mem::replace(&mut self.begun, Begun::Nothing));
+        let session = || self.session.as_ref().ok_or_else(out_of_turn);
+        let load = LoadOptions { timeout, ..LoadOptions::default() };
+        let upload = |begun| match begun {
+            Begun::Upload(upload) => upload,
+            _ => node.begin_load(),
+        };
+        Ok(match ask.ok_or_else(other_version)? {
+            Ask::Forget(()) => None,
+            Ask::Session(start) => {
+                let options = session_options(start, timeout)?;
+                let level = options.consistency.unwrap_or(node.consistency());
+                self.consistency = Some(level);
+                self.session = Some(node.session(options)?);
+                Some(Say::Consistency(level.as_str().to_owned()))
+            }
+            Ask::Run(statement) => {
+                drop(begun);
+                let (session, statement) = (session()?, statement_from_proto(statement)?);
+                let Some(rows) = session.query_stream(&statement).await? else {
+                    let result = session.execute(statement.sql, statement.params).await?;
+                    return Ok(Some(Say::Rows(rows_to_proto(result.rows()))));
+                };
+                let columns = rows_to_proto(&Rows::new(rows.columns().clone(), Vec::new()));
+                self.begun = Begun::Rows(Box::new(rows));
+                Some(Say::Columns(columns))
+            }
+            Ask::MoreRows(()) => {
+                let Begun::Rows(rows) = begun else { return Err(out_of_turn()) };
+                let Some(next) = rows.next_batch().await? else { return Ok(None) };
+                self.begun = Begun::Rows(rows);
+                Some(Say::Rows(rows_to_proto(&next)))
+            }
+            Ask::Read(statement) => {
+                let consistency = self.consistency;
+                let options = ReadOptions { consistency, timeout, ..ReadOptions::default() };
+                let rows = node.query_with(statement_from_proto(statement)?, options).await?;
+                Some(Say::Rows(rows_to_proto(&rows)))
+            }
+            Ask::Batch(batch) => {
+                let statements = batch.statements.into_iter().map(statement_from_proto);
+                session()?.execute_batch(statements.collect::<Result<Vec<_>>>()?).await?;
+                None
+            }
+            Ask::Changes(()) => {
+                let (last, total) = (session()?.changes(), session()?.total_changes());
+                Some(Say::Changes(Changes { last, total }))
+            }
+            Ask::InTransaction(()) => Some(Say::Yes(session()?.in_transaction())),
+            Ask::Status(()) => Some(Say::Status(Box::new(node.status()?.into()))),
+            Ask::Members(()) => {
+                let members = node.members().await?.into_iter().map(Into::into).collect();
+                Some(Say::Members(Members { members }))
+            }
+            Ask::Remove(removal) => {
+                node.remove_member(&removal.node_id, removal.force, timeout).await?;
+                None
+            }
+            Ask::Transfer(node_id) => {
+                node.transfer_leadership(&node_id, timeout).await?;
+                None
+            }
+            Ask::Backup(start) => {
+                let options = BackupOptions {
+                    format: start.format.parse()?,
+                    vacuum: start.vacuum,
+                    compress: start.compress,
+                    after: start.after,
+                    tables: start.tables,
+                    ..BackupOptions::default()
+                };
+                self.begun = Begun::Backup(node.begin_backup(None, options));
+                None
+            }
+            Ask::MoreBackup(()) => {
+                let Begun::Backup(backup) = begun else { return Err(out_of_turn()) };
+                let step = backup.next().await?;
+                self.begun = Begun::Backup(backup);
+                Some(match step {
+                    BackupStep::Progress(now) => Say::Progress(Progress {
+                        stage: now.stage.to_owned(),
+                        done: now.done,
+                        total: now.total,
+                    }),
+                    BackupStep::Bytes(bytes) => Say::Piece(bytes),
+                    BackupStep::Done(done) => summary(done),
+                })
+            }
+            Ask::LoadFile(file) => Some(summary(node.load(same_file(file)?, load).await?)),
+            Ask::Piece(bytes) => {
+                let upload = upload(begun);
+                upload.write(bytes).await?;
+                self.begun = Begun::Upload(upload);
+                None
+            }
+            Ask::LoadUpload(()) => Some(summary(upload(begun).finish(load).await?)),
+            Ask::RunUpload(()) => {
+                let options = WriteOptions { timeout, ..WriteOptions::default() };
+                let done = upload(begun).run(options).await?;
+                Some(Say::Summary(Summary {
+                    index: done.index,
+                    bytes: 0,
+                    statements: done.statements,
+                    rows_affected: done.rows_affected,
+                    commands: done.commands,
+                }))
+            }
+        })
+    }
+}
+
+fn session_options(start: SessionStart, timeout: Option<Duration>) -> Result<SessionOptions> {
+    let time = |micros| Duration::from_micros(micros).min(crate::node::FOR_EVER);
+    Ok(SessionOptions {
+        consistency: start.consistency.as_deref().map(str::parse).transpose()?,
+        timeout,
+        idle_timeout: time(start.idle_timeout_us),
+        total_timeout: time(start.total_timeout_us),
+        after: start.after,
+        ..SessionOptions::default()
+    })
+}
+
+fn summary(done: BackupSummary) -> Say {
+    Say::Summary(Summary { index: done.index, bytes: done.bytes, ..Summary::default() })
+}
+
+/// The path, where it leads this process to the file that the tool means.
+fn same_file(file: FileToLoad) -> Result<PathBuf> {
+    let path = path_of(file.path);
+    if FileId::behind(&path).is_ok_and(|found| found.numbers() == (file.device, file.inode)) {
+        return Ok(path);
+    }
+    let path = path.display();
+    let message = format!(
+        "the node's process does not see {path}: hand it over by `quorumlite load DIR - < FILE`"
+    );
+    Err(Error::config("CONFIG_LOAD", message))
+}
+
+fn other_version() -> Error {
+    let message = format!(
+        "the node runs Quorumlite {VERSION}, and does not understand this tool: use the one of that version"
+    );
+    Error::config("CONFIG_ATTACH", message)
+}
+
+fn out_of_turn() -> Error {
+    Error::config("CONFIG_ATTACH", "the tool goes on with what it has not begun")
+}

@@ -1,0 +1,119 @@
+//! [`ClientSession`]: a [`Session`](crate::Session) on a connection of its own.
+
+use std::time::Duration;
+
+use tokio::sync::Mutex;
+
+use super::client::{Line, unexpected};
+use super::wire::{Ask, Batch, Say, SessionStart, to_micros};
+use quorumlite_base::consistency::Consistency;
+use quorumlite_cluster::consensus::codec::{rows_from_proto, statement_to_proto};
+use quorumlite_base::error::Result;
+use crate::session::SessionOptions;
+use quorumlite_base::statement::{Rows, Statement};
+
+/// Made by [`Client::session`](super::Client::session). Dropping it rolls back.
+///
+/// Each call fails as that of a [`Session`](crate::Session) does, and with `ATTACH_FAILED` where the node has gone. A call that
+/// is dropped goes on in the node until the next one, such as [`ClientSession::forget`].
+pub struct ClientSession {
+    line: Mutex<Line>,
+}
+
+/// What a statement gives.
+#[derive(Debug)]
+pub struct Answer {
+    /// The columns, with all rows or none of them.
+    pub rows: Rows,
+    /// Whether [`ClientSession::more_rows`] has to be asked.
+    pub goes_on: bool,
+}
+
+impl ClientSession {
+    pub(super) fn new(line: Line) -> ClientSession {
+        ClientSession { line: Mutex::new(line) }
+    }
+
+    /// Begins anew with these options, having seen all that it has. Says at which level it reads.
+    pub async fn begin(&self, options: &SessionOptions) -> Result<Consistency> {
+        let start = SessionStart {
+            consistency: options.consistency.map(|level| level.as_str().to_owned()),
+            idle_timeout_us: to_micros(options.idle_timeout),
+            total_timeout_us: to_micros(options.total_timeout),
+            after: options.after,
+        };
+        match self.call(Ask::Session(start), options.timeout).await? {
+            Some(Say::Consistency(level)) => level.parse(),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Carries out one statement, whatever it is.
+    pub async fn run(&self, statement: &Statement) -> Result<Answer> {
+        let (rows, goes_on) = match self.call(Ask::Run(statement_to_proto(statement)), None).await?
+        {
+            Some(Say::Rows(rows)) => (rows, false),
+            Some(Say::Columns(rows)) => (rows, true),
+            _ => return Err(unexpected()),
+        };
+        Ok(Answer { rows: rows_from_proto(Some(rows))?, goes_on })
+    }
+
+    /// The next rows of the last statement; none at their end.
+    pub async fn more_rows(&self) -> Result<Option<Rows>> {
+        match self.call(Ask::MoreRows(()), None).await? {
+            Some(Say::Rows(rows)) => rows_from_proto(Some(rows)).map(Some),
+            None => Ok(None),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// As [`ClientSession::run`], with all rows at once.
+    pub async fn execute(&self, statement: &Statement) -> Result<Rows> {
+        let Answer { rows: head, goes_on } = self.run(statement).await?;
+        if !goes_on {
+            return Ok(head);
+        }
+        let mut all = Vec::new();
+        while let Some(rows) = self.more_rows().await? {
+            all.extend(rows.into_values());
+        }
+        Ok(head.like(all))
+    }
+
+    /// Reads beside the transaction, at the session's level. What would write is refused.
+    pub async fn read(&self, statement: &Statement, timeout: Option<Duration>) -> Result<Rows> {
+        match self.call(Ask::Read(statement_to_proto(statement)), timeout).await? {
+            Some(Say::Rows(rows)) => rows_from_proto(Some(rows)),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Carries out several writes, all or none of them.
+    pub async fn execute_batch(&self, statements: &[Statement]) -> Result<()> {
+        let statements = statements.iter().map(statement_to_proto).collect();
+        self.call(Ask::Batch(Batch { statements }), None).await.map(drop)
+    }
+
+    /// The rows that the last write has changed, and those that all of them have.
+    pub async fn changes(&self) -> Result<(u64, u64)> {
+        match self.call(Ask::Changes(()), None).await? {
+            Some(Say::Changes(changes)) => Ok((changes.last, changes.total)),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Whether a transaction is open.
+    pub async fn in_transaction(&self) -> Result<bool> {
+        Ok(self.call(Ask::InTransaction(()), None).await? == Some(Say::Yes(true)))
+    }
+
+    /// Ends the call that was dropped, and the rows that were not asked for.
+    pub async fn forget(&self) -> Result<()> {
+        self.call(Ask::Forget(()), None).await.map(drop)
+    }
+
+    async fn call(&self, ask: Ask, timeout: Option<Duration>) -> Result<Option<Say>> {
+        self.line.lock().await.call(ask, timeout).await
+    }
+}

@@ -1,0 +1,347 @@
+//! Leaders that end for reasons of their own, in the middle of everything.
+
+use std::time::{Duration, Instant};
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use tokio::sync::mpsc;
+
+use super::{PATIENCE, at, close, cluster};
+use quorumlite_cluster::consensus::{MemberChange, codec};
+use quorumlite_log::Log;
+use quorumlite_cluster::proto;
+use crate::{Config, Consistency, Error, Node, Role, Statement, TransactionOptions, params};
+
+const INSERT: &str = "INSERT INTO t VALUES (?)";
+
+/// Whoever asks a node that has failed learns the cause, and at once.
+async fn assert_stopped(node: &Node, cause: &str) {
+    let began = Instant::now();
+    while node.status().unwrap().state != "stopped" {
+        assert!(began.elapsed() < PATIENCE, "nobody notices");
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+    let began = Instant::now();
+    // Raft may have ended a moment before that is known: then nobody can say what became of this write.
+    while let Err(e) = node.execute("DELETE FROM t WHERE 0", ()).await
+        && e.code() == "STOPPED_MAYBE_APPLIED"
+    {
+        assert!(e.message().contains(cause) && began.elapsed() < PATIENCE, "{e}");
+    }
+    let mut errors = vec![node.execute(INSERT, params![0]).await.unwrap_err()];
+    errors.extend(errors_of_reads(node).await);
+    assert!(began.elapsed() < PATIENCE);
+    for error in errors {
+        assert_eq!(error.code(), "NODE_STOPPED");
+        assert!(!error.retryable() && error.message().contains(cause), "{error}");
+    }
+}
+
+/// Reads in every way and at every level; none may succeed.
+async fn errors_of_reads(node: &Node) -> Vec<Error> {
+    use Consistency::{Linearizable, Session, Strong, Weak};
+    let read = || Statement::from("SELECT count(*) FROM t");
+    let mut errors = Vec::new();
+    for level in [Linearizable, Weak, Session, Consistency::None, Strong] {
+        let options = || at(level, 600_000);
+        let outcomes = [
+            node.query_with(read(), options()).await.err(),
+            node.query_stream(read(), options()).await.err(),
+            node.query_now(&read(), &options()).err(),
+        ];
+        errors.extend(outcomes.map(|e| e.unwrap_or_else(|| panic!("{level:?} was answered"))));
+    }
+    errors
+}
+
+async fn count(node: &Node) -> i64 {
+    let read = Statement::from("SELECT count(*) FROM t");
+    let rows = node.query_with(read, at(Consistency::Linearizable, 30_000)).await.unwrap();
+    rows.get(0).and_then(|row| row[0].as_i64()).unwrap()
+}
+
+/// What ends a node, and what it then says.
+type Fault = (&'static str, fn(Node) -> BoxFuture<'static, ()>);
+
+const FAULTS: [Fault; 2] = [
+    ("the apply thread panicked", |node| {
+        Box::pin(async move { node.core_of_test().consensus.panic_applying().await })
+    }),
+    ("Raft has ended", |node| {
+        Box::pin(async move { node.core_of_test().consensus.end_raft().await })
+    }),
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_on_the_others_go_on_whatever_ends_the_leader() {
+    const WRITES: i64 = 40;
+    for (cause, fault) in FAULTS {
+        let dir = tempfile::tempdir().unwrap();
+        let nodes = cluster(dir.path()).await;
+        let [leader, others @ ..] = &nodes;
+        leader.execute("CREATE TABLE t(a)", ()).await.unwrap();
+        let (half, mut halves) = mpsc::channel(2);
+        let writers = others.clone().map(|node| {
+            let half = half.clone();
+            tokio::spawn(async move {
+                for i in 0..WRITES {
+                    if i == WRITES / 2 {
+                        half.send(()).await.unwrap();
+                    }
+                    node.execute(INSERT, params![i]).await.expect("a healthy node writes");
+                }
+            })
+        });
+        halves.recv().await.unwrap();
+        fault(leader.clone()).await;
+        assert_stopped(leader, cause).await;
+        for writer in writers {
+            writer.await.unwrap();
+        }
+        assert_eq!(count(&others[0]).await, 2 * WRITES);
+        close(nodes).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_moves_on_from_a_leader_that_was_replaced_and_cannot_answer() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let [leader, follower, next] = &nodes;
+    leader.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let held = leader.core_of_test().consensus.database().hold_up_applying();
+    let writes = [leader, follower].map(|node| {
+        let node = node.clone();
+        tokio::spawn(async move { node.execute(INSERT, params![1]).await })
+    });
+    let began = Instant::now();
+    // The table may not be there yet.
+    let read = || next.query_with("SELECT * FROM t".into(), at(Consistency::None, 30_000));
+    while !read().await.is_ok_and(|rows| rows.len() == 2) {
+        assert!(began.elapsed() < PATIENCE, "they are not committed");
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+    next.transfer_leadership("n3", None).await.unwrap();
+    for write in writes {
+        write.await.unwrap().expect("the next leader answers");
+    }
+    drop(held);
+    assert_eq!(count(follower).await, 2);
+    close(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_whose_answer_is_lost_says_that_it_may_be_applied() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = || Node::open(Config::new(dir.path()).timeout(PATIENCE));
+    let node = open().await.unwrap();
+    node.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let consensus = &node.core_of_test().consensus;
+    let held = consensus.database().hold_up_applying();
+    let before = node.status().unwrap().commit_index;
+    let write = || {
+        let node = node.clone();
+        tokio::spawn(async move { node.execute(INSERT, params![1]).await })
+    };
+    let committed = async |index: u64| {
+        let began = Instant::now();
+        while node.status().unwrap().commit_index < index {
+            assert!(began.elapsed() < PATIENCE, "it is not committed");
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+    };
+    // The first keeps the apply thread busy until the second one waits behind its end.
+    let _first = write();
+    // Raft says that it is committed before the apply thread has it.
+    let began = Instant::now();
+    while *consensus.handed_over().borrow() <= before {
+        assert!(began.elapsed() < PATIENCE, "it is not handed over");
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+    consensus.panic_applying().await;
+    let second = write();
+    committed(before + 2).await;
+    drop(held);
+    let error = second.await.unwrap().unwrap_err();
+    assert_eq!(error.code(), "STOPPED_MAYBE_APPLIED");
+    assert!(error.message().contains("the apply thread panicked"), "{error}");
+    node.close().await.unwrap();
+    let node = open().await.unwrap();
+    assert_eq!(count(&node).await, 2);
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_of_members_is_completed_when_nobody_waits_for_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let consensus = &nodes[0].core_of_test().consensus;
+    drop(consensus.begin_change(MemberChange::Demote("n3".to_owned())).await);
+    learns(&nodes[0], "n3").await;
+    close(nodes).await;
+}
+
+/// Half-way it votes still.
+async fn learns(node: &Node, id: &str) {
+    let role = || {
+        let status = node.status().unwrap();
+        status.members.iter().find(|member| member.node_id == id).map(|member| member.role)
+    };
+    let began = Instant::now();
+    while role() != Some(Role::Learner) {
+        assert!(began.elapsed() < PATIENCE, "{:?}", role());
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_next_leader_completes_a_change_of_members() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let consensus = &nodes[0].core_of_test().consensus;
+    let _begun = consensus.begin_change(MemberChange::Demote("n3".to_owned())).await;
+    // It goes on voting: the majority of two takes both.
+    consensus.transfer_leadership("n2").await.unwrap();
+    learns(&nodes[1], "n3").await;
+    close(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_is_to_take_over_from_itself_goes_on() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let term = nodes[0].status().unwrap().term;
+    nodes[0].core_of_test().consensus.transfer_leadership("n1").await.unwrap();
+    nodes[0].execute(INSERT, params![1]).await.unwrap();
+    assert_eq!(nodes[0].status().unwrap().term, term);
+    close(nodes).await;
+}
+
+/// A later version wrote it, and leads: whatever comes after that is unknown here too.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_that_does_not_know_a_kind_of_entry_stops_and_asks_to_be_upgraded() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let [leader, other, follower] = &nodes;
+    leader.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let term = leader.status().unwrap().term;
+    for (term, stops) in [(term - 1, false), (term, true)] {
+        let entry =
+            proto::Entry { term, index: 1 << 20, body: vec![0x7f, 1].into(), voided: false };
+        let append = codec::encode(&proto::AppendRequest {
+            vote: Some(proto::Vote { term, node_id: "n1".to_owned(), committed: true }),
+            entries: vec![entry],
+            ..Default::default()
+        });
+        let consensus = &follower.core_of_test().consensus;
+        let refused = consensus.append(append).await.unwrap_err();
+        assert_eq!(refused.code(), "FORMAT_TOO_NEW");
+        match follower.execute(INSERT, params![1]).await {
+            Ok(_) => assert!(!stops, "it goes on"),
+            Err(e) => assert!(stops && e.message().contains("Upgrade this node"), "{e}"),
+        }
+    }
+    other.execute(INSERT, params![2]).await.unwrap();
+    assert_eq!(count(leader).await, 2);
+    close(nodes).await;
+}
+
+/// Between the log of such a node and its database there may be a gap, as after a crash.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_log_of_a_node_that_has_failed_does_not_count_as_closed() {
+    let dir = tempfile::tempdir().unwrap();
+    let was_closed =
+        || Log::open(&dir.path().join("log"), Default::default()).unwrap().was_closed();
+    for fails in [false, true] {
+        let node = Node::open(Config::new(dir.path())).await.unwrap();
+        node.execute("CREATE TABLE IF NOT EXISTS t(a)", ()).await.unwrap();
+        if fails {
+            node.core_of_test().consensus.panic_applying().await;
+            assert_stopped(&node, "the apply thread panicked").await;
+        }
+        node.close().await.unwrap();
+        assert_eq!(was_closed(), !fails);
+    }
+}
+
+/// Raft is stopped only some time after the disk has failed, and until then it says that it leads.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_has_failed_answers_no_read_though_it_need_ask_nobody() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::open(Config::new(dir.path())).await.unwrap();
+    node.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let options = TransactionOptions { read_only: true, ..Default::default() };
+    let transaction = node.begin(options).unwrap();
+    transaction.query("SELECT * FROM t", ()).await.unwrap();
+    node.core_of_test().consensus.fail_log();
+    let mut errors = errors_of_reads(&node).await;
+    let metrics = node.metrics_text().unwrap();
+    let counted = metrics.lines().find(|line| line.starts_with("quorumlite_read_errors_total"));
+    assert_eq!(counted.unwrap().rsplit(' ').next(), Some(&*errors.len().to_string()));
+    errors.push(transaction.query("SELECT * FROM t", ()).await.unwrap_err());
+    errors.push(transaction.query_stream("SELECT * FROM t", ()).await.err().unwrap());
+    errors.push(node.next_lock_holder("lock", Some(1)).await.unwrap_err());
+    for error in errors {
+        assert_eq!(error.code(), "STORAGE_FAILED", "{error}");
+    }
+    drop(transaction);
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_has_failed_leaves_the_reads_of_others_to_the_next_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let [leader, follower, _] = &nodes;
+    follower.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let term = leader.core_of_test().consensus.term();
+    leader.core_of_test().consensus.fail_log();
+    follower.query_with("SELECT * FROM t".into(), at(Consistency::Weak, 30_000)).await.unwrap();
+    assert!(follower.core_of_test().consensus.term() > term);
+    close(nodes).await;
+}
+
+#[tokio::test]
+async fn who_does_not_wait_for_the_end_of_close_does_not_stop_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::open(Config::new(dir.path())).await.unwrap();
+    assert!(node.close().now_or_never().is_none(), "it takes a while");
+    node.close().await.unwrap();
+    // That is refused as long as a node has the directory open.
+    crate::check(dir.path()).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_heartbeat_that_has_waited_does_not_make_the_data_fresh() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let [leader, other, follower] = &nodes;
+    let index = leader.execute("CREATE TABLE t(a)", ()).await.unwrap().index;
+    follower.core_of_test().wait_applied(index, Instant::now() + PATIENCE).await.unwrap();
+    let term = leader.status().unwrap().term;
+    // From here on it hears only what this test sends, and nobody is elected.
+    for gone in [other, leader] {
+        gone.core_of_test().consensus.end_raft().await;
+    }
+    let consensus = &follower.core_of_test().consensus;
+    let heartbeat = async |stamp| {
+        let append = codec::encode(&proto::AppendRequest {
+            vote: Some(proto::Vote { term, node_id: "n1".to_owned(), committed: true }),
+            prev_log_id: Some(proto::LogId { term, index }),
+            leader_commit: Some(proto::LogId { term, index }),
+            echo: Some(proto::Echo { stamp, held_us: 0 }),
+            ..Default::default()
+        });
+        let answer = consensus.append(append).await.unwrap();
+        codec::decode::<proto::AppendResponse>(answer, "an answer").unwrap().stamp
+    };
+    let old = heartbeat(None).await;
+    let waited = Duration::from_millis(300);
+    tokio::time::sleep(waited).await;
+    let since = Instant::now();
+    let new = heartbeat(old).await;
+    assert!(consensus.staleness().unwrap() >= waited);
+    heartbeat(new).await;
+    assert!(consensus.staleness().unwrap() <= since.elapsed());
+}

@@ -1,0 +1,94 @@
+//! The work whose instructions `benchmarks/instructions.py` counts under callgrind. It is here because the program of
+//! these tests is built anyway, and because decoding is not public.
+
+use std::hint::black_box;
+
+use futures_util::future::join_all;
+
+use quorumlite_cluster::consensus::codec;
+use quorumlite_cluster::consensus::types::Payload;
+use crate::{Config, Node, ReadOptions, Statement, params};
+use crate::tests::PATIENCE;
+use quorumlite_cluster::proto;
+
+const INSERT: &str = "INSERT INTO t(v) VALUES (?)";
+
+/// Callgrind writes down the count of all threads whenever this is called, and begins anew.
+#[inline(never)]
+#[unsafe(no_mangle)]
+extern "C" fn quorumlite_counted() {
+    black_box(());
+}
+
+/// Says after each count the number of operations and their name: `-` for the first, in which caches fill.
+async fn count(name: &str, samples: usize, operations: usize, mut work: impl AsyncFnMut()) {
+    for sample in 0..=samples {
+        work().await;
+        quorumlite_counted();
+        println!("counted {operations} {}", if sample == 0 { "-" } else { name });
+    }
+}
+
+fn insert() -> Statement {
+    Statement::new(INSERT, params![vec![7_u8; 200]])
+}
+
+/// What a follower receives for 64 writes.
+fn append() -> bytes::Bytes {
+    let command = |sequence| proto::Command {
+        client: vec![1; 16],
+        sequence,
+        seed: u64::MAX,
+        statements: vec![codec::statement_to_proto(&insert())],
+        ..Default::default()
+    };
+    let batch =
+        proto::CommandBatch { commands: (1..=64).map(command).collect(), ..Default::default() };
+    let entry = proto::Entry { body: codec::batch_to_entry(&batch).0, ..Default::default() };
+    codec::encode(&proto::AppendRequest { entries: vec![entry], ..Default::default() })
+}
+
+// On one thread, so that all 64 callers have asked before the proposer looks.
+#[tokio::test(flavor = "current_thread")]
+#[ignore = "only for counting: make instructions"]
+async fn work() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::open(Config::new(dir.path()).timeout(4 * PATIENCE)).await.unwrap();
+    node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v BLOB)", ()).await.unwrap();
+    let write = async || node.execute_with(insert(), Default::default()).await.unwrap();
+
+    count("a write of one caller", 11, 1, async || {
+        write().await;
+    })
+    .await;
+    count("a write in a group of 64", 7, 64, async || {
+        // Or tokio would let the proposer in between, at one caller or another.
+        tokio::task::unconstrained(join_all((0..64).map(|_| write()))).await;
+    })
+    .await;
+    count("a point read", 5, 20, async || {
+        for id in 1..=20 {
+            let select = Statement::new("SELECT v FROM t WHERE id = ?", params![id * 7]);
+            let rows = node.query_now(&select, &ReadOptions::default()).unwrap();
+            assert_eq!(rows.expect("nothing to wait for").len(), 1);
+        }
+    })
+    .await;
+    count("a batch of 1,000 rows", 3, 1, async || {
+        node.execute_batch((0..1000).map(|_| insert())).await.unwrap();
+    })
+    .await;
+    node.close().await.unwrap();
+
+    let received = append();
+    count("decoding a received entry of 64 writes", 3, 1, async || {
+        let request: proto::AppendRequest = codec::decode(received.clone(), "an append").unwrap();
+        for entry in request.entries {
+            let Ok(Payload::Normal(data)) = codec::payload_from_bytes(entry.body) else {
+                panic!("no commands")
+            };
+            assert_eq!(codec::batch_from_entry(data).unwrap().commands.len(), 64);
+        }
+    })
+    .await;
+}

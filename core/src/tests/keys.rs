@@ -1,0 +1,99 @@
+//! Idempotency keys as their users see them.
+
+use std::time::{Duration, Instant};
+
+use crate::tests::{PATIENCE, close, cluster};
+use crate::{Config, ErrorKind, Node, Statement, TransactionOptions, WriteOptions, params};
+
+fn with_key(key: &str) -> WriteOptions {
+    WriteOptions { key: Some(key.into()), ..Default::default() }
+}
+
+fn insert(value: i64) -> Statement {
+    Statement::new("INSERT INTO t(a) VALUES (?)", params![value])
+}
+
+async fn sum(node: &Node) -> i64 {
+    let rows = node.query("SELECT coalesce(sum(a), 0) FROM t", ()).await.unwrap();
+    rows.get(0).and_then(|row| row[0].as_i64()).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_timeout_the_key_tells_what_became_of_the_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = || Node::open(Config::new(dir.path()).timeout(PATIENCE));
+    let node = open().await.unwrap();
+    node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, a)", ()).await.unwrap();
+    let held = node.core_of_test().consensus.database().hold_up_applying();
+    let hasty = WriteOptions { timeout: Some(Duration::from_millis(100)), ..with_key("k") };
+    let began = Instant::now();
+    let late = loop {
+        let late = node.execute_with(insert(1), hasty.clone()).await.unwrap_err();
+        // On a busy machine its time may be over before it is proposed.
+        if late.code() != "TIMEOUT" || began.elapsed() > PATIENCE {
+            break late;
+        }
+    };
+    assert_eq!((late.kind(), late.code()), (ErrorKind::Timeout, "TIMEOUT_MAYBE_APPLIED"));
+    assert!(late.message().contains("same idempotency key"), "{late}");
+    drop(held);
+    // Another client, as far as the cluster knows.
+    node.close().await.unwrap();
+    let node = open().await.unwrap();
+    let done = node.execute_with(insert(1), with_key("k")).await.unwrap();
+    assert_eq!((done.rows_affected, done.last_insert_rowid), (1, 1));
+    assert_eq!(node.execute_with(insert(1), with_key("k")).await.unwrap(), done);
+    assert_eq!(sum(&node).await, 1);
+
+    let other = node.execute_with(insert(2), with_key("k")).await.unwrap_err();
+    assert_eq!((other.kind(), other.code()), (ErrorKind::Config, "CONFIG_KEY_REUSED"));
+    for wrong in [String::new(), "x".repeat(256)] {
+        let e = node.execute_with(insert(2), with_key(&wrong)).await.unwrap_err();
+        assert_eq!(e.code(), "CONFIG_KEY");
+    }
+    assert_eq!(sum(&node).await, 1);
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_holds_on_every_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let batch = || vec![insert(1), insert(2)];
+    let mut results = Vec::new();
+    for node in nodes.iter().rev() {
+        results.push(node.execute_batch_with(batch(), with_key("k")).await.unwrap());
+    }
+    results.dedup();
+    assert_eq!(results.len(), 1, "{results:?}");
+    assert_eq!(sum(&nodes[1]).await, 3);
+    close(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_that_has_committed_is_not_run_again_with_its_key() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::open(Config::new(dir.path()).timeout(PATIENCE)).await.unwrap();
+    node.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let options = || TransactionOptions { key: Some("k".into()), ..Default::default() };
+    let late = node.begin(options()).unwrap();
+    late.execute("INSERT INTO t VALUES (10)", ()).await.unwrap();
+
+    let add = || {
+        node.transaction_with(options(), |tx| async move {
+            let rows = tx.query("SELECT count(*) FROM t", ()).await?;
+            let next = rows.get(0).and_then(|row| row[0].as_i64()).unwrap_or(0) + 1;
+            tx.execute("INSERT INTO t VALUES (?)", params![next]).await?;
+            Ok(next)
+        })
+    };
+    assert_eq!(add().await.unwrap(), 1);
+    let again = add().await.unwrap_err();
+    assert_eq!((again.kind(), again.code()), (ErrorKind::Config, "CONFIG_KEY_COMMITTED"));
+    assert!(again.index().is_some());
+    // It had begun before the first one committed.
+    assert_eq!(late.commit().await.unwrap_err().code(), "CONFIG_KEY_COMMITTED");
+    assert_eq!(sum(&node).await, 1);
+    node.close().await.unwrap();
+}

@@ -1,0 +1,153 @@
+//! The apply level where a raise is held up, given up, or comes too late.
+
+use std::ops::RangeInclusive;
+use std::path::Path;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+
+use super::{PATIENCE, SECRET};
+use quorumlite_base::testing::free_address;
+use quorumlite_cluster::consensus::{MemberChange, MemberInfo, codec};
+use quorumlite_cluster::proto;
+use quorumlite_cluster::proto::Method;
+use quorumlite_sqlite::FIRST_LEVEL as OLD;
+use crate::{Config, ErrorKind, Node};
+
+const NEW: u32 = OLD + 1;
+
+fn config(dir: &Path, i: usize, addresses: &[String], levels: RangeInclusive<u32>) -> Config {
+    let id = format!("n{}", i + 1);
+    let config = Config::new(dir.join(&id)).node_id(id).listen(&addresses[i]).peers(addresses);
+    config.secret(SECRET).timeout(PATIENCE).pretended_levels(levels)
+}
+
+/// Members of which the first leads and the last does not know the newer level.
+async fn mixed<const N: usize>(dir: &Path) -> (Vec<String>, [Node; N]) {
+    let addresses: Vec<_> = (0..N).map(|_| free_address()).collect();
+    let newest = |i| if i + 1 == N { OLD } else { NEW };
+    let opening = (0..N).map(|i| Node::open(config(dir, i, &addresses, OLD..=newest(i))));
+    let nodes = try_join_all(opening).await.unwrap();
+    nodes[0].execute("CREATE TABLE t(v)", ()).await.unwrap();
+    (addresses, nodes.try_into().unwrap_or_else(|_| unreachable!()))
+}
+
+fn level(node: &Node) -> u32 {
+    node.core_of_test().consensus.level()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nobody_comes_in_beside_a_raise_that_was_given_up() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_, nodes) = mixed::<2>(dir.path()).await;
+    let consensus = &nodes[0].core_of_test().consensus;
+    let seen = consensus.current_membership().await.unwrap();
+    let held = consensus.database().hold_up_applying();
+    let short = Duration::from_millis(100);
+    let before = consensus.last_log_index().max(consensus.database().applied_index());
+    let mut raise = Box::pin(consensus.raise_level(&seen, NEW));
+    let began = std::time::Instant::now();
+    // It is given up once it is in the log.
+    while consensus.last_log_index() <= before {
+        assert!(began.elapsed() < PATIENCE, "it is not proposed");
+        let waited = tokio::time::timeout(short, raise.as_mut()).await;
+        assert!(waited.is_err(), "it is not applied yet");
+    }
+    drop(raise);
+    let change = vec![MemberChange::Set("n3".to_owned(), MemberInfo::default())];
+    let mut change = Box::pin(consensus.change_members(&seen, change));
+    assert!(tokio::time::timeout(short, change.as_mut()).await.is_err(), "it waits");
+    drop(held);
+    assert_eq!(change.await.unwrap(), None, "what it was decided by is over");
+    assert_eq!(level(&nodes[0]), NEW);
+    for node in nodes {
+        node.close().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_raise_is_of_the_term_in_which_it_was_decided() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_, nodes) = mixed::<2>(dir.path()).await;
+    let consensus = &nodes[0].core_of_test().consensus;
+    let seen = consensus.current_membership().await.unwrap();
+    for to in ["n2", "n1"] {
+        nodes[0].transfer_leadership(to, None).await.unwrap();
+    }
+    nodes[0].execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
+    assert_eq!(consensus.raise_level(&seen, NEW).await.unwrap(), None);
+    assert_eq!(level(&nodes[0]), OLD);
+    for node in nodes {
+        node.close().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_is_not_raised_while_a_member_has_halted() {
+    let dir = tempfile::tempdir().unwrap();
+    let (addresses, [one, two]) = mixed(dir.path()).await;
+    let database = one.core_of_test().consensus.database();
+    database.halt(database.applied_index() + 1);
+    two.close().await.unwrap();
+    let two = Node::open(config(dir.path(), 1, &addresses, OLD..=NEW)).await.unwrap();
+    for node in [&one, &two] {
+        // One of them leads.
+        _ = node.core_of_test().raise_level().await;
+        assert_eq!(level(node), OLD, "an older build may be what can go on");
+    }
+    one.retry_apply(None).await.unwrap();
+    let began = std::time::Instant::now();
+    while level(&one) == OLD || level(&two) == OLD {
+        assert!(began.elapsed() < PATIENCE, "nothing is in the way any more");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    for node in [one, two] {
+        node.close().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_of_a_forgotten_level_is_taken_in() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = Config::new(dir.path()).pretended_levels(NEW..=NEW);
+    let node = Node::open(config).await.unwrap();
+    let consensus = &node.core_of_test().consensus;
+    let index = node.status().unwrap().last_log_index + 1;
+    let append = proto::AppendRequest {
+        entries: vec![proto::Entry { term: 1, index, body: vec![0].into(), voided: false }],
+        earlier_levels_upto: index,
+        ..Default::default()
+    };
+    let refused = consensus.append(codec::encode(&append)).await.unwrap_err();
+    assert_eq!(refused.code(), "SNAPSHOT_NOT_READY");
+    let begin = proto::SnapshotBegin { level: OLD, ..Default::default() };
+    let refused = consensus.handle(Method::SnapshotBegin, codec::encode(&begin)).await.unwrap_err();
+    assert_eq!(refused.code(), "FORMAT_TOO_OLD");
+    node.execute("CREATE TABLE t(v)", ()).await.expect("it goes on");
+    node.close().await.unwrap();
+}
+
+/// It had answered that it knows the newer level, and was away when that came.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_comes_back_as_an_older_build_gets_nothing_of_a_newer_level() {
+    let dir = tempfile::tempdir().unwrap();
+    let (addresses, [one, two, three]) = mixed::<3>(dir.path()).await;
+    three.close().await.unwrap();
+    let consensus = &one.core_of_test().consensus;
+    let seen = consensus.current_membership().await.unwrap();
+    consensus.raise_level(&seen, NEW).await.unwrap().expect("nobody has come or gone");
+    one.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
+    let older = config(dir.path(), 2, &addresses, OLD..=OLD).timeout(Duration::from_secs(3));
+    let three = Node::open(older).await.unwrap();
+    let refused = three.execute("INSERT INTO t VALUES (2)", ()).await.unwrap_err();
+    assert_eq!((refused.kind(), refused.code()), (ErrorKind::Forbidden, "FORBIDDEN_VERSION"));
+    assert!(refused.message().contains("upgrade \"n3\""), "{refused}");
+    assert_eq!(level(&three), OLD);
+    assert!(three.core_of_test().consensus.failure().is_none(), "it still reads");
+    three.close().await.unwrap();
+    let three = Node::open(config(dir.path(), 2, &addresses, OLD..=NEW)).await.unwrap();
+    three.execute("INSERT INTO t VALUES (2)", ()).await.unwrap();
+    for node in [one, two, three] {
+        node.close().await.unwrap();
+    }
+}

@@ -1,0 +1,324 @@
+//! Nodes whose parts are held up: what integration tests cannot reach.
+
+mod failure;
+mod instructions;
+mod keys;
+mod levels;
+mod members;
+mod queue;
+mod reads;
+mod serializable;
+mod sessions;
+mod status;
+mod streams;
+
+use quorumlite_base::testing::free_address;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use quorumlite_cluster::consensus::TURN;
+use crate::{
+    Config, Consistency, ErrorKind, Node, ReadOptions, Statement, TransactionMode,
+    TransactionOptions, params,
+};
+
+/// No wait here takes longer than this.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const SECRET: &str = "a secret that only these tests share";
+
+pub(crate) async fn member(dir: &Path, id: &str, listen: &str, join: &[&str]) -> Node {
+    let config = Config::new(dir.join(id))
+        .node_id(id)
+        .listen(listen)
+        .join(join.iter().copied())
+        .secret(SECRET)
+        .timeout(PATIENCE);
+    Node::open(config).await.expect("a node opens")
+}
+
+/// Three nodes; the first one leads.
+pub(crate) async fn cluster(dir: &Path) -> [Node; 3] {
+    let first = free_address();
+    let one = member(dir, "n1", &first, &[]).await;
+    let two = member(dir, "n2", &free_address(), &[&first]).await;
+    let three = member(dir, "n3", &free_address(), &[&first]).await;
+    [one, two, three]
+}
+
+pub(crate) fn at(consistency: Consistency, timeout_ms: u64) -> ReadOptions {
+    ReadOptions {
+        consistency: Some(consistency),
+        timeout: Some(Duration::from_millis(timeout_ms)),
+        ..Default::default()
+    }
+}
+
+pub(crate) async fn close(nodes: [Node; 3]) {
+    for node in nodes {
+        node.close().await.expect("a node closes");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_leader_answers_at_once_what_it_must_know_by_itself() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let now = |node: &Node, level| {
+        node.query_now(&"SELECT 1".into(), &at(level, 1000)).unwrap().is_some()
+    };
+    let answers = nodes
+        .iter()
+        .map(|node| (now(node, Consistency::Weak), now(node, Consistency::Linearizable)));
+    assert_eq!(answers.collect::<Vec<_>>(), [(true, false), (false, false), (false, false)]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_and_its_leader_need_no_third_for_a_read_index() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let written = nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap().index;
+    for node in &nodes {
+        node.query_with("SELECT 1".into(), at(Consistency::Linearizable, 30_000)).await.unwrap();
+    }
+    let [leader, follower, third] = nodes.each_ref().map(|node| &node.core_of_test().consensus);
+    let witness = follower.witness().unwrap();
+    assert!(leader.read_index_with(witness).await >= Some(written));
+    assert_eq!(third.read_index_with(witness).await, None, "it does not lead");
+    // What was said in one term says nothing in the next.
+    nodes[0].transfer_leadership("n3", None).await.unwrap();
+    let written = nodes[1].execute("INSERT INTO t VALUES (1)", ()).await.unwrap().index;
+    assert_eq!(leader.read_index_with(witness).await, None);
+    assert_eq!(third.read_index_with(witness).await, None);
+    nodes[1].query("SELECT a FROM t", ()).await.unwrap();
+    assert!(third.read_index_with(follower.witness().unwrap()).await >= Some(written));
+    close(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_session_sees_the_row_that_was_in_its_way() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let [leader, follower, _] = &nodes;
+    follower.execute("CREATE TABLE t(a UNIQUE)", ()).await.unwrap();
+    let read = || Statement::from("SELECT a FROM t WHERE a = 'ann'");
+    let held = follower.core_of_test().consensus.database().hold_up_applying();
+    leader.execute("INSERT INTO t VALUES ('ann')", ()).await.unwrap();
+    let write = Statement::new("INSERT INTO t VALUES (?)", params!["ann"]);
+    let error = follower.execute_with(write.clone(), Default::default()).await.unwrap_err();
+    assert_eq!(error.code(), "SQLITE_CONSTRAINT_UNIQUE");
+    let index = error.index().expect("an index");
+    assert!(index > follower.status().unwrap().applied_index);
+    // It waits for that index; it does not say that there is no such row.
+    let session = at(Consistency::Session, 200);
+    assert!(follower.query_now(&read(), &session).unwrap().is_none());
+    let waited = follower.query_with(read(), session).await.unwrap_err();
+    assert_eq!(waited.kind(), ErrorKind::Timeout);
+    drop(held);
+    let rows = follower.query_with(read(), at(Consistency::Session, 30_000)).await.unwrap();
+    assert_eq!(rows.len(), 1);
+    // In a batch, and at the leader itself.
+    let batch = vec![Statement::from("INSERT INTO t VALUES ('bob')"), write];
+    for node in [follower, leader] {
+        let error = node.execute_batch_with(batch.clone(), Default::default()).await.unwrap_err();
+        assert!(error.index() > Some(index), "{error:?}");
+    }
+    // What was never in the log has no place there.
+    let refused = follower.execute("VACUUM", ()).await.unwrap_err();
+    assert_eq!(refused.index(), None);
+    close(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn max_staleness_is_about_the_data_not_about_the_last_contact() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let [leader, follower, _] = &nodes;
+    leader.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let read = || Statement::from("SELECT count(*) FROM t");
+    let fresh =
+        ReadOptions { max_staleness: Some(Duration::from_millis(800)), ..Default::default() };
+    let none = ReadOptions { consistency: Some(Consistency::None), ..fresh.clone() };
+    for node in &nodes {
+        // The table is less than 800 ms old: without it a node may be fresh enough.
+        node.query_with(read(), at(Consistency::Linearizable, 30_000)).await.unwrap();
+        let began = Instant::now();
+        while let Err(error) = node.query_with(read(), none.clone()).await {
+            assert_eq!(error.code(), "STALE");
+            assert!(began.elapsed() < PATIENCE, "{error}");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+    // They hear the leader all the time; the leader knows that it leads.
+    for held_up in [follower, leader] {
+        let other = if std::ptr::eq(held_up, leader) { follower } else { leader };
+        let held = held_up.core_of_test().consensus.database().hold_up_applying();
+        let session = at(Consistency::None, 30_000);
+        let write = other.execute_with(
+            Statement::from("INSERT INTO t VALUES (1)"),
+            crate::WriteOptions {
+                timeout: Some(Duration::from_millis(1500)),
+                ..Default::default()
+            },
+        );
+        // Where the leader applies nothing, it answers nobody.
+        let _ = write.await;
+        let began = Instant::now();
+        let error = loop {
+            match held_up.query_with(read(), none.clone()).await {
+                Err(error) => break error,
+                Ok(_) => assert!(began.elapsed() < PATIENCE, "its data is never called old"),
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        };
+        assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "STALE"));
+        assert_eq!(held_up.query_now(&read(), &none).unwrap_err().code(), "STALE");
+        // Who does not ask how old it is gets it.
+        held_up.query_with(read(), session).await.unwrap();
+        drop(held);
+        let began = Instant::now();
+        while let Err(error) = held_up.query_with(read(), none.clone()).await {
+            assert_eq!(error.code(), "STALE");
+            assert!(began.elapsed() < PATIENCE, "its data stays old: {error}");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+    close(nodes).await;
+}
+
+/// Compiling a write goes some calls deeper for each trigger that fires another one.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_chain_of_triggers_ends_no_node() {
+    const DEPTH: usize = 950;
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::open(Config::new(dir.path()).timeout(PATIENCE)).await.unwrap();
+    let table = |i| format!("CREATE TABLE k{i}(x INTEGER PRIMARY KEY, y)");
+    let trigger = |i| {
+        format!(
+            "CREATE TRIGGER g{i} AFTER UPDATE ON k{i} BEGIN INSERT INTO k{} VALUES (new.x, new.y) \
+             ON CONFLICT(x) DO UPDATE SET y = excluded.y; END",
+            i + 1
+        )
+    };
+    let statements = |all: Vec<String>| all.into_iter().map(Statement::from).collect::<Vec<_>>();
+    let chain = (0..=DEPTH).map(table).chain((1..DEPTH).map(trigger)).collect();
+    node.execute_batch_with(statements(chain), Default::default()).await.unwrap();
+    let insert = "INSERT INTO k0 VALUES (1, 2) ON CONFLICT(x) DO UPDATE SET y = 3";
+    // Nobody could compile that before the trigger is there.
+    let batch = statements(vec![trigger(0), insert.to_owned()]);
+    node.execute_batch_with(batch, Default::default()).await.unwrap();
+    node.execute(insert, ()).await.unwrap();
+    node.query(format!("EXPLAIN {insert}").as_str(), ()).await.unwrap();
+    let last = node.query("SELECT y FROM k0", ()).await.unwrap();
+    assert_eq!(last.get(0).and_then(|row| row[0].as_i64()), Some(3));
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_turn_begins_once_all_before_it_is_applied() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::open(Config::new(dir.path()).timeout(PATIENCE)).await.unwrap();
+    node.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let core = node.core_of_test();
+    let began = Instant::now();
+    let (turn, released) = loop {
+        let held = core.consensus.database().hold_up_applying();
+        let release = async {
+            tokio::time::sleep(TURN * 2).await;
+            let released = Instant::now();
+            drop(held);
+            released
+        };
+        match tokio::join!(core.consensus.take_turn(7), release) {
+            (Ok((_, turn)), released) => break (turn, released),
+            // A busy machine has held it up for longer than a turn waits.
+            (Err(e), _) => assert!(e.code() == "TIMEOUT" && began.elapsed() < PATIENCE, "{e}"),
+        }
+    };
+    node.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
+    assert!(released.elapsed() >= TURN, "the other write came in the middle of it");
+    drop(turn);
+
+    // Where that takes too long, the transaction goes on without a turn.
+    let held = core.consensus.database().hold_up_applying();
+    let mode = TransactionMode::Immediate;
+    let options = TransactionOptions { mode, ..TransactionOptions::default() };
+    let transaction = node.begin(options).unwrap();
+    assert_eq!(transaction.query("SELECT a FROM t", ()).await.unwrap().len(), 1);
+    drop(held);
+    transaction.execute("INSERT INTO t VALUES (2)", ()).await.unwrap();
+    transaction.commit().await.unwrap();
+    node.close().await.unwrap();
+}
+
+/// As where its process was paused while it opened.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lone_node_opens_though_its_time_is_over() {
+    let dir = tempfile::tempdir().unwrap();
+    for _ in 0..3 {
+        let config = Config::new(dir.path()).timeout(Duration::from_nanos(1));
+        Node::open(config).await.unwrap().close().await.unwrap();
+    }
+}
+
+fn copy(from: &Path, to: &Path) {
+    std::fs::create_dir_all(to).unwrap();
+    for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
+        let to = to.join(entry.file_name());
+        match entry.file_type().unwrap() {
+            kind if kind.is_dir() => copy(&entry.path(), &to),
+            kind if kind.is_file() => _ = std::fs::copy(entry.path(), to).unwrap(),
+            _ => {}
+        }
+    }
+}
+
+/// Whoever gives up on it would find the same transaction again, at the beginning.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_opens_though_a_write_of_before_takes_longer_than_its_timeout() {
+    // On a busy machine the write may be over before the files are copied and open.
+    for _ in 0..5 {
+        if opens_before_the_end_of_a_write().await {
+            return;
+        }
+    }
+    panic!("opening waits for the write");
+}
+
+async fn opens_before_the_end_of_a_write() -> bool {
+    let dir = tempfile::tempdir().unwrap();
+    let node =
+        Node::open(Config::new(dir.path().join("killed")).timeout(PATIENCE * 2)).await.unwrap();
+    node.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let write = tokio::spawn({
+        let node = node.clone();
+        let rows = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 6000000)";
+        async move { node.execute(format!("INSERT INTO t {rows} SELECT sum(i % 7) FROM n"), ()).await }
+    });
+    let applied = node.core_of_test().consensus.database().applied_index();
+    while node.core_of_test().consensus.applying() <= Some(applied) {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+    // What a kill at this moment leaves.
+    copy(&dir.path().join("killed"), &dir.path().join("left"));
+    // It has an address that its membership does not know yet.
+    let config = Config::new(dir.path().join("left")).timeout(Duration::from_millis(200));
+    let config = config.listen("127.0.0.1:0").secret(SECRET);
+    let again = Node::open(config).await.unwrap();
+    let rows = |level| {
+        let read = again.query_with("SELECT count(*) FROM t".into(), at(level, 60_000));
+        async move { read.await.unwrap().get(0).unwrap()[0].as_i64() }
+    };
+    let was_behind = rows(Consistency::None).await == Some(0);
+    // Nothing old is said where something new was asked for.
+    assert_eq!(rows(Consistency::Session).await, Some(1));
+    assert_eq!(rows(Consistency::Linearizable).await, Some(1));
+    let began = Instant::now();
+    while again.members().await.unwrap().iter().any(|member| member.address.is_empty()) {
+        assert!(began.elapsed() < PATIENCE, "nobody could find it");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    again.close().await.unwrap();
+    write.await.unwrap().unwrap();
+    node.close().await.unwrap();
+    was_behind
+}

@@ -1,0 +1,169 @@
+//! Queued writes, on nodes whose parts are held up.
+
+use std::time::Duration;
+
+use futures_util::FutureExt;
+
+use crate::tests::{PATIENCE, close, cluster};
+use crate::{Config, ErrorKind, Node, Statement, WriteOptions, params};
+
+const INSERT: &str = "INSERT INTO t(a) VALUES (?)";
+
+async fn alone(dir: &tempfile::TempDir) -> Node {
+    let node = Node::open(Config::new(dir.path()).timeout(PATIENCE)).await.unwrap();
+    node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, a UNIQUE)", ()).await.unwrap();
+    node
+}
+
+async fn values(node: &Node) -> Vec<i64> {
+    let rows = node.query("SELECT a FROM t ORDER BY id", ()).await.unwrap();
+    rows.iter().map(|row| row[0].as_i64().unwrap()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_queued_write_has_its_own_outcome_and_its_place() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    nodes[0].execute("CREATE TABLE t(id INTEGER PRIMARY KEY, a UNIQUE)", ()).await.unwrap();
+    // The leader, and one that sends them there.
+    for (node, from) in [(&nodes[0], 0), (&nodes[1], 1000)] {
+        let mut writes = Vec::new();
+        for value in from..from + 1000 {
+            writes.push(node.enqueue(INSERT, params![value]).await.unwrap());
+            if value % 100 == 50 {
+                // The first is refused where it is written, the others by every replica.
+                for wrong in ["VACUUM", "INSERT INTO nowhere VALUES (?)", INSERT] {
+                    writes.push(node.enqueue(wrong, params![value]).await.unwrap());
+                }
+            }
+        }
+        node.flush(None).await.unwrap();
+        let mut failed = Vec::new();
+        let mut last = 0;
+        for write in &writes {
+            match write.outcome().expect("flushed") {
+                Ok(done) => {
+                    assert!(done.last_insert_rowid > last && done.index > 0, "{done:?}");
+                    last = done.last_insert_rowid;
+                }
+                Err(e) => failed.push(e.code().to_owned()),
+            }
+        }
+        assert_eq!(failed.len(), 30, "{failed:?}");
+        assert_eq!(failed[1..3], ["SQLITE_ERROR", "SQLITE_CONSTRAINT_UNIQUE"]);
+        assert_eq!(writes[0].wait().await.unwrap().rows_affected, 1);
+        // At the default consistency.
+        assert_eq!(values(node).await, (0..from + 1000).collect::<Vec<_>>());
+    }
+    close(nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn many_queued_writes_are_one_entry_of_the_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = alone(&dir).await;
+    let held = node.core_of_test().consensus.database().hold_up_applying();
+    let first = node.enqueue(INSERT, params![0]).await.unwrap();
+    let writes: Vec<_> = (1..=500).map(|value| node.enqueue(INSERT, params![value])).collect();
+    let mut handles = Vec::new();
+    for write in writes {
+        handles.push(write.await.unwrap());
+    }
+    drop(held);
+    let mut entries = vec![first.wait().await.unwrap().index];
+    for handle in handles {
+        entries.push(handle.wait().await.unwrap().index);
+    }
+    entries.dedup();
+    assert!(entries.len() <= 3, "{entries:?}");
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_queue_lets_nobody_in_before_there_is_room() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = alone(&dir).await;
+    let held = node.core_of_test().consensus.database().hold_up_applying();
+    let large = || Statement::new("INSERT INTO t(a) VALUES (length(?))", params![vec![0; 9 << 20]]);
+    let hasty = || WriteOptions { timeout: Some(Duration::from_millis(20)), ..Default::default() };
+    let first = node.enqueue_with(large(), hasty()).await.unwrap();
+    let full = node.enqueue_with(large(), hasty()).await.unwrap_err();
+    assert_eq!((full.kind(), full.code()), (ErrorKind::Busy, "BUSY_QUEUE"));
+    // Behind one that waits, a small one waits too; both have their places already.
+    let second = node.enqueue_with(large(), WriteOptions::default());
+    let third = node.enqueue_with(Statement::from("DELETE FROM t"), WriteOptions::default());
+    let given_up = node.enqueue_with(large(), WriteOptions::default());
+    drop(given_up);
+    assert_eq!(
+        node.flush(Some(Duration::from_millis(20))).await.unwrap_err().code(),
+        "TIMEOUT_QUEUE"
+    );
+    drop(held);
+    first.wait().await.unwrap();
+    let (third, second) = tokio::join!(third, second);
+    // The same value as the first.
+    assert_eq!(second.unwrap().wait().await.unwrap_err().code(), "SQLITE_CONSTRAINT_UNIQUE");
+    assert_eq!(third.unwrap().wait().await.unwrap().rows_affected, 1);
+    node.flush(None).await.unwrap();
+    assert!(values(&node).await.is_empty());
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn closing_writes_what_is_in_the_queue_and_says_what_it_could_not() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = alone(&dir).await;
+    for value in 0..2000 {
+        node.enqueue(INSERT, params![value]).await.unwrap();
+    }
+    node.close().await.unwrap();
+    assert_eq!(node.enqueue(INSERT, params![0]).await.unwrap_err().kind(), ErrorKind::Closed);
+
+    let node = Node::open(Config::new(dir.path()).timeout(PATIENCE)).await.unwrap();
+    assert_eq!(values(&node).await, (0..2000).collect::<Vec<_>>());
+    // What a node writes by itself when it opens lies before this.
+    let last = node.execute("DELETE FROM t", ()).await.unwrap().index;
+    let held = node.core_of_test().consensus.database().hold_up_applying();
+    let sent = node.enqueue(INSERT, params![2000]).await.unwrap();
+    while node.core_of_test().consensus.commit_index() <= last {
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+    let unsent = node.enqueue(INSERT, params![2001]).await.unwrap();
+    let closing = tokio::spawn({
+        let node = node.clone();
+        async move { node.close().await }
+    });
+    assert_eq!(unsent.wait().await.unwrap_err().code(), "CLOSED");
+    assert_eq!(sent.wait().await.unwrap_err().code(), "STOPPED_MAYBE_APPLIED");
+    drop(held);
+    let lost = closing.await.unwrap().unwrap_err();
+    assert_eq!((lost.kind(), lost.code()), (ErrorKind::Timeout, "QUEUE_NOT_WRITTEN"));
+    assert!(lost.message().contains("1 were not sent, and 1 were on their way"), "{lost}");
+    node.close().await.unwrap();
+}
+
+/// A writer that finds no room has not made a command of what it writes yet.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_waits_to_be_proposed_takes_a_bounded_place() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = alone(&dir).await;
+    node.execute("ALTER TABLE t ADD COLUMN b", ()).await.unwrap();
+    let consensus = &node.core_of_test().consensus;
+    let large = 16 << 20;
+    let mut rooms = Vec::new();
+    while let Some(room) = consensus.room(large, 0).now_or_never() {
+        rooms.push(room);
+        assert!(rooms.len() * large <= 64 << 20, "there is no end");
+    }
+    let write = |seconds| {
+        let timeout = Some(Duration::from_secs_f64(seconds));
+        let insert = "INSERT INTO t(a, b) VALUES (1, ?)";
+        let insert = Statement::new(insert, params![vec![7; large - 1000]]);
+        node.execute_with(insert, WriteOptions { timeout, ..Default::default() })
+    };
+    assert_eq!(write(0.3).await.unwrap_err().kind(), ErrorKind::Timeout);
+    drop(rooms);
+    write(60.0).await.unwrap();
+    assert_eq!(values(&node).await, [1]);
+    node.close().await.unwrap();
+}

@@ -1,0 +1,252 @@
+//! Reads: who may answer them, what they have seen, and that those which another node carries out end there, too.
+
+use std::time::{Duration, Instant};
+
+use super::{PATIENCE, at, close, cluster, member};
+use quorumlite_base::testing::free_address;
+use quorumlite_base::cancel::Cancel;
+use quorumlite_cluster::consensus::MemberChange;
+use crate::{Config, Consistency, Node, ReadOptions, Statement, TransactionOptions};
+
+/// Counts for longer than anybody waits.
+const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
+                       SELECT count(*) FROM n";
+
+fn running(node: &Node) -> usize {
+    node.core_of_test().consensus.database().readers().running()
+}
+
+async fn wait_for_running(node: &Node, reads: usize) {
+    let began = Instant::now();
+    while running(node) != reads {
+        assert!(began.elapsed() < PATIENCE, "{} run, not {reads}", running(node));
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_on_the_leader_ends_when_nobody_waits_for_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let [leader, follower, _] = &nodes;
+    let weak = at(Consistency::Weak, 120_000);
+    // Its future is dropped.
+    let read = tokio::spawn({
+        let (node, weak) = (follower.clone(), weak.clone());
+        async move { node.query_with(ENDLESS.into(), weak).await }
+    });
+    wait_for_running(leader, 1).await;
+    read.abort();
+    wait_for_running(leader, 0).await;
+    // It is cancelled.
+    let cancel = Cancel::new();
+    let read = tokio::spawn({
+        let options = ReadOptions { cancel: Some(cancel.clone()), ..weak.clone() };
+        let node = follower.clone();
+        async move { node.query_with(ENDLESS.into(), options).await }
+    });
+    wait_for_running(leader, 1).await;
+    cancel.cancel();
+    assert_eq!(read.await.unwrap().unwrap_err().code(), "CANCELLED");
+    wait_for_running(leader, 0).await;
+    // More than the leader carries out at once: those that wait there end, too.
+    let reads: Vec<_> = (0..300)
+        .map(|_| {
+            let (node, weak) = (follower.clone(), weak.clone());
+            tokio::spawn(async move { node.query_with(ENDLESS.into(), weak).await })
+        })
+        .collect();
+    let began = Instant::now();
+    while running(leader) < 8 {
+        assert!(began.elapsed() < PATIENCE, "only {} run", running(leader));
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+    reads.iter().for_each(|read| read.abort());
+    let one = Statement::from("SELECT 1");
+    follower.query_with(one, at(Consistency::Weak, 30_000)).await.unwrap();
+    wait_for_running(leader, 0).await;
+    // Its handle is closed, while the node of the handle goes on.
+    let read = tokio::spawn({
+        let (node, weak) = (follower.clone(), weak.clone());
+        async move { node.query_with(ENDLESS.into(), weak).await }
+    });
+    wait_for_running(leader, 1).await;
+    follower.close().await.unwrap();
+    assert_eq!(read.await.unwrap().unwrap_err().code(), "CLOSED");
+    wait_for_running(leader, 0).await;
+    close(nodes).await;
+}
+
+/// A read that is alone begins before the leader has said what it must have seen.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_linearizable_read_that_began_too_early_does_not_count() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let [leader, follower, _] = &nodes;
+    leader.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    for (sql, count) in [
+        ("INSERT INTO t VALUES (1)", "SELECT count(*) FROM t"),
+        ("ALTER TABLE t RENAME TO u", "SELECT count(*) FROM u"),
+    ] {
+        let held = follower.core_of_test().consensus.database().hold_up_applying();
+        leader.execute(sql, ()).await.unwrap();
+        // It gets no answer of the past, nor an error of the past.
+        let mut read = tokio::spawn({
+            let (node, statement) = (follower.clone(), Statement::from(count));
+            async move { node.query_with(statement, at(Consistency::Linearizable, 30_000)).await }
+        });
+        let early = tokio::time::timeout(Duration::from_millis(200), &mut read).await;
+        assert!(early.is_err(), "{early:?}");
+        drop(held);
+        let rows = read.await.unwrap().unwrap();
+        assert_eq!(rows.iter().next().unwrap()[0], crate::Value::Integer(1));
+    }
+    close(nodes).await;
+}
+
+/// It is begun once, and not anew whenever a write would be sent again.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_on_the_leader_may_take_long() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let [leader, follower, _] = &nodes;
+    let limited = |rows: u64| {
+        let rows = rows.to_string();
+        Statement::from(ENDLESS.replace("FROM n) SELECT", &format!("FROM n LIMIT {rows}) SELECT")))
+    };
+    let begin = Instant::now();
+    leader.query_with(limited(200_000), at(Consistency::None, 60_000)).await.unwrap();
+    // Some 8 seconds.
+    let mut rows = 200_000 * 8_000 / u64::try_from(begin.elapsed().as_millis()).unwrap().max(1);
+    loop {
+        let begin = Instant::now();
+        let read = follower.query_with(limited(rows), at(Consistency::Weak, 100_000)).await;
+        assert_eq!(read.unwrap().get(0).unwrap()[0], crate::Value::Integer(rows as i64));
+        // A machine that has less to do than a moment ago is too quick to show anything.
+        if begin.elapsed() > Duration::from_secs(5) {
+            break;
+        }
+        rows *= 2;
+    }
+    close(nodes).await;
+}
+
+/// Raft lets it lead for a while after its removal, and for as long as it does not hear that this is committed.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_leaves_one_member_behind_is_not_the_whole_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    let first = free_address();
+    let leaves = member(dir.path(), "n1", &first, &[]).await;
+    let stays = member(dir.path(), "n2", &free_address(), &[&first]).await;
+    let consensus = &leaves.core_of_test().consensus;
+    let began = Instant::now();
+    loop {
+        assert!(began.elapsed() < PATIENCE, "it does not leave");
+        let seen = consensus.current_membership().await.unwrap();
+        let change =
+            vec![MemberChange::Promote("n2".to_owned()), MemberChange::Remove("n1".to_owned())];
+        if consensus.change_members(&seen, change).await.unwrap().is_some() {
+            break;
+        }
+    }
+    while consensus.leads() {
+        assert!(began.elapsed() < PATIENCE, "it does not step down");
+        let answer = leaves.query_now(&"SELECT 1".into(), &at(Consistency::Linearizable, 1000));
+        assert!(!matches!(answer, Ok(Some(_))), "the other one may have written meanwhile");
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+    stays.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let answer = leaves.query_now(&"SELECT 1".into(), &at(Consistency::Weak, 1000));
+    assert!(!matches!(answer, Ok(Some(_))), "its copy stays as it is");
+    for node in [leaves, stays] {
+        node.close().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_index_of_a_session_covers_what_a_transaction_has_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let [writer, reader, _] = &nodes;
+    let written = writer.execute("CREATE TABLE t(a)", ()).await.unwrap().index;
+    let consistency = Some(Consistency::Linearizable);
+    let options = TransactionOptions { read_only: true, consistency, ..Default::default() };
+    let transaction = reader.begin(options).unwrap();
+    transaction.query("SELECT * FROM t", ()).await.unwrap();
+    drop(transaction);
+    assert!(reader.session(Default::default()).unwrap().index() >= written);
+    close(nodes).await;
+}
+
+/// SQLite shows a transaction to readers a moment before the applied index says so.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_index_of_a_session_covers_a_write_that_was_committed_beside_its_read() {
+    const WRITES: usize = 1500;
+    let dir = tempfile::tempdir().unwrap();
+    let writer = Node::open(Config::new(dir.path())).await.unwrap();
+    writer.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let reader = Node::open(Config::new(dir.path())).await.unwrap();
+    let reads = tokio::task::spawn_blocking(move || {
+        let session = reader.session(Default::default()).unwrap();
+        let (read, began) =
+            (Statement::from("SELECT coalesce(max(rowid), 0) FROM t"), Instant::now());
+        let mut first_sights = vec![(0, 0)];
+        while first_sights[first_sights.len() - 1].0 < WRITES && began.elapsed() < PATIENCE {
+            let Some(rows) = reader.query_now(&read, &at(Consistency::None, 30_000)).unwrap()
+            else {
+                continue;
+            };
+            let count = rows.get(0).unwrap()[0].as_i64().unwrap() as usize;
+            if count > first_sights[first_sights.len() - 1].0 {
+                first_sights.push((count, session.index()));
+            }
+        }
+        (reader, first_sights)
+    });
+    let mut indexes = vec![0];
+    for _ in 0..WRITES {
+        indexes.push(writer.execute("INSERT INTO t VALUES (0)", ()).await.unwrap().index);
+    }
+    let (reader, first_sights) = reads.await.unwrap();
+    for (count, index) in first_sights {
+        assert!(index >= indexes[count], "it has read entry {}, and says {index}", indexes[count]);
+    }
+    for node in [reader, writer] {
+        node.close().await.unwrap();
+    }
+}
+
+/// The follower's next read at `session` waits for that index, and would else go back in time.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_leader_tells_a_follower_an_index_that_covers_what_it_has_read_for_it() {
+    const WRITES: usize = 600;
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let [leader, follower, _] = &nodes;
+    follower.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let writes = async {
+        let mut indexes = vec![0];
+        for _ in 0..WRITES {
+            indexes.push(leader.execute("INSERT INTO t VALUES (0)", ()).await.unwrap().index);
+        }
+        indexes
+    };
+    let reads = async {
+        let mut sights = Vec::new();
+        while sights.last().is_none_or(|(count, _)| *count < WRITES) {
+            let read = "SELECT coalesce(max(rowid), 0) FROM t".into();
+            let rows = follower.query_with(read, at(Consistency::Weak, 30_000)).await.unwrap();
+            sights.push((rows.get(0).unwrap()[0].as_i64().unwrap() as usize, follower.seen()));
+        }
+        sights
+    };
+    let (indexes, sights) = tokio::join!(writes, reads);
+    for (count, index) in sights {
+        assert!(
+            index >= indexes[count],
+            "it has read entry {}, and waits for {index}",
+            indexes[count]
+        );
+    }
+    close(nodes).await;
+}

@@ -1,0 +1,83 @@
+//! That transactions are strictly serializable hangs on the comparison at their commit, and on the look at their tables
+//! where long reads are not compared: without either a checker finds what
+//! is wrong.
+
+#[path = "../tests/support/alone.rs"]
+#[allow(dead_code)]
+mod alone;
+#[path = "../tests/support/serializable.rs"]
+#[allow(dead_code, clippy::disallowed_methods)]
+mod serializable;
+
+use alone::ran_alone;
+use serializable::{Ended, Step, Tried, check};
+
+use quorumlite_base::env::Mistake;
+use crate::{Config, ErrorKind, Node, TransactionOptions};
+
+const SCHEMA: &[&str] = &[
+    "CREATE TABLE history(id INTEGER PRIMARY KEY, name TEXT)",
+    "CREATE TABLE counter(n INTEGER)",
+    "INSERT INTO counter VALUES (0)",
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_the_comparison_an_update_is_lost_and_the_checker_says_so() {
+    if ran_alone(
+        "node_tests_serializable::without_the_comparison_an_update_is_lost_and_the_checker_says_so",
+    ) {
+        return;
+    }
+    is_found_by_the_checker(Mistake::SkipDigest, "SELECT n FROM counter").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_the_look_at_the_tables_an_update_is_lost() {
+    if ran_alone("node_tests_serializable::without_the_look_at_the_tables_an_update_is_lost") {
+        return;
+    }
+    let long = "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c LIMIT 100000) \
+                SELECT max(n) FROM c, counter";
+    is_found_by_the_checker(Mistake::SkipFootprint, long).await;
+}
+
+async fn is_found_by_the_checker(mistake: Mistake, read: &str) {
+    for blind in [false, true] {
+        Mistake::choose(blind.then_some(mistake));
+        let dir = tempfile::tempdir().unwrap();
+        let node = Node::open(Config::new(dir.path())).await.unwrap();
+        node.execute_batch(SCHEMA.iter().copied()).await.unwrap();
+        let (mut begun, mut tried, mut ended) = (Vec::new(), Vec::new(), Vec::new());
+        for name in ["a", "b"] {
+            let transaction = node.begin(TransactionOptions::default()).unwrap();
+            let rows = transaction.query(read, ()).await.unwrap();
+            let seen = rows.values()[0][0].as_i64().unwrap();
+            let mut steps = vec![Step { sql: read.to_owned(), seen: Some(seen.to_string()) }];
+            for sql in [
+                format!("UPDATE counter SET n = {}", seen + 1),
+                format!("INSERT INTO history(name) VALUES ('{name}')"),
+            ] {
+                transaction.execute(&*sql, ()).await.unwrap();
+                steps.push(Step { sql, seen: None });
+            }
+            tried.push(Tried { name: name.to_owned(), begun: 0, steps });
+            begun.push(transaction);
+        }
+        for (transaction, tried) in begun.iter().zip(&tried) {
+            let committed = match transaction.commit().await {
+                Ok(_) => true,
+                Err(e) => {
+                    assert_eq!(e.kind(), ErrorKind::Conflict);
+                    false
+                }
+            };
+            ended.push(Ended { name: tried.name.clone(), at: 1, committed });
+        }
+        let rows = node.query("SELECT name FROM history ORDER BY id", ()).await.unwrap();
+        let name = |row: &Vec<crate::Value>| row[0].as_str().unwrap().to_owned();
+        let order: Vec<String> = rows.values().iter().map(name).collect();
+        let verdict = check(SCHEMA, &tried, &ended, &order, &[]);
+        assert_eq!(verdict.is_err(), blind, "{verdict:?}");
+        node.close().await.unwrap();
+    }
+}

@@ -1,0 +1,140 @@
+//! What tools that were written for SQLite rely on: scripts, PRAGMAs, declared types.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+
+use super::{PATIENCE, at, close, cluster};
+use crate::{Config, Consistency, Node, Rows, SessionOptions, WriteOptions};
+
+async fn alone(dir: &str) -> Node {
+    Node::open(Config::new(dir).timeout(PATIENCE)).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_script_reads_without_the_log_where_it_has_written_nothing() {
+    let node = alone(":memory:").await;
+    let run = |script: &str| node.execute_script(script.to_string(), WriteOptions::default());
+    run("CREATE TABLE t(a); INSERT INTO t VALUES (1);").await.unwrap();
+    // What Raft says of its log may lag behind an answer.
+    let before = node.status().unwrap().applied_index;
+    // More than an answer may hold, and what only a query may ask.
+    let many = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 70000) SELECT zeroblob(1000) FROM n";
+    let script =
+        format!("SELECT * FROM t; {many}; EXPLAIN SELECT * FROM t; SELECT sqlite_version();");
+    let summary = run(&script).await.unwrap();
+    assert_eq!((summary.statements, summary.commands, summary.index), (4, 0, 0));
+    assert!(node.status().unwrap().last_log_index <= before);
+
+    let summary = run("BEGIN; CREATE TABLE u(a); SELECT * FROM u; COMMIT; SELECT * FROM u;").await;
+    let summary = summary.expect("it sees what it has made");
+    assert_eq!((summary.statements, summary.commands), (3, 1));
+
+    let error = run("SELECT 1;\n\nSELECT * FROM none;\nCREATE TABLE v(a)").await.unwrap_err();
+    assert_eq!(error.message(), "line 3: no such table: none");
+    let error = run("CREATE TABLE v(a);\nSELECT * FROM none;").await.unwrap_err();
+    assert!(error.message().starts_with("line 2: no such table: none"), "{error}");
+    node.query("SELECT * FROM v", ()).await.expect_err("it went with the rest");
+    let error = run("BEGIN; CREATE TABLE v(a); COMMIT;\nSELECT abs(-9223372036854775808);").await;
+    let error = error.unwrap_err();
+    let message = "line 2: integer overflow: the transactions before it are applied";
+    assert_eq!(error.message(), message);
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn busy_timeout_bounds_the_wait_for_a_turn() {
+    let node = alone(":memory:").await;
+    node.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    // Each takes its quarter of a second: what comes behind them all has to wait for three.
+    const TURNS: usize = 12;
+    let take = |turn| {
+        let core = node.core_of_test().clone();
+        async move { core.consensus.take_turn(turn).await.unwrap() }
+    };
+    let mut turns: FuturesUnordered<_> = (1..=TURNS as u64).map(take).collect();
+    assert!(turns.next().now_or_never().is_none(), "they stand in line");
+    let given = Arc::new(AtomicUsize::new(0));
+    let others = tokio::spawn({
+        let given = given.clone();
+        async move {
+            let mut held = Vec::new();
+            while let Some(turn) = turns.next().await {
+                held.push(turn);
+                given.fetch_add(1, Ordering::SeqCst);
+            }
+        }
+    });
+    let session = node.session(SessionOptions::default()).unwrap();
+    for sql in ["PRAGMA busy_timeout = 200", "BEGIN IMMEDIATE", "SELECT * FROM t"] {
+        session.execute(sql, ()).await.unwrap();
+    }
+    assert!(given.load(Ordering::SeqCst) < TURNS, "it has waited for all of them");
+    session.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
+    session.execute("COMMIT", ()).await.expect("it goes on without a turn");
+    others.abort();
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pragmas_say_where_the_database_is_and_not_its_path() {
+    let dir = tempfile::tempdir().unwrap();
+    let on_disk = dir.path().to_str().unwrap();
+    for (place, mode) in [(":memory:", "memory"), (on_disk, "wal")] {
+        let node = alone(place).await;
+        let session = node.session(SessionOptions::default()).unwrap();
+        for (sql, answer) in [
+            ("PRAGMA journal_mode", vec![mode.into()]),
+            ("PRAGMA main.journal_mode;", vec![mode.into()]),
+            ("SELECT * FROM pragma_journal_mode", vec![mode.into()]),
+            ("SELECT journal_mode FROM pragma_journal_mode('main')", vec![mode.into()]),
+            ("PRAGMA database_list", vec![0.into(), "main".into(), "".into()]),
+            ("SELECT * FROM pragma_database_list", vec![0.into(), "main".into(), "".into()]),
+        ] {
+            let answers = [
+                node.query(sql, ()).await.expect(sql),
+                session.execute(sql, ()).await.expect(sql).rows().clone(),
+            ];
+            assert!(
+                answers.iter().all(|rows| *rows.values() == [answer.clone()]),
+                "{sql}: {answers:?}"
+            );
+        }
+        let set = session.execute("PRAGMA journal_mode = DELETE", ()).await.unwrap();
+        assert_eq!(*set.rows().values(), [vec![mode.into()]]);
+        node.close().await.unwrap();
+    }
+}
+
+/// Of reads here and on the leader, of writes here and there, of transactions and streams.
+#[tokio::test(flavor = "multi_thread")]
+async fn results_carry_the_declared_types_of_their_columns() {
+    fn check(rows: &Rows) {
+        let types: Vec<_> = rows.declared_types().collect();
+        assert_eq!(types, [Some("VARCHAR(20)"), None, Some("timestamp"), None], "{rows:?}");
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    nodes[0].execute("CREATE TABLE t(a VARCHAR(20), b, c timestamp)", ()).await.unwrap();
+    let columns = "a, b, c AS renamed, a || b";
+    for node in &nodes {
+        let insert = format!("INSERT INTO t VALUES ('x', 1, 2) RETURNING {columns}");
+        check(&node.execute(&*insert, ()).await.unwrap().rows);
+        let read = format!("SELECT {columns} FROM t");
+        for level in [Consistency::Session, Consistency::Weak] {
+            check(&node.query_with(read.as_str().into(), at(level, 30_000)).await.unwrap());
+        }
+        let stream = node.query_stream(read.as_str().into(), Default::default()).await.unwrap();
+        assert_eq!(stream.declared_types().next(), Some(Some("VARCHAR(20)")));
+        check(&stream.next_batch().await.unwrap().expect("rows"));
+        let none = node.query(format!("{read} WHERE 0"), ()).await.unwrap();
+        check(&none);
+        let transaction = node.begin(Default::default()).unwrap();
+        check(transaction.execute(insert, ()).await.unwrap().rows());
+        check(&transaction.query(read, ()).await.unwrap());
+        transaction.rollback().await;
+    }
+    close(nodes).await;
+}

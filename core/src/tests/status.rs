@@ -1,0 +1,83 @@
+//! What a node says of itself while parts of it are held up, or have failed.
+
+use std::time::{Duration, Instant};
+
+use crate::tests::{PATIENCE, close, cluster};
+use crate::{Config, EventKind, Node, Status};
+
+async fn eventually(what: &str, node: &Node, mut is: impl FnMut(&Status) -> bool) -> Status {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let status = node.status().unwrap();
+        if is(&status) {
+            return status;
+        }
+        assert!(Instant::now() < deadline, "waited in vain: {what}: {status:?}");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_does_not_wait_for_a_disk_and_says_what_does() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::open(Config::new(dir.path()).timeout(PATIENCE)).await.unwrap();
+    node.execute("CREATE TABLE t(a)", ()).await.unwrap();
+    let readers = node.core_of_test().consensus.database().readers().clone();
+    let held = node.core_of_test().consensus.database().hold_up_applying();
+    let mut writes = Vec::new();
+    // One more at each look: those that come together are one entry, and none of them has to wait.
+    let behind = |s: &Status| {
+        let node = node.clone();
+        let write = async move { node.execute("INSERT INTO t VALUES (1)", ()).await.map(drop) };
+        writes.push(tokio::spawn(write));
+        s.waiting_entries > 0 && s.waiting_proposals > 0
+    };
+    eventually("writes that wait", &node, behind).await;
+    let mut places: Vec<_> = std::iter::from_fn(|| readers.try_place()).collect();
+    let reading = node.clone();
+    let read = tokio::spawn(async move { reading.query("SELECT 1", ()).await.map(drop) });
+    let status = eventually("a read that waits", &node, |s| s.waiting_reads == 1).await;
+    assert_eq!(status.running_reads, places.len() as u64);
+    assert_eq!(status.not_serving, None);
+    places.clear();
+    drop(held);
+    read.await.unwrap().unwrap();
+    for write in writes {
+        write.await.unwrap().unwrap();
+    }
+    let idle = |s: &Status| {
+        [s.waiting_entries, s.waiting_proposals, s.waiting_reads, s.running_reads] == [0; 4]
+    };
+    eventually("nothing waits any more", &node, idle).await;
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_has_failed_says_why_in_status_and_events() {
+    let dir = tempfile::tempdir().unwrap();
+    let nodes = cluster(dir.path()).await;
+    let events = nodes[1].events().unwrap();
+    nodes[1].core_of_test().consensus.panic_applying().await;
+    let stopped = async {
+        loop {
+            let event = events.next().await.expect("the node is open");
+            if event.kind == EventKind::Stopped {
+                return event;
+            }
+        }
+    };
+    let event = tokio::time::timeout(PATIENCE, stopped).await.expect("it is told");
+    assert!(event.message.contains("the apply thread panicked"), "{event:?}");
+    let status = nodes[1].status().unwrap();
+    assert_eq!((status.state, status.not_serving), ("stopped", Some(event.message)));
+    // Who listens only now hears of it, too.
+    let late = nodes[1].events().unwrap();
+    let late = std::iter::repeat_with(|| late.next());
+    for next in late {
+        if next.await.expect("the node is open").kind == EventKind::Stopped {
+            break;
+        }
+    }
+    close(nodes).await;
+    assert_eq!(events.next().await, None);
+}

@@ -1,0 +1,164 @@
+//! Streams of transactions that only read: all of one state, beside the other reads.
+
+use std::time::{Duration, Instant};
+
+use super::PATIENCE;
+use crate::{Config, Node, Rows, Transaction, TransactionOptions};
+
+const ROWS: i64 = 30_000;
+
+async fn node(dir: &tempfile::TempDir) -> Node {
+    let node = Node::open(Config::new(dir.path()).timeout(PATIENCE)).await.unwrap();
+    node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, v)", ()).await.unwrap();
+    let rows = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?)";
+    let fill = format!("INSERT INTO t {rows} SELECT i, 1 FROM n");
+    node.execute(fill, [ROWS.into()]).await.unwrap();
+    node
+}
+
+fn reading(node: &Node, idle: Duration) -> Transaction {
+    let options = TransactionOptions { read_only: true, ..TransactionOptions::default() };
+    node.begin(TransactionOptions { idle_timeout: idle, ..options }).unwrap()
+}
+
+fn sum(rows: &Rows) -> i64 {
+    rows.iter().filter_map(|row| row[0].as_i64()).sum()
+}
+
+fn running(node: &Node) -> usize {
+    node.core_of_test().consensus.database().readers().running()
+}
+
+async fn until_none_runs(node: &Node) {
+    let began = Instant::now();
+    while running(node) > 0 {
+        assert!(began.elapsed() < PATIENCE, "{} run", running(node));
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+}
+
+/// With the log of SQLite in each condition in which a state can be taken: nothing, some or all of it in the main file.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_streams_of_a_transaction_are_of_its_state() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = node(&dir).await;
+    let database = node.core_of_test().consensus.database().clone();
+    for moved in [None, Some(false), Some(true)] {
+        node.execute("UPDATE t SET v = 1", ()).await.unwrap();
+        if moved.is_some() {
+            assert!(database.checkpoint_truncate(PATIENCE).unwrap());
+        }
+        if moved == Some(false) {
+            node.execute("UPDATE t SET v = 1 WHERE id % 7 = 0", ()).await.unwrap();
+        }
+        let transaction = reading(&node, PATIENCE);
+        let early = transaction.query_stream("SELECT v FROM t", ()).await.unwrap();
+        let first = early.next_batch().await.unwrap().expect("rows");
+        for _ in 0..3 {
+            node.execute("UPDATE t SET v = v + 1", ()).await.unwrap();
+            database.checkpoint().unwrap();
+        }
+        let late = transaction.query_stream("SELECT v FROM t ORDER BY id DESC", ()).await.unwrap();
+        let mut sums = (sum(&first), 0);
+        loop {
+            let both = (early.next_batch().await.unwrap(), late.next_batch().await.unwrap());
+            let beside = transaction.query("SELECT sum(v) FROM t", ()).await.unwrap();
+            assert_eq!(sum(&beside), ROWS, "{moved:?}");
+            match both {
+                (None, None) => break,
+                (a, b) => {
+                    sums.0 += a.as_ref().map_or(0, sum);
+                    sums.1 += b.as_ref().map_or(0, sum);
+                }
+            }
+        }
+        assert_eq!(sums, (ROWS, ROWS), "{moved:?}");
+        transaction.commit().await.unwrap();
+        until_none_runs(&node).await;
+    }
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stream_ends_with_its_transaction() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = node(&dir).await;
+    for way in ["commit", "rollback", "drop"] {
+        let transaction = reading(&node, PATIENCE);
+        let stream = transaction.query_stream("SELECT v FROM t", ()).await.unwrap();
+        assert!(stream.next_rows(1).await.unwrap().is_some());
+        match way {
+            "commit" => _ = transaction.commit().await.unwrap(),
+            "rollback" => transaction.rollback().await,
+            _ => drop(transaction),
+        }
+        let error = stream.next_rows(1).await.unwrap_err();
+        assert_eq!(error.code(), "CONFIG_TRANSACTION_OVER", "{way}");
+        until_none_runs(&node).await;
+    }
+    // One that is read to its end has no error.
+    let transaction = reading(&node, PATIENCE);
+    let stream = transaction.query_stream("SELECT 1", ()).await.unwrap();
+    assert!(stream.next_batch().await.unwrap().is_some());
+    assert!(stream.next_batch().await.unwrap().is_none());
+    transaction.commit().await.unwrap();
+    assert!(stream.next_batch().await.unwrap().is_none());
+
+    let error = transaction.query_stream("SELECT 1", ()).await.unwrap_err();
+    assert_eq!(error.code(), "CONFIG_TRANSACTION_OVER");
+    let writes = node.begin(TransactionOptions::default()).unwrap();
+    let error = writes.query_stream("SELECT 1", ()).await.unwrap_err();
+    assert_eq!(error.code(), "CONFIG_TRANSACTION_STREAM");
+    let transaction = reading(&node, PATIENCE);
+    let error = transaction.query_stream("DELETE FROM t", ()).await.unwrap_err();
+    assert_eq!(error.code(), "FORBIDDEN_WRITE_IN_QUERY");
+    assert_eq!(transaction.query("SELECT 1", ()).await.unwrap().len(), 1, "it goes on");
+    node.close().await.unwrap();
+}
+
+/// The pages that the stream reads must not be written over before it has ended.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_state_gives_way_only_after_its_streams() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = node(&dir).await;
+    let transaction = reading(&node, PATIENCE);
+    let stream = transaction.query_stream("SELECT v FROM t", ()).await.unwrap();
+    let database = node.core_of_test().consensus.database().clone();
+    assert!(!database.checkpoint_truncate(Duration::from_millis(1)).unwrap());
+    assert!(database.checkpoint_interrupting(Duration::from_millis(1)).unwrap());
+    let error = stream.next_rows(1).await.unwrap_err();
+    assert_eq!(error.code(), "CONFLICT_SNAPSHOT_GONE");
+    let error = transaction.query("SELECT 1", ()).await.unwrap_err();
+    assert_eq!(error.code(), "CONFLICT_SNAPSHOT_GONE");
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_is_not_idle_while_its_stream_is_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = node(&dir).await;
+    let idle = Duration::from_secs(2);
+    let transaction = reading(&node, idle);
+    let began = Instant::now();
+    let stream = transaction.query_stream("SELECT v FROM t", ()).await.unwrap();
+    while began.elapsed() < idle * 5 / 4 {
+        assert!(stream.next_rows(10).await.unwrap().is_some(), "too few rows");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    assert_eq!(transaction.query("SELECT 1", ()).await.unwrap().len(), 1);
+    // Nobody reads any more: the stream goes, and then the transaction.
+    until_none_runs(&node).await;
+    let error = loop {
+        match stream.next_batch().await {
+            // They were read before that.
+            Ok(rows) => assert!(rows.is_some(), "it seems complete"),
+            Err(error) => break error,
+        }
+    };
+    assert_eq!(error.code(), "BUSY_STREAM_IDLE");
+    assert_eq!(
+        transaction.query("SELECT 1", ()).await.unwrap_err().code(),
+        "BUSY_TRANSACTION_TIME"
+    );
+    node.close().await.unwrap();
+}

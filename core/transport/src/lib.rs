@@ -1,0 +1,211 @@
+//! Frames over mutual TLS between nodes: the only folder that names rustls. Moves opaque requests
+//! and responses; what they mean is decided in `consensus` and `cluster`.
+//!
+//! One connection carries one [`Lane`] between two nodes. It starts with a hello in both directions
+//! (protocol version, cluster id, node id); only then do requests reach the [`Handler`]. The bytes
+//! on the wire are described in `wire.rs`.
+//!
+//! This is an internal crate with no stable API. Applications use the `quorumlite` crate.
+
+#![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]
+#![warn(unreachable_pub)]
+#![allow(missing_docs, reason = "only what `quorumlite` re-exports is public API")]
+#![forbid(unsafe_code)]
+
+mod build;
+mod call;
+mod certificates;
+mod client;
+mod connection;
+mod handshake;
+mod limits;
+pub mod local_network;
+mod machines;
+mod pass;
+mod secret;
+mod security;
+mod server;
+pub mod srv;
+mod strangers;
+#[cfg(test)]
+mod tests;
+mod tls;
+mod traffic;
+mod wire;
+
+use std::sync::Arc;
+
+pub use build::{Build, still_same_meaning};
+use bytes::Bytes;
+pub use call::{CallError, PendingCall};
+pub use client::Client;
+use futures_util::future::BoxFuture;
+pub use limits::Limits;
+pub use machines::{machines, nodes_of};
+use quorumlite_base::error::{Error, ErrorKind, Result};
+pub use security::Security;
+pub use server::Server;
+pub use tls::Tls;
+pub use traffic::Traffic;
+pub use wire::WireError;
+
+/// The random id that a cluster gets at its first bootstrap.
+pub type ClusterId = [u8; 16];
+
+/// Independent connections per pair of nodes, so that heartbeats never wait behind data, nor data
+/// behind snapshots.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Lane {
+    /// Votes, heartbeats, small questions.
+    Control,
+    /// Log entries and forwarded statements.
+    Data,
+    /// Snapshots.
+    Bulk,
+}
+
+impl Lane {
+    /// The largest request or response body that this lane carries, in bytes. Larger messages are
+    /// refused before they are sent; cut them into chunks.
+    pub(crate) fn max_body(self) -> usize {
+        self.max_frame() - wire::MAX_HEAD
+    }
+
+    fn max_frame(self) -> usize {
+        match self {
+            Lane::Control => 8 * 1024 * 1024,
+            Lane::Data | Lane::Bulk => 32 * 1024 * 1024,
+        }
+    }
+
+    /// How many requests of one connection may be in the handler's hands at once.
+    fn concurrency(self) -> u32 {
+        match self {
+            Lane::Control | Lane::Data => 256,
+            Lane::Bulk => 16,
+        }
+    }
+}
+
+/// What the other side of a connection said in its hello.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Peer {
+    /// Its name in the cluster; well-formed, but only as true as the secret that protects the port.
+    pub node_id: String,
+    /// Its cluster; `None` while it has not joined or founded one.
+    pub cluster_id: Option<ClusterId>,
+    /// The newest protocol version that both sides speak.
+    pub version: u32,
+    /// What the connection is for.
+    pub lane: Lane,
+    /// What decides what commands do there.
+    pub build: Build,
+    /// Where it is reached, if it says that it is a member of its cluster.
+    pub address: Option<String>,
+    /// What tells it from other nodes of the same name, where it was dialled.
+    pub instance: Vec<u8>,
+    /// Which nodes it has met, where it waits with them for a cluster to begin.
+    pub circle: Option<String>,
+    /// Whom it took us for when it dialled, where it says.
+    pub expects: Option<String>,
+}
+
+/// Who this node is. Changes once, when a joining node learns its cluster.
+pub trait Local: Send + Sync + 'static {
+    /// This node's name.
+    fn node_id(&self) -> String;
+
+    /// The cluster that this node belongs to, once that is known.
+    fn cluster_id(&self) -> Option<ClusterId>;
+
+    /// What decides what commands do here.
+    fn build(&self) -> Build {
+        Build::default()
+    }
+
+    /// The [`Build::level`] of [`Local::build`], which rises.
+    fn level(&self) -> u32 {
+        self.build().level
+    }
+
+    /// Where others reach this node, if it is a member of its cluster.
+    fn address(&self) -> Option<String> {
+        None
+    }
+
+    /// What tells this open node from every other, also of its name.
+    fn instance(&self) -> Vec<u8> {
+        Vec::new()
+    }
+
+    /// Which nodes this one has met, while it waits with them for a cluster to begin.
+    fn circle(&self) -> Option<String> {
+        None
+    }
+
+    /// Where the bytes of all connections are counted.
+    fn traffic(&self) -> Arc<Traffic> {
+        Arc::default()
+    }
+
+    /// A peer has said hello, and neither side has refused the other.
+    fn meet(&self, _peer: &Peer) {}
+
+    /// A peer was refused, or refused us, since its build is another one.
+    fn other_build(&self, _refusal: &Error) {}
+
+    /// May this peer talk to us? Asked once per connection; the error is sent to the peer as the
+    /// refusal. By default two known and different cluster ids are refused.
+    fn admit(&self, peer: &Peer) -> Result<()> {
+        same_cluster(self.cluster_id(), peer)
+    }
+}
+
+/// The check that both sides make: two known cluster ids must be equal.
+fn same_cluster(ours: Option<ClusterId>, peer: &Peer) -> Result<()> {
+    match (ours, peer.cluster_id) {
+        (Some(ours), Some(theirs)) if ours != theirs => Err(Error::new(
+            ErrorKind::Forbidden,
+            "FORBIDDEN_CLUSTER",
+            format!(
+                "node {:?} belongs to another cluster ({} here, {} there); check the addresses in \
+                 join, or start the node with an empty directory to move it to this cluster",
+                peer.node_id,
+                hex(&ours),
+                hex(&theirs)
+            ),
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn hex(id: &ClusterId) -> String {
+    id.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Answers the requests of peers whose hello was accepted.
+pub trait Handler: Send + Sync + 'static {
+    /// Answers one request.
+    ///
+    /// Called in the order in which the requests of one connection arrived. The returned future is
+    /// polled once before the next request of that connection is handed over, then runs
+    /// concurrently with others: a handler that cares about order does that part before its first
+    /// await point. At most [`Lane::concurrency`] requests of a connection run at once; beyond it
+    /// reading pauses. A request runs to its end even when its caller has gone, unless
+    /// [`Handler::is_only_for_its_answer`]; otherwise only [`Server::shutdown`] cuts it off.
+    ///
+    /// `body` is a slice of the connection's read buffer: copy what is to be kept for long.
+    fn handle(&self, peer: &Peer, method: u32, body: Bytes) -> BoxFuture<'static, Result<Bytes>>;
+
+    /// This peer has dialled, and neither side has refused the other.
+    fn connected(&self, _peer: &Peer) {}
+
+    /// A connection of this peer has ended, and not because this node shuts down.
+    fn disconnected(&self, _peer: &Peer) {}
+
+    /// Whether requests of this method are dropped when their connection ends: nobody can have the
+    /// answer then, and they do nothing else.
+    fn is_only_for_its_answer(&self, _method: u32) -> bool {
+        false
+    }
+}

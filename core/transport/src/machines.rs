@@ -1,0 +1,172 @@
+//! From an address to a machine. A name may lead to several addresses: those of one machine, of which the
+//! first that answers is as good as any, or those of several machines, which [`machines`] tells apart.
+
+use std::collections::VecDeque;
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use quorumlite_base::env;
+use quorumlite_base::env::socket;
+
+use crate::local_network::is_local_network;
+use crate::srv::is_service;
+use crate::{local_network, srv};
+
+/// The next address is tried as well where one has not answered for so long.
+const NEXT: Duration = Duration::from_millis(250);
+
+/// How long a name server may take to say what nodes a service has.
+const LOOKUP: Duration = Duration::from_secs(1);
+
+/// What stands between an address and the machine that is meant.
+const AT: char = '@';
+
+/// The address without the machine: what the other side is called.
+pub(super) fn name_of(address: &str) -> &str {
+    address.split(AT).next().unwrap_or(address)
+}
+
+/// Connects to `address`, "host:port", or to the one machine of those behind it that comes after an "@".
+/// Addresses of a name are tried side by side, in turns of the two families (RFC 8305, "Happy Eyeballs").
+pub(super) async fn connect(address: &str) -> io::Result<socket::Stream> {
+    if is_service(address) {
+        return Err(srv::nobody(address));
+    }
+    match address.split_once(AT) {
+        Some((_, machine)) => match machine.parse() {
+            Ok(machine) => socket::connect(machine).await,
+            Err(_) => {
+                Err(io::Error::new(io::ErrorKind::InvalidInput, "not the address of a machine"))
+            }
+        },
+        None => connect_any(in_turns(socket::look_up(address).await?)).await,
+    }
+}
+
+/// The nodes that `address` stands for: itself, unless it names a service of which somebody knows any.
+pub async fn nodes_of(address: String) -> Vec<String> {
+    if !is_service(&address) {
+        return vec![address];
+    }
+    let look_up = async {
+        match is_local_network(&address) {
+            true => local_network::nodes().await,
+            false => srv::nodes(&address).await,
+        }
+    };
+    // Who asks has to greet them after that.
+    let found = env::timeout(LOOKUP, look_up).await;
+    match found.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+        Ok(nodes) if !nodes.is_empty() => nodes,
+        Ok(_) => vec![address],
+        Err(e) => {
+            tracing::warn!(address, error = %e, "its nodes cannot be looked up");
+            vec![address]
+        }
+    }
+}
+
+/// The machines that `address` stands for, as addresses for a [`Client`](crate::Client): itself, where it
+/// is one, or cannot be looked up.
+pub async fn machines(address: &str) -> Vec<String> {
+    match socket::look_up(address).await {
+        Ok(found) => tell_apart(address, &found.collect::<Vec<_>>()),
+        Err(_) => vec![address.to_owned()],
+    }
+}
+
+/// One machine has an address of each family at most.
+fn tell_apart(address: &str, found: &[SocketAddr]) -> Vec<String> {
+    let v4 = found.iter().filter(|at| at.is_ipv4()).count();
+    match v4.max(found.len() - v4) {
+        0 | 1 => vec![address.to_owned()],
+        _ => found.iter().map(|at| format!("{address}{AT}{at}")).collect(),
+    }
+}
+
+fn in_turns(found: impl Iterator<Item = SocketAddr>) -> VecDeque<SocketAddr> {
+    let found: Vec<_> = found.collect();
+    let is_first = |at: &SocketAddr| at.is_ipv4() == found[0].is_ipv4();
+    let (first, second): (Vec<_>, Vec<_>) = found.iter().copied().partition(is_first);
+    let (mut first, mut second) = (first.into_iter(), second.into_iter());
+    let mut turns = VecDeque::with_capacity(found.len());
+    while turns.len() < found.len() {
+        turns.extend(first.next());
+        turns.extend(second.next());
+    }
+    turns
+}
+
+async fn connect_any(mut addresses: VecDeque<SocketAddr>) -> io::Result<socket::Stream> {
+    let mut attempts = FuturesUnordered::new();
+    let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    loop {
+        match addresses.pop_front() {
+            Some(address) => attempts.push(socket::connect(address)),
+            None if attempts.is_empty() => return Err(last),
+            None => {}
+        }
+        tokio::select! {
+            Some(connected) = attempts.next() => match connected {
+                Ok(tcp) => return Ok(tcp),
+                Err(e) => last = e,
+            },
+            () = env::sleep(NEXT), if !addresses.is_empty() => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    fn at(address: &str) -> SocketAddr {
+        address.parse().unwrap()
+    }
+
+    #[test]
+    fn several_machines_are_told_apart_from_one_with_two_addresses() {
+        let one = [at("10.0.0.1:7001"), at("[fd00::1]:7001")];
+        assert_eq!(tell_apart("db:7001", &one), ["db:7001"]);
+        assert_eq!(tell_apart("db:7001", &[]), ["db:7001"]);
+        let two = [at("10.0.0.1:7001"), at("10.0.0.2:7001")];
+        assert_eq!(tell_apart("db:7001", &two), ["db:7001@10.0.0.1:7001", "db:7001@10.0.0.2:7001"]);
+        assert_eq!(name_of("db:7001@10.0.0.1:7001"), "db:7001");
+    }
+
+    #[test]
+    fn the_families_take_turns() {
+        let found = ["[fd00::1]:1", "[fd00::2]:1", "[fd00::3]:1", "10.0.0.1:1"].map(at);
+        let turns = in_turns(found.into_iter());
+        assert_eq!(turns, ["[fd00::1]:1", "10.0.0.1:1", "[fd00::2]:1", "[fd00::3]:1"].map(at));
+        assert!(in_turns(std::iter::empty()).is_empty());
+    }
+
+    #[tokio::test]
+    async fn an_address_that_does_not_answer_keeps_nobody_waiting() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let good = listener.local_addr().unwrap();
+        let closed = at(&quorumlite_base::testing::free_address());
+        let begun = Instant::now();
+        // The first one is reserved for documentation (RFC 5737): nobody is there.
+        let all = VecDeque::from([at("192.0.2.1:7001"), closed, good]);
+        let peer = |stream| match stream {
+            socket::Stream::Tcp(stream) => stream.peer_addr().ok(),
+            socket::Stream::Simulated(_) => None,
+        };
+        assert_eq!(peer(connect_any(all).await.unwrap()), Some(good));
+        assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
+        let refused = connect_any(VecDeque::from([closed])).await.err().unwrap();
+        assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
+        let machine = format!("a-name.invalid:7001@{good}");
+        assert_eq!(peer(connect(&machine).await.unwrap()), Some(good));
+        assert!(connect("a-name.invalid:7001").await.is_err());
+    }
+}

@@ -1,0 +1,33 @@
+//! [`Security`]: plain TCP or mutual TLS.
+
+use std::path::PathBuf;
+
+/// How the connections between nodes are protected.
+#[derive(Clone, PartialEq, Eq, Default)]
+pub enum Security {
+    /// Plain TCP: only on loopback, unless [`Config::insecure`] says otherwise.
+    #[default]
+    Plain,
+    /// Mutual TLS from one secret that all nodes share.
+    Secret(String),
+    /// Mutual TLS with certificates of one's own (PEM files).
+    Certificates {
+        /// Certificates of the authority that signed every node's certificate.
+        ca: PathBuf,
+        /// This node's certificate chain.
+        cert: PathBuf,
+        /// This node's private key.
+        key: PathBuf,
+    },
+}
+
+impl std::fmt::Debug for Security {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        // The secret itself must never reach a log.
+        f.write_str(match self {
+            Security::Plain => "Plain",
+            Security::Secret(_) => "Secret(..)",
+            Security::Certificates { .. } => "Certificates(..)",
+        })
+    }
+}

@@ -1,0 +1,158 @@
+//! Names of services (DNS SRV records, RFC 2782): one name for all nodes of a cluster, with their ports.
+
+use std::io;
+
+use crate::local_network::is_local_network;
+
+/// Whether `address` names a service, as "_quorumlite._tcp.example.com" does, and no host: those have a port, and
+/// never begin so.
+pub fn is_service(address: &str) -> bool {
+    address.starts_with('_') && address.split('.').nth(1) == Some("_tcp") && !address.contains(':')
+}
+
+/// As many nodes of a service are asked: more than a cluster has.
+#[cfg(feature = "dns-srv")]
+const MOST_NODES: usize = 64;
+
+/// What stands where a service's name does not lead to any node.
+pub(super) fn nobody(service: &str) -> io::Error {
+    let why = match cfg!(feature = "dns-srv") {
+        _ if is_local_network(service) => "no member announces itself on the local network",
+        true => "DNS has no SRV records of that name",
+        false => "this program was built without quorumlite's feature dns-srv",
+    };
+    io::Error::new(io::ErrorKind::NotFound, format!("{service} names no nodes: {why}"))
+}
+
+/// The nodes of a service, each as "host:port". The system's name servers are asked.
+///
+/// # Errors
+/// Where none of them answers.
+#[cfg(feature = "dns-srv")]
+pub(super) async fn nodes(service: &str) -> io::Result<Vec<String>> {
+    use domain::base::Name;
+    use domain::base::iana::{Rcode, Rtype};
+    use domain::rdata::Srv;
+    use domain::resolv::StubResolver;
+    use domain::resolv::stub::conf::ResolvConf;
+
+    let invalid =
+        |e: &dyn std::fmt::Display| io::Error::new(io::ErrorKind::InvalidData, e.to_string());
+    let name: Name<Vec<u8>> = service.parse().map_err(|e| invalid(&e))?;
+    // It reads a file.
+    let servers =
+        quorumlite_base::env::blocking::run(ResolvConf::default).await.map_err(io::Error::other)?;
+    #[cfg(feature = "testing")]
+    let servers = test_server::pretended().unwrap_or(servers);
+    let answer = StubResolver::from_conf(servers).query((name, Rtype::SRV)).await?;
+    let rcode = answer.header().rcode();
+    if !matches!(rcode, Rcode::NOERROR | Rcode::NXDOMAIN) {
+        return Err(io::Error::other(format!("the name server says {rcode}")));
+    }
+    let records = answer.answer().map_err(|e| invalid(&e))?.limit_to::<Srv<_>>();
+    let mut nodes = Vec::new();
+    for record in records {
+        let record = record.map_err(|e| invalid(&e))?;
+        let target = record.data().target().to_string();
+        let node = format!("{}:{}", target.trim_end_matches('.'), record.data().port());
+        // The root alone says that there is no such service. Whoever writes the records shall not have each node call
+        // thousands, nor choose which machine of a name is meant.
+        let is_name = !target.trim_matches('.').is_empty() && !target.contains('@');
+        if is_name && nodes.len() < MOST_NODES && !nodes.contains(&node) {
+            nodes.push(node);
+        }
+    }
+    Ok(nodes)
+}
+
+#[cfg(not(feature = "dns-srv"))]
+pub(super) async fn nodes(_service: &str) -> io::Result<Vec<String>> {
+    Ok(Vec::new())
+}
+
+/// A name server for tests.
+#[cfg(all(feature = "testing", feature = "dns-srv"))]
+#[allow(clippy::disallowed_methods, clippy::disallowed_types)]
+pub mod test_server {
+    use std::net::SocketAddr;
+
+    use domain::resolv::stub::conf::{ServerConf, Transport};
+    use quorumlite_base::sync::Mutex;
+    use tokio::net::UdpSocket;
+
+    /// Of a service with that in its name nothing is heard.
+    const SILENT: &[u8] = b"_silent";
+
+    static SERVER: Mutex<Option<SocketAddr>> = Mutex::new(None);
+
+    pub(super) fn pretended() -> Option<domain::resolv::stub::conf::ResolvConf> {
+        let server = (*SERVER.lock())?;
+        let mut conf = domain::resolv::stub::conf::ResolvConf::new();
+        conf.servers.push(ServerConf::new(server, Transport::UdpTcp));
+        conf.finalize();
+        Some(conf)
+    }
+
+    fn name(dotted: &str) -> Vec<u8> {
+        let labels =
+            dotted.split('.').flat_map(|label| [&[label.len() as u8], label.as_bytes()].concat());
+        labels.chain([0]).collect()
+    }
+
+    /// Answers every question of this process for SRV records of `service` with `nodes`, and all others with none,
+    /// as long as the test runs.
+    pub async fn serve(service: &str, nodes: &[(&str, u16)]) {
+        let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        *SERVER.lock() = Some(socket.local_addr().unwrap());
+        let asked = [name(service), vec![0, 33, 0, 1]].concat();
+        let records: Vec<Vec<u8>> = nodes
+            .iter()
+            .map(|(host, port)| {
+                let target = name(host);
+                let data = [&[0, 1, 0, 1], &port.to_be_bytes()[..], &target].concat();
+                // The name of the question, SRV, IN, a minute.
+                let head = [0xc0, 12, 0, 33, 0, 1, 0, 0, 0, 60];
+                [&head[..], &(data.len() as u16).to_be_bytes(), &data].concat()
+            })
+            .collect();
+        tokio::spawn(async move {
+            let mut question = [0; 1500];
+            while let Ok((length, from)) = socket.recv_from(&mut question).await {
+                let end = question[12..length]
+                    .iter()
+                    .position(|b| *b == 0)
+                    .map_or(length, |at| 12 + at + 5);
+                if question[12..end].windows(SILENT.len()).any(|part| part == SILENT) {
+                    continue;
+                }
+                let known = question[12..end].eq_ignore_ascii_case(&asked);
+                let records = if known { &records[..] } else { &[] };
+                let flags = if known { [0x81, 0x80] } else { [0x81, 0x83] };
+                let counts = [0, 1, 0, records.len() as u8, 0, 0, 0, 0];
+                let reply =
+                    [&question[..2], &flags, &counts, &question[12..end], &records.concat()]
+                        .concat();
+                socket.send_to(&reply, from).await.unwrap();
+            }
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_is_no_host() {
+        for (address, service) in [
+            ("_quorumlite._tcp.example.com", true),
+            ("_quorumlite._tcp.example.com:7001", false),
+            ("_quorumlite._udp.example.com", false),
+            ("example.com:7001", false),
+            ("_", false),
+            ("", false),
+        ] {
+            assert_eq!(is_service(address), service, "{address}");
+        }
+    }
+}
