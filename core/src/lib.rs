@@ -63,11 +63,32 @@ mod tests;
 mod transaction;
 mod write_queue;
 
+pub use backup::{
+    Backup, BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, LoadOptions,
+    Upload,
+};
+pub use lock::{Lock, LockHolder, LockOptions};
+pub use migration::{
+    MigrateOptions, Migration, MigrationReport, MigrationStep, Migrations, Migrator,
+};
+pub use node::{Node, ReadOptions, WriteOptions};
+pub use quorumlite_base::cancel::Cancel;
+pub use quorumlite_base::consistency::Consistency;
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub use quorumlite_base::env::simulation;
+pub use quorumlite_base::error::{Error, ErrorKind, Result};
+pub use quorumlite_base::events::{Event, EventKind, EventStream};
+pub use quorumlite_base::role::Role;
+pub use quorumlite_base::statement::{ExecuteResult, Params, Row, Rows, Statement};
+pub use quorumlite_base::status::{ContentHash, Halted, Member, SnapshotProgress, Status};
+pub use quorumlite_base::value::Value;
+pub use quorumlite_base::voter_policy::VoterPolicy;
 pub use quorumlite_base::{named_params, params};
 pub use quorumlite_cluster::archive::{Backups, Restore, Restored, StoredBackup};
-pub use backup::{Backup, BackupProgress, BackupStep, Upload};
-pub use backup::{BackupFormat, BackupOptions, BackupSummary, LoadOptions};
-pub use quorumlite_sqlite::callbacks::{Action, Aggregate, Authorization};
+pub use quorumlite_cluster::check::{CheckReport, Finding, Severity, check};
+pub use quorumlite_cluster::config::Config;
+pub use quorumlite_cluster::recover::{Recovery, recover_lost_quorum};
 /// User-defined functions and other callbacks of a session.
 ///
 /// ```
@@ -85,34 +106,17 @@ pub use quorumlite_sqlite::callbacks::{Action, Aggregate, Authorization};
 /// # }
 /// ```
 pub use quorumlite_sqlite::callbacks::Callbacks;
-pub use quorumlite_base::cancel::Cancel;
-pub use quorumlite_cluster::check::{CheckReport, Finding, Severity, check};
-pub use quorumlite_cluster::config::Config;
-pub use quorumlite_base::consistency::Consistency;
-pub use quorumlite_base::role::Role;
-pub use quorumlite_transport::Security;
-#[cfg(feature = "simulation")]
-#[doc(hidden)]
-pub use quorumlite_base::env::simulation;
-pub use quorumlite_base::error::{Error, ErrorKind, Result};
-pub use quorumlite_base::events::{Event, EventKind, EventStream};
-pub use lock::{Lock, LockHolder, LockOptions};
-pub use migration::{
-    MigrateOptions, Migration, MigrationReport, MigrationStep, Migrations, Migrator,
+pub use quorumlite_sqlite::callbacks::{Action, Aggregate, Authorization};
+pub use quorumlite_sqlite::{
+    ColumnInfo, StatementInfo, complete_statements, version as sqlite_version,
 };
-pub use node::{Node, ReadOptions, WriteOptions};
-pub use quorumlite_cluster::recover::{Recovery, recover_lost_quorum};
+pub use quorumlite_transport::Security;
 pub use row_stream::RowStream;
 pub use script::ScriptSummary;
 pub use session::{Session, SessionOptions, first_row_only};
-pub use quorumlite_sqlite::{ColumnInfo, StatementInfo, complete_statements, version as sqlite_version};
-pub use quorumlite_base::statement::{ExecuteResult, Params, Row, Rows, Statement};
-pub use quorumlite_base::status::{ContentHash, Halted, Member, SnapshotProgress, Status};
 pub use transaction::{
     Attempts, Transaction, TransactionMode, TransactionOptions, TransactionResult,
 };
-pub use quorumlite_base::value::Value;
-pub use quorumlite_base::voter_policy::VoterPolicy;
 pub use write_queue::QueuedWrite;
 
 /// Compiles the programs of the guide.

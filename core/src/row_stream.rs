@@ -6,13 +6,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_util::Stream;
-use tokio::sync::Mutex;
-
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{Error, Result};
-use quorumlite_sqlite::RowSource;
 use quorumlite_base::statement::Rows;
 use quorumlite_base::value::Value;
+use quorumlite_sqlite::RowSource;
+use tokio::sync::Mutex;
 
 /// The rows of [`Node::query_stream`](crate::Node::query_stream), some at a time; also a
 /// [`Stream`] of batches. May be used from any thread; where several ask, each gets other rows.

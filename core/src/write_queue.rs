@@ -10,18 +10,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::{ExecuteResult, Params, Statement};
+use quorumlite_base::sync::Mutex;
+use quorumlite_cluster::consensus::{MAX_BYTES, MAX_COMMANDS, stopped_maybe_applied};
+use quorumlite_cluster::{ClusterCore, GroupedWrite};
+use quorumlite_sqlite::{CommandResult, Key};
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-use quorumlite_cluster::{ClusterCore, GroupedWrite};
-use quorumlite_cluster::consensus::{MAX_BYTES, MAX_COMMANDS, stopped_maybe_applied};
-use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
 use crate::node::{FOR_EVER, Node, WriteOptions};
-use quorumlite_sqlite::{CommandResult, Key};
-use quorumlite_base::statement::{ExecuteResult, Params, Statement};
-use quorumlite_base::sync::Mutex;
 
 /// Writes that may be under way; more wait outside.
 const WRITES: usize = 16_384;

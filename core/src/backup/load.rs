@@ -6,21 +6,21 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
-
-use super::make::BackupSummary;
-use quorumlite_cluster::backup_file::gzip::with_unpacked;
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
-use quorumlite_cluster::ClusterCore;
-use quorumlite_cluster::consensus::agreement::random_u64;
-use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::env;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
+use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files;
 use quorumlite_base::host::files::File;
-use crate::node::Node;
+use quorumlite_cluster::ClusterCore;
+use quorumlite_cluster::backup_file::gzip::with_unpacked;
+use quorumlite_cluster::consensus::agreement::random_u64;
 use quorumlite_sqlite::{LOAD_PIECE, LoadAct, LoadStep, content};
+
+use super::make::BackupSummary;
+use crate::node::Node;
 
 /// Pieces that may be on their way at once.
 const WINDOW: usize = 16;

@@ -4,17 +4,18 @@ use std::io::BufWriter;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use quorumlite_cluster::backup_file::gzip::pack;
-use super::steps::BackupProgress;
-use quorumlite_cluster::backup_file::target::{SparingFile, Target};
 use quorumlite_base::cancel::Cancel;
-use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
+use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files;
 use quorumlite_base::host::memory_folder::MemoryFolder;
-use crate::node::Node;
+use quorumlite_cluster::backup_file::gzip::pack;
+use quorumlite_cluster::backup_file::target::{SparingFile, Target};
 use quorumlite_sqlite::{Database, check_copy, dump, vacuum_copy};
+
+use super::steps::BackupProgress;
+use crate::node::Node;
 
 /// What a backup is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -6,17 +6,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream, StreamExt};
+use quorumlite_base::boxed::{Boxed, boxed};
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::host::disk::backup_failed;
+use quorumlite_base::host::files::File;
+use quorumlite_cluster::backup_file::gzip::next_chunk;
 use tokio::sync::{Mutex, watch};
 
 use super::load::Folder;
 use super::make::{BackupOptions, BackupSummary, make, produce};
-use quorumlite_cluster::backup_file::gzip::next_chunk;
-use quorumlite_base::boxed::{Boxed, boxed};
-use quorumlite_base::cancel::Cancel;
-use quorumlite_base::host::disk::backup_failed;
-use quorumlite_base::env::blocking;
-use quorumlite_base::error::{Error, Result};
-use quorumlite_base::host::files::File;
 use crate::node::Node;
 
 /// How far a backup is.

@@ -4,16 +4,16 @@ use std::fmt;
 use std::io::{Read, Write};
 use std::path::PathBuf;
 
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::host::disk::backup_failed;
+use quorumlite_base::host::files::File;
+use quorumlite_cluster::backup_file::gzip::{named, next_chunk};
+use quorumlite_cluster::backup_file::target::SparingFile;
 use tokio::sync::Mutex;
 
 use super::load::{Folder, LoadOptions};
 use super::make::BackupSummary;
-use quorumlite_cluster::backup_file::gzip::{named, next_chunk};
-use quorumlite_cluster::backup_file::target::SparingFile;
-use quorumlite_base::host::disk::backup_failed;
-use quorumlite_base::env::blocking;
-use quorumlite_base::error::{Error, Result};
-use quorumlite_base::host::files::File;
 use crate::node::{Node, WriteOptions};
 use crate::script::ScriptSummary;
 

@@ -6,6 +6,17 @@ use std::time::Duration;
 
 use futures_util::{SinkExt, StreamExt};
 use prost::Message;
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env;
+use quorumlite_base::env::local_socket::Bell;
+use quorumlite_base::env::{blocking, local_socket};
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::disk::backup_failed;
+use quorumlite_base::host::folder::FileId;
+use quorumlite_base::host::{absolute, system};
+use quorumlite_base::status::{Member, Status};
+use quorumlite_cluster::backup_file::{SparingFile, Target};
+use quorumlite_cluster::consensus::codec::{encode, malformed};
 use tokio::io::AsyncWriteExt;
 
 use super::session::ClientSession;
@@ -15,22 +26,12 @@ use super::wire::{
     Summary, frames, to_micros,
 };
 use super::{SOCKET, guest};
-use crate::backup::{BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, LoadOptions, Pieces};
-use quorumlite_cluster::backup_file::{SparingFile, Target};
-use quorumlite_base::cancel::Cancel;
-use quorumlite_cluster::consensus::codec::{encode, malformed};
-use quorumlite_base::host::disk::backup_failed;
-use quorumlite_base::env::local_socket;
-use quorumlite_base::env::local_socket::Bell;
-use quorumlite_base::env;
-use quorumlite_base::env::blocking;
-use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::host::folder::FileId;
-use quorumlite_base::host::{absolute, system};
+use crate::backup::{
+    BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, LoadOptions, Pieces,
+};
 use crate::node::{FOR_EVER, Node, WriteOptions};
 use crate::script::ScriptSummary;
 use crate::session::SessionOptions;
-use quorumlite_base::status::{Member, Status};
 
 /// How long a node may take to let a tool in, where nothing is said.
 const PATIENCE: Duration = Duration::from_secs(10);

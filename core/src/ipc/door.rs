@@ -8,16 +8,16 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use tokio::task::JoinSet;
-
-use super::{SOCKET, guest};
-use quorumlite_cluster::ClusterCore;
-use quorumlite_cluster::config::Config;
 use quorumlite_base::env;
 use quorumlite_base::env::local_socket::{Bell, Listener, Stream, remove_stale};
 use quorumlite_base::error::{Error, ErrorKind};
 use quorumlite_base::host::fork::Own;
 use quorumlite_base::host::memory_folder::MemoryFolder;
+use quorumlite_cluster::ClusterCore;
+use quorumlite_cluster::config::Config;
+use tokio::task::JoinSet;
+
+use super::{SOCKET, guest};
 use crate::node::Node;
 
 /// How long the socket stays after the last ring.

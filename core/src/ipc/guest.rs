@@ -6,6 +6,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{SinkExt, StreamExt};
 use prost::Message;
+use quorumlite_base::boxed::{Boxed, boxed};
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env;
+use quorumlite_base::env::local_socket::Stream;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::host::folder::FileId;
+use quorumlite_base::host::fork::Own;
+use quorumlite_base::host::system::path_of;
+use quorumlite_base::statement::Rows;
+use quorumlite_base::status::VERSION;
+use quorumlite_cluster::consensus::codec::{encode, rows_to_proto, statement_from_proto};
 use tokio::io::AsyncReadExt;
 
 use super::status::Members;
@@ -14,20 +25,9 @@ use super::wire::{
     SessionStart, Summary, frames,
 };
 use crate::backup::{Backup, BackupOptions, BackupStep, BackupSummary, LoadOptions, Upload};
-use quorumlite_base::boxed::{Boxed, boxed};
-use quorumlite_base::consistency::Consistency;
-use quorumlite_cluster::consensus::codec::{encode, rows_to_proto, statement_from_proto};
-use quorumlite_base::env;
-use quorumlite_base::env::local_socket::Stream;
-use quorumlite_base::error::{Error, Result};
-use quorumlite_base::host::folder::FileId;
-use quorumlite_base::host::fork::Own;
-use quorumlite_base::host::system::path_of;
 use crate::node::{Node, ReadOptions, WriteOptions};
 use crate::row_stream::RowStream;
 use crate::session::{Session, SessionOptions};
-use quorumlite_base::statement::Rows;
-use quorumlite_base::status::VERSION;
 
 /// How long a connection may keep a place without a word.
 const SILENCE: Duration = Duration::from_secs(10);

@@ -18,9 +18,8 @@ mod wire;
 
 pub use client::Client;
 pub(crate) use door::open;
-pub use session::{Answer, ClientSession};
-
 pub use quorumlite_cluster::backup_file::Unpacked;
+pub use session::{Answer, ClientSession};
 
 /// The name of the socket in the data directory.
 const SOCKET: &str = "quorumlite.sock";

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::error::Result;
+use quorumlite_base::statement::{Rows, Statement};
+use quorumlite_cluster::consensus::codec::{rows_from_proto, statement_to_proto};
 use tokio::sync::Mutex;
 
 use super::client::{Line, unexpected};
 use super::wire::{Ask, Batch, Say, SessionStart, to_micros};
-use quorumlite_base::consistency::Consistency;
-use quorumlite_cluster::consensus::codec::{rows_from_proto, statement_to_proto};
-use quorumlite_base::error::Result;
 use crate::session::SessionOptions;
-use quorumlite_base::statement::{Rows, Statement};
 
 /// Made by [`Client::session`](super::Client::session). Dropping it rolls back.
 ///

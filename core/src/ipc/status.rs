@@ -1,7 +1,6 @@
 //! [`Status`] and what is in it, on their way to a tool.
 
 use prost::Message;
-
 use quorumlite_base::role::Role;
 use quorumlite_base::status::{Halted, Member, SnapshotProgress, Status};
 use quorumlite_base::sync::Mutex;

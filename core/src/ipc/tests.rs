@@ -7,13 +7,13 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use quorumlite_base::env::local_socket;
+use quorumlite_base::env::local_socket::Bell;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::door::GUESTS;
 use super::wire::{HELLO, Io, LONGEST_REQUEST};
 use super::{Client, ClientSession, SOCKET};
-use quorumlite_base::env::local_socket;
-use quorumlite_base::env::local_socket::Bell;
 use crate::{Config, Node, SessionOptions, Statement, Value};
 
 const PATIENCE: Duration = Duration::from_secs(60);

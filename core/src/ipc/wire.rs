@@ -4,12 +4,12 @@
 use std::time::Duration;
 
 use prost::{Message, Oneof};
+use quorumlite_cluster::proto::{Rows, Statement};
+use quorumlite_transport::WireError;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::codec::{Framed, LengthDelimitedCodec};
 
 use super::status::{Members, WireStatus};
-use quorumlite_cluster::proto::{Rows, Statement};
-use quorumlite_transport::WireError;
 
 /// Its last byte is the version, which rises where an older node would misunderstand a request.
 pub(super) const HELLO: &[u8; 12] = b"quorumlite\0\x01";

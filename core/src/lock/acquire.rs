@@ -4,16 +4,17 @@ use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use quorumlite_base::boxed::boxed;
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::sync::Mutex;
+use quorumlite_cluster::consensus::agreement::random_u64;
+use quorumlite_sqlite::leases::{Claim, LONGEST_NAME};
+
 use super::held::Lock;
 use super::keeper::{Taken, take};
 use super::watch::Looks;
-use quorumlite_base::boxed::boxed;
-use quorumlite_cluster::consensus::agreement::random_u64;
-use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
 use crate::node::Node;
-use quorumlite_sqlite::leases::{Claim, LONGEST_NAME};
-use quorumlite_base::sync::Mutex;
 
 const TTL: Duration = Duration::from_secs(15);
 const SHORTEST_TTL: Duration = Duration::from_millis(100);

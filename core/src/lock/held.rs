@@ -4,13 +4,12 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tokio_util::sync::CancellationToken;
-
 use quorumlite_base::env;
 use quorumlite_base::env::asleep;
 use quorumlite_base::error::Result;
-use quorumlite_sqlite::leases::{guard, lock_lost};
 use quorumlite_base::sync::Mutex;
+use quorumlite_sqlite::leases::{guard, lock_lost};
+use tokio_util::sync::CancellationToken;
 
 /// A lock that was taken by [`Node::lock`](crate::Node::lock). Dropping it releases it in the background.
 pub struct Lock {

@@ -4,16 +4,16 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use quorumlite_base::boxed::boxed;
+use quorumlite_base::env;
+use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_base::statement::Statement;
+use quorumlite_cluster::ClusterCore;
+use quorumlite_sqlite::leases::{Answer, Claim};
 use tokio::sync::oneshot;
 
 use super::held::{Lock, Moment, Tenure};
-use quorumlite_base::boxed::boxed;
-use quorumlite_cluster::ClusterCore;
-use quorumlite_base::env;
-use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use crate::node::Node;
-use quorumlite_sqlite::leases::{Answer, Claim};
-use quorumlite_base::statement::Statement;
 
 /// Before a renewal that failed is asked for again.
 const PAUSE: Duration = Duration::from_millis(50);

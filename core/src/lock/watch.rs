@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tokio::sync::watch;
-
-use super::acquire::check_name;
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, Result};
-use crate::node::{FOR_EVER, Node, ReadOptions};
 use quorumlite_sqlite::leases::Lease;
+use tokio::sync::watch;
+
+use super::acquire::check_name;
+use crate::node::{FOR_EVER, Node, ReadOptions};
 use crate::transaction::command_time;
 
 /// Between two looks, however much is written.

@@ -4,11 +4,11 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use sha2::{Digest, Sha256};
-
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
+use sha2::{Digest, Sha256};
+
 use crate::transaction::Transaction;
 
 /// Every language has whole numbers up to this one.

@@ -2,8 +2,9 @@
 
 use std::path::Path;
 
-use super::definition::{Migration, wrong};
 use quorumlite_base::error::Result;
+
+use super::definition::{Migration, wrong};
 
 /// Reads all files that end in `.sql`, but for hidden ones and those that other tools have for the way back. Blocks.
 ///

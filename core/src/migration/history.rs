@@ -4,12 +4,13 @@
 
 use std::collections::BTreeMap;
 
-use super::definition::Migration;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::{Error, Result};
-use crate::node::{Node, ReadOptions};
 use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
+
+use super::definition::Migration;
+use crate::node::{Node, ReadOptions};
 
 const CREATE: &str = "CREATE TABLE IF NOT EXISTS quorumlite_migrations(version INTEGER PRIMARY KEY, \
                       name TEXT NOT NULL, checksum TEXT, applied_at TEXT NOT NULL)";

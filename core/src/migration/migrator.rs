@@ -6,16 +6,17 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::definition::{Migration, Migrations, Work, wrong};
-use super::history::{History, MigrationReport};
-use super::text::{Origin, Statements, on_line};
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_sqlite::{FOREIGN_KEYS_HOLD, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON};
+
+use super::definition::{Migration, Migrations, Work, wrong};
+use super::history::{History, MigrationReport};
+use super::text::{Origin, Statements, on_line};
 use crate::lock::{Lock, LockOptions};
 use crate::node::{Node, ReadOptions, WriteOptions};
 use crate::session::CONTENT_FOREIGN_KEYS;
-use quorumlite_sqlite::{FOREIGN_KEYS_HOLD, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON};
 use crate::transaction::{Attempts, Transaction, TransactionOptions};
 
 const LOCK: &str = "quorumlite_migrations";

@@ -1,11 +1,14 @@
 //! [`Statements`]: all that one migration sends, ours and those of its text.
 
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::statement::Statement;
+use quorumlite_sqlite::{
+    DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, after_blanks, location, split_first,
+};
+
 use super::definition::{Migration, Work, wrong};
 use super::history::record;
-use quorumlite_base::error::{Error, Result};
 use crate::session::{Answer, Control, Settings, control, pragma};
-use quorumlite_sqlite::{DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, after_blanks, location, split_first};
-use quorumlite_base::statement::Statement;
 
 /// Where a statement comes from.
 #[derive(Clone, Copy, PartialEq, Eq)]

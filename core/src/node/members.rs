@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::error::Result;
-use crate::node::Node;
-use quorumlite_cluster::proto::Method;
 use quorumlite_base::voter_policy::VoterPolicy;
+use quorumlite_cluster::proto::Method;
+
+use crate::node::Node;
 
 impl Node {
     /// Hands leadership to another voter and returns when it leads. It is asked once.

@@ -8,13 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
-
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::cancel::Cancel;
-use quorumlite_cluster::{ClusterCore, Registry, Slot, canonical};
-use quorumlite_cluster::config::Config;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::env::{Mistake, blocking};
@@ -22,12 +17,17 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::descriptors;
 use quorumlite_base::host::floats::StandardFloats;
 use quorumlite_base::host::memory_folder::{Claim, MemoryFolder};
-use crate::lock::Queues;
-use crate::row_stream::RowStream;
-use quorumlite_sqlite::{Key, Pace};
 use quorumlite_base::statement::{ExecuteResult, Params, Rows, Statement};
 use quorumlite_base::status::ContentHash;
 use quorumlite_base::sync::Mutex;
+use quorumlite_cluster::config::Config;
+use quorumlite_cluster::{ClusterCore, Registry, Slot, canonical};
+use quorumlite_sqlite::{Key, Pace};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::lock::Queues;
+use crate::row_stream::RowStream;
 use crate::transaction::Unwatched;
 use crate::write_queue::WriteQueue;
 

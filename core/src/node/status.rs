@@ -3,8 +3,9 @@
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::error::Result;
 use quorumlite_base::events::EventStream;
-use crate::node::Node;
 use quorumlite_base::status::{Member, Status};
+
+use crate::node::Node;
 
 impl Node {
     /// What [`Config::restore`](crate::Config::restore) has filled the directory with when this node was opened. None

@@ -1,9 +1,9 @@
 //! Values that are written into the text of an INSERT, as parameters. The texts of a dump become alike so, and are
 //! compiled once; and a value may be longer than a text may.
 
-use quorumlite_sqlite::{first_keyword, tokens};
 use quorumlite_base::statement::{Params, Statement};
 use quorumlite_base::value::Value;
+use quorumlite_sqlite::{first_keyword, tokens};
 
 /// SQLite takes no more parameters than 32,766.
 const MOST: usize = 30_000;

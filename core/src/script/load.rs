@@ -5,23 +5,27 @@ use std::io::{Cursor, Read};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use quorumlite_base::boxed::{Boxed, boxed};
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::Statement;
+use quorumlite_base::value::Value;
+use quorumlite_cluster::backup_file::Unpacked;
+use quorumlite_cluster::{MAX_COMMAND_BYTES, MAX_STATEMENTS};
+use quorumlite_sqlite::{
+    DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, first_keyword, identifier,
+    last_insert_rowid_is, location, tokens,
+};
+
 use super::literals::parameterized;
 use super::statements::{Found, Statements, unreadable};
 use super::temporary::TemporaryTables;
 use super::virtual_tables::VirtualTables;
-use quorumlite_cluster::backup_file::Unpacked;
-use quorumlite_base::boxed::{Boxed, boxed};
-use quorumlite_cluster::{MAX_COMMAND_BYTES, MAX_STATEMENTS};
-use quorumlite_base::consistency::Consistency;
-use quorumlite_base::env::blocking;
-use quorumlite_base::error::{Error, ErrorKind, Result};
 use crate::node::{Node, ReadOptions, WriteOptions};
 use crate::session::{
     Answer, Control, OWN, REFERRING, Settings, Verb, control, dropped_table, pragma, too_late,
 };
-use quorumlite_sqlite::{DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, first_keyword, identifier, last_insert_rowid_is, location, tokens};
-use quorumlite_base::statement::Statement;
-use quorumlite_base::value::Value;
 
 /// How long one command of a script may take where nothing is said: they may be large.
 const TIMEOUT: Duration = Duration::from_secs(60);

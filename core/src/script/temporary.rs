@@ -4,8 +4,9 @@
 //! They are ordinary tables here. That makes no difference: nobody else sees one that is gone before the transaction ends.
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use crate::session::dropped_table;
 use quorumlite_sqlite::{first_keyword, identifier, tokens};
+
+use crate::session::dropped_table;
 
 /// The names of those that are there.
 #[derive(Clone, Default)]

@@ -5,10 +5,11 @@
 
 use std::collections::HashMap;
 
-use super::literals::{parameterized, quoted};
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_sqlite::{first_keyword, tokens};
 use quorumlite_base::statement::{Params, Statement};
+use quorumlite_sqlite::{first_keyword, tokens};
+
+use super::literals::{parameterized, quoted};
 
 /// What the tables behind an FTS5 table end with.
 const SHADOWS: [&str; 5] = ["_data", "_idx", "_content", "_docsize", "_config"];

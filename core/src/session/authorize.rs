@@ -1,10 +1,11 @@
 //! What the authorizer of a session says to the statements that SQLite may never see: BEGIN and its like, and PRAGMAs.
 
-use super::control::{Control, control};
-use super::pragmas::pragma;
-use quorumlite_sqlite::callbacks::{Action, Authorization, Callbacks};
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_sqlite::callbacks::{Action, Authorization, Callbacks};
+
+use super::control::{Control, control};
+use super::pragmas::pragma;
 
 // <https://www.sqlite.org/c3ref/c_alter_table.html>
 const PRAGMA: i32 = 19;

@@ -3,8 +3,9 @@
 //! Within a transaction each number that somebody has looked at must be the same when it commits. So none is looked
 //! at here before somebody asks for it.
 
-use quorumlite_sqlite::{Counted, identifier, mentions, tokens};
 use quorumlite_base::statement::Statement;
+use quorumlite_sqlite::{Counted, identifier, mentions, tokens};
+
 use crate::transaction::TransactionResult;
 
 /// See the module's documentation.

@@ -5,6 +5,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use quorumlite_base::boxed::{Boxed, boxed};
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::{Params, Rows, Statement};
+use quorumlite_base::sync::Mutex;
+use quorumlite_sqlite::callbacks::{Callbacks, not_in_writes};
+use quorumlite_sqlite::{
+    Counted, DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, StatementInfo, first_statement,
+    last_insert_rowid_is, mentions,
+};
+
 use super::authorize::is_ignored;
 use super::control::{Control, control, failed};
 use super::counters::{Counters, Replaced};
@@ -14,16 +26,8 @@ use super::options::SessionOptions;
 use super::pragmas::{Answer, CONTENT_FOREIGN_KEYS, Settings, pragma};
 use super::temporary::Temporary;
 use super::verb::{Verb, is_beside};
-use quorumlite_base::boxed::{Boxed, boxed};
-use quorumlite_sqlite::callbacks::{Callbacks, not_in_writes};
-use quorumlite_base::cancel::Cancel;
-use quorumlite_base::consistency::Consistency;
-use quorumlite_base::error::{Error, ErrorKind, Result};
 use crate::node::{Node, ReadOptions, STREAM_IDLE, WriteOptions};
 use crate::row_stream::RowStream;
-use quorumlite_sqlite::{Counted, DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, StatementInfo, first_statement, last_insert_rowid_is, mentions};
-use quorumlite_base::statement::{Params, Rows, Statement};
-use quorumlite_base::sync::Mutex;
 use crate::transaction::{Transaction, TransactionOptions, TransactionResult};
 
 /// What a tool that was written for SQLite takes for its connection, made by [`Node::session`].

@@ -3,9 +3,10 @@
 //! Those that do carry it out as `WHERE rowid IN (SELECT rowid FROM … WHERE … ORDER BY … LIMIT …)`. A session sends that text,
 //! so the log has nothing in it that an older member would not understand.
 
-use super::clauses::{outermost, place};
-use quorumlite_sqlite::{identifier, mentions, split_first, tokens, verb};
 use quorumlite_base::statement::Rows;
+use quorumlite_sqlite::{identifier, mentions, split_first, tokens, verb};
+
+use super::clauses::{outermost, place};
 
 /// The columns of the table `?1`, and before them, with a 1, those of its key if it has no rowid.
 pub(super) const COLUMNS: &str = "SELECT name, 1 FROM pragma_index_info(?1) UNION ALL SELECT name, 0 FROM pragma_table_xinfo(?1)";

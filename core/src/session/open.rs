@@ -1,12 +1,13 @@
 //! [`Open`]: the open transaction of a session, with the savepoints that have names.
 
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::Statement;
+use quorumlite_base::value::Value;
+use quorumlite_sqlite::last_insert_rowid_is;
+
 use super::control::failed;
 use super::verb::dropped_table;
-use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_sqlite::last_insert_rowid_is;
-use quorumlite_base::statement::Statement;
 use crate::transaction::{Transaction, TransactionResult};
-use quorumlite_base::value::Value;
 
 /// See the module's documentation.
 pub(super) struct Open {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorumlite_base::consistency::Consistency;
+
 use crate::transaction::{TransactionMode, TransactionOptions};
 
 /// How a session carries out its statements. Unset fields take the node's configuration.

@@ -6,11 +6,12 @@
 
 use std::collections::HashMap;
 
-use super::control::failed;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_sqlite::{journal_mode, multiple_statements, tokens};
 use quorumlite_base::statement::Rows;
 use quorumlite_base::value::Value;
+use quorumlite_sqlite::{journal_mode, multiple_statements, tokens};
+
+use super::control::failed;
 
 /// A PRAGMA as it was written.
 #[derive(Debug, PartialEq, Eq)]

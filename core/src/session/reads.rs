@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use quorumlite_base::boxed::{Boxed, boxed};
-use quorumlite_sqlite::callbacks::Callbacks;
 use quorumlite_base::error::Result;
-use crate::node::{Node, ReadOptions};
-use quorumlite_sqlite::{Counted, Lossy, StatementInfo};
 use quorumlite_base::statement::{Rows, Statement};
+use quorumlite_sqlite::callbacks::Callbacks;
+use quorumlite_sqlite::{Counted, Lossy, StatementInfo};
+
+use crate::node::{Node, ReadOptions};
 
 impl Node {
     /// Reads this node's copy; `counted` is what `last_insert_rowid()` and its like answer.

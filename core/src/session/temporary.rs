@@ -4,17 +4,19 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use quorumlite_base::boxed::{Boxed, boxed};
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::error::{ErrorKind, Result};
+use quorumlite_base::statement::{Params, Rows, Statement};
+use quorumlite_sqlite::{
+    Counted, Scope, Snapshot, StatementInfo, TemporaryCall, TemporaryOutcome, TemporaryTables,
+};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::control::Control;
 use super::handle::{Inner, Session, State};
 use super::limited::{COLUMNS, Limited, numbered};
 use super::verb::Verb;
-use quorumlite_base::boxed::{Boxed, boxed};
-use quorumlite_base::cancel::Cancel;
-use quorumlite_base::error::{ErrorKind, Result};
-use quorumlite_sqlite::{Counted, Scope, Snapshot, StatementInfo, TemporaryCall, TemporaryOutcome, TemporaryTables};
-use quorumlite_base::statement::{Params, Rows, Statement};
 use crate::transaction::TransactionResult;
 
 /// See the module's documentation. Nothing until the first one is made, and again once the last one is gone.

@@ -4,12 +4,12 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use quorumlite_cluster::consensus::{MemberChange, codec};
+use quorumlite_cluster::proto;
+use quorumlite_log::Log;
 use tokio::sync::mpsc;
 
 use super::{PATIENCE, at, close, cluster};
-use quorumlite_cluster::consensus::{MemberChange, codec};
-use quorumlite_log::Log;
-use quorumlite_cluster::proto;
 use crate::{Config, Consistency, Error, Node, Role, Statement, TransactionOptions, params};
 
 const INSERT: &str = "INSERT INTO t VALUES (?)";

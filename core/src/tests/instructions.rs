@@ -4,12 +4,12 @@
 use std::hint::black_box;
 
 use futures_util::future::join_all;
-
 use quorumlite_cluster::consensus::codec;
 use quorumlite_cluster::consensus::types::Payload;
-use crate::{Config, Node, ReadOptions, Statement, params};
-use crate::tests::PATIENCE;
 use quorumlite_cluster::proto;
+
+use crate::tests::PATIENCE;
+use crate::{Config, Node, ReadOptions, Statement, params};
 
 const INSERT: &str = "INSERT INTO t(v) VALUES (?)";
 

@@ -5,13 +5,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-
-use super::{PATIENCE, SECRET};
 use quorumlite_base::testing::free_address;
 use quorumlite_cluster::consensus::{MemberChange, MemberInfo, codec};
 use quorumlite_cluster::proto;
 use quorumlite_cluster::proto::Method;
 use quorumlite_sqlite::FIRST_LEVEL as OLD;
+
+use super::{PATIENCE, SECRET};
 use crate::{Config, ErrorKind, Node};
 
 const NEW: u32 = OLD + 1;

@@ -5,19 +5,18 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-
-use super::{PATIENCE, SECRET, close, cluster, member};
-use quorumlite_base::testing::free_address;
-use quorumlite_transport::Security;
-use quorumlite_cluster::consensus::{MemberChange, MemberEntry, MemberInfo, codec};
 use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::testing::free_address;
+use quorumlite_cluster::consensus::{MemberChange, MemberEntry, MemberInfo, codec};
 use quorumlite_cluster::proto;
 use quorumlite_cluster::proto::Method;
-use quorumlite_transport::{Build, ClusterId, Handler, Local, Peer, Server, Tls};
-#[cfg(feature = "dns-srv")]
-use crate::Config;
 #[cfg(feature = "dns-srv")]
 use quorumlite_transport::srv::test_server as srv;
+use quorumlite_transport::{Build, ClusterId, Handler, Local, Peer, Security, Server, Tls};
+
+use super::{PATIENCE, SECRET, close, cluster, member};
+#[cfg(feature = "dns-srv")]
+use crate::Config;
 use crate::{Node, Role, VoterPolicy};
 
 /// A node that says hello and answers pings, and takes nothing in.

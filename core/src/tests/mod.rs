@@ -12,11 +12,12 @@ mod sessions;
 mod status;
 mod streams;
 
-use quorumlite_base::testing::free_address;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use quorumlite_base::testing::free_address;
 use quorumlite_cluster::consensus::TURN;
+
 use crate::{
     Config, Consistency, ErrorKind, Node, ReadOptions, Statement, TransactionMode,
     TransactionOptions, params,

@@ -2,10 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use super::{PATIENCE, at, close, cluster, member};
-use quorumlite_base::testing::free_address;
 use quorumlite_base::cancel::Cancel;
+use quorumlite_base::testing::free_address;
 use quorumlite_cluster::consensus::MemberChange;
+
+use super::{PATIENCE, at, close, cluster, member};
 use crate::{Config, Consistency, Node, ReadOptions, Statement, TransactionOptions};
 
 /// Counts for longer than anybody waits.

@@ -2,17 +2,17 @@
 //! where long reads are not compared: without either a checker finds what
 //! is wrong.
 
-#[path = "../tests/support/alone.rs"]
+#[path = "../../tests/support/alone.rs"]
 #[allow(dead_code)]
 mod alone;
-#[path = "../tests/support/serializable.rs"]
+#[path = "../../tests/support/serializable.rs"]
 #[allow(dead_code, clippy::disallowed_methods)]
 mod serializable;
 
 use alone::ran_alone;
+use quorumlite_base::env::Mistake;
 use serializable::{Ended, Step, Tried, check};
 
-use quorumlite_base::env::Mistake;
 use crate::{Config, ErrorKind, Node, TransactionOptions};
 
 const SCHEMA: &[&str] = &[

@@ -5,10 +5,11 @@ use std::future::Future;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::handle::Transaction;
-use super::options::{TransactionMode, TransactionOptions};
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
+
+use super::handle::Transaction;
+use super::options::{TransactionMode, TransactionOptions};
 use crate::node::Node;
 
 /// After so many conflicts the others have to wait.

@@ -2,12 +2,13 @@
 
 use std::time::Instant;
 
-use super::record::{Recorded, TransactionResult};
-use quorumlite_sqlite::callbacks::Callbacks;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_sqlite::{Act, Influence, Snapshot, StatementOutcome};
 use quorumlite_base::statement::{Rows, Statement};
+use quorumlite_sqlite::callbacks::Callbacks;
+use quorumlite_sqlite::{Act, Influence, Snapshot, StatementOutcome};
+
+use super::record::{Recorded, TransactionResult};
 
 /// What the statements of one call do.
 #[derive(Clone, Copy, PartialEq, Eq)]

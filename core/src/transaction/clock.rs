@@ -3,13 +3,13 @@
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use tokio::task::AbortHandle;
-
-use super::handle::Inner;
 use quorumlite_base::env;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
+use tokio::task::AbortHandle;
+
+use super::handle::Inner;
 
 /// Most transactions are over within this, and never get a task that watches them: that would wake a thread for each.
 const UNWATCHED: Duration = Duration::from_millis(10);

@@ -8,14 +8,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use super::handle::{Inner, Progress, Transaction};
-use super::record::Recorded;
 use quorumlite_base::boxed::boxed;
-use quorumlite_cluster::{ClusterCore, Turn};
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_sqlite::Footprint;
 use quorumlite_base::statement::ExecuteResult;
+use quorumlite_cluster::{ClusterCore, Turn};
+use quorumlite_sqlite::Footprint;
+
+use super::handle::{Inner, Progress, Transaction};
+use super::record::Recorded;
 
 /// About what a step of a budget takes.
 const STEP: Duration = Duration::from_nanos(10);

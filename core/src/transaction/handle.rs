@@ -5,23 +5,24 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use quorumlite_base::boxed::{Boxed, boxed};
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env;
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::floats::StandardFloats;
+use quorumlite_base::statement::{Params, Rows, Statement};
+use quorumlite_base::sync::Mutex;
+use quorumlite_cluster::{ClusterCore, Turn, check_size};
+use quorumlite_sqlite::callbacks::Callbacks;
+use quorumlite_sqlite::{Act, Guest, Key, Snapshot, StatementInfo, refuse_early};
+
 use super::attempts::is_conflict;
 use super::call::{Attempt, Broken, Kind};
 use super::clock::Clock;
 use super::options::{TransactionMode, TransactionOptions};
 use super::record::{Recorded, TransactionResult};
-use quorumlite_base::boxed::{Boxed, boxed};
-use quorumlite_sqlite::callbacks::Callbacks;
-use quorumlite_base::cancel::Cancel;
-use quorumlite_cluster::{ClusterCore, Turn, check_size};
-use quorumlite_base::env;
-use quorumlite_base::env::blocking;
-use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::host::floats::StandardFloats;
 use crate::node::{Node, ReadOptions};
-use quorumlite_sqlite::{Act, Guest, Key, Snapshot, StatementInfo, refuse_early};
-use quorumlite_base::statement::{Params, Rows, Statement};
-use quorumlite_base::sync::Mutex;
 
 /// A transaction that reads, decides and writes, made by [`Node::begin`] or given to the callback of
 /// [`Node::transaction`].

@@ -5,8 +5,10 @@ use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use quorumlite_sqlite::{Act, Influence, Seen, StatementOutcome, Step, Tried, digest, digest_error};
 use quorumlite_base::statement::{ExecuteResult, Rows, Statement};
+use quorumlite_sqlite::{
+    Act, Influence, Seen, StatementOutcome, Step, Tried, digest, digest_error,
+};
 
 /// What one write of a transaction did.
 ///

@@ -2,10 +2,11 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::call::Kind;
-use super::handle::{NO_SAVEPOINT, Transaction};
 use quorumlite_base::error::Result;
 use quorumlite_sqlite::Act;
+
+use super::call::Kind;
+use super::handle::{NO_SAVEPOINT, Transaction};
 
 impl Transaction {
     /// Marks a place to which [`Transaction::return_to_savepoint`] leads back. They nest.

@@ -2,11 +2,12 @@
 
 use std::sync::{Arc, Weak};
 
-use super::handle::{Inner, Transaction};
 use quorumlite_base::error::{Error, Result};
-use crate::row_stream::RowStream;
-use quorumlite_sqlite::Pace;
 use quorumlite_base::statement::{Params, Statement};
+use quorumlite_sqlite::Pace;
+
+use super::handle::{Inner, Transaction};
+use crate::row_stream::RowStream;
 
 impl Transaction {
     /// Reads rows piece by piece, for results of any size, in a transaction that is

@@ -4,15 +4,18 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use super::call::{Kind, is_gone};
-use super::handle::{Cut, Transaction, command_time, over};
-use super::record::Recorded;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::floats::StandardFloats;
-use quorumlite_sqlite::{FOREIGN_KEYS_ON, Influence, Snapshot, StatementOutcome, TemporaryOutcome, Tried};
 use quorumlite_base::statement::Statement;
+use quorumlite_sqlite::{
+    FOREIGN_KEYS_ON, Influence, Snapshot, StatementOutcome, TemporaryOutcome, Tried,
+};
+
+use super::call::{Kind, is_gone};
+use super::handle::{Cut, Transaction, command_time, over};
+use super::record::Recorded;
 
 impl Transaction {
     /// Awaits `statement` as one of its own: where that is given up, nobody knows whether it has run, and the transaction ends.
