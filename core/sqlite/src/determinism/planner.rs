@@ -5,13 +5,12 @@
 //! the time at which it happened to compile, and other plans give rows other rowids. Readers use the
 //! samples: nobody compares their plans.
 
-use std::ffi::c_int;
 use std::marker::PhantomData;
 
 use rusqlite::{Connection, ffi};
 
 /// SQLITE_Stat4 of SQLite's `sqliteInt.h`: a bit of what SQLITE_TESTCTRL_OPTIMIZATIONS switches off.
-const STAT4: c_int = 0x800;
+const STAT4: u64 = 0x800;
 
 /// Makes the planner of `conn` disregard samples.
 pub fn install(conn: &Connection) {
@@ -34,8 +33,8 @@ impl Drop for Sampling<'_> {
     }
 }
 
-fn switch_off(conn: &Connection, optimizations: c_int) {
-    // SAFETY: the control takes an open connection, which this thread has to itself, and an int.
+fn switch_off(conn: &Connection, optimizations: u64) {
+    // SAFETY: the control takes an open connection, which this thread has to itself, and a 64-bit mask.
     unsafe {
         ffi::sqlite3_test_control(ffi::SQLITE_TESTCTRL_OPTIMIZATIONS, conn.handle(), optimizations)
     };

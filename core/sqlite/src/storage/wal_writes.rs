@@ -1,6 +1,6 @@
 //! Writing a transaction's frames to SQLite's write-ahead log at once.
 //!
-//! SQLite writes each frame in two parts, its header and its page: six system calls for a
+//! SQLite writes each frame in two parts, its page and then its header: six system calls for a
 //! transaction of three pages, which is most of what a small transaction costs. Frames are of no use
 //! to anybody before the last one of their transaction, which the header tells (its "database size"
 //! is not 0, <https://www.sqlite.org/fileformat2.html#walformat>): they wait here for that one. SQLite
@@ -33,10 +33,10 @@ pub struct Waiting {
     bytes: Vec<u8>,
     /// Where in the file it belongs.
     at: i64,
-    /// A header came whose page is to come, and is the last of its transaction.
-    last: bool,
-    /// Where SQLite read last. A header written there replaces one, and no page follows it.
-    read_at: i64,
+    /// The position in `bytes` reserved for the header of the last page, until that header arrives.
+    missing_header: Option<usize>,
+    /// The end of the last unbuffered write. A page that starts there already has its header.
+    written_to: i64,
 }
 
 impl Waiting {
@@ -93,22 +93,25 @@ unsafe fn flush(file: *mut ffi::sqlite3_file) -> c_int {
     if !unsafe { descriptors::is_ours(file) } {
         // It would be written over another file.
         waiting.bytes.clear();
-        waiting.last = false;
+        waiting.missing_header = None;
         return ffi::SQLITE_IOERR_WRITE;
     }
     let mut code = ffi::SQLITE_OK;
-    let mut at = waiting.at;
-    for part in waiting.bytes.chunks(AT_ONCE) {
-        let length = part.len() as c_int;
-        // SAFETY: the bytes live until the call returns.
-        code = unsafe { disk_full::write(file, part.as_ptr().cast(), length, at) };
-        if code != ffi::SQLITE_OK {
-            break;
+    let end = waiting.bytes.len();
+    let gap = waiting.missing_header.take().map_or(end..end, |at| at..at + HEADER);
+    for range in [0..gap.start, gap.end..end] {
+        let mut at = waiting.at + range.start as i64;
+        for part in waiting.bytes[range].chunks(AT_ONCE) {
+            if code == ffi::SQLITE_OK {
+                // SAFETY: the bytes live until the call returns.
+                code = unsafe {
+                    disk_full::write(file, part.as_ptr().cast(), part.len() as c_int, at)
+                };
+            }
+            at += part.len() as i64;
         }
-        at += i64::from(length);
     }
     waiting.bytes.clear();
-    waiting.last = false;
     code
 }
 
@@ -123,31 +126,34 @@ unsafe extern "C" fn write(
         let length = usize::try_from(length).unwrap_or(0);
         (waiting(file), slice::from_raw_parts(data.cast::<u8>(), length))
     };
-    let follows = !waiting.bytes.is_empty() && offset == waiting.end();
-    // What follows frames that wait is a frame: a header is replaced right after it was read, and
-    // reading leaves nothing waiting.
-    let is_header = bytes.len() == HEADER && (follows || offset != waiting.read_at);
-    if !follows {
+    if let Some(at) = waiting.missing_header
+        && bytes.len() == HEADER
+        && offset == waiting.at + at as i64
+    {
+        waiting.bytes[at..at + HEADER].copy_from_slice(bytes);
+        waiting.missing_header = None;
+        let is_due = bytes[4..8] != [0; 4] || waiting.bytes.len() > MOST;
+        // SAFETY: as above.
+        return if is_due { unsafe { flush(file) } } else { ffi::SQLITE_OK };
+    }
+    let starts_frame = bytes.len() >= 512 && offset != waiting.written_to;
+    let frame = offset - HEADER as i64;
+    if !starts_frame || waiting.missing_header.is_some() || frame != waiting.end() {
         // SAFETY: as above.
         let code = unsafe { flush(file) };
         if code != ffi::SQLITE_OK {
             return code;
         }
-        if !is_header {
-            // SAFETY: the arguments are SQLite's own.
-            return unsafe { disk_full::write(file, data, length, offset) };
-        }
-        waiting.at = offset;
+        waiting.at = frame;
     }
+    if !starts_frame {
+        waiting.written_to = offset + i64::from(length);
+        // SAFETY: the arguments are SQLite's own.
+        return unsafe { disk_full::write(file, data, length, offset) };
+    }
+    waiting.missing_header = Some(waiting.bytes.len());
+    waiting.bytes.extend_from_slice(&[0; HEADER]);
     waiting.bytes.extend_from_slice(bytes);
-    if is_header {
-        waiting.last = bytes[4..8] != [0; 4];
-        return ffi::SQLITE_OK;
-    }
-    if waiting.last || waiting.bytes.len() > MOST {
-        // SAFETY: as above.
-        return unsafe { flush(file) };
-    }
     ffi::SQLITE_OK
 }
 
@@ -160,7 +166,6 @@ unsafe extern "C" fn read(
     // SAFETY: SQLite passes one of our files and its own arguments.
     unsafe {
         let code = flush(file);
-        waiting(file).read_at = offset;
         match original(file).xRead {
             Some(read) if code == ffi::SQLITE_OK => read(file, data, length, offset),
             Some(_) => code,
