@@ -386,6 +386,7 @@ python-lint: $(STAMPS)/tools
 	@echo "== python: format, lint, stubs and the list of error codes"
 	$(RUFF) check $(PYTHON_FOLDERS)
 	$(RUFF) format --check $(PYTHON_FOLDERS)
+	$(BIN)/python bindings-python/scripts/generate_sync.py --check
 	cd bindings-python && $(BIN)/python -m mypy.stubtest quorumlite
 	$(BIN)/python docs/check_errors.py
 
@@ -563,6 +564,7 @@ fmt: $(STAMPS)/tools $(NODE_STAMPS)/tools
 	cd bindings-node && npm run --silent format
 	$(RUFF) check --fix $(PYTHON_FOLDERS)
 	$(RUFF) format $(PYTHON_FOLDERS)
+	$(BIN)/python bindings-python/scripts/generate_sync.py
 
 check-node:
 	@command -v node >/dev/null && command -v npm >/dev/null || { \

@@ -42,15 +42,18 @@ from ._errors import (
     TimeoutError,
     UnavailableError,
 )
-from ._lock import Lock, LockHolder
 from ._logging import start_logging
 from ._migrations import Migration, MigrationReport
-from ._node import EventStream, Node, QueuedWrite, open
+from ._node import open
 from ._quorumlite import Result, Row, Rows, TransactionResult, __version__
-from ._session import ColumnInfo, ScriptSummary, Session, StatementInfo
+from ._results import ColumnInfo, LockHolder, ScriptSummary, StatementInfo
 from ._stores import Backups, Restore
-from ._stream import RowStream
-from ._transaction import Transaction
+from ._sync.lock import Lock
+from ._sync.node import Node
+from ._sync.queue import QueuedWrite
+from ._sync.session import Session
+from ._sync.streams import EventStream, RowStream
+from ._sync.transaction import Transaction
 from ._types import (
     BackupFormat,
     BackupProgress,

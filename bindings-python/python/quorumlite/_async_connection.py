@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from . import dbapi2
 from ._errors import ProgrammingError
 from ._request import Request
-from ._tasks import settle
+from ._tasks import run
 from ._worker import Call, Worker
 from .dbapi2._database import NODES
 from .dbapi2._text import first_keyword
@@ -189,7 +189,7 @@ class Connection:
     async def _connect(self) -> Self:
         if self._connection is None:
             try:
-                await settle(self._start, self._open, None)
+                await run(self._start, self._open, None)
             except BaseException:
                 # Who was cancelled leaves nothing open.
                 self.stop()
@@ -222,7 +222,7 @@ class Connection:
             _ = self._connection.in_transaction
         only_reads = sql is not None and _only_reads(sql)
         interrupt = self._end_read if only_reads else None
-        return await settle(self._start, function, interrupt)
+        return await run(self._start, function, interrupt)
 
     def _end_read(self) -> None:
         # The rest of a transaction may build on it, and on what was written.

@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, final
 
 from . import _quorumlite
-from ._errors import ConflictError
 from ._record import Record
-from ._transaction import Transaction
 from ._types import Path
 
 if TYPE_CHECKING:
-    from ._quorumlite import NativeMigrator, NativeNode, NativeTransaction
+    from ._quorumlite import NativeMigrator, NativeNode
 
 
 @final
@@ -66,9 +64,10 @@ class MigrationReport(Record):
 Migrations = Path | Iterable[Migration | tuple[int, str, str | Callable[[Any], object]]]
 
 
-def _begin(
+def start_migrator(
     node: NativeNode, migrations: Migrations, dry_run: bool, timeout: float | None
 ) -> tuple[NativeMigrator, dict[int, Callable[[Any], object]]]:
+    """Return the native migrator, and the migrations that are functions by version."""
     if isinstance(migrations, (str, bytes, os.PathLike)):
         return _quorumlite.migrator(node, migrations, [], dry_run, timeout), {}
     each = [m if isinstance(m, Migration) else Migration(*m) for m in migrations]
@@ -78,50 +77,3 @@ def _begin(
     ]
     functions = {m.version: m.work for m in each if not isinstance(m.work, str)}
     return _quorumlite.migrator(node, None, fields, dry_run, timeout), functions
-
-
-def migrate(
-    node: NativeNode, migrations: Migrations, dry_run: bool, timeout: float | None
-) -> MigrationReport:
-    """Do what ``Node.migrate`` says."""
-    migrator, functions = _begin(node, migrations, dry_run, timeout)
-    try:
-        while isinstance(step := migrator.next().wait(), tuple):
-            version, transaction = step
-            try:
-                # It would be recorded without having run.
-                if isinstance(functions[version](Transaction._of(transaction)), Awaitable):
-                    raise TypeError(f"migration {version} is async: use quorumlite.aio")
-            except ConflictError:
-                if not migrator.again().wait():
-                    raise
-        return MigrationReport(*map(tuple, step))
-    finally:
-        migrator.close().wait()
-
-
-async def migrate_async(
-    node: NativeNode,
-    migrations: Migrations,
-    dry_run: bool,
-    timeout: float | None,
-    public: Callable[[NativeTransaction], object],
-) -> MigrationReport:
-    """Do what ``AsyncNode.migrate`` says."""
-    from ._tasks import settle
-
-    migrator, functions = _begin(node, migrations, dry_run, timeout)
-    try:
-        while isinstance(step := await settle(migrator.next), tuple):
-            version, transaction = step
-            try:
-                called = functions[version](public(transaction))
-                if not isinstance(called, Awaitable):
-                    raise TypeError(f"migration {version} must be an async function")
-                await called
-            except ConflictError:
-                if not await settle(migrator.again):
-                    raise
-        return MigrationReport(*map(tuple, step))
-    finally:
-        await settle(migrator.close, though_cancelled=True)

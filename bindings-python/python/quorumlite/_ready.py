@@ -20,7 +20,7 @@ class Ready:
         return self
 
 
-class Text(str, Ready):
+class AwaitableStr(str, Ready):
     """A text that is there."""
 
     __slots__ = ()

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import sys
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias, TypeVar
 
 from ._errors import InterfaceError
 from ._quorumlite import Operation
@@ -17,6 +17,16 @@ if TYPE_CHECKING:
     from ._worker import Call
 
 _T = TypeVar("_T")
+
+IS_ASYNC = True
+"""Marks code that ``scripts/generate_sync.py`` leaves out of the synchronous classes."""
+
+MaybeAwaitable: TypeAlias = _T | Awaitable[_T]
+
+
+async def maybe_await(result: object) -> object:
+    """Await ``result`` if it is awaitable; otherwise return it."""
+    return await result if isinstance(result, Awaitable) else result
 
 
 class Loop(Protocol):
@@ -63,23 +73,23 @@ def _in_trio() -> bool:
         return False
 
 
-def settle(
+def run(
     start: Callable[..., Operation[_T] | Call[_T]],
     *arguments: object,
-    though_cancelled: bool = False,
+    even_if_cancelled: bool = False,
     shielded: bool = False,
     quick: bool = False,
 ) -> Awaitable[_T]:
-    """Start an operation, and give what waits for its outcome.
+    """Call ``start(*arguments)`` and return an awaitable for the operation's result.
 
-    Nothing is started where nobody could wait for it. In trio, where a cancelled task stays so,
-    neither is it in such a task, but ``though_cancelled``; if ``shielded``, that task waits for it.
-    ``quick``: it is likely to be done when it was started, and is awaited at once.
+    Nothing starts without an event loop. In trio, nothing starts in a cancelled task either, unless
+    ``even_if_cancelled`` is set; with ``shielded``, such a task also waits for the result. Set
+    ``quick`` if the operation usually finishes inline and the caller awaits it immediately.
     """
     if _in_trio():
         from . import _trio
 
-        return _trio.settle(start, arguments, though_cancelled or shielded, shielded)
+        return _trio.run(start, arguments, even_if_cancelled or shielded, shielded)
     try:
         loop = asyncio.get_running_loop()
     except RuntimeError:

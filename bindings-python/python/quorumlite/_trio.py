@@ -57,14 +57,14 @@ class _Waiting:
 _loop: trio.lowlevel.RunVar[_Loop] = trio.lowlevel.RunVar("quorumlite")
 
 
-async def settle(
+async def run(
     start: Callable[..., Operation[_T] | Call[_T]],
     arguments: tuple[object, ...],
-    though_cancelled: bool,
+    even_if_cancelled: bool,
     shielded: bool,
 ) -> _T:
     """Start an operation, and wait for its outcome."""
-    if not though_cancelled:
+    if not even_if_cancelled:
         await trio.lowlevel.checkpoint_if_cancelled()
     try:
         loop = _loop.get()

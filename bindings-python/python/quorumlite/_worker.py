@@ -13,7 +13,7 @@ from threading import Lock, Thread, Timer
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar, final
 
 from ._errors import UnavailableError
-from ._tasks import resolve, settle
+from ._tasks import resolve, run
 
 if TYPE_CHECKING:
     from ._tasks import Future, Loop
@@ -57,7 +57,7 @@ class _Item(NamedTuple):
 
 @final
 class Call(Generic[_T]):
-    """A call that a worker makes; ``settle`` waits for it as for an operation of native code."""
+    """A call that a worker makes; ``run`` waits for it as for an operation of native code."""
 
     __slots__ = ("_interrupt", "_outcome")
 
@@ -85,7 +85,7 @@ class Call(Generic[_T]):
             self._interrupt()
 
     def __await__(self) -> Generator[Any, Any, _T]:
-        return settle(lambda: self).__await__()
+        return run(lambda: self).__await__()
 
 
 @final

@@ -10,7 +10,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
 
 from .. import _errors as errors
-from .._session import Session
+from .._sync.session import Session
 from . import _bulk
 from ._blob import Blob
 from ._callbacks import Callbacks, report
@@ -28,9 +28,9 @@ if TYPE_CHECKING:
 
     from typing_extensions import Self
 
-    from .._node import Node
     from .._quorumlite import Operation, TransactionResult, Tuples
-    from .._session import StatementInfo
+    from .._results import StatementInfo
+    from .._sync.node import Node
     from ..aio import AsyncNode
     from ._database import Database
     from ._statement import ManyParameters, Parameters
@@ -117,7 +117,7 @@ class Connection:
         try:
             self._node, self._owned, read_only = open_database(database, uri, options)
             native = self._node._native.session(None, None, idle, total, 0)
-            self._session = Session._of(native, self._node)
+            self._session = Session._wrap(native, self._node)
         except errors.Error as error:
             raise translated(error) from None
         self._callbacks = Callbacks(self._node._native, self._session._native)

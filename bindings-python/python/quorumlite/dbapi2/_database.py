@@ -8,7 +8,8 @@ from typing import Any, TypeAlias
 from urllib.parse import parse_qsl, unquote, unquote_to_bytes, urlsplit
 
 from .._errors import ConfigError, OperationalError
-from .._node import Node, open
+from .._node import open
+from .._sync.node import Node
 from ..aio import AsyncNode
 from . import _constants as codes
 

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from .._errors import BusyError, Error, OperationalError
-from .._transaction import Transaction
+from .._sync.transaction import Transaction
 from ._errors import translated
 
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ def _reading(connection: Connection) -> Iterator[Read]:
     attempts = connection._node._native.attempts(
         0, "optimistic", True, None, None, _IDLE, _TOTAL, None
     )
-    transaction = Transaction._of(attempts.begin())
+    transaction = Transaction._wrap(attempts.begin())
 
     def read(sql: str, values: list[Any]) -> Rows:
         try:

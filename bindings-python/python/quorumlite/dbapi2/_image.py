@@ -13,8 +13,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
-from .._backup import write_backup
 from .._errors import DatabaseError, Error, OperationalError
+from .._sync.backup import write_backup
 from . import _constants as codes
 from ._connection import Connection
 from ._dump import quoted, statements

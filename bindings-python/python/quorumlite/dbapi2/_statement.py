@@ -7,7 +7,7 @@ from dataclasses import fields, is_dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, Protocol, TypeAlias, final
 
 from .._errors import ProgrammingError
-from .._session import StatementInfo
+from .._results import StatementInfo
 from ._text import first_keyword, is_blank
 from ._types import stored
 

@@ -8,7 +8,8 @@ from __future__ import annotations
 import os
 from typing import Any
 
-from .._node import Node, open
+from .._node import open
+from .._sync.node import Node
 
 # By process: what its parent had open is of no use to a child.
 _open: dict[tuple[int, str], Node] = {}

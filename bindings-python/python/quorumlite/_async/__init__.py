@@ -1,0 +1,1 @@
+"""The asynchronous classes. ``scripts/generate_sync.py`` generates ``_sync`` from ``_async``."""

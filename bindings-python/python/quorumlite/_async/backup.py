@@ -1,0 +1,82 @@
+"""Connects backups and loads to the application's paths and file objects."""
+
+from __future__ import annotations
+
+import io
+import os
+from collections.abc import Callable
+from typing import Any
+
+from .._quorumlite import NativeNode
+from .._tasks import IS_ASYNC, maybe_await, run
+from .._types import BackupProgress, BackupSummary
+
+_CHUNK_BYTES = 1 << 20
+
+
+def _file_object(target: object, method: str) -> Any:
+    """Return ``target`` if it is a binary file object with ``method``, or ``None`` for a path."""
+    if isinstance(target, (str, bytes, os.PathLike)):
+        return None
+    if isinstance(target, io.TextIOBase) or not hasattr(target, method):
+        name = type(target).__name__
+        raise TypeError(f"path must be a path or a file object in binary mode, not {name}")
+    return target
+
+
+async def _write_all(file: Any, chunk: bytes) -> None:
+    while chunk:
+        written = await maybe_await(file.write(chunk))
+        # Only unbuffered files write partially.
+        if not isinstance(file, io.RawIOBase):
+            break
+        if not isinstance(written, int):
+            raise BlockingIOError("a backup needs a file object that blocks")
+        chunk = chunk[written:]
+    if IS_ASYNC:
+        if hasattr(file, "drain"):
+            await file.drain()
+
+
+async def _read_chunk(file: Any) -> bytes:
+    chunk = await maybe_await(file.read(_CHUNK_BYTES))
+    # A non-blocking file returns None, which must not be mistaken for the end.
+    if not isinstance(chunk, (bytes, bytearray, memoryview)):
+        raise TypeError(f"read() must return bytes, not {type(chunk).__name__}")
+    return bytes(chunk)
+
+
+async def write_backup(
+    node: NativeNode,
+    target: object,
+    options: tuple[str, bool, bool, bool, int] = ("sqlite", False, False, False, 0),
+    progress: Callable[[BackupProgress], object] | None = None,
+) -> BackupSummary:
+    """Implement ``AsyncNode.backup``."""
+    file = _file_object(target, "write")
+    backup = node.backup(target if file is None else None, *options)
+    try:
+        while True:
+            step = await run(backup.next)
+            if isinstance(step, bytes):
+                await _write_all(file, step)
+            elif len(step) == 2:
+                return BackupSummary(*step)
+            elif progress is not None:
+                progress(BackupProgress(*step))
+    finally:
+        backup.close()
+
+
+async def load_backup(node: NativeNode, source: object) -> BackupSummary:
+    """Implement ``AsyncNode.load``."""
+    file = _file_object(source, "read")
+    if file is None:
+        return BackupSummary(*await run(node.load, source))
+    upload = node.upload()
+    try:
+        while chunk := await _read_chunk(file):
+            await run(upload.write, chunk)
+        return BackupSummary(*await run(upload.finish))
+    finally:
+        upload.close()

@@ -1,0 +1,135 @@
+"""The methods of ``AsyncNode`` that monitor and administer the cluster."""
+
+from __future__ import annotations
+
+from .._handle import Handle
+from .._quorumlite import NativeNode
+from .._ready import AwaitableStr
+from .._tasks import run
+from .._types import ContentHash, Member, Status, make_members, make_status
+from .streams import AsyncEventStream
+
+
+class AsyncClusterMethods(Handle[NativeNode]):
+    """The base class of ``AsyncNode``."""
+
+    __slots__ = ()
+
+    def status(self) -> Status:
+        """Return this node's view of itself and its cluster, without waiting."""
+        return make_status(*self._native.status())
+
+    def events(self) -> AsyncEventStream:
+        """Subscribe to changes of leader, membership, reachability and health.
+
+        The stream starts with the current leader, if any, and current problems. Iteration then
+        waits for each new event until the node closes.
+        """
+        return AsyncEventStream._wrap(self._native.events())
+
+    def metrics_text(self) -> AwaitableStr:
+        """Return this node's metrics in the Prometheus text format, without waiting."""
+        return AwaitableStr(self._native.metrics_text())
+
+    async def members(self) -> list[Member]:
+        """List the members of the cluster, and check whether each is reachable."""
+        return make_members(await run(self._native.members))
+
+    async def content_hash(self) -> ContentHash:
+        """Hash the local database's logical content. Nodes at the same log index agree."""
+        return ContentHash(*await run(self._native.content_hash))
+
+    async def wait_for_leader(self, timeout: float | None = None) -> str:
+        """Wait up to ``timeout`` seconds for a leader, and return its node ID."""
+        return await run(self._native.wait_for_leader, timeout)
+
+    async def transfer_leadership(self, node_id: str, *, timeout: float | None = None) -> None:
+        """Make another voter the leader, waiting up to ``timeout`` seconds.
+
+        Raises:
+            ConfigError: The target is not a voter, is unreachable, or lags behind.
+            UnavailableError: The target did not take over (``TRANSFER_FAILED``).
+        """
+        await run(self._native.transfer_leadership, node_id, timeout)
+
+    async def promote(self, node_id: str, *, timeout: float | None = None) -> None:
+        """Make a learner a voter once it has caught up, waiting up to ``timeout`` seconds.
+
+        Raises:
+            ConfigError: The target is not a reachable member, or the cluster already has the
+                number of voters set by ``keep_voters``.
+        """
+        await run(self._native.promote, node_id, timeout)
+
+    async def demote(
+        self, node_id: str, *, force: bool = False, timeout: float | None = None
+    ) -> None:
+        """Make a voter a learner. Arguments and errors are as for ``remove_member``."""
+        await run(self._native.demote, node_id, force, timeout)
+
+    async def remove_member(
+        self, node_id: str, *, force: bool = False, timeout: float | None = None
+    ) -> None:
+        """Remove a member from the cluster.
+
+        The removed node keeps its data and reports ``NOT_A_MEMBER``. Close it; it can rejoin if it
+        is opened with ``join``.
+
+        Args:
+            node_id: The member to remove.
+            force: Proceed even if the remaining reachable voters are not a majority. Writes then
+                wait until a majority is back.
+            timeout: In seconds.
+
+        Raises:
+            ConfigError: The target is not a member, is the last voter, or is needed for a quorum.
+        """
+        await run(self._native.remove_member, node_id, force, timeout)
+
+    async def leave(self, *, force: bool = False, timeout: float | None = None) -> None:
+        """Remove this node from its cluster, as ``remove_member`` does. Close it afterwards."""
+        await run(self._native.leave, force, timeout)
+
+    async def keep_voters(
+        self,
+        voters: int | None,
+        *,
+        replace_after: float = 30.0,
+        remove_after: float | None = None,
+        timeout: float | None = None,
+    ) -> None:
+        """Set the number of voters that the cluster maintains automatically.
+
+        The setting is cluster-wide. Additional members are learners; one of them replaces an
+        unreachable voter until that voter returns.
+
+        Args:
+            voters: 3, 5, 7 or 9; ``None`` turns the feature off.
+            replace_after: Seconds that a voter must be down to lose its vote, and up to regain it.
+            remove_after: Seconds after which an unreachable learner is removed; never by default.
+            timeout: In seconds.
+
+        Raises:
+            ConfigError: The values are invalid (``CONFIG_VOTERS``).
+        """
+        await run(self._native.keep_voters, voters, replace_after, remove_after, timeout)
+
+    async def void_command(
+        self, index: int, *, force: bool = False, timeout: float | None = None
+    ) -> None:
+        """Make all nodes skip a log entry that none could apply, and wait until this node has.
+
+        Args:
+            index: The log index from ``status().halted``.
+            force: Ignore what the other members report as applied.
+            timeout: In seconds.
+        """
+        await run(self._native.void_command, index, force, timeout)
+
+    async def retry_apply(self, *, timeout: float | None = None) -> None:
+        """Retry, on this node only, the command that halted it. ``timeout`` is in seconds."""
+        await run(self._native.retry_apply, timeout)
+
+    async def reset_clock(self, *, timeout: float | None = None) -> None:
+        """Move ``CURRENT_TIMESTAMP`` back to the leader's clock. ``timeout`` is in seconds."""
+        await run(self._native.reset_clock, timeout)

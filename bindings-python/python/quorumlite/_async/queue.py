@@ -1,0 +1,32 @@
+"""``AsyncQueuedWrite``: the result of ``enqueue``."""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from typing import Any, final
+
+from .._handle import Handle
+from .._quorumlite import NativeQueuedWrite, Result
+from .._tasks import IS_ASYNC, run
+
+
+@final
+class AsyncQueuedWrite(Handle[NativeQueuedWrite]):
+    """A write accepted by ``AsyncNode.enqueue``. It runs even if this object is discarded."""
+
+    __slots__ = ()
+    _CREATED_BY = "node.enqueue(sql)"
+
+    async def wait(self) -> Result:
+        """Wait for the write, then return its result or raise its error. This can be repeated."""
+        return await run(self._native.wait)
+
+    if IS_ASYNC:
+
+        def __await__(self) -> Generator[Any, Any, Result]:
+            return self.wait().__await__()
+
+    @property
+    def done(self) -> bool:
+        """Whether the write has finished."""
+        return self._native.done

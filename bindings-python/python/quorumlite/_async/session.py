@@ -1,0 +1,103 @@
+"""``AsyncSession``: a SQLite-style connection."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, final
+
+from .._handle import Handle
+from .._quorumlite import NativeSession, TransactionResult
+from .._results import ColumnInfo, StatementInfo
+from .._tasks import IS_ASYNC, run
+from .._types import Params, Statement
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+
+@final
+class AsyncSession(Handle[NativeSession]):
+    """A SQLite-style connection, created by ``AsyncNode.session``.
+
+    It accepts BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE as SQL. Outside a transaction, each
+    statement commits by itself. Transactions use optimistic concurrency: they block no other
+    writer, and COMMIT may raise ``ConflictError``. In that case, retry from BEGIN.
+
+    ``last_insert_rowid()``, ``changes()`` and ``total_changes()`` are per session, also in SQL.
+    Statements run one at a time. Cancelling a statement rolls the open transaction back, and the
+    next statement reports that.
+    """
+
+    __slots__ = ()
+    _CREATED_BY = "node.session()"
+
+    async def execute(self, sql: str, params: Params = None) -> TransactionResult:
+        """Run one statement of any kind. A query's result is in ``rows``.
+
+        Most errors leave the transaction open; check ``in_transaction``.
+
+        Raises:
+            ProgrammingError: The SQL or its parameters are invalid.
+            IntegrityError: A constraint failed.
+            ConflictError: COMMIT conflicted with another write, and nothing was applied.
+        """
+        if IS_ASYNC:
+            start = self._native.execute
+        else:
+            start = self._native.execute_here
+        return await run(start, sql, params)
+
+    async def execute_batch(self, statements: Iterable[Statement]) -> list[TransactionResult]:
+        """Run several writes atomically, with one result each. Errors are as for ``execute``."""
+        return await run(self._native.execute_batch, statements)
+
+    async def describe(self, sql: str) -> StatementInfo:
+        """Return a statement's parameters and result columns without running it.
+
+        Raises:
+            ProgrammingError: The statement does not compile.
+        """
+        parameters, columns, read_only, tail = await run(self._native.describe, sql)
+        return StatementInfo(parameters, tuple(ColumnInfo(*c) for c in columns), read_only, tail)
+
+    async def close(self) -> None:
+        """Roll back any open transaction and close the session. Further calls do nothing."""
+        if not self._native.forked:
+            await run(self._native.close, even_if_cancelled=True)
+
+    @property
+    def in_transaction(self) -> bool:
+        """Whether a transaction is open."""
+        return self._native.in_transaction
+
+    @property
+    def last_insert_rowid(self) -> int:
+        """The rowid of the last row that this session inserted, or 0.
+
+        Reading this before COMMIT can cause a conflict: the row must then get the same rowid.
+        """
+        return self._native.last_insert_rowid
+
+    @property
+    def changes(self) -> int:
+        """The number of rows changed by this session's last INSERT, UPDATE or DELETE."""
+        return self._native.changes
+
+    @property
+    def total_changes(self) -> int:
+        """The number of rows changed since the session was opened."""
+        return self._native.total_changes
+
+    @property
+    def index(self) -> int:
+        """A log index that covers everything written and read through the node.
+
+        Pass it as ``after=`` to a session on any node to read data at least as recent.
+        """
+        return self._native.index
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, exc_type: object, exc: object, traceback: object) -> None:
+        await self.close()

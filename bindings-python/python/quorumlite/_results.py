@@ -1,0 +1,54 @@
+"""The records returned by sessions, scripts and locks."""
+
+from __future__ import annotations
+
+from typing import final
+
+from ._record import Record
+
+
+@final
+class ColumnInfo(Record):
+    """A result column of a statement. For an expression, only ``name`` is set."""
+
+    name: str
+    declared_type: str | None
+    """The type as written in CREATE TABLE."""
+    origin: str | None
+    """The column's name in its source table."""
+    table: str | None
+    database: str | None
+
+
+@final
+class StatementInfo(Record):
+    """The parameters and result columns of a statement, from ``Session.describe``."""
+
+    parameters: tuple[str | None, ...]
+    """Each parameter's name including its prefix, or ``None`` for a bare ``?``."""
+    columns: tuple[ColumnInfo, ...]
+    """Empty if the statement returns no rows."""
+    read_only: bool
+    """Whether the statement leaves the database unchanged."""
+    tail: str
+    """The text after the first statement. It was not compiled."""
+
+
+@final
+class ScriptSummary(Record):
+    """The result of ``execute_script``."""
+
+    statements: int
+    rows_affected: int
+    index: int
+    """The log index of the last write."""
+    commands: int
+    """The number of replicated writes: one per transaction, unless a transaction was split."""
+
+
+@final
+class LockHolder(Record):
+    """The node that holds a lock, and its fencing token."""
+
+    node_id: str
+    token: int

@@ -1,0 +1,77 @@
+# @generated from _async/backup.py by scripts/generate_sync.py.
+"""Connects backups and loads to the application's paths and file objects."""
+
+from __future__ import annotations
+
+import io
+import os
+from collections.abc import Callable
+from typing import Any
+
+from .._quorumlite import NativeNode
+from .._types import BackupProgress, BackupSummary
+
+_CHUNK_BYTES = 1 << 20
+
+
+def _file_object(target: object, method: str) -> Any:
+    """Return ``target`` if it is a binary file object with ``method``, or ``None`` for a path."""
+    if isinstance(target, (str, bytes, os.PathLike)):
+        return None
+    if isinstance(target, io.TextIOBase) or not hasattr(target, method):
+        name = type(target).__name__
+        raise TypeError(f"path must be a path or a file object in binary mode, not {name}")
+    return target
+
+
+def _write_all(file: Any, chunk: bytes) -> None:
+    while chunk:
+        written = file.write(chunk)
+        if not isinstance(file, io.RawIOBase):
+            break
+        if not isinstance(written, int):
+            raise BlockingIOError("a backup needs a file object that blocks")
+        chunk = chunk[written:]
+
+
+def _read_chunk(file: Any) -> bytes:
+    chunk = file.read(_CHUNK_BYTES)
+    if not isinstance(chunk, (bytes, bytearray, memoryview)):
+        raise TypeError(f"read() must return bytes, not {type(chunk).__name__}")
+    return bytes(chunk)
+
+
+def write_backup(
+    node: NativeNode,
+    target: object,
+    options: tuple[str, bool, bool, bool, int] = ("sqlite", False, False, False, 0),
+    progress: Callable[[BackupProgress], object] | None = None,
+) -> BackupSummary:
+    """Implement ``Node.backup``."""
+    file = _file_object(target, "write")
+    backup = node.backup(target if file is None else None, *options)
+    try:
+        while True:
+            step = backup.next().wait()
+            if isinstance(step, bytes):
+                _write_all(file, step)
+            elif len(step) == 2:
+                return BackupSummary(*step)
+            elif progress is not None:
+                progress(BackupProgress(*step))
+    finally:
+        backup.close()
+
+
+def load_backup(node: NativeNode, source: object) -> BackupSummary:
+    """Implement ``Node.load``."""
+    file = _file_object(source, "read")
+    if file is None:
+        return BackupSummary(*node.load(source).wait())
+    upload = node.upload()
+    try:
+        while chunk := (_read_chunk(file)):
+            upload.write(chunk).wait()
+        return BackupSummary(*upload.finish().wait())
+    finally:
+        upload.close()

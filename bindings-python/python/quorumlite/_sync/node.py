@@ -1,0 +1,472 @@
+# @generated from _async/node.py by scripts/generate_sync.py.
+"""``Node``: the entry point of the synchronous API."""
+
+from __future__ import annotations
+
+import warnings
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from typing import TYPE_CHECKING, TypeVar
+
+from .. import _quorumlite
+from .._errors import ClosedError, ConflictError
+from .._fastapi import introduce_rows
+from .._migrations import MigrationReport, Migrations, start_migrator
+from .._quorumlite import NativeNode, Result, Rows
+from .._results import LockHolder, ScriptSummary
+from .._types import (
+    BackupFormat,
+    BackupProgress,
+    BackupSummary,
+    Consistency,
+    Params,
+    Path,
+    Statement,
+    TransactionMode,
+)
+from .backup import load_backup, write_backup
+from .cluster import ClusterMethods
+from .lock import Lock
+from .queue import QueuedWrite
+from .session import Session
+from .streams import RowStream
+from .transaction import Transaction
+
+if TYPE_CHECKING:
+    from _typeshed import SupportsRead, SupportsWrite
+    from typing_extensions import Self
+_T = TypeVar("_T")
+
+
+class Node(ClusterMethods):
+    """A cluster member or standalone database in this process, created by ``open``.
+
+    Any number of threads and tasks may share a node. Calls release the GIL while they wait.
+    ``with`` closes the node at the end of the block.
+
+    A write that is cancelled, is interrupted by Ctrl-C or times out **may still be applied**. A
+    read stops. Timeouts default to the one given to ``open``, unless stated otherwise. Any call
+    that needs the cluster may raise ``UnavailableError`` or ``TimeoutError``.
+
+    After ``close``, calls raise ``ClosedError``. In a child of ``os.fork()`` they raise
+    ``InterfaceError``: open nodes after the fork, or use multiprocessing's ``spawn`` method.
+    """
+
+    __slots__ = ("__weakref__", "_dir")
+    _CREATED_BY = "quorumlite.open(dir, ...)"
+    _dir: str
+
+    @classmethod
+    def _of(cls, native: NativeNode, dir: str) -> Self:
+        node = cls._wrap(native)
+        node._dir = dir
+        introduce_rows()
+        return node
+
+    def execute(
+        self,
+        sql: str,
+        params: Params = None,
+        *,
+        timeout: float | None = None,
+        key: str | None = None,
+    ) -> Result:
+        """Run one write on the cluster and wait until it is committed.
+
+        Any node accepts writes. A write is retried across leader changes and applied at most once.
+
+        Args:
+            sql: Exactly one SQL statement.
+            params: A sequence for ``?``, or a mapping for ``:name``.
+            timeout: In seconds.
+            key: An idempotency key, unique to this write. If any process repeats an applied write
+                with the same key within a day, it gets the first result and nothing is written.
+                A failed write does not use up its key.
+
+        Returns:
+            ``rows_affected``, ``last_insert_rowid``, the log ``index`` and, for a RETURNING clause,
+            ``rows``.
+
+        Raises:
+            ProgrammingError: The SQL or its parameters are invalid.
+            IntegrityError: A constraint failed.
+            UnavailableError: There is no leader or no quorum.
+            TimeoutError: The deadline passed; ``code`` says whether the write may still be applied.
+                Retrying with the same ``key`` is safe.
+            ConfigError: The key was used for another write (``CONFIG_KEY_REUSED``).
+        """
+        return self._native.execute(sql, params, timeout, key).wait()
+
+    def execute_batch(
+        self,
+        statements: Iterable[Statement],
+        *,
+        timeout: float | None = None,
+        key: str | None = None,
+    ) -> list[Result]:
+        """Run several statements as one atomic write, and return one result for each.
+
+        Each statement is ``"sql"`` or ``("sql", params)``. ``timeout`` (seconds), ``key`` and the
+        errors are as for ``execute``.
+        """
+        return self._native.execute_batch(statements, timeout, key).wait()
+
+    def enqueue(
+        self,
+        sql: str,
+        params: Params = None,
+        *,
+        timeout: float | None = None,
+        key: str | None = None,
+    ) -> QueuedWrite:
+        """Queue a write and return without waiting for its commit.
+
+            for name in names:
+                node.enqueue("INSERT INTO person(name) VALUES (?)", [name])
+            node.flush()
+
+        Queued writes are sent in groups but succeed or fail independently. Each is retried until it
+        is applied, exactly once and in call order. Use ``wait()`` on the returned object for the
+        result; otherwise a failure is only logged.
+
+        The queue is in memory, so unsent writes are lost if the process dies. ``close`` drains it
+        for up to 5 seconds. When it holds 16,384 writes or 16 MiB, this call waits up to
+        ``timeout`` seconds for space. The other arguments are as for ``execute``.
+
+        Raises:
+            BusyError: The queue stayed full (``BUSY_QUEUE``); the write was not accepted.
+        """
+        return QueuedWrite._wrap(self._native.enqueue(sql, params, timeout, key).wait())
+
+    def flush(self, *, timeout: float | None = None) -> None:
+        """Wait until every write queued so far has succeeded or failed.
+
+        Raises:
+            TimeoutError: Some are unfinished after ``timeout`` seconds. They stay queued.
+        """
+        self._native.flush(timeout).wait()
+
+    def query(
+        self,
+        sql: str,
+        params: Params = None,
+        *,
+        consistency: Consistency | None = None,
+        max_staleness: float | None = None,
+        timeout: float | None = None,
+    ) -> Rows:
+        """Run a query and return all its rows.
+
+        Args:
+            sql: Exactly one SQL statement that does not write.
+            params: A sequence for ``?``, or a mapping for ``:name``.
+            consistency: How fresh the result must be: ``"none"`` (the local state, however old),
+                ``"session"`` (includes what this handle has written or read), ``"weak"`` (the state
+                of the presumed leader), ``"linearizable"`` (includes every write acknowledged
+                before the read began) or ``"strong"`` (the read goes through the log). Defaults to
+                the node's level.
+            max_staleness: The maximum age of this node's data, in seconds.
+            timeout: In seconds.
+
+        Raises:
+            ProgrammingError: The SQL or its parameters are invalid.
+            UnavailableError: ``consistency`` or ``max_staleness`` cannot be met.
+            BusyError: The result is too large (``BUSY_RESULT_TOO_LARGE``): use ``query_stream``.
+        """
+        return self._native.query_wait(sql, params, consistency, max_staleness, timeout)
+
+    def query_stream(
+        self,
+        sql: str,
+        params: Params = None,
+        *,
+        consistency: Consistency | None = None,
+        max_staleness: float | None = None,
+        timeout: float | None = None,
+        idle_timeout: float | None = None,
+    ) -> RowStream:
+        """Stream a result of any size from one snapshot, in bounded memory.
+
+        ``timeout`` (seconds) applies to opening the stream and to each fetch. The stream ends after
+        ``idle_timeout`` seconds without a fetch, 300 by default. Other arguments and errors are as
+        for ``query``.
+
+        Avoid long pauses: SQLite's write-ahead log grows while a stream is open, and a stream that
+        delays a checkpoint too long fails with ``BusyError``.
+        """
+        options = (consistency, max_staleness, timeout, idle_timeout)
+        native = self._native.query_stream(sql, params, *options).wait()
+        return RowStream._wrap(native, self)
+
+    def transaction(
+        self,
+        *,
+        read_only: bool = False,
+        mode: TransactionMode = "optimistic",
+        consistency: Consistency | None = None,
+        timeout: float | None = None,
+        idle_timeout: float | None = None,
+        total_timeout: float | None = None,
+        key: str | None = None,
+    ) -> Transaction:
+        """Begin an interactive transaction. It holds no resources before its first statement.
+
+            with node.transaction() as tx:
+                [(balance,)] = tx.query("SELECT balance FROM account WHERE id = 1")
+                tx.execute("UPDATE account SET balance = ? WHERE id = 1", [balance - 30])
+
+        The commit at the end of the block raises ``ConflictError`` if another write changed what
+        the transaction read. This method does not retry; ``run_in_transaction`` does.
+
+        Args:
+            read_only: Allow only reads, all from one snapshot.
+            mode: ``"immediate"`` avoids conflicts: the first statement waits for a write
+                reservation, which holds other writers back for up to 250 ms.
+            consistency: How fresh the snapshot must be; see ``query``.
+            timeout: Seconds for each call.
+            idle_timeout: Seconds without a statement before the snapshot is released; 5 by default.
+            total_timeout: Seconds in total before the snapshot is released; 60 by default.
+            key: An idempotency key, as for ``execute``. If it has already committed, the first
+                statement or the commit raises ``ConfigError`` (``CONFIG_KEY_COMMITTED``).
+        """
+        attempts = self._native.attempts(
+            0, mode, read_only, consistency, timeout, idle_timeout, total_timeout, key
+        )
+        return Transaction._wrap(attempts.begin())
+
+    def run_in_transaction(
+        self,
+        work: Callable[[Transaction], _T],
+        *,
+        retries: int = 10,
+        read_only: bool = False,
+        mode: TransactionMode = "optimistic",
+        consistency: Consistency | None = None,
+        timeout: float | None = None,
+        idle_timeout: float | None = None,
+        total_timeout: float | None = None,
+        key: str | None = None,
+    ) -> _T:
+        """Run ``work(tx)`` in a transaction, commit, and return its result.
+
+        **``work`` may run more than once**, so its other side effects must be safe to repeat. A
+        conflict is retried up to ``retries`` times, with a write reservation after two conflicts.
+        Any other exception rolls back. The other arguments are as for ``transaction``.
+
+        Raises:
+            ConflictError: The last attempt also conflicted.
+        """
+        attempts = self._native.attempts(
+            retries, mode, read_only, consistency, timeout, idle_timeout, total_timeout, key
+        )
+        while True:
+            native = attempts.begin()
+            try:
+                with Transaction._wrap(native) as transaction:
+                    return work(transaction)
+            except ConflictError:
+                if not attempts.again(native).wait():
+                    raise
+
+    def session(
+        self,
+        *,
+        consistency: Consistency | None = None,
+        timeout: float | None = None,
+        idle_timeout: float | None = None,
+        total_timeout: float | None = None,
+        after: int = 0,
+    ) -> Session:
+        """Open a SQLite-style connection that accepts BEGIN and COMMIT as SQL.
+
+            with node.session() as session:
+                session.execute("BEGIN")
+                session.execute("INSERT INTO person(name) VALUES (?)", ["ann"])
+                session.execute("COMMIT")
+
+        Args:
+            consistency: How fresh reads and transaction snapshots must be; see ``query``.
+            timeout: Seconds for each statement.
+            idle_timeout: Seconds that a transaction may pause between statements; 60 by default.
+            total_timeout: Seconds that a transaction may last; 300 by default.
+            after: A log index that every read must include, such as another session's ``index``.
+        """
+        native = self._native.session(consistency, timeout, idle_timeout, total_timeout, after)
+        return Session._wrap(native, self)
+
+    def execute_script(self, script: str, *, timeout: float | None = None) -> ScriptSummary:
+        """Run a SQL script, such as the output of ``.dump``.
+
+        A script without BEGIN and COMMIT is one transaction. A transaction over 16 MB or 100,000
+        statements is split into atomic chunks. ``timeout`` is in seconds per write, 60 by default.
+        Errors are as for ``execute``, and name the line.
+        """
+        return ScriptSummary(*self._native.execute_script(script, timeout).wait())
+
+    def execute_script_file(self, path: Path, *, timeout: float | None = None) -> ScriptSummary:
+        """Run a script from a file of any size, as ``execute_script`` does.
+
+        Raises:
+            OSError: The file cannot be opened.
+        """
+        return ScriptSummary(*self._native.execute_script_file(path, timeout).wait())
+
+    def backup(
+        self,
+        path: Path | SupportsWrite[bytes],
+        *,
+        format: BackupFormat = "sqlite",
+        overwrite: bool = False,
+        vacuum: bool = False,
+        compress: bool = False,
+        after: int = 0,
+        progress: Callable[[BackupProgress], object] | None = None,
+    ) -> BackupSummary:
+        """Write an online backup of this node's database.
+
+        The backup is one snapshot that includes everything this handle has written or read. The
+        file appears only once it is complete and verified.
+
+        Args:
+            path: A file in an existing directory other than a node's, or a binary file object. For
+                a file object, the backup is first staged and verified in the data directory; the
+                object is neither flushed nor closed. The ``aio`` API also accepts an awaitable
+                ``write``, and calls ``drain`` if there is one.
+            format: ``"sqlite"`` for a standard database file, or ``"sql"`` for a script that the
+                ``sqlite3`` shell and ``execute_script_file`` can run.
+            overwrite: Replace an existing file.
+            vacuum: Leave out free pages, at the cost of a second copy.
+            compress: Use gzip. ``load``, ``boot`` and ``execute_script_file`` read it directly.
+            after: A log index that the backup must include, such as that of another node's write.
+            progress: Called periodically on this thread. An exception aborts the backup.
+
+        Raises:
+            ConfigError: The file exists (``CONFIG_BACKUP_EXISTS``) or cannot be created.
+            UnavailableError: The disk is full or failed (``BACKUP_FAILED``).
+        """
+        options = (format, overwrite, vacuum, compress, after)
+        return write_backup(self._native, path, options, progress)
+
+    def load(self, path: Path | SupportsRead[bytes]) -> BackupSummary:
+        """Replace the database on all nodes with the contents of a SQLite file.
+
+        The old contents stay readable and writable until the switch. A file that cannot be
+        replicated is refused before anything changes.
+
+        Args:
+            path: A backup or any SQLite database, optionally gzipped; it is not modified. A binary
+                file object is read to its end first.
+        """
+        return load_backup(self._native, path)
+
+    def lock(self, name: str, ttl: float | None = None, *, timeout: float | None = None) -> Lock:
+        """Acquire a cluster-wide lock: ``with node.lock("report") as lock:``.
+
+        Locks are not reentrant. A cancelled call holds nothing. See docs/locks.md.
+
+        Args:
+            name: 1 to 255 bytes.
+            ttl: Seconds after the last renewal at which the lock expires; 15 by default.
+            timeout: Seconds to wait for the lock.
+
+        Raises:
+            TimeoutError: The lock did not become free in time (``TIMEOUT_LOCK``).
+        """
+
+        def acquire() -> Lock:
+            native = _quorumlite.take_lock(self._native, name, ttl, timeout, True).wait()
+            return Lock._wrap(native, self)
+
+        return acquire()
+
+    def try_lock(
+        self, name: str, ttl: float | None = None, *, timeout: float | None = None
+    ) -> Lock | None:
+        """Acquire a lock as ``lock`` does, but return ``None`` if it is already held."""
+        native = _quorumlite.take_lock(self._native, name, ttl, timeout, False).wait()
+        return None if native is None else Lock._wrap(native, self)
+
+    def lock_holder(self, name: str) -> LockHolder | None:
+        """Return a lock's holder at the node's consistency level, or ``None`` if it is free."""
+        fields = _quorumlite.lock_holder(self._native, name).wait()
+        return None if fields is None else LockHolder(*fields)
+
+    def watch_lock(self, name: str) -> Iterator[LockHolder | None]:
+        """Yield a lock's holder, then each change until the node closes.
+
+        A holder that releases the lock quickly may be skipped.
+        """
+        holder = self.lock_holder(name)
+        while True:
+            yield holder
+            token = holder.token if holder else None
+            try:
+                fields = _quorumlite.next_lock_holder(self._native, name, token).wait()
+            except ClosedError:
+                return
+            holder = None if fields is None else LockHolder(*fields)
+
+    def migrate(
+        self, migrations: Migrations, *, dry_run: bool = False, timeout: float | None = None
+    ) -> MigrationReport:
+        """Apply pending migrations. See docs/migrations.md.
+
+        Each migration is atomic and is applied once per cluster, even with concurrent callers. On
+        return, this node reads the new schema.
+
+        Args:
+            migrations: A folder of files such as ``0001_people.sql``, or a list of ``Migration``
+                objects or ``(version, name, SQL or synchronous function)`` tuples.
+            dry_run: Run the pending migrations in one local transaction, then roll back.
+            timeout: Seconds to wait for other callers, and for each migration; 600 by default.
+
+        Raises:
+            ConfigError: An applied migration is changed or missing, or a new one precedes it.
+        """
+        migrator, functions = start_migrator(self._native, migrations, dry_run, timeout)
+        try:
+            while isinstance((step := (migrator.next().wait())), tuple):
+                version, transaction = step
+                try:
+                    result = functions[version](Transaction._wrap(transaction))
+                    if isinstance(result, Awaitable):
+                        raise TypeError(f"migration {version} is async: use quorumlite.aio")
+                except ConflictError:
+                    if not migrator.again().wait():
+                        raise
+            return MigrationReport(*map(tuple, step))
+        finally:
+            migrator.close().wait()
+
+    def close(self) -> None:
+        """Stop the node and release its directory.
+
+        Further calls wait for the same shutdown. Handles from other calls to ``open`` on the same
+        directory keep working.
+
+        Raises:
+            TimeoutError: The node closed, but its queued writes did not finish within 5 seconds
+                (``QUEUE_NOT_WRITTEN``).
+        """
+        self._native.close().wait()
+
+    @property
+    def closed(self) -> bool:
+        """Whether ``close`` was called on this handle."""
+        return self._native.closed
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, exc_type: object, exc: object, traceback: object) -> None:
+        if not self._native.forked:
+            self.close()
+
+    def __del__(self) -> None:
+        native = getattr(self, "_native", None)
+        if native is not None and (not native.forked) and (not native.closed):
+            message = f"unclosed {self!r}; use 'node.close()' or 'with'"
+            warnings.warn(message, ResourceWarning, stacklevel=2, source=self)
+
+    def __repr__(self) -> str:
+        state = "forked" if self._native.forked else "closed" if self.closed else "open"
+        return f"<quorumlite.Node {self._dir!r} ({state})>"

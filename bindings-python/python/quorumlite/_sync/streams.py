@@ -1,0 +1,99 @@
+# @generated from _async/streams.py by scripts/generate_sync.py.
+"""Iterators over rows and events."""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import TYPE_CHECKING, TypeVar, final
+
+from .._handle import Handle
+from .._quorumlite import NativeEvents, NativeStream, Row
+from .._types import Event
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+_ROWS_PER_FETCH = 1000
+_Native = TypeVar("_Native", bound=NativeEvents | NativeStream)
+
+
+class _Stream(Handle[_Native]):
+    __slots__ = ()
+
+    def close(self) -> None:
+        """End the stream. Any thread may call this; further calls do nothing."""
+        self._native.close()
+
+    def __iter__(self) -> Self:
+        return self
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, exc_type: object, exc: object, traceback: object) -> None:
+        self.close()
+
+
+@final
+class RowStream(_Stream[NativeStream]):
+    """The rows of ``query_stream``, for use with ``for``.
+
+    The stream ends after its last row, when it is closed or garbage collected, or when its node or
+    transaction ends. Use ``with`` or ``close()`` if the loop may stop early.
+    """
+
+    __slots__ = ("_rows",)
+    _CREATED_BY = "node.query_stream(sql)"
+    _rows: deque[Row]
+
+    @classmethod
+    def _wrap(cls, native: NativeStream, owner: object = None) -> Self:
+        stream = super()._wrap(native, owner)
+        stream._rows = deque()
+        return stream
+
+    @property
+    def columns(self) -> tuple[str, ...]:
+        """The column names, in order."""
+        return self._native.columns
+
+    def __next__(self) -> Row:
+        while True:
+            try:
+                return self._rows.popleft()
+            except IndexError:
+                pass
+            try:
+                rows = self._native.next_rows(_ROWS_PER_FETCH).wait()
+                if rows is not None:
+                    self._rows.extend(rows)
+            except BaseException:
+                self._native.close()
+                raise
+            if rows is None:
+                raise StopIteration
+
+    def close(self) -> None:
+        """End the read and discard buffered rows. Further calls do nothing."""
+        super().close()
+        self._rows.clear()
+
+
+@final
+class EventStream(_Stream[NativeEvents]):
+    """The events of a node, for use with ``for``.
+
+    It buffers 256 events. Beyond that it drops the oldest and reports their number in an event of
+    kind ``missed``. It ends when it or its node is closed.
+    """
+
+    __slots__ = ()
+    _CREATED_BY = "node.events()"
+
+    def __next__(self) -> Event:
+        while True:
+            known, fields = self._native.take()
+            if fields is not None:
+                return Event(**fields)
+            if known:
+                raise StopIteration
+            self._native.ready().wait()
