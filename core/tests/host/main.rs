@@ -6,9 +6,9 @@
 
 mod file_modes;
 mod files;
-mod flat;
 mod fork;
 mod idle;
+mod leaks;
 mod logging;
 mod open_files;
 #[path = "../support/mod.rs"]

@@ -1,4 +1,4 @@
-"""Memory and file descriptors stay flat, however often one opens, closes and calls."""
+"""Memory and file descriptors do not leak, however often one opens, closes and calls."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ import pytest
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
-def test_memory_and_descriptors_stay_flat() -> None:
-    program = Path(__file__).with_name("flat.py")
+def test_memory_and_descriptors_do_not_leak() -> None:
+    program = Path(__file__).with_name("leaks.py")
     result = subprocess.run(
         [sys.executable, str(program), "500", "20000"],
         capture_output=True,

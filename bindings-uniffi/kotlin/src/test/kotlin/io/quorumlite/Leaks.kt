@@ -1,5 +1,5 @@
-// Opens and closes, and calls, many times; memory and file descriptors must stay flat. Prints the
-// figures. A program of its own: FlatTest runs it, and `make kotlin-flat` for long.
+// Opens and closes, and calls, many times; memory and file descriptors must not leak. Prints the
+// measurements. A program of its own: LeakTest runs it, and `make kotlin-leak-test` for long.
 
 package io.quorumlite
 
@@ -45,7 +45,7 @@ private suspend fun measure(): Measured {
 }
 
 /** Runs [step] so often; measures after a third, when caches and pools are full, and at the end. */
-private suspend fun flat(name: String, count: Int, step: suspend (Int) -> Unit) {
+private suspend fun checkLeaks(name: String, count: Int, step: suspend (Int) -> Unit) {
     var warm: Measured? = null
     val began = TimeSource.Monotonic.markNow()
     for (i in 0 until count) {
@@ -59,8 +59,8 @@ private suspend fun flat(name: String, count: Int, step: suspend (Int) -> Unit) 
     // Idle threads and the pool of readers come and go. A leak of one descriptor, or of a few KiB,
     // in each call would be far beyond.
     val grown = end.rssKiB - warm.rssKiB
-    check(grown <= 49_152 && end.heapKiB - warm.heapKiB <= 8_192) { "$name: memory is not flat" }
-    check(end.descriptors <= warm.descriptors + 32 && end.threads <= 200) { "$name: not flat" }
+    check(grown <= 49_152 && end.heapKiB - warm.heapKiB <= 8_192) { "$name: memory leaks" }
+    check(end.descriptors <= warm.descriptors + 32 && end.threads <= 200) { "$name: resources leak" }
 }
 
 private suspend fun calls(node: Node, blob: ByteArray, i: Int) = coroutineScope {
@@ -88,17 +88,17 @@ private suspend fun calls(node: Node, blob: ByteArray, i: Int) = coroutineScope 
 @OptIn(kotlin.io.path.ExperimentalPathApi::class)
 internal fun main(args: Array<String>) = runBlocking {
     val (opens, calls) = args.map(String::toInt)
-    val dir = Files.createTempDirectory("quorumlite-flat-")
+    val dir = Files.createTempDirectory("quorumlite-leaks-")
     // What is kept in memory of a log of the usual 64 MiB would grow for some 200,000 writes.
     val config = Config(dir.resolve("n")).copy(maxLogBytes = 2L shl 20)
-    flat("open and close", opens) { i ->
+    checkLeaks("open and close", opens) { i ->
         val node = Quorumlite.open(config)
         if (i % 2 == 0) node.shutdown() else node.close()
     }
     val node = Quorumlite.open(config)
     node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, a, b)")
     val blob = ByteArray(100) { 1 }
-    flat("calls", calls / 20) { calls(node, blob, it) }
+    checkLeaks("calls", calls / 20) { calls(node, blob, it) }
     node.shutdown()
     dir.deleteRecursively()
 }

@@ -1,6 +1,6 @@
-//! Memory and file descriptors stay flat, however often one opens, closes and calls.
+//! Memory and file descriptors do not leak, however often one opens, closes and calls.
 //!
-//! QUORUMLITE_FLAT_OPENS and QUORUMLITE_FLAT_CALLS say how often (200 and 10,000 unless set).
+//! QUORUMLITE_LEAK_OPENS and QUORUMLITE_LEAK_CALLS say how often (200 and 10,000 unless set).
 #![cfg(target_os = "linux")]
 
 use std::time::Instant;
@@ -32,16 +32,16 @@ fn times(name: &str, unless_set: usize) -> usize {
 }
 
 /// Measures after a third, when caches and pools are full, and at the end.
-struct Flat {
+struct LeakCheck {
     name: &'static str,
     count: usize,
     began: Instant,
     warm: Option<Measured>,
 }
 
-impl Flat {
-    fn new(name: &'static str, count: usize) -> Flat {
-        Flat { name, count, began: Instant::now(), warm: None }
+impl LeakCheck {
+    fn new(name: &'static str, count: usize) -> LeakCheck {
+        LeakCheck { name, count, began: Instant::now(), warm: None }
     }
 
     fn step(&mut self, i: usize) {
@@ -52,44 +52,44 @@ impl Flat {
 
     fn end(self) {
         let (warm, end) = (self.warm.expect("a third"), measure());
-        let Flat { name, count, began, .. } = self;
+        let LeakCheck { name, count, began, .. } = self;
         println!(
             "{name}: {count} in {:.1} s; warm {warm:?}; end {end:?}",
             began.elapsed().as_secs_f64()
         );
         // The pools of readers and of threads come and go. A leak of one descriptor, or of a few
         // KiB, in each call would be far beyond.
-        assert!(end.rss_kib <= warm.rss_kib + 32_768, "{name}: memory is not flat");
-        assert!(end.descriptors <= warm.descriptors + 32, "{name}: descriptors are not flat");
-        assert!(end.threads <= 600, "{name}: threads are not flat");
+        assert!(end.rss_kib <= warm.rss_kib + 32_768, "{name}: memory leaks");
+        assert!(end.descriptors <= warm.descriptors + 32, "{name}: descriptors leak");
+        assert!(end.threads <= 600, "{name}: threads leak");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn memory_and_descriptors_stay_flat() {
-    if ran_alone("flat::memory_and_descriptors_stay_flat") {
+async fn memory_and_descriptors_do_not_leak() {
+    if ran_alone("leaks::memory_and_descriptors_do_not_leak") {
         return;
     }
     let dir = tempfile::tempdir().expect("a directory");
     // A directory now and then: with one alone the log would grow, and with it what is read of it.
     let config = |i: usize| Config::new(dir.path().join(format!("n{}", i / 100)));
-    let opens = times("QUORUMLITE_FLAT_OPENS", 200);
-    let mut flat = Flat::new("open and close", opens);
+    let opens = times("QUORUMLITE_LEAK_OPENS", 200);
+    let mut check = LeakCheck::new("open and close", opens);
     for i in 0..opens {
-        flat.step(i);
+        check.step(i);
         let node = Node::open(config(i)).await.expect("a node opens");
         node.close().await.expect("it closes");
     }
-    flat.end();
+    check.end();
 
     // What is kept in memory of the log is bounded by its size: a short one shows what else grows.
     let config = config(opens).max_log_bytes(2 * 1024 * 1024);
     let node = Node::open(config).await.expect("a node opens");
     node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, a, b)", ()).await.expect("a table");
-    let rounds = times("QUORUMLITE_FLAT_CALLS", 10_000) / 20;
-    let mut flat = Flat::new("20 calls", rounds);
+    let rounds = times("QUORUMLITE_LEAK_CALLS", 10_000) / 20;
+    let mut check = LeakCheck::new("20 calls", rounds);
     for i in 0..rounds {
-        flat.step(i);
+        check.step(i);
         let mut calls = tokio::task::JoinSet::new();
         for j in 0..20i64 {
             let node = node.clone();
@@ -115,7 +115,7 @@ async fn memory_and_descriptors_stay_flat() {
             call.expect("a call");
         }
     }
-    flat.end();
+    check.end();
     node.close().await.expect("it closes");
 }
 
@@ -124,17 +124,17 @@ async fn memory_and_descriptors_stay_flat() {
 #[tokio::test(flavor = "multi_thread")]
 async fn abandoned_transactions_leave_nothing_behind() {
     const AT_ONCE: usize = 20;
-    if ran_alone("flat::abandoned_transactions_leave_nothing_behind") {
+    if ran_alone("leaks::abandoned_transactions_leave_nothing_behind") {
         return;
     }
     let dir = tempfile::tempdir().expect("a directory");
     let config = Config::new(dir.path()).max_log_bytes(2 * 1024 * 1024);
     let node = Node::open(config).await.expect("a node opens");
     node.execute("CREATE TABLE t(a)", ()).await.expect("a table");
-    let rounds = times("QUORUMLITE_FLAT_TRANSACTIONS", 1000) / AT_ONCE;
-    let mut flat = Flat::new("20 abandoned transactions", rounds);
+    let rounds = times("QUORUMLITE_LEAK_TRANSACTIONS", 1000) / AT_ONCE;
+    let mut check = LeakCheck::new("20 abandoned transactions", rounds);
     for i in 0..rounds {
-        flat.step(i);
+        check.step(i);
         let mut callers = tokio::task::JoinSet::new();
         let (begun, mut begins) = tokio::sync::mpsc::channel(AT_ONCE);
         for j in 0..AT_ONCE {
@@ -171,7 +171,7 @@ async fn abandoned_transactions_leave_nothing_behind() {
             .expect("a write waits for none of them");
         node.execute(large, ()).await.expect("another one");
     }
-    flat.end();
+    check.end();
     let wal = dir.path().join("state/quorumlite.replica-wal");
     let bytes = || std::fs::metadata(&wal).expect("the write-ahead log").len();
     // All writes together made several times as much.

@@ -4,9 +4,9 @@
 
     @testable import Quorumlite
 
-    /// Memory and file descriptors stay flat. Longer: QUORUMLITE_FLAT_OPENS=10000
-    /// QUORUMLITE_FLAT_CALLS=100000.
-    final class FlatTests: NodeTestCase {
+    /// Memory and file descriptors do not leak. Longer: QUORUMLITE_LEAK_OPENS=10000
+    /// QUORUMLITE_LEAK_CALLS=100000.
+    final class LeakTests: NodeTestCase {
         // What is kept in memory of a log of the usual 64 MiB would grow for some 200,000 writes.
         private static let smallLog: UInt64 = 2 << 20
 
@@ -32,7 +32,7 @@
 
         /// Runs `step` so often; measures after each third. Caches and pools fill in the first. A leak
         /// of one descriptor, or of a few KiB, in each step would be far beyond.
-        private func flat(
+        private func checkLeaks(
             _ name: String, count: Int, allowKiB: Int, step: (Int) async throws -> Void
         ) async throws {
             let began = Date()
@@ -53,8 +53,8 @@
 
         func testOpensAndCloses() async throws {
             let dir = try directory()
-            let count = setting("QUORUMLITE_FLAT_OPENS", default: 300)
-            try await flat("opens", count: count, allowKiB: 20_000) { i in
+            let count = setting("QUORUMLITE_LEAK_OPENS", default: 300)
+            try await checkLeaks("opens", count: count, allowKiB: 20_000) { i in
                 let node = try await Quorumlite.open(
                     Config(directory: "\(dir)/n\(i % 4)", maxLogBytes: Self.smallLog))
                 if i % 3 == 0 { _ = try await node.query("SELECT 1") }
@@ -67,10 +67,10 @@
                 directory: try directory() + "/n", timeout: 30, maxLogBytes: Self.smallLog)
             let node = try await open(config)
             try await node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, a, b)")
-            let count = setting("QUORUMLITE_FLAT_CALLS", default: 20_000)
+            let count = setting("QUORUMLITE_LEAK_CALLS", default: 20_000)
             let blob = Data(repeating: 7, count: 2000)
             // Twenty calls a step, at the same time.
-            try await flat("calls", count: count / 20, allowKiB: 30_000) { i in
+            try await checkLeaks("calls", count: count / 20, allowKiB: 30_000) { i in
                 try await withThrowingTaskGroup(of: Void.self) { group in
                     for j in 0..<20 {
                         group.addTask {

@@ -1,6 +1,6 @@
-"""Opens and closes, and calls, many times; memory and descriptors must stay flat.
+"""Opens and closes, and calls, many times; memory and descriptors must not leak.
 
-Prints the figures. python flat.py [opens] [calls]
+Prints the measurements. python leaks.py [opens] [calls]
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def measure() -> dict[str, int]:
     }
 
 
-def flat(name: str, count: int, step: Callable[[int], None]) -> None:
+def check_leaks(name: str, count: int, step: Callable[[int], None]) -> None:
     """Run `step` so often; measure after a third, when caches are full, and at the end."""
     began = time.monotonic()
     warm: dict[str, int] = {}
@@ -51,10 +51,10 @@ def flat(name: str, count: int, step: Callable[[int], None]) -> None:
     print(f"{name}: {count} in {seconds:.1f} s; warm {warm}; end {end}")
     # Idle threads and the pool of readers come and go. A leak of one descriptor, or of a few KiB,
     # in each call would be far beyond.
-    assert end["rss_kib"] - warm["rss_kib"] <= 32_768, f"{name}: memory is not flat"
-    assert end["objects"] - warm["objects"] <= 2_000, f"{name}: objects are not flat"
-    assert end["descriptors"] <= warm["descriptors"] + 32, f"{name}: descriptors are not flat"
-    assert end["threads"] <= 200, f"{name}: threads are not flat"
+    assert end["rss_kib"] - warm["rss_kib"] <= 32_768, f"{name}: memory leaks"
+    assert end["objects"] - warm["objects"] <= 2_000, f"{name}: objects leak"
+    assert end["descriptors"] <= warm["descriptors"] + 32, f"{name}: descriptors leak"
+    assert end["threads"] <= 200, f"{name}: threads leak"
 
 
 async def calls(node: quorumlite.aio.Node, i: int) -> None:
@@ -84,7 +84,7 @@ async def calls(node: quorumlite.aio.Node, i: int) -> None:
 def main(opens: int, rounds: int) -> None:
     with tempfile.TemporaryDirectory() as temporary:
         path = Path(temporary) / "n"
-        flat(
+        check_leaks(
             "open and close",
             opens,
             lambda _: quorumlite.open(path, max_log_bytes=SMALL_LOG).close(),
@@ -97,12 +97,12 @@ def main(opens: int, rounds: int) -> None:
 
         with quorumlite.open(path, max_log_bytes=SMALL_LOG) as node:
             node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, a, b)")
-            flat("sync calls", rounds // 10, sync_calls)
+            check_leaks("sync calls", rounds // 10, sync_calls)
 
         loop = asyncio.new_event_loop()
         aio_node = loop.run_until_complete(quorumlite.aio.open(path, max_log_bytes=SMALL_LOG))
         step = lambda i: loop.run_until_complete(calls(aio_node, i))  # noqa: E731
-        flat("asyncio calls", rounds // 20, step)
+        check_leaks("asyncio calls", rounds // 20, step)
         loop.run_until_complete(aio_node.close())
         loop.close()
 

@@ -1,5 +1,5 @@
-// Opens and closes, and calls, many times; memory and file descriptors must stay flat. Prints the
-// figures. node --expose-gc test/flat.mjs [opens] [calls]
+// Opens and closes, and calls, many times; memory and file descriptors must not leak. Prints the
+// measurements. node --expose-gc test/leaks.mjs [opens] [calls]
 
 import { mkdtempSync, readFileSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { open } from "quorumlite";
 
 const [opens = 10_000, calls = 100_000] = process.argv.slice(2).map(Number);
-const dir = mkdtempSync(join(tmpdir(), "quorumlite-flat-"));
+const dir = mkdtempSync(join(tmpdir(), "quorumlite-leaks-"));
 // What is kept in memory of a log of the usual 64 MiB would grow for some 200,000 writes.
 const options = { maxLogBytes: 2 << 20 };
 
@@ -26,7 +26,7 @@ async function measure() {
 }
 
 /** Runs `step` so often; measures after a third, when caches and pools are full, and at the end. */
-async function flat(name, count, step) {
+async function checkLeaks(name, count, step) {
   let warm;
   const began = performance.now();
   for (let i = 0; i < count; i++) {
@@ -40,11 +40,11 @@ async function flat(name, count, step) {
   // The runtime's idle threads and the pool of readers come and go. A leak of one descriptor, or of
   // a few KiB, in each call would be far beyond.
   if (grown > 32_768 || end.descriptors > warm.descriptors + 32 || end.threads > 200) {
-    throw new Error(`${name}: not flat`);
+    throw new Error(`${name}: resources leak`);
   }
 }
 
-await flat("open and close", opens, async () => {
+await checkLeaks("open and close", opens, async () => {
   const node = await open(join(dir, "n"), options);
   await node.close();
 });
@@ -53,7 +53,7 @@ const node = await open(join(dir, "n"), options);
 await node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, a, b)");
 const { signal } = new AbortController();
 const blob = Buffer.alloc(100, 1);
-await flat("calls", calls / 20, async (i) => {
+await checkLeaks("calls", calls / 20, async (i) => {
   // Twenty at once: writes, reads, errors, batches, with and without a signal.
   await Promise.all(
     Array.from({ length: 20 }, (_, j) => {
