@@ -1,4 +1,4 @@
-"""Counts the instructions of core/src/consensus/instructions.rs with callgrind.
+"""Counts the instructions of core/src/tests/instructions.rs with callgrind.
 
 python3 benchmarks/instructions.py check CARGO_FLAGS...   fails where a count has risen too much
 python3 benchmarks/instructions.py write CARGO_FLAGS...   keeps the counts in instructions.json
@@ -15,11 +15,11 @@ import sys
 import tempfile
 from pathlib import Path
 
-KEPT = Path(__file__).with_name("instructions.json")
+BASELINE = Path(__file__).with_name("instructions.json")
 TOLERANCE = 0.05
 # Whatever disturbs a count adds to it, so one that is too high is taken again.
 TRIES = 3
-ANEW = "make instructions-write"
+REWRITE = "make instructions-write"
 CC = os.environ.get("CC", "cc").split()
 # With debug assertions openraft checks itself, which would be two thirds of a write.
 NOT_COUNTED = "<openraft::raft_state::RaftState<*> as validit::validate::Validate>::validate"
@@ -27,6 +27,16 @@ NOT_COUNTED = "<openraft::raft_state::RaftState<*> as validit::validate::Validat
 
 def output(*command):
     return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout
+
+
+def skip(reason):
+    """Reports that nothing was compared. In CI that is a failure."""
+    line = f"NOT TESTED: instruction counts ({reason})"
+    if os.environ.get("CI"):
+        sys.exit(line)
+    print(line)
+    with open(os.environ.get("QUORUMLITE_SKIP_LOG", os.devnull), "a") as log:
+        print(line, file=log)
 
 
 def build(flags):
@@ -38,7 +48,7 @@ def build(flags):
         for message in map(json.loads, said.splitlines())
         if message.get("executable")
         and message["target"]["kind"] == ["lib"]
-        and Path(message["manifest_path"]).parent == KEPT.resolve().parent.parent / "core"
+        and Path(message["manifest_path"]).parent == BASELINE.resolve().parent.parent / "core"
     )
     return made["executable"], {
         "rustc": output("rustc", "--version").strip(),
@@ -55,12 +65,14 @@ def count(program):
     """For each piece of work the instructions of one operation, sample by sample."""
     with tempfile.TemporaryDirectory() as folder:
         clock = f"{folder}/slow_clock.so"
-        output(*CC, "-O2", "-shared", "-fPIC", "-o", clock, KEPT.with_name("slow_clock.c"), "-ldl")
+        output(
+            *CC, "-O2", "-shared", "-fPIC", "-o", clock, BASELINE.with_name("slow_clock.c"), "-ldl"
+        )
         said = output(
             *("env", f"LD_PRELOAD={clock}", "valgrind", "--quiet", "--tool=callgrind"),
             *(f"--toggle-collect={NOT_COUNTED}", "--collect-atstart=yes"),
             *("--dump-before=quorumlite_counted", f"--callgrind-out-file={folder}/out"),
-            *(program, "consensus::instructions::work", "--exact", "--ignored", "--nocapture"),
+            *(program, "tests::instructions::work", "--exact", "--ignored", "--nocapture"),
         )
         marks = re.findall(r"counted (\d+) (.+)", said)
         if not marks or len(marks) != len(list(Path(folder).glob("out.*"))):
@@ -86,37 +98,37 @@ def write(program, made_with):
         print(f"{name:42}{counts[name]:>12,}   of {min(all_of):,.0f} to {max(all_of):,.0f}")
     if unsteady := [n for n in counts if statistics.median(samples[n]) > counts[n] * 1.02]:
         sys.exit(f"not written, since these vary too much to be compared: {', '.join(unsteady)}")
-    KEPT.write_text(json.dumps({"made_with": made_with, "counts": counts}, indent=2) + "\n")
+    BASELINE.write_text(json.dumps({"made_with": made_with, "counts": counts}, indent=2) + "\n")
 
 
 def check(program, made_with):
-    kept = json.loads(KEPT.read_text())
+    kept = json.loads(BASELINE.read_text())
     if other := [name for name in made_with if made_with[name] != kept["made_with"].get(name)]:
         for name in other:
             print(f"{name}: {made_with[name]!r} here, {kept['made_with'].get(name)!r} kept")
-        print(f"== NOT COMPARED: counts of instructions (those kept are of another build: {ANEW})")
+        skip(f"the baseline is from another toolchain: {REWRITE}")
         return
     kept, least = kept["counts"], {}
     for _ in range(TRIES):
         for name, samples in count(program).items():
             least[name] = min(usual(samples), least.get(name, sys.maxsize))
         if least.keys() != kept.keys():
-            sys.exit(f"other work is counted than {KEPT.name} has: {ANEW}")
+            sys.exit(f"other work is counted than {BASELINE.name} has: {REWRITE}")
         changes = {name: least[name] / kept[name] - 1 for name in kept}
         if max(changes.values()) <= TOLERANCE:
             break
     for name, change in changes.items():
         print(f"{name:42}{least[name]:>12,} {change:+7.1%}")
     if max(changes.values()) > TOLERANCE:
-        sys.exit(f"more than {TOLERANCE:.0%} above {KEPT.name}; where that is meant: {ANEW}")
+        sys.exit(f"more than {TOLERANCE:.0%} above {BASELINE.name}; where that is meant: {REWRITE}")
     if min(changes.values()) < -TOLERANCE:
-        print(f"fewer than are kept; so that it stays so: {ANEW}")
+        print(f"fewer than are kept; so that it stays so: {REWRITE}")
 
 
 def main():
     match sys.argv[1:]:
-        case ["check", *_] if not shutil.which("valgrind") and not os.environ.get("CI"):
-            print("== NOT TESTED: counts of instructions (valgrind is missing)")
+        case ["check", *_] if not shutil.which("valgrind"):
+            skip("valgrind is missing")
         case ["check", *flags]:
             check(*build(flags))
         case ["write", *flags]:

@@ -2,6 +2,7 @@
 
 import argparse
 import hashlib
+import json
 import os
 import platform
 import shutil
@@ -74,10 +75,12 @@ def swift(targets, out, _):
 
 def crates(_targets, out, _):
     say("the crates")
-    # That they compile is seen by the newcomer, with the oldest Rust that they name.
+    # install_check.py compiles them, with the oldest supported Rust.
+    metadata = json.loads(run("cargo", "metadata", "--no-deps", "--format-version=1", capture=True))
+    names = [package["name"] for package in metadata["packages"] if package["publish"] != []]
     options = ["--locked", "--allow-dirty", "--no-verify"]
-    run("cargo", "package", *options, "--package", "quorumlite", "--package", "quorumlite-cli")
-    for name in ["quorumlite", "quorumlite-cli"]:
+    run("cargo", "package", *options, *(f"--package={name}" for name in names))
+    for name in names:
         shutil.copy(TARGET / "package" / f"{name}-{project.version()}.crate", out)
 
 

@@ -39,9 +39,9 @@ jobs:
       - run: rustup toolchain install "$RUST" --profile minimal --component rust-src && rustup default "$RUST"
       - run: |
           sudo apt-get update
-          sudo apt-get install -y debian-archive-keyring gcc-mingw-w64-x86-64 maven mmdebstrap musl-tools qemu-user-static wine
+          sudo apt-get install -y debian-archive-keyring gcc-mingw-w64-x86-64 maven mmdebstrap qemu-user-static wine
       - run: make packages
-      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make newcomer
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" make install-test
       - if: github.ref_type == 'tag'
         run: make release-check
       - uses: actions/upload-artifact@v4
@@ -65,7 +65,7 @@ jobs:
       - uses: actions/setup-node@v5
         with: { node-version: 22 }
       - run: rustup toolchain install "$RUST" --profile minimal && rustup default "$RUST"
-      - run: cargo test --locked -p quorumlite --lib --test sql --test cluster --test storage
+      - run: cargo test --locked -p quorumlite --package=quorumlite-{base,log,transport,sqlite,cluster} --lib --test sql --test cluster --test storage
       - uses: PyO3/maturin-action@v1
         with:
           working-directory: bindings-python

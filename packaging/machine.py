@@ -1,4 +1,4 @@
-"""Where a newcomer types: this machine, or a bare root below it."""
+"""Runs the commands of a new user, on this machine or in a chroot."""
 
 import contextlib
 import os
@@ -16,7 +16,7 @@ class Machine:
 
     def __init__(self, dist, root=None, env=None):
         self.root = root
-        self.home = Path(tempfile.mkdtemp(prefix="newcomer-", dir=root and root / "tmp"))
+        self.home = Path(tempfile.mkdtemp(prefix="quorumlite-home-", dir=root and root / "tmp"))
         shutil.copytree(dist, self.home / "dist")
         inside = Path("/", self.home.relative_to(root)) if root else self.home
         bare = {"PATH": "/usr/local/bin:/usr/bin:/bin", "HOME": str(inside), "LANG": "C.UTF-8"}

@@ -1,8 +1,8 @@
-"""Follows the getting-started pages of Python, Node.js and Rust word for word.
+"""Follows the getting-started pages of Python, Node.js and Rust, top to bottom in one directory.
 
-The word after the language of a block says what is done with it, and a block that nothing was
-done with is a failure. The pages of Kotlin and Swift have their scripts beside those packages.
-Called by itself it tries what this clone has built, as `make test` does; newcomer.py tries dist/.
+The word after a code block's language marks its role. Every block must be used, in the order of
+the page, and no data is deleted between them. Kotlin and Swift have scripts beside their packages.
+As a program this tests the local build (`make docs-test`); install_check.py uses it for dist/.
 """
 
 import argparse
@@ -32,15 +32,11 @@ class Page:
         self.path = ROOT / "docs" / f"getting-started-{language}.md"
         self.unused = re.findall(r"^```(.+)\n((?:.*\n)*?)```$", self.path.read_text(), re.M)
 
-    def take_all(self, mark):
-        texts = [text for head, text in self.unused if head == mark]
-        self.unused = [block for block in self.unused if block[0] != mark]
-        if not texts:
-            raise PackagingError(f"{self.path.name} has no block that begins with ```{mark}")
-        return texts
-
     def take(self, mark):
-        return "".join(self.take_all(mark))
+        """The text of the next block, which must have this mark."""
+        if not self.unused or self.unused[0][0] != mark:
+            raise PackagingError(f"{self.path.name}: the next block does not begin with ```{mark}")
+        return self.unused.pop(0)[1]
 
     def finish(self):
         if self.unused:
@@ -104,6 +100,8 @@ def python(machine):
 
     (app / "hello.py").write_text(page.take("python node"))
     prints(machine, f"{enter}python hello.py", "1 ann\n")
+    (app / "member.py").write_text(page.take("python cluster"))
+    cluster(machine, f"{enter}exec python -u member.py")
     awaited = textwrap.indent(page.take("python awaited"), "    ")
     (app / "awaited.py").write_text(
         f"import asyncio\nasync def main():\n{awaited}asyncio.run(main())"
@@ -112,9 +110,7 @@ def python(machine):
     opened = 'import quorumlite\nwith quorumlite.open("data/n1") as node:\n'
     (app / "error.py").write_text(opened + textwrap.indent(page.take("python fragment"), "    "))
     prints(machine, f"{enter}python error.py", "SQLITE_CONSTRAINT_PRIMARYKEY\n")
-    prints(machine, f"{enter}quorumlite shell data/n1 'SELECT count(*) FROM t'; rm -r data", "2\n")
-    (app / "member.py").write_text(page.take("python cluster"))
-    cluster(machine, f"{enter}exec python -u member.py")
+    prints(machine, f"{enter}quorumlite shell data/n1 'SELECT count(*) FROM t'", "2\n")
     page.finish()
     return seconds
 
@@ -122,8 +118,6 @@ def python(machine):
 NODE_FRAGMENTS = """\
 import {{ open }} from "quorumlite";
 const node = await open("data/n1");
-await node.execute("CREATE TABLE account(id INTEGER PRIMARY KEY, balance INTEGER)");
-await node.execute("INSERT INTO account VALUES (1, 100)");
 {}
 console.log(left);
 """
@@ -134,12 +128,13 @@ def node(machine):
     page, app = Page("node"), machine.home / "my-app"
     machine.env["npm_config_cache"] = f"{machine.inside}/.npm"
     begin, enter = page.take("sh project"), "cd my-app\n"
+    installs = [page.take("sh release"), page.take("sh registry")]
     hello = page.take("js node")
     platform = machine.run("node -p 'process.platform + \"-\" + process.arch'").strip()
     seconds = 0
     with npm_registry.serve(machine.home / "dist/npm") as url:
         machine.env["npm_config_registry"] = url
-        for command in [page.take("sh release"), page.take("sh registry")]:
+        for command in installs:
             machine.run(f"rm -rf my-app .npm\n{begin}")
             seconds = max(seconds, install(machine, enter, command))
             machine.run(f"{enter}npm ci")
@@ -152,12 +147,13 @@ def node(machine):
             (app / "hello.mjs").write_text(hello)
             prints(machine, f"{enter}node hello.mjs", "1 ann\n")
 
-    (app / "fragments.mjs").write_text(NODE_FRAGMENTS.format(page.take("js fragment")))
-    prints(machine, f"{enter}NO_COLOR=1 node fragments.mjs", "2 1 false\n70\n")
-    count = "npx --no quorumlite shell data/n1 'SELECT count(*) FROM t'"
-    prints(machine, f"{enter}{count}; rm -r data", "2\n")
     (app / "member.mjs").write_text(page.take("js cluster"))
     cluster(machine, f"{enter}exec node member.mjs")
+    fragments = "".join(page.take("js fragment") for _ in range(len(page.unused)))
+    (app / "fragments.mjs").write_text(NODE_FRAGMENTS.format(fragments))
+    prints(machine, f"{enter}NO_COLOR=1 node fragments.mjs", "2 1 false\n70\n")
+    count = "npx --no quorumlite shell data/n1 'SELECT count(*) FROM t'"
+    prints(machine, f"{enter}{count}", "2\n")
     page.finish()
     return seconds
 
@@ -168,11 +164,11 @@ def rust(machine, compile_main=None):
     begin = page.take("sh project") + page.take("sh release")
     machine.run("mkdir -p my-app/src" if compile_main else begin)
     build, command = compile_main or "cargo build", "./main" if compile_main else "cargo run -q --"
-    hello, member = page.take_all("rust,no_run")
+    hello, member = page.take("rust,no_run"), page.take("rust,no_run")
     (app / "src/main.rs").write_text(hello + "#[allow(unused)]\nmod more;")
     (app / "src/more.rs").write_text(page.take("rust"))
     machine.run(f"cd my-app && {build}", seconds=3600)
-    prints(machine, f"cd my-app && {command}; rm -r data", 'Some(1) Some(Text("ann"))\n')
+    prints(machine, f"cd my-app && {command}", 'Some(1) Some(Text("ann"))\n')
     (app / "src/main.rs").write_text(member)
     machine.run(f"cd my-app && {build}")
     cluster(machine, f"cd my-app && exec {command}")
@@ -189,7 +185,8 @@ def rustc_with_the_workspace():
         name = message.get("target", {}).get("name")
         if name in ("quorumlite", "tokio") and message["target"]["kind"] == ["lib"]:
             command.append(f"--extern={name}={message['filenames'][0]}")
-    return shlex.join([*command, f"-Ldependency={project.TARGET}/debug/deps"])
+            command.append(f"-Ldependency={Path(message['filenames'][0]).parent}")
+    return shlex.join(command)
 
 
 def main():

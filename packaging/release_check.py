@@ -14,11 +14,11 @@ from project import ROOT, PackagingError, run
 from targets import TARGETS
 
 VERSION = r"(\d+\.\d+\.\d+(?:-(?:alpha|beta|rc)\.\d+)?)"
-OURS = "quorumlite(?:-(?:cli|node|python|sim|sim-disk|uniffi|uniffi-bindgen))?"
+OURS = "quorumlite(?!-benchmarks)[a-z-]*"
 IN_MAVEN = rf"<artifactId>quorumlite</artifactId>\s*<version>{VERSION}<"
 # Where the version is repeated: files, and what stands around it.
 PLACES = {
-    "Cargo.toml": rf'path = "core", version = "={VERSION}"',
+    "Cargo.toml": rf'path = "core[a-z/]*", version = "={VERSION}"',
     "Cargo.lock": rf'name = "{OURS}"\nversion = "{VERSION}"',
     "benchmarks/Cargo.lock": rf'name = "{OURS}"\nversion = "{VERSION}"',
     "bindings-node/package*.json": rf'"name": "quorumlite",\s*"version": "{VERSION}"',

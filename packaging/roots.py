@@ -5,10 +5,9 @@ import platform
 import shutil
 import stat
 import sys
-import tempfile
 from pathlib import Path
 
-from project import ROOT, WORK, PackagingError, run, say
+from project import WORK, PackagingError, run, say
 
 ROOTS = WORK / "roots"
 SHELL = ["base-files", "coreutils", "dash", "grep", "mawk", "sed"]
@@ -88,14 +87,18 @@ def old_glibc(name, package):
 
 
 def musl():
-    """What Alpine is made of, musl and BusyBox, and a CPython for it from Debian's sources."""
+    """musl and BusyBox, as in Alpine."""
+    return kept("musl", lambda root: busybox(root, ["musl"]))
+
+
+def musl_python(prefix):
+    """The same with the CPython that is installed in the folder `prefix`."""
 
     def make(root):
         busybox(root, ["musl"])
-        with tempfile.TemporaryDirectory() as folder:
-            run(ROOT / "packaging/python-for-musl.sh", root, cwd=folder, capture=True)
+        shutil.copytree(prefix, root / "usr/local", symlinks=True, dirs_exist_ok=True)
 
-    return kept("musl", make)
+    return kept("musl-python", make)
 
 
 def musl_node():

@@ -1,12 +1,21 @@
 // Builds the native library with cargo and puts it where ts/native.ts looks for it. On a platform without a prebuilt
 // one, that tells users to call this.
-//   node scripts/native.mjs [--debug]
+//   node scripts/native.mjs [--debug | --library ALREADY_BUILT]
 
 import { spawnSync } from "node:child_process";
 import { copyFileSync, mkdirSync, realpathSync, renameSync, rmSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { IS_CHECKOUT, PACKAGE, nativePath } from "./platform.mjs";
+
+function install(library) {
+  const to = nativePath();
+  mkdirSync(dirname(to), { recursive: true });
+  // Not in place: a process may have the old one loaded.
+  const partial = `${to}.${process.pid}.partial`;
+  copyFileSync(library, partial);
+  renameSync(partial, to);
+}
 
 /** Builds; throws with advice where that fails. */
 export function buildNative({ debug = false } = {}) {
@@ -45,19 +54,16 @@ export function buildNative({ debug = false } = {}) {
     .flatMap((m) => m.filenames)
     .find((name) => /\.(so|dylib|dll)$/.test(name));
   if (library === undefined) throw new Error("cargo built no library");
-  const to = nativePath();
-  mkdirSync(dirname(to), { recursive: true });
-  // Not in place: a process may have the old one loaded.
-  const partial = `${to}.${process.pid}.partial`;
-  copyFileSync(library, partial);
-  renameSync(partial, to);
+  install(library);
   // An installed package is not built again: hundreds of megabytes of objects are of no use.
   if (!IS_CHECKOUT) rmSync(join(workspace, "target"), { recursive: true, force: true });
 }
 
 if (realpathSync(process.argv[1]) === fileURLToPath(import.meta.url)) {
   try {
-    buildNative({ debug: process.argv.includes("--debug") });
+    const [option, library] = process.argv.slice(2);
+    if (option === "--library") install(library);
+    else buildNative({ debug: option === "--debug" });
   } catch (e) {
     console.error(`quorumlite: ${e.message}`);
     process.exitCode = 1;

@@ -2,7 +2,7 @@
 // built where no prebuilt library is there. npm runs it before packing, and with --remove after.
 
 import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { dirname, join, relative } from "node:path";
 import { fileURLToPath } from "node:url";
 import { PACKAGE } from "./platform.mjs";
 
@@ -22,14 +22,12 @@ export function stageRust(stage) {
   for (const name of ["Cargo.toml", "build.rs", "src"]) {
     cpSync(join(PACKAGE, name), join(stage, "bindings-node", name), { recursive: true });
   }
-  // Cargo reads the manifest of sim/disk, which only tests depend on.
-  for (const name of ["Cargo.toml", "src", "proto", "sim/disk"]) {
-    cpSync(join(ROOT, "core", name), join(stage, "core", name), { recursive: true });
+  // Cargo reads the manifest of core/sim/disk, although only tests depend on it.
+  const unneeded = /^(core|cli).tests$|^core.sim.(?!disk)/;
+  const filter = (path) => !unneeded.test(relative(ROOT, path));
+  for (const name of ["cli", "core", "patches"]) {
+    cpSync(join(ROOT, name), join(stage, name), { recursive: true, dereference: true, filter });
   }
-  for (const name of ["Cargo.toml", "src"]) {
-    cpSync(join(ROOT, "cli", name), join(stage, "cli", name), { recursive: true });
-  }
-  cpSync(join(ROOT, "patches"), join(stage, "patches"), { recursive: true });
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {

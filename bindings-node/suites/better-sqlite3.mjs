@@ -2,11 +2,11 @@
 
 import { rmSync } from "node:fs";
 import { join } from "node:path";
-import { mocha, project, sources, write } from "./support.mjs";
+import { mocha, project, testFiles, write } from "./support.mjs";
 
 export default function () {
   const dir = project("better-sqlite3", { chai: "4", "fs-extra": "11", mocha: "11" });
-  sources("WiseLibs/better-sqlite3", "v13.0.3", ["test"], dir);
+  testFiles("WiseLibs/better-sqlite3", "v13.0.3", ["test"], dir);
   // About the files of their package, which it loads before any test runs.
   rmSync(join(dir, "test", "02.entrypoints.js"));
   // Its one test looks for a file `-wal` beside the path, and leaves a process running where there is none.

@@ -1,7 +1,7 @@
 // Drizzle's tests of its driver for better-sqlite3, on `quorumlite/compat`.
 
 import { join } from "node:path";
-import { project, sources, standIn, vitest } from "./support.mjs";
+import { project, testFiles, standIn, vitest } from "./support.mjs";
 
 const VERSION = "0.45.2";
 const TESTS = "integration-tests/tests";
@@ -23,7 +23,7 @@ export function prepared(...names) {
     ...["sqlite-common.ts", ...names].map((n) => `sqlite/${n}`),
   ];
   const paths = [...files.map((file) => `${TESTS}/${file}`), "integration-tests/drizzle2/sqlite"];
-  sources("drizzle-team/drizzle-orm", VERSION, paths, dir);
+  testFiles("drizzle-team/drizzle-orm", VERSION, paths, dir);
   return join(dir, "integration-tests");
 }
 

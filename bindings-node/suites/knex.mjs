@@ -1,13 +1,12 @@
 // Knex's integration tests with DB=better-sqlite3, on `quorumlite/compat`.
 
 import { join } from "node:path";
-import { mocha, project, sources, standIn, write } from "./support.mjs";
+import { link, mocha, project, testFiles, standIn, write } from "./support.mjs";
 
 const VERSION = "3.3.0";
 
 export default function () {
   const dir = project("knex", {
-    // For what it depends on: its tests load it from their repository.
     knex: VERSION,
     chai: "4",
     "chai-as-promised": "7",
@@ -24,7 +23,11 @@ export default function () {
   standIn(dir);
   // Some files make a client for it as they are loaded, whichever database is tested.
   write(join(dir, "node_modules", "sqlite3", "index.js"), "");
-  sources("knex/knex", VERSION, ["test", "lib", "bin", "knex.js", "knex.mjs"], dir);
+  testFiles("knex/knex", VERSION, ["test"], dir);
+  // The tests load the library by relative paths.
+  for (const part of ["lib", "bin", "knex.js", "knex.mjs"]) {
+    link(join(dir, "node_modules", "knex", part), join(dir, part));
+  }
   const env = { DB: "better-sqlite3", KNEX_TEST_TIMEOUT: "120000" };
   return mocha(dir, ["--config", "test/mocha-integration-config-test.js"], env);
 }

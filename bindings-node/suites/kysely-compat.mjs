@@ -1,9 +1,8 @@
 // Kysely's tests with DIALECTS=sqlite: their SqliteDialect on `quorumlite/compat`.
 
 import { readFileSync, readdirSync } from "node:fs";
-import { createRequire } from "node:module";
 import { join } from "node:path";
-import { link, mocha, project, sources, standIn, write } from "./support.mjs";
+import { link, mocha, project, testFiles, standIn, write } from "./support.mjs";
 
 const VERSION = "0.29.5";
 
@@ -30,14 +29,11 @@ const PACKAGES = {
 export default function (adapted = (_name, code) => code) {
   const dir = project("kysely", PACKAGES, { type: "module" });
   standIn(dir);
-  sources("kysely-org/kysely", `v${VERSION}`, ["test/node/src"], dir);
+  testFiles("kysely-org/kysely", `v${VERSION}`, ["test/node/src"], dir);
   link(join(dir, "node_modules", "kysely", "dist"), join(dir, "dist"));
-  const { transformSync } = createRequire(join(dir, "package.json"))("esbuild");
-  const [from, to] = ["src", "dist"].map((folder) => join(dir, "test", "node", folder));
-  for (const name of readdirSync(from, { recursive: true }).filter((n) => n.endsWith(".ts"))) {
-    const source = adapted(name, readFileSync(join(from, name), "utf8"));
-    const { code } = transformSync(source, { loader: "ts", target: "es2022" });
-    write(join(to, name.replace(/ts$/, "js")), code);
+  const tests = join(dir, "test", "node", "src");
+  for (const name of readdirSync(tests).filter((n) => n.endsWith(".ts"))) {
+    write(join(tests, name), adapted(name, readFileSync(join(tests, name), "utf8")));
   }
-  return mocha(dir, ["test/node/dist/**/*.test.js"], { DIALECTS: "sqlite" });
+  return mocha(dir, ["--import=tsx", "test/node/src/**/*.test.ts"], { DIALECTS: "sqlite" });
 }

@@ -1,7 +1,7 @@
 // The tests of Prisma's adapters for SQLite, with `quorumlite/prisma` in the place of the one for libSQL.
 
 import { join } from "node:path";
-import { project, sources, vitest, write } from "./support.mjs";
+import { project, testFiles, vitest, write } from "./support.mjs";
 
 const VERSION = "7.9.1";
 const FOLDER = "packages/adapter-libsql/src";
@@ -18,7 +18,7 @@ const FACTORY = `
 export default function () {
   const packages = { "@prisma/driver-adapter-utils": VERSION, vitest: "3", vite: "6" };
   const dir = project("prisma-adapter", packages, { type: "module" });
-  sources("prisma/prisma", VERSION, [`${FOLDER}/libsql.test.ts`], dir);
+  testFiles("prisma/prisma", VERSION, [`${FOLDER}/libsql.test.ts`], dir);
   write(join(dir, FOLDER, "libsql-node.js"), FACTORY);
   write(join(dir, FOLDER, "libsql.js"), "export class PrismaLibSqlAdapterFactoryBase {}\n");
   return vitest(dir, [`${FOLDER}/libsql.test.ts`]);

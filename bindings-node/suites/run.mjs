@@ -5,7 +5,8 @@
 // What is known to fail stands in SUITE.txt, each test below its reason; `*` at its end stands for any rest of a title.
 // The run fails where another test fails, and where a line of that list is no longer needed.
 //
-// Their sources are cloned from GitHub, or taken from a clone that is named by SUITE_REPO_<NAME> (SUITE_REPO_KNEX).
+// The libraries come from npm. Their packages lack the test files, which are copied from a clone that you name in
+// SUITE_REPO_<NAME> (SUITE_REPO_KNEX, for example). No other project is cloned or built here.
 // Everything goes into SUITE_DIR, by default in the temporary directory, and is used again by the next run.
 
 import { existsSync, readFileSync } from "node:fs";
@@ -45,15 +46,16 @@ function matches(line, title) {
   return line.endsWith("*") ? title.startsWith(line.slice(0, -1)) : title === line;
 }
 
-/** Prints what came of the tests `{ title, error }`, and tells whether that is what the list says. */
+/** Prints what came of the tests `{ title, error, applies }`, and tells whether that is what the list says. */
 function judge(name, tests, verbose) {
   const list = known(name);
   const count = { passed: 0, listed: 0, out: 0, failed: 0 };
-  for (const { title, error } of tests) {
+  for (const { title, error, applies = true } of tests) {
     const entry = list.find(({ line }) => matches(line, title));
     if (error !== undefined && entry) entry.used = true;
     const passed = error === undefined;
-    const kind = entry?.applies === false ? "out" : passed ? "passed" : entry ? "listed" : "failed";
+    const out = !applies || entry?.applies === false;
+    const kind = out ? "out" : passed ? "passed" : entry ? "listed" : "failed";
     count[kind] += 1;
     if (kind === "failed" || (verbose && !passed)) {
       console.log(`${kind.toUpperCase()} ${title}\n    ${error.split("\n")[0].slice(0, 400)}`);
@@ -79,5 +81,10 @@ for (const name of positionals) {
 }
 for (const name of positionals.length > 0 ? positionals : SUITES) {
   const { default: suite } = await import(`./${name}.mjs`);
-  if (!judge(name, await suite(), values.verbose)) process.exitCode = 1;
+  try {
+    if (!judge(name, await suite(), values.verbose)) process.exitCode = 1;
+  } catch (error) {
+    console.log(`== ${name} FAILED to run:`, values.verbose ? error : error.message);
+    process.exitCode = 1;
+  }
 }

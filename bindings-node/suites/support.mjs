@@ -1,4 +1,4 @@
-// Shared by the suites: their sources, their packages, and mocha.
+// Shared by the suites: their test files, their packages, and mocha.
 
 import { execFileSync, spawnSync } from "node:child_process";
 import { closeSync, existsSync, mkdirSync, openSync, readFileSync } from "node:fs";
@@ -49,19 +49,16 @@ export function standIn(dir) {
   write(join(folder, "index.js"), 'module.exports = require("quorumlite/compat");\n');
 }
 
-/** Puts these paths of a repository on GitHub, as they are at a tag, into `dir`. */
-export function sources(repository, tag, paths, dir) {
-  const name = repository.split("/")[1];
-  let clone = process.env[`SUITE_REPO_${name.toUpperCase().replaceAll("-", "_")}`];
-  if (clone === undefined) {
-    clone = join(ROOT, "clones", `${name}-${tag}`);
-    const args = ["clone", "--quiet", "--bare", "--depth=1", "--branch", tag];
-    if (!existsSync(clone)) {
-      execFileSync("git", [...args, `https://github.com/${repository}`, clone], {
-        stdio: "inherit",
-      });
-    }
-  }
+/** The folder that the user names in an environment variable. */
+export function userFolder(variable, what) {
+  if (!process.env[variable]) throw new Error(`set ${variable} to ${what}`);
+  return process.env[variable];
+}
+
+/** Copies test files at a tag from the user's clone of a repository into `dir`. */
+export function testFiles(repository, tag, paths, dir) {
+  const name = repository.split("/")[1].toUpperCase().replaceAll("-", "_");
+  const clone = userFolder(`SUITE_REPO_${name}`, `a clone of ${repository} with the tag ${tag}`);
   const input = execFileSync("git", ["-C", clone, "archive", tag, ...paths], {
     maxBuffer: 1 << 30,
   });
@@ -81,12 +78,14 @@ export function report(dir, args, env = {}) {
   return JSON.parse(readFileSync(path, "utf8"));
 }
 
+export const oneLine = (text) => text.replace(/\s+/g, " ").trim();
+
 /** Runs mocha; a hook that fails counts as a test, and those that it kept from running do not. */
 export function mocha(dir, args, env) {
   const reporter = ["--reporter", "json", "--reporter-option", "output=report.json"];
   const program = ["node_modules/mocha/bin/mocha.js", "--exit", "--timeout", "120000"];
   const { passes, failures } = report(dir, [...program, ...reporter, ...args], env);
-  const title = (test) => test.fullTitle.replace(/\s+/g, " ").trim();
+  const title = (test) => oneLine(test.fullTitle);
   return [
     ...passes.map((test) => ({ title: title(test) })),
     ...failures.map((test) => ({ title: title(test), error: String(test.err.message) })),

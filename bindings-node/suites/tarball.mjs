@@ -1,5 +1,5 @@
 // The packed tarball in a new project, and there what the documents and the examples say, word for word. The library is that
-// of this checkout, as a prebuilt package: that the tarball builds one by itself is in test/fresh.test.mjs.
+// of this checkout, as a prebuilt package: that the tarball builds one by itself is in test/source-install.mjs.
 
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";

@@ -1,28 +1,27 @@
-// TypeORM's tests with its driver for better-sqlite3, on `quorumlite/compat`. Those that are for other databases only have
-// nothing to do then, and count as passed.
+// TypeORM's tests with its driver for better-sqlite3, on `quorumlite/compat`. Tests for other databases pass without
+// doing anything, so a pass counts only if the test sent SQL.
 
-import { execFileSync } from "node:child_process";
-import { existsSync, rmSync } from "node:fs";
+import { cpSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { link, mocha, project, sources, standIn, write } from "./support.mjs";
+import {
+  HERE,
+  link,
+  mocha,
+  oneLine,
+  project,
+  standIn,
+  testFiles,
+  userFolder,
+  write,
+} from "./support.mjs";
 
 const VERSION = "1.1.0";
 
-const compilerOptions = {
-  target: "es2022",
-  module: "commonjs",
-  esModuleInterop: true,
-  experimentalDecorators: true,
-  emitDecoratorMetadata: true,
-  strictNullChecks: true,
-  useDefineForClassFields: false,
-  resolveJsonModule: true,
-  noCheck: true,
-  rootDir: ".",
-  outDir: "build/compiled",
-};
-
 export default function () {
+  const given = userFolder(
+    "SUITE_TYPEORM_TESTS",
+    `the folder of TypeORM ${VERSION}'s tests as JavaScript`,
+  );
   const dir = project("typeorm", {
     typeorm: VERSION,
     chai: "6",
@@ -37,24 +36,18 @@ export default function () {
     typescript: "5.9",
   });
   standIn(dir);
-  sources("typeorm/typeorm", VERSION, ["test", "extra"], dir);
-  // The package in the place of the sources that it was compiled from.
-  const compiled = join(dir, "build", "compiled");
-  const library = join(dir, "node_modules", "typeorm");
-  link(library, join(dir, "src"));
-  if (!existsSync(join(compiled, "src"))) {
-    write(join(dir, "tsconfig.json"), JSON.stringify({ compilerOptions, include: ["test"] }));
-    execFileSync(process.execPath, ["node_modules/typescript/lib/tsc.js"], {
-      cwd: dir,
-      stdio: "inherit",
-    });
-    link(library, join(compiled, "src"));
-  }
+  testFiles("typeorm/typeorm", VERSION, ["test", "extra"], dir);
+  const tests = "build/compiled/test";
+  rmSync(join(dir, tests), { recursive: true, force: true });
+  cpSync(given, join(dir, tests), { recursive: true });
+  // The tests load the library by relative paths.
+  for (const path of ["src", "build/compiled/src"])
+    link(join(dir, "node_modules", "typeorm"), join(dir, path));
   rmSync(join(dir, "temp"), { recursive: true, force: true });
   const databases = [{ name: "better-sqlite3", type: "better-sqlite3", database: ":memory:" }];
   write(join(dir, "ormconfig.json"), JSON.stringify(databases));
-  const tests = "build/compiled/test";
-  return mocha(dir, [
+  const results = mocha(dir, [
+    ...["--require", join(HERE, "typeorm-hooks.cjs")],
     ...["--file", `${tests}/utils/test-setup.js`],
     // It needs Docker.
     ...["--ignore", "**/redis-cache-integration.test.js"],
@@ -64,4 +57,6 @@ export default function () {
       (part) => `${tests}/${part}/**/*.test.js`,
     ),
   ]);
+  const queried = new Set(JSON.parse(readFileSync(join(dir, "queried.json"), "utf8")).map(oneLine));
+  return results.map((test) => ({ ...test, applies: "error" in test || queried.has(test.title) }));
 }

@@ -29,14 +29,11 @@ export async function standalone(t, options = {}) {
 
 let candidate = process.pid * 61;
 
-/**
- * Addresses on loopback that nobody uses. Their ports are below those that systems give to outgoing
- * connections, one of which might take one before the node does.
- */
+/** Unused loopback addresses. The tests of each language have their own range (docs/testing.md, "Ports"). */
 export async function freeAddresses(count) {
   const addresses = [];
   while (addresses.length < count) {
-    const port = 12_000 + (candidate++ % 20_000);
+    const port = 29_000 + (candidate++ % 1_000);
     const server = createServer();
     const free = await new Promise((resolve) => {
       server.once("error", () => resolve(false));

@@ -41,11 +41,10 @@ _candidates = itertools.count(os.getpid() * 61)
 def find_free_port() -> int:
     """A port of loopback at which nothing listens.
 
-    It is below those that systems give to outgoing connections, one of which might take it before
-    the node does.
+    The tests of each language have their own range (docs/testing.md, "Ports").
     """
     for candidate in _candidates:
-        port = 12_000 + candidate % 20_000
+        port = 28_000 + candidate % 1_000
         with socket.socket() as s, contextlib.suppress(OSError):
             s.bind(("127.0.0.1", port))
             return port

@@ -2,8 +2,8 @@
 //! all of them write.
 //!
 //! `make upgrade-test` builds this very file in another revision too, and names the executable in
-//! `QUORUMLITE_OTHER_BUILD`; so it may use only what that revision has. Without that both builds are this one. What
-//! changes with an apply level is tested in `cluster/versions.rs`.
+//! `QUORUMLITE_OTHER_BUILD`; so it may use only what that revision has. Without that variable this only tests a rolling
+//! restart. `storage/fixtures.rs` tests the files of earlier builds. What changes with an apply level is tested in `cluster/versions.rs`.
 
 #![cfg(unix)]
 

@@ -33,16 +33,13 @@ blocks pom >pom.xml
 blocks node >src/main/kotlin/Main.kt
 blocks cluster >src/main/kotlin/Cluster.kt
 blocks app >src/main/java/App.java
-# The fragments, one after the other, with what they take for granted.
+# The fragments, in order, on the database of the first program.
 {
     cat <<'END'
 import io.quorumlite.*
 import kotlinx.coroutines.flow.*
 
-suspend fun main(): Unit = Quorumlite.open("data/fragments").use { node ->
-node.execute("CREATE TABLE t(id INTEGER PRIMARY KEY, name TEXT)")
-node.execute("CREATE TABLE account(id INTEGER PRIMARY KEY, balance INTEGER)")
-node.execute("INSERT INTO account VALUES (1, 100)")
+suspend fun main(): Unit = Quorumlite.open("data/n1").use { node ->
 END
     blocks fragment
     echo 'println("$left $first") }'
@@ -61,6 +58,6 @@ typed() {
 path='target/classes:target/dependency/*'
 
 prints "1 ann" -- typed run
-prints "70 left" "ann 70" SQLITE_CONSTRAINT_PRIMARYKEY -- typed run-java
-prints "1 1 false" "1 ann" "70 [{id=1, name=ann}]" -- java -cp "$path" FragmentsKt
 cluster java -cp "$path" ClusterKt
+prints "2 1 false" "1 ann" "2 ann" "70 [{id=1, name=ann}, {id=2, name=ann}]" -- java -cp "$path" FragmentsKt
+prints "70 left" "ann 70" SQLITE_CONSTRAINT_PRIMARYKEY -- typed run-java

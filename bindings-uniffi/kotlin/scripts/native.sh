@@ -1,7 +1,7 @@
 #!/bin/sh
 # Builds the native library and generates the Kotlin half of it; called by Maven.
 #   native.sh PROFILE OUT
-# OUT/kotlin/ gets the sources, OUT/resources/ the library.
+# OUT/kotlin/ gets the sources, OUT/resources/ the library. The profile `prebuilt` uses the output of `make rust-build`.
 set -eu
 profile=$1
 out=$2
@@ -22,10 +22,12 @@ case $triple in *-musl) export RUSTFLAGS="${RUSTFLAGS-} -C target-feature=-crt-s
 case $profile in
     release) cargo build --locked --quiet --release --package quorumlite-uniffi --lib; built=release ;;
     debug) cargo build --locked --quiet --package quorumlite-uniffi --lib; built=debug ;;
-    *) echo "the profile is release or debug, not $profile" >&2; exit 1 ;;
+    prebuilt) built=debug ;;
+    *) echo "the profile is release, debug or prebuilt, not $profile" >&2; exit 1 ;;
 esac
 target=$(cargo metadata --locked --quiet --no-deps --format-version 1 |
     sed 's/.*"target_directory":"\([^"]*\)".*/\1/')
+[ "$profile" != prebuilt ] || export BINDGEN="$target/debug/uniffi-bindgen"
 
 library=$(sh bindings-uniffi/kotlin/scripts/place.sh "$triple" "$target/$built" "$out/resources")
 rm -rf "$out/kotlin"

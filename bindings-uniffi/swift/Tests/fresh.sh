@@ -51,18 +51,14 @@ import Quorumlite
 // As if the application had an SQLite of its own: the node must neither collide with it nor call it.
 @_cdecl("sqlite3_open_v2") public func anotherSQLite() -> Int32 { fatalError("not the node's") }
 
-struct TooLittle: Error {}
-let node = try await Quorumlite.open(Config(directory: "data/fragments"))
-try await node.execute("CREATE TABLE IF NOT EXISTS t(id INTEGER PRIMARY KEY, name TEXT)")
-try await node.execute("CREATE TABLE IF NOT EXISTS account(id INTEGER PRIMARY KEY, balance INTEGER)")
-try await node.execute("INSERT OR IGNORE INTO account VALUES (1, 100)")
+let node = try await Quorumlite.open(Config(directory: "data/n1"))
 SWIFT
     blocks fragment
     echo 'print(left)'
 } >Sources/app/main.swift
 build
-prints "1 1 false" "1 ann" SQLITE_CONSTRAINT_PRIMARYKEY 70 -- run "$app"
-prints "2 1 false" "1 ann" "2 ann" SQLITE_CONSTRAINT_PRIMARYKEY 40 -- run "$app"
+prints "3 1 false" {1..3}" ann" SQLITE_CONSTRAINT_PRIMARYKEY 70 -- run "$app"
+prints "4 1 false" {1..4}" ann" SQLITE_CONSTRAINT_PRIMARYKEY 40 -- run "$app"
 
 # Which SwiftPM refuses to a package that gives the linker a flag.
 if [ $# -gt 1 ] && run swiftc --version 2>&1 | grep -qE 'Swift version (6\.([2-9]|[1-9][0-9])|[7-9]|[1-9][0-9])'; then

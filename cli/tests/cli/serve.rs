@@ -1,29 +1,15 @@
 //! Nodes without an application, as processes of their own.
 
 use std::io::{Write, pipe};
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Instant;
 
 use nix::sys::signal::Signal;
+pub use quorumlite_base::testing::free_address;
 use serde_json::Value;
 
 use super::{Lines, PATIENCE, ask, end, quorumlite, run, told};
-
-/// An address on loopback that nobody listened at a moment ago, with a port that the system does not give to outgoing
-/// connections.
-pub fn free_address() -> String {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let first = std::process::id().wrapping_mul(61) as u16;
-    loop {
-        let port = 12_000 + first.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) % 20_000;
-        if let Ok(listener) = TcpListener::bind(("127.0.0.1", port)) {
-            return listener.local_addr().expect("its address").to_string();
-        }
-    }
-}
 
 /// A command for the member in `dir`.
 fn member(command: &str, dir: &Path, options: &str) -> Command {

@@ -1,4 +1,4 @@
-//! The part of the simulation that is in `make test`.
+//! The part of the simulation that is in `make test` and `make test-full`.
 
 #![cfg(all(target_os = "linux", target_env = "gnu", debug_assertions))]
 
@@ -12,13 +12,21 @@ fn simulate(arguments: &str) -> (bool, String) {
 }
 
 #[test]
-fn two_hundred_seeds_pass_and_get_everywhere() {
-    let (passed, report) = simulate("run --seeds 200");
+fn forty_seeds_pass() {
+    let (passed, report) = simulate("run --seeds 40");
     assert!(passed, "{report}");
-    for reached in
-        ["purges", "snapshots", "truncations", "changes-of-members", "empty-disks", "old-disks"]
-    {
-        assert!(report.contains(reached), "no seed has come to {reached}: {report}");
+}
+
+mod slow {
+    #[test]
+    fn two_hundred_seeds_pass_and_cover_rare_events() {
+        let (passed, report) = super::simulate("run --seeds 200");
+        assert!(passed, "{report}");
+        for reached in
+            ["purges", "snapshots", "truncations", "changes-of-members", "empty-disks", "old-disks"]
+        {
+            assert!(report.contains(reached), "no seed has come to {reached}: {report}");
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 //! processes of three nodes, each with writers that never pause.
 //!
 //! Each of them runs [`child_node`]. The bounds here are generous, since other machines are slow and loaded;
-//! `make failover` repeats everything often, and prints what was measured.
+//! `make failover-test` repeats everything often, and prints what was measured.
 
 #![cfg(unix)]
 
@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 use quorumlite::{Consistency, Node, Statement, WriteOptions, params};
 use rustix::process::Signal;
 
-use crate::MACHINE;
 use crate::support::process::{self, Process, Processes, now};
 use crate::support::proxy::Proxy;
 use crate::support::{eventually, eventually_sync, free_address, integer, member, query};
@@ -170,7 +169,6 @@ fn check(what: &str, mut times: Vec<Duration>, bound: Duration) {
 
 #[test]
 fn writes_flow_again_at_once_after_the_leader_was_killed() {
-    let _machine = MACHINE.blocking_write();
     let mut all = Processes::start(MEMBER, 3);
     let (mut pauses, mut waits) = (Vec::new(), Vec::new());
     for _ in 0..rounds() {
@@ -192,7 +190,6 @@ fn writes_flow_again_at_once_after_the_leader_was_killed() {
 
 #[test]
 fn a_rolling_restart_fails_no_call() {
-    let _machine = MACHINE.blocking_write();
     let mut all = Processes::start(MEMBER, 3);
     let mut waits = Vec::new();
     for i in (0..3).cycle().take(3 * rounds().div_ceil(FEW)) {
@@ -212,7 +209,6 @@ fn a_rolling_restart_fails_no_call() {
 
 #[test]
 fn a_call_under_way_moves_on_when_its_leader_is_suspended() {
-    let _machine = MACHINE.blocking_write();
     let mut all = Processes::start(MEMBER, 3);
     let mut waits = Vec::new();
     for _ in 0..rounds() {
@@ -236,7 +232,6 @@ fn a_call_under_way_moves_on_when_its_leader_is_suspended() {
 
 #[test]
 fn five_nodes_go_on_whichever_two_are_killed() {
-    let _machine = MACHINE.blocking_write();
     let mut all = Processes::start(MEMBER, 5);
     // The leader and another one, then two others.
     for second in [1, 2] {
@@ -258,7 +253,6 @@ fn five_nodes_go_on_whichever_two_are_killed() {
 
 #[test]
 fn one_of_three_alone_says_so_and_reads_until_another_returns() {
-    let _machine = MACHINE.blocking_write();
     let mut all = Processes::start(MEMBER, 3);
     let leader = all.leader();
     let left = (leader + 1) % 3;
@@ -278,7 +272,6 @@ fn one_of_three_alone_says_so_and_reads_until_another_returns() {
 
 #[test]
 fn only_the_failure_of_the_leader_makes_others_wait() {
-    let _machine = MACHINE.blocking_write();
     let mut all = Processes::start(MEMBER, 3);
     let mut waits = Vec::new();
     for _ in 0..rounds() {
@@ -305,7 +298,6 @@ fn only_the_failure_of_the_leader_makes_others_wait() {
 /// Behind proxies nobody can see that the leader's process has ended.
 #[test]
 fn a_leader_that_is_closed_hands_over_first() {
-    let _machine = MACHINE.blocking_write();
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let pauses = runtime.block_on(close_leaders());
     check("the longest call around close()", pauses, Duration::from_secs(1));

@@ -14,7 +14,6 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::MACHINE;
 use crate::support::strangers::client_hello;
 use crate::support::{PATIENCE, equal_content, eventually, free_address, integer, member, query};
 
@@ -442,7 +441,6 @@ async fn join_through_a_crowd(target: &mut Target) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_with_a_secret_goes_on_under_attack() {
-    let _machine = MACHINE.write().await;
     let mut target = Target::start(member).await;
     let ports = target.addresses.clone();
     let held = half_open(&ports).await;
@@ -461,7 +459,6 @@ async fn a_cluster_with_a_secret_goes_on_under_attack() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_without_tls_goes_on_under_attack() {
-    let _machine = MACHINE.write().await;
     let target = Target::start(plain).await;
     let (ports, cluster_id) = (target.addresses.clone(), target.cluster_id());
     let mut held = half_open(&ports).await;

@@ -1,4 +1,6 @@
 //! Whether calls go on, and how long they wait, when a leader fails, a member is suspended and strangers attack.
+//!
+//! These tests measure time, so nextest runs each of them alone. With `cargo test`, pass `--test-threads=1`.
 
 mod failover;
 #[cfg(unix)]
@@ -9,9 +11,3 @@ mod support;
 mod suspended_learner;
 #[cfg(unix)]
 mod transactions;
-
-use tokio::sync::RwLock;
-
-/// What these tests measure depends on what else the machine does. So each has it for itself; only those that
-/// mostly wait share it.
-static MACHINE: RwLock<()> = RwLock::const_new(());

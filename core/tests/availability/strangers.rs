@@ -1,5 +1,5 @@
 //! Processes without the secret keep hundreds of connections to each port of a cluster, and come again when they
-//! are dropped: writes go on, members are restarted, and no call fails. `make strangers` does it for a minute with
+//! are dropped: writes go on, members are restarted, and no call fails. `make connection-flood-test` does it for a minute with
 //! 2,000 of them, and compares the rates.
 
 #![cfg(unix)]
@@ -11,7 +11,6 @@ use std::time::{Duration, Instant};
 use quorumlite::{Node, params};
 use tokio::task::JoinHandle;
 
-use crate::MACHINE;
 use crate::support::strangers::{Crowd, Strangers};
 use crate::support::{self, Cluster, equal_content, eventually};
 
@@ -151,8 +150,7 @@ impl Busy {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_are_restarted_and_write_while_strangers_hold_every_place() {
-    let _machine = MACHINE.write().await;
-    let seconds = std::env::var("QUORUMLITE_STRANGERS_SECONDS").ok();
+    let seconds = std::env::var("QUORUMLITE_FLOOD_SECONDS").ok();
     let seconds = seconds.map(|seconds| seconds.parse::<u32>().expect("a number of seconds"));
     let (crowd, time) = match seconds {
         Some(seconds) => (LARGE_CROWD, Duration::from_secs(1) * seconds),

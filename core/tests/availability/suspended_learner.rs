@@ -20,7 +20,6 @@ use std::time::{Duration, Instant};
 use quorumlite::{Consistency, ErrorKind, Node, ReadOptions, Role, params};
 use tokio::task::{JoinHandle, block_in_place};
 
-use crate::MACHINE;
 use crate::support::{
     self, Cluster, PATIENCE, equal_content, free_address, integer, member, query,
 };
@@ -257,7 +256,6 @@ fn suspension() -> Duration {
 /// Suspends a learner while all others write `ballast` bytes a row, with logs of `log_bytes`.
 /// `purged` says whether what the learner misses is to be purged from the log meanwhile.
 async fn suspend(name: &str, log_bytes: u64, ballast: usize, purged: bool) {
-    let _machine = MACHINE.read().await;
     let cluster = match purged {
         true => Cluster::start_with(|config| config.max_log_bytes(SMALL_LOG)).await,
         false => Cluster::start().await,

@@ -16,7 +16,6 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::MACHINE;
 use crate::support::process::{self, Processes, now};
 use crate::support::serializable::{Ended, Step, Tried, check, shown};
 use crate::support::{eventually_sync, query};
@@ -242,7 +241,6 @@ fn go_on(all: &mut Processes) {
 
 #[test]
 fn one_order_explains_all_transactions_while_leaders_are_killed_and_suspended() {
-    let _machine = MACHINE.blocking_write();
     let mut all = Processes::start(MEMBER, 3);
     all.others().next().expect("it runs").ask("create");
     all.others().for_each(|member| _ = member.ask("go"));

@@ -203,6 +203,17 @@ impl Fuzzer {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_stay_equal_whatever_is_written() {
+    fuzz(20).await;
+}
+
+mod slow {
+    #[tokio::test(flavor = "multi_thread")]
+    async fn replicas_stay_equal_for_a_minute() {
+        super::fuzz(60).await;
+    }
+}
+
+async fn fuzz(default_seconds: u64) {
     // `make test` runs the same statements each time, `make fuzz-determinism` new ones.
     let seconds = setting("QUORUMLITE_FUZZ_SECONDS");
     let mut drawn = 1u64.to_le_bytes();
@@ -211,7 +222,7 @@ async fn replicas_stay_equal_whatever_is_written() {
         drawn[6..].fill(0);
     }
     let seed = setting("QUORUMLITE_FUZZ_SEED").unwrap_or(u64::from_le_bytes(drawn));
-    let time = Duration::from_secs(seconds.unwrap_or(60));
+    let time = Duration::from_secs(seconds.unwrap_or(default_seconds));
     let limit = setting("QUORUMLITE_FUZZ_STATEMENTS").unwrap_or(u64::MAX) as usize;
     println!("QUORUMLITE_FUZZ_SEED={seed}");
 

@@ -3,7 +3,6 @@
 #![cfg(target_os = "linux")]
 
 use std::fs;
-use std::io::Write as _;
 
 use quorumlite::{Config, ErrorKind, Node};
 
@@ -70,9 +69,7 @@ fn become_counted() -> bool {
     if unsafe { libc::setuid(NOBODY_ELSE) } == 0 {
         return true;
     }
-    // Not captured by the test harness: nobody shall believe that this was tested.
-    let text = b"NOT TESTED: no threads to be had (this takes the rights of root)\n";
-    let _ = std::io::stderr().write_all(text);
+    quorumlite_base::testing::report_skipped("running out of threads (needs root)");
     false
 }
 

@@ -111,7 +111,13 @@ impl Seeds {
 fn folder() -> Option<PathBuf> {
     let given = std::env::var_os("QUORUMLITE_SQLLOGICTEST").map(PathBuf::from);
     let beside = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/sqllogictest");
-    Some(given.unwrap_or(beside)).filter(|root| root.is_dir())
+    let root = Some(given.unwrap_or(beside)).filter(|root| root.is_dir());
+    if root.is_none() {
+        quorumlite_base::testing::report_skipped(
+            "fuzzing with statements from the SQL logic tests",
+        );
+    }
+    root
 }
 
 fn files(root: &Path) -> Vec<PathBuf> {

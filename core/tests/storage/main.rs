@@ -8,6 +8,7 @@ mod check_and_recover;
 mod crash_recovery;
 mod disk_use;
 mod fault_disk;
+mod fixtures;
 mod load;
 mod memory;
 mod random_kills;

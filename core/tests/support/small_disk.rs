@@ -1,7 +1,6 @@
 //! A file system of its own that a test may fill or make read-only.
 
 use std::ffi::CString;
-use std::io::Write as _;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
@@ -17,9 +16,9 @@ impl Small {
         match mount(&path, &format!("size={megabytes}m"), 0) {
             Ok(()) => Some(Small { path }),
             Err(e) => {
-                // Not captured by the test harness: nobody shall believe that this was tested.
-                let text = format!("NOT TESTED: a real full disk (mounting a tmpfs fails: {e})\n");
-                let _ = std::io::stderr().write_all(text.as_bytes());
+                quorumlite_base::testing::report_skipped(&format!(
+                    "a full disk (cannot mount a tmpfs: {e})"
+                ));
                 None
             }
         }

@@ -1,7 +1,7 @@
 //! SQLite's logic tests through a node and through a cluster, with plain SQLite's results.
 //!
 //! The files are not part of this repository: they are looked for in `shared/sqllogictest` beside
-//! it, or where QUORUMLITE_SQLLOGICTEST points to; without them these tests say so and pass. Where
+//! it, or where QUORUMLITE_SQLLOGICTEST points to; without them these tests report a skip. Where
 //! a result must differ, `exceptions.tsv` names the case (file, case or line, and the section of
 //! COMPAT.md that gives the reason), and the test fails when it differs no more.
 
@@ -82,7 +82,10 @@ fn root() -> Option<PathBuf> {
     if root.is_dir() {
         return Some(root);
     }
-    println!("skipped: there are no SQL logic tests at {}", root.display());
+    quorumlite_base::testing::report_skipped(&format!(
+        "SQL logic tests (no folder {})",
+        root.display()
+    ));
     None
 }
 

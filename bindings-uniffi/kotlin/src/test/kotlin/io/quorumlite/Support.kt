@@ -51,7 +51,7 @@ private val candidate = AtomicInteger((ProcessHandle.current().pid() * 61 % 20_0
  * connections, one of which might take one before the node does.
  */
 internal fun freeAddresses(count: Int): List<String> =
-    generateSequence { 12_000 + candidate.getAndIncrement() % 20_000 }
+    generateSequence { 30_000 + candidate.getAndIncrement() % 1_000 }
         .filter { port ->
             try {
                 ServerSocket(port, 1, InetAddress.getLoopbackAddress()).close()

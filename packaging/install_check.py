@@ -1,6 +1,6 @@
-"""Installs what is in dist/ as a newcomer would, and follows the getting-started pages.
+"""Installs what is in dist/ as a new user would, and follows the getting-started pages.
 
-Most of it happens in bare roots without a compiler, so it needs root (make newcomer;
+Most of it happens in bare roots without a compiler, so it needs root (make install-test;
 docs/platforms.md). An install that takes more than ten seconds is a failure, but under emulation.
 """
 
@@ -273,8 +273,13 @@ def crates(dist):
     with Machine(dist, env=env) as machine:
         pages.rust(machine)
         version = project.version()
-        patch = f"--config 'patch.crates-io.quorumlite.path=\"../quorumlite-{version}\"'"
-        machine.run(f"tar -xzf dist/crates/quorumlite-cli-{version}.crate")
+        # The page has unpacked all crates.
+        names = [path.stem.removesuffix(f"-{version}") for path in dist.glob("crates/*.crate")]
+        patch = " ".join(
+            f"--config 'patch.crates-io.{name}.path=\"../{name}-{version}\"'"
+            for name in names
+            if name != "quorumlite-cli"
+        )
         said = machine.run("rustc --version").strip()
         # The tool names a newer one.
         machine.env["PATH"] = os.environ["PATH"]
@@ -330,6 +335,13 @@ def mixed(dist):
     return "three replicas are equal"
 
 
+def python_on_musl(dist):
+    """Neither Debian nor conda-forge has a CPython for musl, so the user must provide one."""
+    if not (prefix := os.environ.get("MUSL_PYTHON")):
+        return "NOT TESTED: set MUSL_PYTHON to the folder of a CPython for musl (with bin/python3)"
+    return python(dist, roots.musl_python(prefix))
+
+
 def java_on_musl(dist):
     """No JVM for musl is at hand: musl's loader must find all that the jar's library asks for."""
     with Machine(dist, roots.musl()) as machine:
@@ -343,7 +355,7 @@ def java_on_musl(dist):
 CASES = {
     "python": lambda dist: python(dist, roots.debian("python", ["python3-venv"])),
     "python-old-glibc": lambda dist: python(dist, roots.old_glibc("python", "python=3.10")),
-    "python-musl": lambda dist: python(dist, roots.musl()),
+    "python-musl": python_on_musl,
     "python-arm": lambda dist: on_arm(python, dist, "python", "python3-venv"),
     "python-windows": python_under_wine,
     "python-free-threaded": free_threaded,
@@ -373,7 +385,7 @@ def main():
     parser.add_argument("--dist", type=Path, default=ROOT / "dist")
     args = parser.parse_args()
     if os.geteuid() != 0:
-        raise PackagingError("only root can enter a bare root: sudo make newcomer")
+        raise PackagingError("only root can enter a bare root: sudo make install-test")
     failed = []
     for name in args.cases:
         begun = time.monotonic()

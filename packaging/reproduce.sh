@@ -1,7 +1,7 @@
 #!/bin/sh
 # Builds the packages once more, from a copy of this commit in another folder with nothing built, and compares each
 # file with that in DIST. Further arguments are those of build.py.
-#   again.sh PYTHON DIST [--targets ...] [--kinds ...]
+#   reproduce.sh PYTHON DIST [--targets ...] [--kinds ...]
 set -eu
 python=$1
 dist=$(cd "$2" && pwd)

@@ -1,5 +1,5 @@
-// The package from a project outside the repository: as the tarball of a release, which brings its sources,
-// and as a folder. With a prebuilt library it is tried by packaging/pages.py.
+// Installs the package from source in another project: from a release tarball, and from this folder. This compiles
+// the core, so only `make node-release-test` runs it. packaging/pages.py tests the prebuilt packages.
 
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
@@ -63,7 +63,8 @@ function project(t) {
   );
   // What cargo builds anew for it, since its sources are elsewhere, need not be fast. With settings
   // of its own it lies beside what the workspace has built, which would be built once more otherwise.
-  const slow = ["base2histogram", "openraft", "quorumlite", "quorumlite-cli", "quorumlite-node"];
+  const ours = ["base", "log", "transport", "sqlite", "cluster", "cli", "node"];
+  const slow = ["base2histogram", "openraft", "quorumlite", ...ours.map((n) => `quorumlite-${n}`)];
   const settings = slow.map((name) => `[profile.release.package.${name}]\nopt-level = 0\n`);
   mkdirSync(join(dir, ".cargo"));
   writeFileSync(join(dir, ".cargo", "config.toml"), settings.join(""));

@@ -1,0 +1,75 @@
+# Benchmarks (docs/performance.md). Included by the top-level Makefile.
+
+BENCH_CARGO = $(CARGO_FLAGS) --target-dir $(TARGET) --manifest-path
+BENCH := $(TARGET)/release/quorumlite-benchmarks
+# BENCH_HIQLITE=no leaves out hiqlite, which takes minutes to compile.
+HIQLITE := $(filter-out no,$(or $(BENCH_HIQLITE),yes))
+MEGABYTES ?= 1024
+
+# BENCH_DISK=slow adds SYNC_DELAY_US to every sync.
+ifeq ($(BENCH_DISK),slow)
+BENCH_SHIM := $(TARGET)/slow_disk.so
+BENCH_ENV := LD_PRELOAD=$(BENCH_SHIM) SYNC_DELAY_US=$(or $(SYNC_DELAY_US),2000)
+BENCH_RESULTS := benchmarks/results-slow.json
+else
+BENCH_ENV := SYNC_DELAY_US=0
+BENCH_RESULTS := benchmarks/results.json
+endif
+
+$(TARGET)/slow_disk.so: benchmarks/slow_disk.c
+	mkdir -p $(@D)
+	$(CC) -O2 -Wall -Wextra -shared -fPIC -o $@ $<
+
+bench-build: $(BENCH_SHIM)
+	cargo build --release $(BENCH_CARGO) benchmarks/Cargo.toml
+
+# Compares with SQLite and hiqlite, and with the programs that RQLITED and DQLITE_DEMO name. See BENCH_FLAGS=--help.
+bench: bench-build
+	$(if $(HIQLITE),cargo build --release $(BENCH_CARGO) benchmarks/hiqlite/Cargo.toml)
+	$(BENCH_ENV) $(BENCH) --dir $(TARGET)/benchmarks --json $(BENCH_RESULTS) \
+		$(if $(HIQLITE),--hiqlite $(TARGET)/release/hiqlite-subject) $(BENCH_FLAGS)
+	$(PYTHON) benchmarks/report.py targets $(BENCH_RESULTS)
+
+# Measures how cost grows with data, callers, rows and nodes.
+bench-growth: bench-build
+	$(BENCH_ENV) $(BENCH) growth --dir $(TARGET)/benchmarks --json benchmarks/growth.json $(BENCH_FLAGS)
+	$(PYTHON) benchmarks/report.py growth benchmarks/growth.json
+
+# Writes the results of both into docs/performance.md.
+bench-report:
+	$(PYTHON) benchmarks/report.py write docs benchmarks/results.json $(sort $(wildcard benchmarks/results-*.json))
+	$(PYTHON) benchmarks/report.py growth benchmarks/growth.json docs
+
+bench-apply: cargo-nextest
+	cargo nextest run $(CARGO_FLAGS) --release --profile long --no-capture -p quorumlite-sqlite apply_cost
+
+bench-python: python-release
+	$(PIP) aiosqlite
+	$(BIN)/python benchmarks/python_calls.py
+
+bench-backups: python-release
+	$(BIN)/python benchmarks/backups.py --megabytes $(MEGABYTES) --dir $(TARGET)
+
+bench-load: python-release
+	$(BIN)/python benchmarks/loading.py --megabytes $(MEGABYTES) --dir $(TARGET)
+
+bench-restore: python-release
+	$(BIN)/python benchmarks/backups_lost.py
+
+bench-node: node-release
+	cd benchmarks/node && npm install --silent --no-package-lock --ignore-scripts && npm rebuild --silent better-sqlite3
+	node benchmarks/node/calls.mjs
+
+bench-test:
+	cargo test $(BENCH_CARGO) benchmarks/Cargo.toml --workspace
+
+bench-lint:
+	cargo clippy $(BENCH_CARGO) benchmarks/Cargo.toml --workspace --all-targets -- -D warnings
+	cargo clippy $(BENCH_CARGO) benchmarks/hiqlite/Cargo.toml -- -D warnings
+
+# Compares instruction counts with instructions.json.
+instructions: rust-build
+	$(BIN)/python benchmarks/instructions.py check $(CARGO_FLAGS) --workspace
+
+instructions-write: rust-build
+	$(BIN)/python benchmarks/instructions.py write $(CARGO_FLAGS) --workspace

@@ -1,0 +1,109 @@
+//! This build reads the data directories and backups that earlier builds wrote.
+//!
+//! `tests/fixtures` has a folder for each version. `make upgrade-fixtures` rewrites the folder of the current
+//! version, which is only legitimate until that version is released.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use quorumlite::{BackupOptions, Backups, LoadOptions, Node, Restore, WriteOptions, params};
+use tempfile::TempDir;
+
+use crate::stores::{backed_up, objects, patient, quick, run, url};
+use crate::support::{copy_directory, eventually, integer};
+
+const KEY: &str = "the backup key of the fixtures";
+
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures")
+}
+
+/// A temporary copy of each version's folder.
+fn fixtures() -> impl Iterator<Item = TempDir> {
+    assert!(root().join(env!("CARGO_PKG_VERSION")).is_dir(), "run make upgrade-fixtures");
+    fs::read_dir(root()).unwrap().map(|entry| {
+        let (from, copy) = (entry.unwrap().path(), tempfile::tempdir().unwrap());
+        println!("{}", from.display());
+        copy_directory(&from, copy.path());
+        copy
+    })
+}
+
+/// Inserts a row only if the node does not know the idempotency key.
+async fn insert_once(node: &Node) {
+    let options = WriteOptions { key: Some("once".into()), ..Default::default() };
+    node.execute_with("INSERT INTO t(v) VALUES ('once')".into(), options).await.unwrap();
+}
+
+/// Compares the content with what the writer of the fixture saw, then writes to it.
+async fn verify(node: Node, dir: &Path) {
+    let expected = fs::read_to_string(dir.join("content-hash")).unwrap();
+    assert_eq!(node.content_hash().await.unwrap().hash, expected);
+    run(&node, "INSERT INTO t(v) VALUES ('new')").await;
+    assert_eq!(integer(&node.query("SELECT count(*) FROM t", ()).await.unwrap()), 9);
+    node.close().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_data_directories_open() {
+    for dir in fixtures() {
+        let data = dir.path().join("node");
+        verify(Node::open(patient(&data)).await.unwrap(), dir.path()).await;
+        assert_eq!(quorumlite::check(&data).unwrap().findings, []);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_backup_files_load() {
+    for dir in fixtures() {
+        let node = Node::open(patient(dir.path().join("new"))).await.unwrap();
+        node.load(dir.path().join("backup.db"), LoadOptions::default()).await.unwrap();
+        verify(node, dir.path()).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn old_encrypted_archives_restore() {
+    for dir in fixtures() {
+        let restore = Restore { key: Some(KEY.into()), ..Restore::new(url(dir.path())) };
+        let node = Node::open(patient(dir.path().join("new")).restore(restore)).await.unwrap();
+        verify(node, dir.path()).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "changes the repository: make upgrade-fixtures"]
+async fn write() {
+    let temporary = tempfile::tempdir().unwrap();
+    let dir = temporary.path();
+    let config = patient(dir.join("node")).node_id("n1").max_log_bytes(1 << 20);
+    let node = Node::open(config.clone()).await.unwrap();
+    run(&node, "CREATE TABLE t(id INTEGER PRIMARY KEY, v)").await;
+    insert_once(&node).await;
+    node.close().await.unwrap();
+
+    let backups = Backups { key: Some(KEY.into()), ..quick(dir) };
+    let node = Node::open(config.backups(backups)).await.unwrap();
+    eventually("a base backup", || async { objects(dir, "base-").pop() }).await;
+    // A restore replays these from the archived log, and must compute the same values.
+    insert_once(&node).await;
+    let values = params![None::<i64>, i64::MIN, 0.1, "téxt", vec![0u8, 255]];
+    node.execute("INSERT INTO t(v) VALUES (?), (?), (?), (?), (?)", values).await.unwrap();
+    node.transaction(|tx| async move {
+        tx.query("SELECT * FROM t", ()).await?;
+        tx.execute("INSERT INTO t(v) VALUES (random()), (datetime('now'))", ()).await.map(drop)
+    })
+    .await
+    .unwrap();
+    run(&node, "CREATE INDEX by_value ON t(v)").await;
+    fs::write(dir.join("content-hash"), backed_up(&node).await.hash).unwrap();
+    node.backup(dir.join("backup.db"), BackupOptions::default()).await.unwrap();
+    node.close().await.unwrap();
+    assert_eq!(objects(dir, "base-").len(), 1, "a later base would hide the archived log");
+
+    let current = root().join(env!("CARGO_PKG_VERSION"));
+    if current.exists() {
+        fs::remove_dir_all(&current).unwrap();
+    }
+    copy_directory(dir, &current);
+}
