@@ -52,9 +52,11 @@ mod backup;
 pub mod host;
 #[doc(hidden)]
 pub mod ipc;
+mod local;
 mod lock;
 mod migration;
 mod node;
+mod open;
 mod row_stream;
 mod script;
 mod session;
@@ -67,11 +69,12 @@ pub use backup::{
     Backup, BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, LoadOptions,
     Upload,
 };
+pub use local::{ReadOptions, WriteOptions};
 pub use lock::{Lock, LockHolder, LockOptions};
 pub use migration::{
     MigrateOptions, Migration, MigrationReport, MigrationStep, Migrations, Migrator,
 };
-pub use node::{Node, ReadOptions, WriteOptions};
+pub use node::Node;
 pub use quorumlite_base::cancel::Cancel;
 pub use quorumlite_base::consistency::Consistency;
 #[cfg(feature = "simulation")]

@@ -8,20 +8,19 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
+use quorumlite_base::env::FOR_EVER;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::statement::{ExecuteResult, Params, Statement};
+use quorumlite_base::statement::ExecuteResult;
 use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::consensus::{MAX_BYTES, MAX_COMMANDS, stopped_maybe_applied};
 use quorumlite_cluster::{ClusterCore, GroupedWrite};
-use quorumlite_sqlite::{CommandResult, Key};
+use quorumlite_sqlite::CommandResult;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
-
-use crate::node::{FOR_EVER, Node, WriteOptions};
 
 /// Writes that may be under way; more wait outside.
 const WRITES: usize = 16_384;
@@ -32,7 +31,7 @@ const CLOSE_WAIT: Duration = Duration::from_secs(5);
 
 type Outcome = Option<Result<ExecuteResult>>;
 
-/// A write that [`Node::enqueue`] has taken. It is carried out whether this is kept or not.
+/// A write that [`Node::enqueue`](crate::Node::enqueue) has taken. It is carried out whether this is kept or not.
 #[derive(Clone)]
 pub struct QueuedWrite {
     outcome: watch::Receiver<Outcome>,
@@ -43,7 +42,7 @@ impl QueuedWrite {
     /// asked again.
     ///
     /// # Errors
-    /// As [`Node::execute`], of this write alone. It is tried until there is an answer, so there is no `Timeout`;
+    /// As [`Node::execute`](crate::Node::execute), of this write alone. It is tried until there is an answer, so there is no `Timeout`;
     /// `Closed` and `STOPPED_MAYBE_APPLIED` where the node is closed or stops before.
     pub async fn wait(&self) -> Result<ExecuteResult> {
         match self.outcome.clone().wait_for(Option::is_some).await {
@@ -107,96 +106,41 @@ impl Waiting {
     }
 }
 
-impl Node {
-    /// Takes a write into the queue of this handle, and returns at once: [`QueuedWrite::wait`] gives its result,
-    /// [`Node::flush`] waits for all. For many small writes whose results are not needed one by one: they go
-    /// together, hundreds at a time, yet each for itself: one that fails takes no other with it. Each is applied
-    /// exactly once, in the order of the calls, and tried until it is, through changes of the leader.
-    ///
-    /// A write in the queue is in memory only: it is lost if the process ends before it is sent. Reads do not see it
-    /// before it is written. A failure that nobody asks for is in the log of the process.
-    ///
-    /// With 16,384 writes or 16 MiB in the queue this waits until there is room.
-    ///
-    /// # Errors
-    /// `Busy` (`BUSY_QUEUE`) where there was no room before the deadline: the write is not in the queue. `Closed`.
-    pub async fn enqueue(
-        &self,
-        sql: impl Into<String>,
-        params: impl Into<Params>,
-    ) -> Result<QueuedWrite> {
-        self.enqueue_with(Statement::new(sql, params), WriteOptions::default()).await
-    }
-
-    /// Like [`Node::enqueue`], with options; the timeout is for the room in the queue. The write has its place with
-    /// this call, not when its future is first polled, and where there is room that needs no runtime. Dropped before
-    /// there was room, it is not written.
-    pub fn enqueue_with(
-        &self,
-        statement: Statement,
-        options: WriteOptions,
-    ) -> impl Future<Output = Result<QueuedWrite>> + Send + use<> {
-        let deadline = self.deadline(options.timeout);
-        let entering = self.enter(statement, options.key.as_deref());
-        async move {
-            let Entering { write, mut entered, mut place } = entering?;
-            let let_in = match entered.try_recv() {
-                Ok(()) => Some(true),
-                Err(TryRecvError::Closed) => Some(false),
-                Err(TryRecvError::Empty) => {
-                    let entered = env::timeout_at(deadline, entered).await;
-                    entered.ok().map(|told| told.is_ok())
-                }
-            };
-            match let_in {
-                Some(true) => {}
-                Some(false) => return Err(Error::closed()),
-                // It may have been let in just now.
-                None if place.leave() => return Err(no_room()),
-                None => {}
-            }
-            place.keep();
-            Ok(write)
-        }
-    }
-
-    fn enter(&self, statement: Statement, key: Option<&str>) -> Result<Entering> {
-        let core = self.core()?;
-        let key =
-            key.map(|key| Key::of_write(key, std::slice::from_ref(&statement))).transpose()?;
-        let (queue, session) = self.queue();
+impl WriteQueue {
+    /// Appends a write, and starts the sender if it is idle. `session` advances as writes are applied.
+    pub(crate) fn enter(
+        self: &Arc<Self>,
+        write: GroupedWrite,
+        core: &Arc<ClusterCore>,
+        session: &Arc<AtomicU64>,
+        runtime: &env::Spawner,
+    ) -> Result<Entering> {
         let (outcome, receiver) = watch::channel(None);
         let (tell, entered) = oneshot::channel();
-        let mut state = queue.state.lock();
+        let mut state = self.state.lock();
         if state.closed {
             return Err(Error::closed());
         }
         let number = state.next_number;
         state.next_number += 1;
-        let write = GroupedWrite { statement, key };
         state.waiting.push_back(Waiting { number, write, outcome, entered: Some(tell) });
         state.let_in();
         if !state.running {
             state.running = true;
-            let (core, queue, session) = (core.clone(), queue.clone(), session.clone());
-            self.runtime().spawn(async move { queue.send_all(&core, &session).await });
+            let (core, queue, session) = (core.clone(), self.clone(), session.clone());
+            runtime.spawn(async move { queue.send_all(&core, &session).await });
         }
         drop(state);
-        let place = PlaceInQueue { queue: queue.clone(), number: Some(number) };
+        let place = PlaceInQueue { queue: self.clone(), number: Some(number) };
         Ok(Entering { write: QueuedWrite { outcome: receiver }, entered, place })
     }
 
-    /// Waits until all writes that were enqueued before have their results, whatever these are.
-    ///
-    /// # Errors
-    /// `Timeout` (`TIMEOUT_QUEUE`): some are still on their way, and go on. `Closed`.
-    pub async fn flush(&self, timeout: Option<Duration>) -> Result<()> {
-        self.core()?;
-        let (queue, _) = self.queue();
-        let number = queue.state.lock().next_number;
-        let mut settled = queue.settled.subscribe();
+    /// Waits until every write that is queued now has its result.
+    pub(crate) async fn flush(&self, deadline: Instant) -> Result<()> {
+        let number = self.state.lock().next_number;
+        let mut settled = self.settled.subscribe();
         let all = settled.wait_for(|settled| *settled >= number);
-        match env::timeout_at(self.deadline(timeout), all).await {
+        match env::timeout_at(deadline, all).await {
             Ok(_) => Ok(()),
             Err(_) => Err(Error::new(
                 ErrorKind::Timeout,
@@ -207,8 +151,32 @@ impl Node {
     }
 }
 
+impl Entering {
+    /// Waits until the queue has capacity for the write.
+    pub(crate) async fn admitted(self, deadline: Instant) -> Result<QueuedWrite> {
+        let Entering { write, mut entered, mut place } = self;
+        let let_in = match entered.try_recv() {
+            Ok(()) => Some(true),
+            Err(TryRecvError::Closed) => Some(false),
+            Err(TryRecvError::Empty) => {
+                let entered = env::timeout_at(deadline, entered).await;
+                entered.ok().map(|told| told.is_ok())
+            }
+        };
+        match let_in {
+            Some(true) => {}
+            Some(false) => return Err(Error::closed()),
+            // It may have been let in just now.
+            None if place.leave() => return Err(no_room()),
+            None => {}
+        }
+        place.keep();
+        Ok(write)
+    }
+}
+
 /// A write that has its place in the queue, and waits to be let in.
-struct Entering {
+pub(crate) struct Entering {
     write: QueuedWrite,
     entered: oneshot::Receiver<()>,
     place: PlaceInQueue,

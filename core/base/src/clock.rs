@@ -100,6 +100,9 @@ fn read(clock: libc::clockid_t) -> Duration {
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
+/// The cap on timeouts: adding it to an `Instant` cannot overflow.
+pub const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 3600);
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -9,10 +9,10 @@ use quorumlite_base::error::Error;
 
 use crate::format::{HEADER_LEN, Header, HeaderError, Kind};
 use crate::index::Index;
-use crate::segment::{RecordPlace, Segment, draft_name, file_name, sequence_of};
+use crate::segment::{FIRST_SEGMENT_BYTES, RecordPlace, Segment, file_name, sequence_of};
+use crate::spare::draft_name;
 use crate::state::{HardState, decode_purge, decode_truncate};
 use crate::storage::Storage;
-use crate::writer::FIRST_SEGMENT_BYTES;
 use crate::{LogOptions, LogPosition, Owner, damage, format, segment, storage_failed};
 
 /// A log as it was found, everything in it durable.

@@ -11,19 +11,17 @@ use quorumlite_base::host::folder::FileId;
 use crate::format::{
     Binding, FRAME_HEAD_LEN, HEADER_LEN, Header, Kind, RECORD_HEAD_LEN, encode_frame,
 };
-use crate::spare::Spare;
+use crate::spare::{Spare, draft_name};
 use crate::state::{HardState, purge_body};
 use crate::storage::{SegmentFile, Storage};
 use crate::{Record, format};
 
+/// Capacity of the first segment in bytes; each further one is twice as large, up to the option.
+pub(super) const FIRST_SEGMENT_BYTES: u64 = 1 << 20;
+
 /// The name of the file of segment `sequence`.
 pub(super) fn file_name(sequence: u64) -> String {
     format!("{sequence:020}.log")
-}
-
-/// The name under which segment `sequence` is prepared.
-pub(super) fn draft_name(sequence: u64) -> String {
-    format!("{sequence:020}.new")
 }
 
 /// The sequence in the name of a segment file; None for every other file.

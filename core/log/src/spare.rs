@@ -10,7 +10,6 @@ use std::thread::JoinHandle;
 
 use quorumlite_base::env::threads;
 
-use crate::segment::draft_name;
 use crate::storage::{SegmentFile, Storage};
 
 /// See the module's documentation. Dropping it waits for the file and removes it.
@@ -49,4 +48,9 @@ impl Drop for Spare {
             _ = self.storage.remove(&self.name);
         }
     }
+}
+
+/// The name under which segment `sequence` is prepared.
+pub(super) fn draft_name(sequence: u64) -> String {
+    format!("{sequence:020}.new")
 }

@@ -16,15 +16,13 @@ use quorumlite_base::sync::Mutex;
 
 use crate::format::{FRAME_HEAD_LEN, Kind, encode_frame, frame_len};
 use crate::recovery::Recovered;
-use crate::segment::{Segment, file_name};
+use crate::segment::{FIRST_SEGMENT_BYTES, Segment, file_name};
 use crate::shared::{Batch, Shared, Work, copy};
 use crate::spare::Spare;
 use crate::state::{HardState, pair, purge_body, truncate_body};
 use crate::storage::Storage;
 use crate::{Done, LogOptions, LogPosition, Record};
 
-/// Capacity of the first segment in bytes; each further one is twice as large, up to the option.
-pub(super) const FIRST_SEGMENT_BYTES: u64 = 1 << 20;
 /// Segments of so many bytes and more are made beforehand.
 const SPARE_BYTES: u64 = 4 << 20;
 /// More than this is handed to the operating system before the rest of the batch is encoded.

@@ -1,18 +1,17 @@
-//! [`Node::load`].
+//! [`Node::load`](crate::Node::load).
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::stream::{FuturesUnordered, StreamExt};
+use futures_util::stream::FuturesUnordered;
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::disk::backup_failed;
-use quorumlite_base::host::files;
 use quorumlite_base::host::files::File;
 use quorumlite_cluster::ClusterCore;
 use quorumlite_cluster::backup_file::gzip::with_unpacked;
@@ -20,7 +19,8 @@ use quorumlite_cluster::consensus::agreement::random_u64;
 use quorumlite_sqlite::{LOAD_PIECE, LoadAct, LoadStep, content};
 
 use super::make::BackupSummary;
-use crate::node::Node;
+use super::scratch::Folder;
+use crate::local::LocalNode;
 
 /// Pieces that may be on their way at once.
 const WINDOW: usize = 16;
@@ -40,66 +40,41 @@ pub struct LoadOptions {
     pub cancel: Option<Cancel>,
 }
 
-impl Node {
-    /// Replaces **the whole content** of the database, on all nodes, by that of an SQLite file: a backup, or a database
-    /// that was never replicated. On any node; everybody reads and writes the old content up to one index of the log, and
-    /// the new one from there on.
-    ///
-    /// The file is only read, and may be compressed with gzip. What it has that cannot be replicated is refused before anything changes. It goes through the
-    /// log, so each node needs room for it about four times meanwhile. At the end writes wait while every replica puts the new
-    /// database in the place of the old one: about as long as copying it twice takes. What the cluster has beside the tables
-    /// stays: members, settings, idempotency keys.
-    ///
-    /// # Errors
-    /// `Config` (`CONFIG_LOAD`) where the file cannot be read, or is damaged; those of the statement that made what cannot be
-    /// replicated; `Conflict` (`LOAD_SUPERSEDED`) where another file was loaded meanwhile; `Unavailable` and `Timeout` as for
-    /// [`Node::execute`].
-    pub async fn load(
-        &self,
-        path: impl Into<PathBuf>,
-        options: LoadOptions,
-    ) -> Result<BackupSummary> {
-        self.load_file(path.into(), options).await
-    }
+/// See [`Node::load`](crate::Node::load).
+pub(crate) fn load_file(
+    node: &LocalNode,
+    path: PathBuf,
+    options: LoadOptions,
+) -> Boxed<'_, Result<BackupSummary>> {
+    boxed(async move {
+        let core = node.core()?;
+        let cancel = Cancel::child(std::iter::once(node.closing()).chain(&options.cancel));
+        let _on_drop = cancel.on_drop();
+        let name = random_u64()?;
+        let folder = core.loading()?.join(format!("{name:016x}"));
+        let (ends, kept) = (cancel.clone(), node.reads().token());
+        let prepared = blocking::run(move || {
+            let prepared = Prepared::make(folder, &path, &ends);
+            drop(kept);
+            prepared
+        });
+        let prepared = prepared.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))?;
+        cancel.unless(core.check_room_everywhere(COPIES * prepared.bytes)).await?;
+        let mut load =
+            Load { core: core.clone(), runtime: node.runtime().clone(), name, ends: false };
+        let end = cancel.unless(load.send(&prepared, || node.deadline(options.timeout))).await?;
 
-    /// A new name for a [`Folder`] in the data directory. What a process leaves there goes when the node is opened.
-    pub(super) fn scratch(&self) -> Result<PathBuf> {
-        Ok(self.core()?.loading()?.join(format!("{:016x}", random_u64()?)))
-    }
-
-    fn load_file(&self, path: PathBuf, options: LoadOptions) -> Boxed<'_, Result<BackupSummary>> {
-        boxed(async move {
-            let core = self.core()?;
-            let cancel = Cancel::child(std::iter::once(self.closing()).chain(&options.cancel));
-            let _on_drop = cancel.on_drop();
-            let name = random_u64()?;
-            let folder = core.loading()?.join(format!("{name:016x}"));
-            let (ends, kept) = (cancel.clone(), self.reads().token());
-            let prepared = blocking::run(move || {
-                let prepared = Prepared::make(folder, &path, &ends);
-                drop(kept);
-                prepared
-            });
-            let prepared =
-                prepared.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))?;
-            cancel.unless(core.check_room_everywhere(COPIES * prepared.bytes)).await?;
-            let mut load =
-                Load { core: core.clone(), runtime: self.runtime().clone(), name, ends: false };
-            let end =
-                cancel.unless(load.send(&prepared, || self.deadline(options.timeout))).await?;
-
-            // Not by closing: it may be in the log.
-            let _under_way = self.writes().token();
-            let time = Duration::from_secs(60 + prepared.bytes / SLOWEST_DISK);
-            let deadline = self.deadline(options.timeout).max(env::now() + time);
-            let index = load.step(end, deadline).await?;
-            // Otherwise it is taken back, which does nothing to one that has come to its end.
-            load.ends = true;
-            self.saw(index);
-            core.wait_applied(index, deadline).await?;
-            Ok(BackupSummary { index, bytes: prepared.bytes })
-        })
-    }
+        // Not by closing: it may be in the log.
+        let _under_way = node.writes().token();
+        let time = Duration::from_secs(60 + prepared.bytes / SLOWEST_DISK);
+        let deadline = node.deadline(options.timeout).max(env::now() + time);
+        let index = load.step(end, deadline).await?;
+        // Otherwise it is taken back, which does nothing to one that has come to its end.
+        load.ends = true;
+        node.saw(index);
+        core.wait_applied(index, deadline).await?;
+        Ok(BackupSummary { index, bytes: prepared.bytes })
+    })
 }
 
 /// The content as every replica will have it, in a folder that goes with this.
@@ -118,28 +93,6 @@ impl Prepared {
         let file = File::open(&main).map_err(failed)?;
         let bytes = file.len().map_err(failed)?;
         Ok(Prepared { file: Arc::new(file), bytes, _folder: folder })
-    }
-}
-
-/// Goes with all that is in it.
-pub(super) struct Folder(PathBuf);
-
-impl Folder {
-    pub(super) fn make(path: PathBuf) -> Result<Folder> {
-        files::create_dir_all(&path).map_err(|e| backup_failed("create", &path, e))?;
-        Ok(Folder(path))
-    }
-
-    pub(super) fn path(&self) -> &Path {
-        &self.0
-    }
-}
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        if let Err(e) = files::remove_dir_all(&self.0) {
-            tracing::warn!(path = %self.0.display(), error = %e, "a copy of a file that was loaded is left");
-        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! [`Node::backup`] and [`Node::serialize`].
+//! [`Node::backup`](crate::Node::backup) and [`Node::serialize`](crate::Node::serialize).
 
 use std::io::BufWriter;
 use std::path::{Path, PathBuf};
@@ -14,8 +14,7 @@ use quorumlite_cluster::backup_file::gzip::pack;
 use quorumlite_cluster::backup_file::target::{SparingFile, Target};
 use quorumlite_sqlite::{Database, check_copy, dump, vacuum_copy};
 
-use super::steps::BackupProgress;
-use crate::node::Node;
+use crate::local::LocalNode;
 
 /// What a backup is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -24,7 +23,7 @@ pub enum BackupFormat {
     /// A database file that everything opens that knows SQLite, also where it may only read.
     #[default]
     Sqlite,
-    /// A text of SQL statements: for the `sqlite3` shell, and for [`Node::execute_script_file`].
+    /// A text of SQL statements: for the `sqlite3` shell, and for [`Node::execute_script_file`](crate::Node::execute_script_file).
     Sql,
 }
 
@@ -53,8 +52,8 @@ pub struct BackupOptions {
     /// Whether the database file is written once more without free pages (SQLite's `VACUUM`): smaller where much was
     /// deleted. It needs room for both.
     pub vacuum: bool,
-    /// Whether it is compressed, with gzip. [`Node::load`], [`Config::boot`](crate::Config::boot) and
-    /// [`Node::execute_script_file`] take it as it is.
+    /// Whether it is compressed, with gzip. [`Node::load`](crate::Node::load), [`Config::boot`](crate::Config::boot) and
+    /// [`Node::execute_script_file`](crate::Node::execute_script_file) take it as it is.
     pub compress: bool,
     /// Of [`BackupFormat::Sql`]: only the tables and views whose names are `LIKE` one of these, with their indexes and
     /// triggers. All where there is none.
@@ -74,71 +73,62 @@ pub struct BackupSummary {
     pub bytes: u64,
 }
 
-impl Node {
-    /// Writes the database of this node into the file `path`, while everything goes on: reads and writes wait for it a
-    /// moment at most. It is of one state, which has all that this handle has written and read.
-    ///
-    /// On any node, also without a leader. Until it is complete, checked and on disk it lies in a folder beside `path`,
-    /// which needs room for it, and with [`BackupFormat::Sql`] for the database as well.
-    ///
-    /// It is a plain SQLite file, readable for this user only, with the same pages, rowids, `user_version` and
-    /// `application_id`; only what the node keeps there for itself is taken out.
-    ///
-    /// # Errors
-    /// `Config`: `CONFIG_BACKUP_EXISTS` where there is a file and `overwrite` was not said, `CONFIG_BACKUP_PATH` where none
-    /// can be made there. `Unavailable` (`BACKUP_FAILED`) where the disk is full or fails. `Busy` (`BUSY_IMAGE`) where
-    /// reads or writes left no moment. `Corruption` where this node's database is damaged. In all cases what was there
-    /// stays.
-    pub async fn backup(
-        &self,
-        path: impl Into<PathBuf>,
-        options: BackupOptions,
-    ) -> Result<BackupSummary> {
-        let (path, cancel) = (path.into(), options.cancel.clone());
-        self.copy(cancel, options.after, move |database, cancel| {
-            make(database, &path, &options, cancel, &|_| {})
-        })
-        .await
-    }
+/// How far a backup is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct BackupProgress {
+    /// What is being done: `copy`, `vacuum`, `check`, `dump` and `compress`, in this order, as far as they are wanted.
+    pub stage: &'static str,
+    /// Bytes of this stage that are done. Only `copy` and `compress` know more than none and all.
+    pub done: u64,
+    /// Bytes that this stage reads.
+    pub total: u64,
+}
 
-    /// The bytes of the file that [`Node::backup`] would write, without a disk: for a database that fits into memory
-    /// twice.
-    ///
-    /// # Errors
-    /// `Busy` (`BUSY_IMAGE`) and `Corruption` as for [`Node::backup`]; `Unavailable` (`BACKUP_FAILED`) where the process
-    /// gets no more memory.
-    pub async fn serialize(&self) -> Result<Vec<u8>> {
-        self.copy(None, 0, |database, cancel| {
-            let folder = MemoryFolder::new()?;
-            let file = folder.path().join("copy");
-            database.copy_to(&file, cancel)?;
-            check_copy(&file, cancel)?;
-            files::read(&file).map_err(|e| backup_failed("read", &file, e))
-        })
-        .await
-    }
+/// See [`Node::backup`](crate::Node::backup).
+pub(crate) async fn backup(
+    node: &LocalNode,
+    path: impl Into<PathBuf>,
+    options: BackupOptions,
+) -> Result<BackupSummary> {
+    let (path, cancel) = (path.into(), options.cancel.clone());
+    copy(node, cancel, options.after, move |database, cancel| {
+        make(database, &path, &options, cancel, &|_| {})
+    })
+    .await
+}
 
-    /// Calls `make`, which may block, once the database has all that this handle has seen, and all up to the index `after`.
-    pub(super) async fn copy<T: Send + 'static>(
-        &self,
-        cancel: Option<Cancel>,
-        after: u64,
-        make: impl FnOnce(&Database, &Cancel) -> Result<T> + Send + 'static,
-    ) -> Result<T> {
-        let core = self.core()?;
-        let cancel = Cancel::child(std::iter::once(self.closing()).chain(&cancel));
-        let kept = self.reads().token();
-        cancel.unless(core.wait_applied(self.seen().max(after), self.deadline(None))).await?;
-        let database = core.consensus.database().clone();
-        let _on_drop = cancel.on_drop();
-        // It looks by itself whether to go on, and has cleaned up when it ends.
-        let work = blocking::run(move || {
-            let made = make(&database, &cancel);
-            drop(kept);
-            made
-        });
-        work.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))
-    }
+/// See [`Node::serialize`](crate::Node::serialize).
+pub(crate) async fn serialize(node: &LocalNode) -> Result<Vec<u8>> {
+    copy(node, None, 0, |database, cancel| {
+        let folder = MemoryFolder::new()?;
+        let file = folder.path().join("copy");
+        database.copy_to(&file, cancel)?;
+        check_copy(&file, cancel)?;
+        files::read(&file).map_err(|e| backup_failed("read", &file, e))
+    })
+    .await
+}
+
+/// Calls `make`, which may block, once the database has all that this handle has seen, and all up to the index `after`.
+pub(super) async fn copy<T: Send + 'static>(
+    node: &LocalNode,
+    cancel: Option<Cancel>,
+    after: u64,
+    make: impl FnOnce(&Database, &Cancel) -> Result<T> + Send + 'static,
+) -> Result<T> {
+    let core = node.core()?;
+    let cancel = Cancel::child(std::iter::once(node.closing()).chain(&cancel));
+    let kept = node.reads().token();
+    cancel.unless(core.wait_applied(node.seen().max(after), node.deadline(None))).await?;
+    let database = core.consensus.database().clone();
+    let _on_drop = cancel.on_drop();
+    // It looks by itself whether to go on, and has cleaned up when it ends.
+    let work = blocking::run(move || {
+        let made = make(&database, &cancel);
+        drop(kept);
+        made
+    });
+    work.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))
 }
 
 pub(super) fn make(

@@ -7,11 +7,14 @@
 
 mod load;
 mod make;
+mod scratch;
 mod steps;
 mod upload;
 
 pub use load::LoadOptions;
-pub use make::{BackupFormat, BackupOptions, BackupSummary};
-pub use steps::{Backup, BackupProgress, BackupStep};
+pub(crate) use load::load_file;
+pub use make::{BackupFormat, BackupOptions, BackupProgress, BackupSummary};
+pub(crate) use make::{backup, serialize};
+pub use steps::{Backup, BackupStep};
 pub(crate) use upload::Pieces;
 pub use upload::Upload;

@@ -1,11 +1,11 @@
 //! [`Backup`]: one that is being made, for who wants to know how far it is, or wants its bytes.
 
 use std::fmt;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use futures_util::stream::{self, BoxStream, StreamExt};
+use futures_util::stream;
+use futures_util::stream::{BoxStream, StreamExt};
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::blocking;
@@ -15,20 +15,9 @@ use quorumlite_base::host::files::File;
 use quorumlite_cluster::backup_file::gzip::next_chunk;
 use tokio::sync::{Mutex, watch};
 
-use super::load::Folder;
-use super::make::{BackupOptions, BackupSummary, make, produce};
-use crate::node::Node;
-
-/// How far a backup is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct BackupProgress {
-    /// What is being done: `copy`, `vacuum`, `check`, `dump` and `compress`, in this order, as far as they are wanted.
-    pub stage: &'static str,
-    /// Bytes of this stage that are done. Only `copy` and `compress` know more than none and all.
-    pub done: u64,
-    /// Bytes that this stage reads.
-    pub total: u64,
-}
+use super::make::{BackupOptions, BackupProgress, BackupSummary, copy, make, produce};
+use super::scratch::{Folder, scratch};
+use crate::local::LocalNode;
 
 /// What a [`Backup`] has to say.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,7 +30,7 @@ pub enum BackupStep {
     Done(BackupSummary),
 }
 
-/// A backup under way, made by [`Node::begin_backup`]. Dropping it ends it, and leaves nothing behind.
+/// A backup under way, made by [`Node::begin_backup`](crate::Node::begin_backup). Dropping it ends it, and leaves nothing behind.
 pub struct Backup {
     steps: Mutex<BoxStream<'static, Result<BackupStep>>>,
     cancel: Cancel,
@@ -56,16 +45,15 @@ enum State {
     Ended(Result<BackupSummary>),
 }
 
-impl Node {
-    /// As [`Node::backup`], step by step; it begins when the first one is asked for. Without a `path` the steps have its
-    /// bytes: until these are taken it lies in the data directory, which needs the room.
-    pub fn begin_backup(&self, path: Option<PathBuf>, options: BackupOptions) -> Backup {
-        let cancel = Cancel::child(std::iter::once(self.closing()).chain(&options.cancel));
+impl Backup {
+    /// See [`Node::begin_backup`](crate::Node::begin_backup).
+    pub(crate) fn new(node: &LocalNode, path: Option<PathBuf>, options: BackupOptions) -> Backup {
+        let cancel = Cancel::child(std::iter::once(node.closing()).chain(&options.cancel));
         let (teller, progress) = watch::channel(BackupProgress::default());
-        let (node, ends) = (self.clone(), cancel.clone());
+        let (node, ends) = (node.clone(), cancel.clone());
         let made = boxed(async move {
-            let folder = node.scratch()?;
-            node.copy(Some(ends), options.after, move |database, cancel| {
+            let folder = scratch(&node)?;
+            copy(&node, Some(ends), options.after, move |database, cancel| {
                 let tell = |now| _ = teller.send_replace(now);
                 if let Some(path) = path {
                     return Ok((make(database, &path, &options, cancel, &tell)?, None));
@@ -86,45 +74,11 @@ impl Node {
         Backup { steps: Mutex::new(steps.boxed()), cancel }
     }
 
-    /// As [`Node::backup`], into `to`, which may block, and is flushed at the end. It gets its first byte when all are
-    /// checked. `overwrite` means nothing here.
-    ///
-    /// # Errors
-    /// As [`Node::backup`]; `Unavailable` (`BACKUP_FAILED`) where `to` fails.
-    pub async fn backup_to(
-        &self,
-        mut to: impl Write + Send + 'static,
-        options: BackupOptions,
-    ) -> Result<BackupSummary> {
-        let backup = self.begin_backup(None, options);
-        loop {
-            let (bytes, summary) = match backup.next().await? {
-                BackupStep::Progress(_) => continue,
-                BackupStep::Bytes(bytes) => (bytes, None),
-                BackupStep::Done(summary) => (Vec::new(), Some(summary)),
-            };
-            let written = blocking::run(move || {
-                to.write_all(&bytes)?;
-                if summary.is_some() {
-                    to.flush()?;
-                }
-                Ok(to)
-            });
-            let written = written.await.map_err(|e| Error::closed().with_source(e))?;
-            to = written.map_err(|e| backup_failed("write", Path::new("the stream"), e))?;
-            if let Some(summary) = summary {
-                return Ok(summary);
-            }
-        }
-    }
-}
-
-impl Backup {
     /// Waits for the next step. After [`BackupStep::Done`] or an error it is always that. Whoever stops waiting loses
     /// nothing.
     ///
     /// # Errors
-    /// As [`Node::backup`].
+    /// As [`Node::backup`](crate::Node::backup).
     pub async fn next(&self) -> Result<BackupStep> {
         let next = async { self.steps.lock().await.next().await };
         self.cancel.unless(async { next.await.unwrap_or_else(|| Err(Error::closed())) }).await

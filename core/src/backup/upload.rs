@@ -12,15 +12,16 @@ use quorumlite_cluster::backup_file::gzip::{named, next_chunk};
 use quorumlite_cluster::backup_file::target::SparingFile;
 use tokio::sync::Mutex;
 
-use super::load::{Folder, LoadOptions};
+use super::load::{LoadOptions, load_file};
 use super::make::BackupSummary;
-use crate::node::{Node, WriteOptions};
-use crate::script::ScriptSummary;
+use super::scratch::{Folder, scratch};
+use crate::local::{LocalNode, WriteOptions};
+use crate::script::{ScriptSummary, run_script};
 
-/// What is loaded from a stream, made by [`Node::begin_load`]. It lies in the data directory until it is loaded or
+/// What is loaded from a stream, made by [`Node::begin_load`](crate::Node::begin_load). It lies in the data directory until it is loaded or
 /// dropped; the database is as it was until then.
 pub struct Upload {
-    node: Node,
+    node: LocalNode,
     state: Mutex<State>,
 }
 
@@ -37,31 +38,12 @@ struct Received {
     _folder: Folder,
 }
 
-impl Node {
-    /// As [`Node::load`], for a file that is handed over piece by piece.
-    pub fn begin_load(&self) -> Upload {
-        Upload { node: self.clone(), state: Mutex::new(State::New) }
-    }
-
-    /// As [`Node::load`], with all that `from` has, which may block. This node needs room for it once more.
-    ///
-    /// # Errors
-    /// As [`Node::load`].
-    pub async fn load_from(
-        &self,
-        from: impl Read + Send + 'static,
-        options: LoadOptions,
-    ) -> Result<BackupSummary> {
-        let (upload, mut from) = (self.begin_load(), Pieces(Some(Box::new(from))));
-        let cancel = options.cancel.clone().unwrap_or_default();
-        while let Some(piece) = cancel.unless(from.next()).await? {
-            upload.write(piece).await?;
-        }
-        upload.finish(options).await
-    }
-}
-
 impl Upload {
+    /// See [`Node::begin_load`](crate::Node::begin_load).
+    pub(crate) fn new(node: &LocalNode) -> Upload {
+        Upload { node: node.clone(), state: Mutex::new(State::New) }
+    }
+
     /// Adds `bytes` to what has come.
     ///
     /// # Errors
@@ -73,10 +55,10 @@ impl Upload {
         Ok(())
     }
 
-    /// Loads what has come, as [`Node::load`] does.
+    /// Loads what has come, as [`Node::load`](crate::Node::load) does.
     ///
     /// # Errors
-    /// As [`Node::load`].
+    /// As [`Node::load`](crate::Node::load).
     pub async fn finish(&self, options: LoadOptions) -> Result<BackupSummary> {
         let received = self.take().await?;
         let file = File::open(&received.path).and_then(|file| file.len());
@@ -84,7 +66,7 @@ impl Upload {
         if file.is_ok_and(|bytes| bytes == 0) {
             return Err(Error::config("CONFIG_LOAD", "the stream cannot be loaded: it is empty"));
         }
-        let loaded = self.node.load(&received.path, options).await;
+        let loaded = load_file(&self.node, received.path.clone(), options).await;
         loaded.map_err(|e| named(e, &received.path, "the stream"))
     }
 
@@ -92,7 +74,7 @@ impl Upload {
     pub(crate) async fn run(&self, options: WriteOptions) -> Result<ScriptSummary> {
         let Received { path, _folder, .. } = self.take().await?;
         let script = File::open(&path).map_err(|e| backup_failed("read", &path, e))?;
-        self.node.execute_script_from(script, options).await
+        run_script(&self.node, Box::new(script), options).await
     }
 
     /// Throws away what has come, unless a call is under way.
@@ -108,7 +90,7 @@ impl Upload {
     }
 
     async fn add(&self, before: State, bytes: Vec<u8>) -> Result<Received> {
-        let (folder, kept) = (self.node.scratch()?, self.node.reads().token());
+        let (folder, kept) = (scratch(&self.node)?, self.node.reads().token());
         let added = blocking::run(move || {
             let _kept = kept;
             let mut received = match before {

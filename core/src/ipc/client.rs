@@ -1,41 +1,33 @@
 //! [`Client`]: a node as a tool sees it.
 
-use std::io::{self, Read, Write};
+use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use futures_util::{SinkExt, StreamExt};
 use prost::Message;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
-use quorumlite_base::env::local_socket::Bell;
-use quorumlite_base::env::{blocking, local_socket};
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::{absolute, system};
 use quorumlite_base::status::{Member, Status};
 use quorumlite_cluster::backup_file::{SparingFile, Target};
-use quorumlite_cluster::consensus::codec::{encode, malformed};
-use tokio::io::AsyncWriteExt;
 
+use super::connection::{Line, gone, unexpected};
+use super::guest;
 use super::session::ClientSession;
 use super::status::for_ever;
-use super::wire::{
-    Ask, BackupStart, FileToLoad, Frames, HELLO, Io, LONGEST_REQUEST, Removal, Reply, Request, Say,
-    Summary, frames, to_micros,
-};
-use super::{SOCKET, guest};
+use super::wire::{Ask, BackupStart, FileToLoad, Removal, Say, Summary};
 use crate::backup::{
     BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, LoadOptions, Pieces,
 };
-use crate::node::{FOR_EVER, Node, WriteOptions};
+use crate::local::WriteOptions;
+use crate::node::Node;
 use crate::script::ScriptSummary;
 use crate::session::SessionOptions;
 
-/// How long a node may take to let a tool in, where nothing is said.
-const PATIENCE: Duration = Duration::from_secs(10);
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
 /// Bytes on their way within the process.
 const PIPE: usize = 1 << 20;
 
@@ -226,116 +218,4 @@ fn summary(said: Option<Say>) -> Result<Summary> {
 
 fn of_file(summary: Summary) -> BackupSummary {
     BackupSummary { index: summary.index, bytes: summary.bytes }
-}
-
-/// One connection.
-pub(super) struct Line {
-    frames: Frames<Box<dyn Io>>,
-    /// That of the last request.
-    id: u64,
-    /// Its reply has not been read.
-    is_waiting: bool,
-}
-
-impl Line {
-    /// None where nobody is there.
-    async fn to(dir: &Path, timeout: Option<Duration>) -> Result<Option<Line>> {
-        let deadline = env::now() + timeout.unwrap_or(PATIENCE).min(FOR_EVER);
-        let attempts = async {
-            loop {
-                let has_bell = Bell::ring(dir);
-                match local_socket::connect(dir, SOCKET).await {
-                    Ok(stream) => {
-                        // Otherwise the socket has gone just now, and is rung for again.
-                        if let Some(line) = Line::over(Box::new(stream)).await? {
-                            return Ok(Some(line));
-                        }
-                    }
-                    Err(e) if e.kind() == io::ErrorKind::PermissionDenied => {
-                        let dir = dir.display();
-                        let message =
-                            format!("only the user of the node in {dir} may attach to it");
-                        return Err(Error::config("CONFIG_PERMISSION", message));
-                    }
-                    Err(e) if e.kind() != io::ErrorKind::WouldBlock && !has_bell => {
-                        return Ok(None);
-                    }
-                    Err(_) => {}
-                }
-                env::sleep(LOOK_AGAIN).await;
-            }
-        };
-        env::timeout_at(deadline, attempts).await.unwrap_or_else(|_| {
-            Err(failed(format!(
-                "the node in {} lets nobody in: its process is suspended or out of descriptors, or no socket can be made \
-                 in that directory, as its log says then",
-                dir.display()
-            )))
-        })
-    }
-
-    /// None where the connection ends without a word.
-    async fn over(mut io: Box<dyn Io>) -> Result<Option<Line>> {
-        // Who refuses does not wait for it, and has said why.
-        let _ = io.write_all(HELLO).await;
-        let mut line = Line { frames: frames(io), id: 0, is_waiting: false };
-        match line.reply().await {
-            Ok(_) => Ok(Some(line)),
-            Err(e) if e.code() == "ATTACH_FAILED" => Ok(None),
-            Err(e) => Err(e),
-        }
-    }
-
-    pub(super) async fn call(
-        &mut self,
-        ask: Ask,
-        timeout: Option<Duration>,
-    ) -> Result<Option<Say>> {
-        // The node may be writing a long reply to a call that was dropped, and would not read a long request meanwhile.
-        if self.is_waiting {
-            self.exchange(Ask::Forget(()), None).await?;
-        }
-        self.exchange(ask, timeout).await
-    }
-
-    async fn exchange(&mut self, ask: Ask, timeout: Option<Duration>) -> Result<Option<Say>> {
-        self.id += 1;
-        let request = Request { id: self.id, timeout_us: timeout.map(to_micros), ask: Some(ask) };
-        if request.encoded_len() > LONGEST_REQUEST {
-            let message = "more than 64 MB cannot be sent at once: send it in parts";
-            return Err(Error::new(ErrorKind::Busy, "BUSY_COMMAND_TOO_LARGE", message));
-        }
-        self.is_waiting = true;
-        self.frames.send(encode(&request)).await.map_err(|e| gone().with_source(e))?;
-        self.reply().await
-    }
-
-    async fn reply(&mut self) -> Result<Option<Say>> {
-        loop {
-            let frame = self.frames.next().await.ok_or_else(gone)?;
-            let frame = frame.map_err(|e| gone().with_source(e))?;
-            let reply = Reply::decode(frame).map_err(|_| unexpected())?;
-            if reply.id == self.id {
-                self.is_waiting = false;
-                return match reply.say {
-                    Some(Say::Error(error)) => Err(error.into()),
-                    say => Ok(say),
-                };
-            }
-        }
-    }
-}
-
-fn failed(message: String) -> Error {
-    Error::new(ErrorKind::Unavailable, "ATTACH_FAILED", message)
-}
-
-fn gone() -> Error {
-    let message = "the node was closed, or its process has ended. An open transaction is rolled back; a write that was \
-                   under way may have been applied";
-    failed(message.to_owned()).with_retryable(false)
-}
-
-pub(super) fn unexpected() -> Error {
-    malformed("an answer of the node")
 }

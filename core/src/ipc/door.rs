@@ -31,9 +31,9 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// How often a bell is asked for that somebody else has: a child of the process before may, until it runs its program.
 const ATTEMPTS: u32 = 20;
 
-/// Lets tools in until `core` shuts down, unless that is not wanted. They use the handle that `guest` makes, which does not
+/// Lets tools in until `core` shuts down, unless that is not wanted. They use `node`, which does not
 /// keep the node open. Nothing of this is worth to fail for.
-pub(crate) fn open(core: &ClusterCore, config: &Config, guest: impl FnOnce() -> Node) {
+pub(crate) fn open(core: &ClusterCore, config: &Config, node: Node) {
     let dir = config.dir().to_owned();
     if MemoryFolder::holds(&dir) {
         return;
@@ -45,7 +45,7 @@ pub(crate) fn open(core: &ClusterCore, config: &Config, guest: impl FnOnce() -> 
     if !config.socket || cfg!(any(target_os = "android", target_os = "ios")) {
         return;
     }
-    let (node, dismissed) = (guest(), core.dismissed.clone());
+    let dismissed = core.dismissed.clone();
     let mut door = Door { node, dir, listener: None, guests: JoinSet::new() };
     // Here, so that who sees the node open can attach.
     let bell = Bell::of(&door.dir);
@@ -111,7 +111,7 @@ impl Door {
 
     fn listen(&mut self) {
         // What has the directory's path now may be another node's.
-        if self.listener.is_some() || !self.node.core().is_ok_and(|core| core.is_in_place()) {
+        if self.listener.is_some() || !self.node.local.core().is_ok_and(|core| core.is_in_place()) {
             return;
         }
         match Listener::bind(&self.dir, SOCKET) {

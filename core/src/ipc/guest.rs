@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{SinkExt, StreamExt};
+use futures_util::SinkExt;
 use prost::Message;
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::consistency::Consistency;
@@ -17,7 +17,6 @@ use quorumlite_base::host::system::path_of;
 use quorumlite_base::statement::Rows;
 use quorumlite_base::status::VERSION;
 use quorumlite_cluster::consensus::codec::{encode, rows_to_proto, statement_from_proto};
-use tokio::io::AsyncReadExt;
 
 use super::status::Members;
 use super::wire::{
@@ -25,7 +24,8 @@ use super::wire::{
     SessionStart, Summary, frames,
 };
 use crate::backup::{Backup, BackupOptions, BackupStep, BackupSummary, LoadOptions, Upload};
-use crate::node::{Node, ReadOptions, WriteOptions};
+use crate::local::{ReadOptions, WriteOptions};
+use crate::node::Node;
 use crate::row_stream::RowStream;
 use crate::session::{Session, SessionOptions};
 
@@ -133,7 +133,7 @@ impl Guest {
             Ask::Forget(()) => None,
             Ask::Session(start) => {
                 let options = session_options(start, timeout)?;
-                let level = options.consistency.unwrap_or(node.consistency());
+                let level = options.consistency.unwrap_or(node.local.consistency());
                 self.consistency = Some(level);
                 self.session = Some(node.session(options)?);
                 Some(Say::Consistency(level.as_str().to_owned()))
@@ -234,7 +234,7 @@ impl Guest {
 }
 
 fn session_options(start: SessionStart, timeout: Option<Duration>) -> Result<SessionOptions> {
-    let time = |micros| Duration::from_micros(micros).min(crate::node::FOR_EVER);
+    let time = |micros| Duration::from_micros(micros).min(quorumlite_base::env::FOR_EVER);
     Ok(SessionOptions {
         consistency: start.consistency.as_deref().map(str::parse).transpose()?,
         timeout,

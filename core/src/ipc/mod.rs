@@ -8,6 +8,7 @@
 //! reply ends the work on the one before, as the end of the connection does.
 
 mod client;
+mod connection;
 mod door;
 mod guest;
 mod session;

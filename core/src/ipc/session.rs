@@ -8,7 +8,7 @@ use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_cluster::consensus::codec::{rows_from_proto, statement_to_proto};
 use tokio::sync::Mutex;
 
-use super::client::{Line, unexpected};
+use super::connection::{Line, unexpected};
 use super::wire::{Ask, Batch, Say, SessionStart, to_micros};
 use crate::session::SessionOptions;
 

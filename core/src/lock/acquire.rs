@@ -1,20 +1,19 @@
-//! [`Node::lock`] and [`Node::try_lock`].
+//! [`Node::lock`](crate::Node::lock) and [`Node::try_lock`](crate::Node::try_lock).
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use quorumlite_base::boxed::boxed;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::consensus::agreement::random_u64;
-use quorumlite_sqlite::leases::{Claim, LONGEST_NAME};
+use quorumlite_sqlite::leases::Claim;
 
 use super::held::Lock;
 use super::keeper::{Taken, take};
-use super::watch::Looks;
-use crate::node::Node;
+use super::watch::{Looks, check_name};
+use crate::local::LocalNode;
 
 const TTL: Duration = Duration::from_secs(15);
 const SHORTEST_TTL: Duration = Duration::from_millis(100);
@@ -53,116 +52,88 @@ impl Queues {
     }
 }
 
-impl Node {
-    /// Takes the lock `name`, of which there is one in the whole cluster, and waits while somebody else has it. It is
-    /// renewed in the background until it is released or dropped, or this handle is closed. It is not reentrant.
-    ///
-    /// Reads of this handle then see all that earlier holders wrote. Who drops the future holds nothing: what it took
-    /// meanwhile is released.
-    ///
-    /// # Errors
-    /// `Timeout` (`TIMEOUT_LOCK`) where it was not to be had in time; `Config` (`CONFIG_LOCK`) for a name that has not 1 to
-    /// 255 bytes, and a `ttl` out of range; `Unavailable`, `Closed`.
-    pub fn lock(
-        &self,
-        name: &str,
-        options: LockOptions,
-    ) -> impl Future<Output = Result<Lock>> + Send {
-        let name = name.to_owned();
-        boxed(async move {
-            let name = &*name;
-            let deadline = self.deadline(options.timeout);
-            let waiting = async {
-                let queue = self.lock_queues().of(name);
-                self.claim(name, &options)?;
-                let first = env::timeout_at(deadline, queue.lock()).await;
-                let _first = first.map_err(|_| not_in_time(name, HELD))?;
-                loop {
-                    let left = match self.ask_for_lock(name, &options, deadline).await? {
-                        Taken::Yes(lock) => return Ok(lock),
-                        Taken::No { left } => left,
-                    };
-                    let free = self.seems_free(name, left.max(PAUSE));
-                    let free = env::timeout_at(deadline, free).await;
-                    free.map_err(|_| not_in_time(name, HELD))??;
-                }
-            };
-            self.closing().unless(waiting).await
-        })
-    }
-
-    /// As [`Node::lock`], but gives `None` where somebody else has it. The timeout is for the cluster's answer.
-    ///
-    /// # Errors
-    /// As [`Node::lock`].
-    pub fn try_lock(
-        &self,
-        name: &str,
-        options: LockOptions,
-    ) -> impl Future<Output = Result<Option<Lock>>> + Send {
-        let name = name.to_owned();
-        boxed(async move {
-            let name = &*name;
-            let asked = self.ask_for_lock(name, &options, self.deadline(options.timeout));
-            Ok(match self.closing().unless(asked).await? {
-                Taken::Yes(lock) => Some(lock),
-                Taken::No { .. } => None,
-            })
-        })
-    }
-
-    async fn ask_for_lock(
-        &self,
-        name: &str,
-        options: &LockOptions,
-        deadline: Instant,
-    ) -> Result<Taken> {
-        let deadline = deadline.max(env::now() + ANSWER);
-        take(self, self.claim(name, options)?, deadline).await.map_err(|e| match e.kind() {
-            ErrorKind::Timeout => not_in_time(name, e.message()).with_source(e),
-            _ => e,
-        })
-    }
-
-    fn claim(&self, name: &str, options: &LockOptions) -> Result<Claim> {
-        check_name(name)?;
-        let ttl = options.ttl.unwrap_or(TTL);
-        if !(SHORTEST_TTL..=LONGEST_TTL).contains(&ttl) {
-            let message = format!("the ttl of a lock is 0.1 s to a day, not {ttl:?}");
-            return Err(Error::config("CONFIG_LOCK", message));
-        }
-        Ok(Claim {
-            name: name.to_owned(),
-            holder: random_u64()?.cast_signed(),
-            ttl_us: ttl.as_micros() as i64,
-            node_id: self.core()?.node_id().to_owned(),
-        })
-    }
-
-    /// Waits, by the local copy alone, until the lock is released, or was not renewed for as long as it had `left`.
-    async fn seems_free(&self, name: &str, left: Duration) -> Result<()> {
-        let mut runs_out = env::now() + left;
-        let mut looks = Looks::new(self, name)?;
-        let Some(mut known) = looks.now().await? else { return Ok(()) };
+/// See [`Node::lock`](crate::Node::lock).
+pub(crate) async fn lock(
+    node: &LocalNode,
+    queues: &Queues,
+    name: &str,
+    options: LockOptions,
+) -> Result<Lock> {
+    let deadline = node.deadline(options.timeout);
+    let waiting = async {
+        let queue = queues.of(name);
+        claim(node, name, &options)?;
+        let first = env::timeout_at(deadline, queue.lock()).await;
+        let _first = first.map_err(|_| not_in_time(name, HELD))?;
         loop {
-            looks.wait(runs_out).await?;
-            let Some(lease) = looks.now().await? else { return Ok(()) };
-            if lease != known {
-                runs_out = env::now() + Duration::from_micros(lease.ttl_us.cast_unsigned());
-                known = lease;
-            } else if env::now() >= runs_out {
-                return Ok(());
-            }
+            let left = match ask_for_lock(node, name, &options, deadline).await? {
+                Taken::Yes(lock) => return Ok(lock),
+                Taken::No { left } => left,
+            };
+            let free = seems_free(node, name, left.max(PAUSE));
+            let free = env::timeout_at(deadline, free).await;
+            free.map_err(|_| not_in_time(name, HELD))??;
         }
-    }
+    };
+    node.closing().unless(waiting).await
 }
 
-pub(super) fn check_name(name: &str) -> Result<()> {
-    if name.is_empty() || name.len() > LONGEST_NAME || name.contains('\0') {
-        let message = format!("the name of a lock has 1 to {LONGEST_NAME} bytes, and no NUL");
+/// See [`Node::try_lock`](crate::Node::try_lock).
+pub(crate) async fn try_lock(
+    node: &LocalNode,
+    name: &str,
+    options: LockOptions,
+) -> Result<Option<Lock>> {
+    let asked = ask_for_lock(node, name, &options, node.deadline(options.timeout));
+    Ok(match node.closing().unless(asked).await? {
+        Taken::Yes(lock) => Some(lock),
+        Taken::No { .. } => None,
+    })
+}
+
+async fn ask_for_lock(
+    node: &LocalNode,
+    name: &str,
+    options: &LockOptions,
+    deadline: Instant,
+) -> Result<Taken> {
+    let deadline = deadline.max(env::now() + ANSWER);
+    take(node, claim(node, name, options)?, deadline).await.map_err(|e| match e.kind() {
+        ErrorKind::Timeout => not_in_time(name, e.message()).with_source(e),
+        _ => e,
+    })
+}
+
+fn claim(node: &LocalNode, name: &str, options: &LockOptions) -> Result<Claim> {
+    check_name(name)?;
+    let ttl = options.ttl.unwrap_or(TTL);
+    if !(SHORTEST_TTL..=LONGEST_TTL).contains(&ttl) {
+        let message = format!("the ttl of a lock is 0.1 s to a day, not {ttl:?}");
         return Err(Error::config("CONFIG_LOCK", message));
     }
-    Ok(())
+    Ok(Claim {
+        name: name.to_owned(),
+        holder: random_u64()?.cast_signed(),
+        ttl_us: ttl.as_micros() as i64,
+        node_id: node.core()?.node_id().to_owned(),
+    })
+}
+
+/// Waits, by the local copy alone, until the lock is released, or was not renewed for as long as it had `left`.
+async fn seems_free(node: &LocalNode, name: &str, left: Duration) -> Result<()> {
+    let mut runs_out = env::now() + left;
+    let mut looks = Looks::new(node, name)?;
+    let Some(mut known) = looks.now().await? else { return Ok(()) };
+    loop {
+        looks.wait(runs_out).await?;
+        let Some(lease) = looks.now().await? else { return Ok(()) };
+        if lease != known {
+            runs_out = env::now() + Duration::from_micros(lease.ttl_us.cast_unsigned());
+            known = lease;
+        } else if env::now() >= runs_out {
+            return Ok(());
+        }
+    }
 }
 
 const HELD: &str = "somebody else holds it, or is waiting for it; give it more time";

@@ -13,7 +13,7 @@ use quorumlite_sqlite::leases::{Answer, Claim};
 use tokio::sync::oneshot;
 
 use super::held::{Lock, Moment, Tenure};
-use crate::node::Node;
+use crate::local::LocalNode;
 
 /// Before a renewal that failed is asked for again.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -28,7 +28,7 @@ pub(super) enum Taken {
 }
 
 /// Asks for the lock once.
-pub(super) async fn take(node: &Node, claim: Claim, deadline: Instant) -> Result<Taken> {
+pub(super) async fn take(node: &LocalNode, claim: Claim, deadline: Instant) -> Result<Taken> {
     // Closing waits for the release as for any write.
     let under_way = node.writes().token();
     let ttl = Duration::from_micros(claim.ttl_us.cast_unsigned());
@@ -42,7 +42,7 @@ pub(super) async fn take(node: &Node, claim: Claim, deadline: Instant) -> Result
 }
 
 struct Keeper {
-    node: Node,
+    node: LocalNode,
     /// Still there while the handle closes.
     core: Arc<ClusterCore>,
     claim: Claim,

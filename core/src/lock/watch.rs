@@ -3,14 +3,13 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorumlite_base::boxed::boxed;
 use quorumlite_base::env;
+use quorumlite_base::env::FOR_EVER;
 use quorumlite_base::error::{Error, Result};
-use quorumlite_sqlite::leases::Lease;
+use quorumlite_sqlite::leases::{LONGEST_NAME, Lease};
 use tokio::sync::watch;
 
-use super::acquire::check_name;
-use crate::node::{FOR_EVER, Node, ReadOptions};
+use crate::local::{LocalNode, ReadOptions};
 use crate::transaction::command_time;
 
 /// Between two looks, however much is written.
@@ -27,72 +26,51 @@ pub struct LockHolder {
     pub token: u64,
 }
 
-impl Node {
-    /// Who holds the lock `name`; `None` where nobody does, or its ttl has run out by this node's clock. It is as fresh
-    /// as a read of this handle, and may have changed when it is looked at: only taking a lock decides.
-    ///
-    /// # Errors
-    /// `Config` (`CONFIG_LOCK`) for the name; as [`Node::query`].
-    pub fn lock_holder(
-        &self,
-        name: &str,
-    ) -> impl Future<Output = Result<Option<LockHolder>>> + Send {
-        let name = name.to_owned();
-        boxed(async move {
-            let name = &*name;
-            check_name(name)?;
-            let rows = self.query_with(Lease::query(name), ReadOptions::default()).await?;
-            Ok(self.holder_of(Lease::of(&rows))?.0)
-        })
-    }
+/// See [`Node::lock_holder`](crate::Node::lock_holder).
+pub(crate) async fn lock_holder(node: &LocalNode, name: &str) -> Result<Option<LockHolder>> {
+    check_name(name)?;
+    let rows = node.query_with(Lease::query(name), ReadOptions::default()).await?;
+    Ok(holder_of(node, Lease::of(&rows))?.0)
+}
 
-    /// Waits, for however long, until the [holder](Node::lock_holder) is another than the one with the token `known`
-    /// (`None`: nobody), and says who it is then. One who came and went in between may be left out.
-    ///
-    /// # Errors
-    /// `Config` (`CONFIG_LOCK`) for the name; `Closed`; `Unavailable` where this node has stopped.
-    pub fn next_lock_holder(
-        &self,
-        name: &str,
-        known: Option<u64>,
-    ) -> impl Future<Output = Result<Option<LockHolder>>> + Send {
-        let name = name.to_owned();
-        boxed(self.closing().unless(async move {
-            let name = &*name;
-            check_name(name)?;
-            let mut looks = Looks::new(self, name)?;
-            loop {
-                let (holder, lasts) = self.holder_of(looks.now().await?)?;
-                if holder.as_ref().map(|holder| holder.token) != known {
-                    return Ok(holder);
-                }
-                looks.wait(env::now() + lasts).await?;
-            }
-        }))
+/// See [`Node::next_lock_holder`](crate::Node::next_lock_holder).
+pub(crate) async fn next_lock_holder(
+    node: &LocalNode,
+    name: &str,
+    known: Option<u64>,
+) -> Result<Option<LockHolder>> {
+    check_name(name)?;
+    let mut looks = Looks::new(node, name)?;
+    loop {
+        let (holder, lasts) = holder_of(node, looks.now().await?)?;
+        if holder.as_ref().map(|holder| holder.token) != known {
+            return Ok(holder);
+        }
+        looks.wait(env::now() + lasts).await?;
     }
+}
 
-    /// With how long that stays so unless something is written.
-    fn holder_of(&self, lease: Option<Lease>) -> Result<(Option<LockHolder>, Duration)> {
-        let now_us = command_time(self.core()?);
-        Ok(match lease.map(|lease| (lease.left_us(now_us), lease)) {
-            Some((left_us @ 1.., Lease { node_id, token, .. })) => {
-                let left = Duration::from_micros(left_us.cast_unsigned());
-                (Some(LockHolder { node_id, token }), left.min(FOR_EVER))
-            }
-            _ => (None, FOR_EVER),
-        })
-    }
+/// With how long that stays so unless something is written.
+fn holder_of(node: &LocalNode, lease: Option<Lease>) -> Result<(Option<LockHolder>, Duration)> {
+    let now_us = command_time(node.core()?);
+    Ok(match lease.map(|lease| (lease.left_us(now_us), lease)) {
+        Some((left_us @ 1.., Lease { node_id, token, .. })) => {
+            let left = Duration::from_micros(left_us.cast_unsigned());
+            (Some(LockHolder { node_id, token }), left.min(FOR_EVER))
+        }
+        _ => (None, FOR_EVER),
+    })
 }
 
 /// Looks at one lock whenever this node has applied something.
 pub(super) struct Looks<'a> {
-    node: &'a Node,
+    node: &'a LocalNode,
     name: &'a str,
     applied: watch::Receiver<u64>,
 }
 
 impl<'a> Looks<'a> {
-    pub(super) fn new(node: &'a Node, name: &'a str) -> Result<Looks<'a>> {
+    pub(super) fn new(node: &'a LocalNode, name: &'a str) -> Result<Looks<'a>> {
         Ok(Looks { node, name, applied: node.core()?.consensus.applied() })
     }
 
@@ -119,4 +97,12 @@ impl<'a> Looks<'a> {
             (None, _) => Ok(()),
         }
     }
+}
+
+pub(super) fn check_name(name: &str) -> Result<()> {
+    if name.is_empty() || name.len() > LONGEST_NAME || name.contains('\0') {
+        let message = format!("the name of a lock has 1 to {LONGEST_NAME} bytes, and no NUL");
+        return Err(Error::config("CONFIG_LOCK", message));
+    }
+    Ok(())
 }

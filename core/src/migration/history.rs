@@ -10,7 +10,8 @@ use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
 
 use super::definition::Migration;
-use crate::node::{Node, ReadOptions};
+use crate::local::ReadOptions;
+use crate::node::Node;
 
 const CREATE: &str = "CREATE TABLE IF NOT EXISTS quorumlite_migrations(version INTEGER PRIMARY KEY, \
                       name TEXT NOT NULL, checksum TEXT, applied_at TEXT NOT NULL)";

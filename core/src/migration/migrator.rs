@@ -14,8 +14,9 @@ use quorumlite_sqlite::{FOREIGN_KEYS_HOLD, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON};
 use super::definition::{Migration, Migrations, Work, wrong};
 use super::history::{History, MigrationReport};
 use super::text::{Origin, Statements, on_line};
+use crate::local::{ReadOptions, WriteOptions};
 use crate::lock::{Lock, LockOptions};
-use crate::node::{Node, ReadOptions, WriteOptions};
+use crate::node::Node;
 use crate::session::CONTENT_FOREIGN_KEYS;
 use crate::transaction::{Attempts, Transaction, TransactionOptions};
 

@@ -4,7 +4,6 @@
 //! has recorded, [`text`] takes SQL apart, and [`migrator`] applies what is pending.
 
 mod definition;
-mod folder;
 mod history;
 mod migrator;
 mod text;

@@ -10,6 +10,17 @@ use quorumlite_cluster::proto::Method;
 use crate::node::Node;
 
 impl Node {
+    /// Waits until some node leads, and returns its id.
+    ///
+    /// # Errors
+    /// `Unavailable` (`NO_LEADER`) when the timeout passes.
+    pub fn wait_for_leader(
+        &self,
+        timeout: Option<Duration>,
+    ) -> impl Future<Output = Result<String>> + Send {
+        boxed(async move { self.local.core()?.wait_for_leader(self.local.deadline(timeout)).await })
+    }
+
     /// Hands leadership to another voter and returns when it leads. It is asked once.
     ///
     /// # Errors
@@ -20,9 +31,9 @@ impl Node {
         node_id: &'a str,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<()>> + Send {
-        boxed(
-            async move { self.core()?.transfer_leadership(node_id, self.deadline(timeout)).await },
-        )
+        boxed(async move {
+            self.local.core()?.transfer_leadership(node_id, self.local.deadline(timeout)).await
+        })
     }
 
     /// Gives a learner a vote, once it has caught up. Does nothing where it votes already.
@@ -75,7 +86,7 @@ impl Node {
         force: bool,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<()>> + Send {
-        boxed(async move { self.core()?.leave(force, self.deadline(timeout)).await })
+        boxed(async move { self.local.core()?.leave(force, self.local.deadline(timeout)).await })
     }
 
     /// Has the cluster keep so many voters by itself, or, with none, leaves that to the application again, as
@@ -96,8 +107,9 @@ impl Node {
             if let Some(policy) = &policy {
                 policy.validate()?;
             }
-            let index = self.core()?.keep_voters(policy, self.deadline(timeout)).await?;
-            self.saw(index);
+            let index =
+                self.local.core()?.keep_voters(policy, self.local.deadline(timeout)).await?;
+            self.local.saw(index);
             Ok(())
         })
     }
@@ -110,9 +122,9 @@ impl Node {
         timeout: Option<Duration>,
     ) -> Boxed<'a, Result<()>> {
         boxed(async move {
-            let deadline = self.deadline(timeout);
-            let index = self.core()?.change_member(method, node_id, force, deadline).await?;
-            self.saw(index);
+            let deadline = self.local.deadline(timeout);
+            let index = self.local.core()?.change_member(method, node_id, force, deadline).await?;
+            self.local.saw(index);
             Ok(())
         })
     }

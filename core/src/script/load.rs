@@ -1,8 +1,6 @@
-//! [`Node::execute_script`], and [`Loader`], which puts the statements of a script together to commands.
+//! [`Node::execute_script`](crate::Node::execute_script), and [`Loader`], which puts the statements of a script together to commands.
 
-use std::fs::File;
 use std::io::{Cursor, Read};
-use std::path::PathBuf;
 use std::time::Duration;
 
 use quorumlite_base::boxed::{Boxed, boxed};
@@ -19,10 +17,10 @@ use quorumlite_sqlite::{
 };
 
 use super::literals::parameterized;
-use super::statements::{Found, Statements, unreadable};
+use super::statements::{Found, Statements};
 use super::temporary::TemporaryTables;
 use super::virtual_tables::VirtualTables;
-use crate::node::{Node, ReadOptions, WriteOptions};
+use crate::local::{LocalNode, ReadOptions, WriteOptions};
 use crate::session::{
     Answer, Control, OWN, REFERRING, Settings, Verb, control, dropped_table, pragma, too_late,
 };
@@ -43,136 +41,90 @@ pub struct ScriptSummary {
     pub commands: u64,
 }
 
-impl Node {
-    /// Runs a text of many statements, such as the `.dump` of a database. Where it has no BEGIN and COMMIT of its own,
-    /// it is one transaction, all or nothing.
-    ///
-    /// A transaction of more than 16 MB or 100,000 statements goes in pieces, each all or nothing: others may see
-    /// what is there so far, and after an error it stays. PRAGMAs are taken as [`Session`](crate::Session) takes them.
-    /// Full-text tables of a dump are filled with their documents again.
-    ///
-    /// # Errors
-    /// Those of the first statement that fails; the message names its line. `Sql` (`SQL_SCRIPT`) where the text ends
-    /// within a transaction, and for savepoints.
-    pub async fn execute_script(
-        &self,
-        script: impl Into<String>,
-        options: WriteOptions,
-    ) -> Result<ScriptSummary> {
-        self.execute_script_from(Cursor::new(script.into()), options).await
-    }
-
-    /// As [`Node::execute_script`], with the text of a file, which may be of any size.
-    ///
-    /// # Errors
-    /// As [`Node::execute_script_from`].
-    pub async fn execute_script_file(
-        &self,
-        path: impl Into<PathBuf>,
-        options: WriteOptions,
-    ) -> Result<ScriptSummary> {
-        let path = path.into();
-        let opened = blocking::run(move || {
-            File::open(&path).map_err(|e| unreadable(e).context(path.display()))
-        });
-        let file = opened.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))?;
-        self.execute_script_from(file, options).await
-    }
-
-    /// As [`Node::execute_script`], with a text that is read piece by piece, and may be compressed with gzip.
-    ///
-    /// # Errors
-    /// As [`Node::execute_script`], and `Unavailable` (`SCRIPT_READ`) where it cannot be read.
-    pub async fn execute_script_from<R: Read + Send + 'static>(
-        &self,
-        script: R,
-        options: WriteOptions,
-    ) -> Result<ScriptSummary> {
-        self.run_script(Box::new(Unpacked::new(Box::new(script))), options).await
-    }
-
-    fn run_script(
-        &self,
-        script: Box<dyn Read + Send>,
-        options: WriteOptions,
-    ) -> Boxed<'_, Result<ScriptSummary>> {
-        boxed(async move {
-            if options.key.is_some() {
-                return Err(self::script("a script takes no key: it may be more than one write"));
-            }
-            let timeout = Some(options.timeout.unwrap_or(TIMEOUT));
-            let options = WriteOptions { timeout, ..options };
-            let mut loader = Loader::new(script);
-            loader.checks_keys = self.checks_foreign_keys();
-            let mut summary = ScriptSummary::default();
-            let mut last_rowid = 0;
-            loop {
-                let read = blocking::run(move || {
-                    let part = loader.next();
-                    (loader, part)
-                });
-                let part;
-                (loader, part) = read.await.map_err(|e| Error::closed().with_source(e))?;
-                let applied = summary.commands;
-                let Some(next) = part.map_err(|e| and_before(e, applied))? else {
-                    return Ok(summary);
-                };
-                let part = match next {
-                    Next::Write(part) => part,
-                    Next::Read(Found { sql, line }) => {
-                        let read = self.read_out(sql, &options).await;
-                        read.map_err(|e| and_before(on_line(e, &[line]), applied))?;
-                        summary.statements += 1;
-                        continue;
-                    }
-                };
-                let Part { mut statements, lines, mut carried, drops } = part;
-                for (table, line, gone) in drops {
-                    let checked = self.check_drop(&table, &gone, &options).await;
-                    checked.map_err(|e| and_before(on_line(e, &[line]), applied))?;
+/// See [`Node::execute_script`](crate::Node::execute_script). The text may be compressed with gzip.
+pub(crate) fn run_script(
+    node: &LocalNode,
+    script: Box<dyn Read + Send>,
+    options: WriteOptions,
+) -> Boxed<'_, Result<ScriptSummary>> {
+    boxed(async move {
+        if options.key.is_some() {
+            return Err(self::script("a script takes no key: it may be more than one write"));
+        }
+        let timeout = Some(options.timeout.unwrap_or(TIMEOUT));
+        let options = WriteOptions { timeout, ..options };
+        let mut loader = Loader::new(Box::new(Unpacked::new(script)));
+        loader.checks_keys = node.checks_foreign_keys();
+        let mut summary = ScriptSummary::default();
+        let mut last_rowid = 0;
+        loop {
+            let read = blocking::run(move || {
+                let part = loader.next();
+                (loader, part)
+            });
+            let part;
+            (loader, part) = read.await.map_err(|e| Error::closed().with_source(e))?;
+            let applied = summary.commands;
+            let Some(next) = part.map_err(|e| and_before(e, applied))? else {
+                return Ok(summary);
+            };
+            let part = match next {
+                Next::Write(part) => part,
+                Next::Read(Found { sql, line }) => {
+                    let read = read_out(node, sql, &options).await;
+                    read.map_err(|e| and_before(on_line(e, &[line]), applied))?;
+                    summary.statements += 1;
+                    continue;
                 }
-                if last_rowid != 0 && asks_for_rowid(&statements) {
-                    statements.insert(0, last_insert_rowid_is(last_rowid).into());
-                    carried += 1;
-                }
-                let results = self.execute_batch_with(statements, options.clone()).await;
-                let results = results.map_err(|e| and_before(on_line(e, &lines), applied))?;
-                let own = results.iter().skip(carried);
-                let mut inserted = own.clone().map(|result| result.last_insert_rowid);
-                last_rowid = inserted.rfind(|rowid| *rowid != 0).unwrap_or(last_rowid);
-                summary.statements += lines.len() as u64;
-                summary.rows_affected +=
-                    own.clone().map(|result| result.rows_affected).sum::<u64>();
-                summary.index = own.last().map_or(summary.index, |result| result.index);
-                summary.commands += 1;
+            };
+            let Part { mut statements, lines, mut carried, drops } = part;
+            for (table, line, gone) in drops {
+                let checked = check_drop(node, &table, &gone, &options).await;
+                checked.map_err(|e| and_before(on_line(e, &[line]), applied))?;
             }
-        })
-    }
+            if last_rowid != 0 && asks_for_rowid(&statements) {
+                statements.insert(0, last_insert_rowid_is(last_rowid).into());
+                carried += 1;
+            }
+            let results = node.write(statements.into(), options.clone()).await;
+            let results = results.map_err(|e| and_before(on_line(e, &lines), applied))?;
+            let own = results.iter().skip(carried);
+            let mut inserted = own.clone().map(|result| result.last_insert_rowid);
+            last_rowid = inserted.rfind(|rowid| *rowid != 0).unwrap_or(last_rowid);
+            summary.statements += lines.len() as u64;
+            summary.rows_affected += own.clone().map(|result| result.rows_affected).sum::<u64>();
+            summary.index = own.last().map_or(summary.index, |result| result.index);
+            summary.commands += 1;
+        }
+    })
 }
 
-impl Node {
-    /// Reads all that a statement gives, of which a script only wants to know that it can be read. It sees what a write
-    /// in its place would see.
-    async fn read_out(&self, sql: String, options: &WriteOptions) -> Result<()> {
-        let read = ReadOptions {
-            consistency: Some(Consistency::Linearizable),
-            timeout: options.timeout,
-            ..ReadOptions::default()
-        };
-        let rows = self.query_stream(sql.into(), read).await?;
-        while rows.next_batch().await?.is_some() {}
-        Ok(())
-    }
+/// Reads all that a statement gives, of which a script only wants to know that it can be read. It sees what a write
+/// in its place would see.
+async fn read_out(node: &LocalNode, sql: String, options: &WriteOptions) -> Result<()> {
+    let read = ReadOptions {
+        consistency: Some(Consistency::Linearizable),
+        timeout: options.timeout,
+        ..ReadOptions::default()
+    };
+    let rows = node.query_stream(sql.into(), read).await?;
+    while rows.next_batch().await?.is_some() {}
+    Ok(())
+}
 
-    /// As in a session: see [`too_late`]. `gone`: what the script has dropped before it.
-    async fn check_drop(&self, table: &str, gone: &[String], options: &WriteOptions) -> Result<()> {
-        let read = ReadOptions { timeout: options.timeout, ..ReadOptions::default() };
-        let referring = Statement::new(REFERRING, [Value::from(table)]);
-        let rows = self.query_with(referring, read).await?;
-        let mut children = rows.iter().filter_map(|row| row[0].as_str().map(String::from));
-        let is_gone = |child: &str| gone.iter().any(|table| table.eq_ignore_ascii_case(child));
-        children.find(|child| !is_gone(child)).map_or(Ok(()), |child| Err(too_late(table, &child)))
-    }
+/// As in a session: see [`too_late`]. `gone`: what the script has dropped before it.
+async fn check_drop(
+    node: &LocalNode,
+    table: &str,
+    gone: &[String],
+    options: &WriteOptions,
+) -> Result<()> {
+    let read = ReadOptions { timeout: options.timeout, ..ReadOptions::default() };
+    let referring = Statement::new(REFERRING, [Value::from(table)]);
+    let rows = node.query_with(referring, read).await?;
+    let mut children = rows.iter().filter_map(|row| row[0].as_str().map(String::from));
+    let is_gone = |child: &str| gone.iter().any(|table| table.eq_ignore_ascii_case(child));
+    children.find(|child| !is_gone(child)).map_or(Ok(()), |child| Err(too_late(table, &child)))
 }
 
 /// Whether a script goes on with the rowid that a command before this one has inserted.

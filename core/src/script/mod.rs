@@ -11,3 +11,5 @@ mod temporary;
 mod virtual_tables;
 
 pub use load::ScriptSummary;
+pub(crate) use load::run_script;
+pub(crate) use statements::unreadable;

@@ -91,7 +91,7 @@ impl<R: Read> Statements<R> {
     }
 }
 
-pub(super) fn unreadable(e: std::io::Error) -> Error {
+pub(crate) fn unreadable(e: std::io::Error) -> Error {
     Error::new(ErrorKind::Unavailable, "SCRIPT_READ", format!("the script cannot be read: {e}"))
         .with_source(e)
 }

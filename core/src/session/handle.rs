@@ -26,11 +26,11 @@ use super::options::SessionOptions;
 use super::pragmas::{Answer, CONTENT_FOREIGN_KEYS, Settings, pragma};
 use super::temporary::Temporary;
 use super::verb::{Verb, is_beside};
-use crate::node::{Node, ReadOptions, STREAM_IDLE, WriteOptions};
+use crate::local::{LocalNode, ReadOptions, STREAM_IDLE, WriteOptions};
 use crate::row_stream::RowStream;
-use crate::transaction::{Transaction, TransactionOptions, TransactionResult};
+use crate::transaction::{Attempts, Transaction, TransactionOptions, TransactionResult};
 
-/// What a tool that was written for SQLite takes for its connection, made by [`Node::session`].
+/// What a tool that was written for SQLite takes for its connection, made by [`Node::session`](crate::Node::session).
 ///
 /// Statements come as text, BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE among them; outside of a transaction
 /// each is carried out at once. A transaction is a [`Transaction`]: it blocks nobody, costs nothing before its first
@@ -49,7 +49,7 @@ pub struct Session {
 }
 
 pub(super) struct Inner {
-    pub(super) node: Node,
+    pub(super) node: LocalNode,
     pub(super) options: SessionOptions,
     /// One statement at a time.
     state: tokio::sync::Mutex<State>,
@@ -70,16 +70,13 @@ pub(super) struct State {
     closed: bool,
 }
 
-impl Node {
-    /// Opens a session: see [`Session`]. There may be any number of them.
-    ///
-    /// # Errors
-    /// `Closed`.
-    pub fn session(&self, options: SessionOptions) -> Result<Session> {
-        let in_memory = self.core()?.consensus.database().is_in_memory();
+impl Session {
+    /// See [`Node::session`](crate::Node::session).
+    pub(crate) fn new(node: &LocalNode, options: SessionOptions) -> Result<Session> {
+        let in_memory = node.core()?.consensus.database().is_in_memory();
         Ok(Session {
             inner: Arc::new(Inner {
-                node: self.clone(),
+                node: node.clone(),
                 options,
                 state: tokio::sync::Mutex::new(State {
                     open: None,
@@ -96,13 +93,11 @@ impl Node {
             }),
         })
     }
-}
 
-impl Session {
     /// Carries out one statement, whatever it is.
     ///
     /// # Errors
-    /// As [`Node::execute`] and [`Node::query`]; within a transaction as [`Transaction::execute`], and for COMMIT as
+    /// As [`Node::execute`](crate::Node::execute) and [`Node::query`](crate::Node::query); within a transaction as [`Transaction::execute`], and for COMMIT as
     /// [`Transaction::commit`]. `Sql` (`SQLITE_ERROR`) for a COMMIT without a BEGIN and its like, in SQLite's words.
     /// An error of a statement leaves the transaction open, unless [`Session::in_transaction`] says otherwise.
     ///
@@ -120,11 +115,11 @@ impl Session {
         result
     }
 
-    /// Answers a read on the calling thread, as [`Node::query_now`] does, where no transaction is open. `None` says
+    /// Answers a read on the calling thread, as [`Node::query_now`](crate::Node::query_now) does, where no transaction is open. `None` says
     /// that [`Session::execute`] has to be called instead.
     ///
     /// # Errors
-    /// As [`Node::query`].
+    /// As [`Node::query`](crate::Node::query).
     pub fn query_now(
         &self,
         statement: &Statement,
@@ -133,10 +128,10 @@ impl Session {
         self.query_here(statement, Cancel::child([&cancel, &self.inner.closing]), true)
     }
 
-    /// As [`Session::query_now`], within the bounds of [`Node::query_at_once`].
+    /// As [`Session::query_now`], within the bounds of [`Node::query_at_once`](crate::Node::query_at_once).
     ///
     /// # Errors
-    /// As [`Node::query_at_once`].
+    /// As [`Node::query_at_once`](crate::Node::query_at_once).
     pub fn query_at_once(&self, statement: &Statement) -> Result<Option<TransactionResult>> {
         self.query_here(statement, self.inner.closing.clone(), false)
     }
@@ -171,11 +166,11 @@ impl Session {
         self.inner.callbacks.lock().clone()
     }
 
-    /// Answers a read of any size piece by piece, as [`Node::query_stream`] does, where no transaction is open. `None`
+    /// Answers a read of any size piece by piece, as [`Node::query_stream`](crate::Node::query_stream) does, where no transaction is open. `None`
     /// says that [`Session::execute`] has to be called instead.
     ///
     /// # Errors
-    /// As [`Node::query_stream`].
+    /// As [`Node::query_stream`](crate::Node::query_stream).
     pub fn query_stream<'a>(
         &'a self,
         statement: &'a Statement,
@@ -550,7 +545,7 @@ impl Session {
         let kept = (!callbacks.is_empty()).then(|| (before.clone(), statements.clone()));
         let skipped = before.len();
         let all = before.into_iter().chain(statements).collect();
-        match (node.execute_batch_with(all, options).await, kept) {
+        match (node.write(all.into(), options).await, kept) {
             (Err(error), Some((before, statements))) if callbacks.for_writes(&error).is_some() => {
                 self.write_tried(&before, &statements, callbacks).await
             }
@@ -576,7 +571,7 @@ impl Session {
         let consistency = Some(Consistency::Linearizable);
         let options =
             TransactionOptions { consistency, ..self.inner.options.of_transaction(false) };
-        self.inner.node.transaction_with(options, attempt).await
+        Attempts::new(&self.inner.node, options).run(attempt).await
     }
 
     /// What the session brings along, as statements that go before the others. `rowid`: they may ask for the last one.
@@ -616,7 +611,8 @@ impl Session {
             let options = inner.options.of_transaction(immediate);
             let busy = u64::try_from(state.settings.get("busy_timeout")).unwrap_or(0);
             let patience = Duration::from_millis(busy);
-            let transaction = inner.node.begin_for(options, inner.options.after, patience)?;
+            let transaction =
+                Transaction::new(&inner.node, options, inner.options.after, patience)?;
             *inner.transaction.lock() = transaction.canceller();
             state.open = Some(Open {
                 transaction,

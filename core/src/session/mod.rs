@@ -14,8 +14,8 @@ mod limited;
 mod open;
 mod options;
 mod pragmas;
-mod reads;
 mod temporary;
+mod temporary_calls;
 mod verb;
 
 pub use clauses::first_row_only;

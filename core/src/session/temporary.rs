@@ -1,31 +1,17 @@
-//! [`Temporary`]: the temporary tables, views and indexes of a session, and how its statements get to them.
+//! [`Temporary`]: the temporary tables, views and indexes of a session.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::Instant;
 
-use quorumlite_base::boxed::{Boxed, boxed};
-use quorumlite_base::cancel::Cancel;
-use quorumlite_base::error::{ErrorKind, Result};
-use quorumlite_base::statement::{Params, Rows, Statement};
-use quorumlite_sqlite::{
-    Counted, Scope, Snapshot, StatementInfo, TemporaryCall, TemporaryOutcome, TemporaryTables,
-};
+use quorumlite_sqlite::{Scope, TemporaryTables};
 use tokio::sync::{Mutex, OwnedMutexGuard};
-
-use super::control::Control;
-use super::handle::{Inner, Session, State};
-use super::limited::{COLUMNS, Limited, numbered};
-use super::verb::Verb;
-use crate::transaction::TransactionResult;
 
 /// See the module's documentation. Nothing until the first one is made, and again once the last one is gone.
 #[derive(Default)]
-pub(super) struct Temporary(Option<(Arc<TemporaryTables>, Arc<Mutex<()>>)>);
+pub(super) struct Temporary(pub(super) Option<(Arc<TemporaryTables>, Arc<Mutex<()>>)>);
 
 /// The tables while a thread works on them, which may go on for a moment after its caller has given up.
-struct InUse {
-    tables: Arc<TemporaryTables>,
+pub(super) struct InUse {
+    pub(super) tables: Arc<TemporaryTables>,
     _alone: OwnedMutexGuard<()>,
 }
 
@@ -43,7 +29,7 @@ impl Temporary {
         }
     }
 
-    fn scope(&self, sql: &str) -> Scope {
+    pub(super) fn scope(&self, sql: &str) -> Scope {
         self.0.as_ref().map_or_else(|| Scope::of_first(sql), |(tables, _)| tables.scope(sql))
     }
 
@@ -66,205 +52,8 @@ impl Temporary {
             .is_some_and(|(tables, in_use)| in_use.try_lock().is_err() || !tables.is_empty())
     }
 
-    async fn take(&mut self) -> InUse {
+    pub(super) async fn take(&mut self) -> InUse {
         let (tables, in_use) = self.0.get_or_insert_default();
         InUse { tables: tables.clone(), _alone: in_use.clone().lock_owned().await }
-    }
-}
-
-impl Session {
-    /// Whether it has temporary tables or views, or a transaction that may bring some back. While it has, a name may mean
-    /// something else in it than in other sessions: who pools sessions, or remembers what they describe, has to know.
-    pub fn has_temporary(&self) -> bool {
-        self.inner.has_temporary.load(Ordering::Acquire)
-    }
-
-    /// Carries out BEGIN and its like, for the temporary tables too.
-    pub(super) async fn control_all(&self, state: &mut State, control: Control) -> Result<()> {
-        let goes_back = matches!(control, Control::Rollback | Control::RollbackTo(_));
-        let done = self.control(state, control).await;
-        let Some((tables, _)) = &state.temporary.0 else { return done };
-        match state.open.as_ref().map(|open| open.savepoints.len()) {
-            Some(depth) if goes_back && done.is_ok() => tables.undo(depth),
-            Some(depth) => tables.release(depth),
-            None if goes_back || done.is_err() => tables.undo(0),
-            None => tables.commit(),
-        }
-        done
-    }
-
-    /// Carries out statements of which one at least is about something temporary, all or none of them.
-    pub(super) fn run_temporary<'a>(
-        &'a self,
-        state: &'a mut State,
-        mut statements: Vec<Statement>,
-    ) -> Boxed<'a, Result<Vec<TransactionResult>>> {
-        boxed(async move {
-            for statement in &mut statements {
-                let by_place = matches!(statement.params, Params::Positional(_));
-                if let Some(sql) = self.unlimited(state, &statement.sql, by_place).await? {
-                    statement.sql = sql;
-                }
-            }
-            let counts: Vec<bool> =
-                statements.iter().map(|s| Verb::of(&s.sql) == Verb::Change).collect();
-            let results = self.call_temporary(state, statements).await;
-            let mut counters = self.inner.counters.lock();
-            let results = results.inspect_err(|error| {
-                if error.kind() == ErrorKind::Constraint && counts.contains(&true) {
-                    counters.wrote(&TransactionResult::of_rows(Rows::default()));
-                }
-            })?;
-            for (result, _) in results.iter().zip(counts).filter(|(_, counts)| *counts) {
-                counters.wrote(result);
-                if let Some(open) = state.open.as_mut().filter(|open| open.begun)
-                    && result.last_insert_rowid() != 0
-                {
-                    open.temporary_rowid = Some(result.last_insert_rowid());
-                }
-            }
-            Ok(results)
-        })
-    }
-
-    /// What such a statement takes and gives.
-    pub(super) fn describe_temporary<'a>(
-        &'a self,
-        state: &'a mut State,
-        sql: String,
-    ) -> Boxed<'a, Result<StatementInfo>> {
-        boxed(async move {
-            let reads_replicated = state.temporary.scope(&sql) == Scope::Both;
-            let sql = self.unlimited(state, &sql, false).await?.unwrap_or(sql);
-            let changed_schema = state.open.as_ref().is_some_and(|open| open.changed_schema);
-            let (in_use, callbacks) = (state.temporary.take().await, self.callbacks());
-            self.on_state(reads_replicated, move |snapshot, deadline, cancel| {
-                in_use.tables().describe(
-                    &sql,
-                    &callbacks,
-                    changed_schema,
-                    snapshot,
-                    deadline,
-                    cancel,
-                )
-            })
-            .await
-        })
-    }
-
-    /// What is run in the place of a [`Limited`]. `by_place`: so its values are given.
-    async fn unlimited(
-        &self,
-        state: &mut State,
-        sql: &str,
-        by_place: bool,
-    ) -> Result<Option<String>> {
-        let Some(limited) = Limited::of(sql) else { return Ok(None) };
-        let Some((table, _)) = limited.table() else { return Ok(None) };
-        let columns = COLUMNS.replace("?1", &format!("'{}'", table.replace('\'', "''")));
-        let mut columns = self.call_temporary(state, vec![columns.into()]).await?;
-        let columns = columns.pop().map(|mut result| result.take_rows()).unwrap_or_default();
-        if by_place && limited.moves_parameters() {
-            let rewritten =
-                |(sql, _): (String, _)| Limited::of(&sql)?.rewritten_in("temp.", &columns);
-            return Ok(numbered(sql).and_then(rewritten));
-        }
-        Ok(limited.rewritten_in("temp.", &columns))
-    }
-
-    async fn call_temporary(
-        &self,
-        state: &mut State,
-        statements: Vec<Statement>,
-    ) -> Result<Vec<TransactionResult>> {
-        // After a change of the schema in a batch, names may mean something else than now.
-        let renames = statements.iter().rev().skip(1).any(|s| Verb::of(&s.sql) == Verb::Other);
-        let reads_replicated =
-            renames || statements.iter().any(|s| state.temporary.scope(&s.sql) != Scope::Temporary);
-        let call = TemporaryCall {
-            counted: self.counted_for(&statements),
-            statements,
-            callbacks: self.callbacks(),
-            foreign_keys: state.settings.foreign_keys,
-            lossy: self.inner.options.lossy_text,
-            depth: state.open.as_ref().map(|open| open.savepoints.len()),
-            changed_schema: state.open.as_ref().is_some_and(|open| open.changed_schema),
-        };
-        let in_use = state.temporary.take().await;
-        let run = move |snapshot: &Snapshot, written: &[Statement], deadline, cancel: &Cancel| {
-            in_use.tables().run(&call, snapshot, written, deadline, cancel)
-        };
-        let State { open, settings, .. } = state;
-        let outcome = match open {
-            Some(open) if reads_replicated => {
-                self.begin_once(open, settings).await?;
-                open.transaction.own(open.transaction.beside(run)).await?
-            }
-            _ => {
-                let outcome = self.on_state(reads_replicated, move |snapshot, deadline, cancel| {
-                    run(snapshot, &[], deadline, cancel)
-                });
-                match open {
-                    Some(open) => open.transaction.own(outcome).await?,
-                    None => outcome.await?,
-                }
-            }
-        };
-        let TemporaryOutcome { results, ends_transaction, .. } = outcome;
-        if let (Some(open), Err(error), true) = (open, &results, ends_transaction) {
-            open.transaction.fail(error);
-        }
-        Ok(results?.into_iter().map(TransactionResult::committed).collect())
-    }
-
-    /// The counters that the first of `statements` begins with, where one of them asks.
-    fn counted_for(&self, statements: &[Statement]) -> Counted {
-        let counters = self.inner.counters.lock();
-        let named = statements.iter().map(|statement| counters.named_in(&statement.sql));
-        named.fold(Counted::default(), |all, one| Counted {
-            last_insert_rowid: all.last_insert_rowid | one.last_insert_rowid,
-            changes: all.changes | one.changes,
-            total_changes: all.total_changes | one.total_changes,
-        })
-    }
-
-    /// Calls `work` with a state of this node's copy. `is_read`: that has to be as new as the session's reads are.
-    async fn on_state<T: Send + 'static>(
-        &self,
-        is_read: bool,
-        work: impl Fn(&Snapshot, Instant, &Cancel) -> Result<T> + Send + 'static,
-    ) -> Result<T> {
-        let Inner { node, closing, .. } = &*self.inner;
-        let core = node.core()?;
-        let options = self.read_options(closing.clone());
-        let read = node.begin_read(&options);
-        let deadline = read.deadline;
-        let work = async {
-            if is_read {
-                self.catch_up().await?;
-                node.reach(core, &read, &options).await?;
-            }
-            let _calling = match self.callbacks().is_empty() {
-                true => None,
-                false => Some(core.consensus.database().readers().calling_place(deadline).await?),
-            };
-            let kept = node.reads().token();
-            core.on_reader(deadline, &read.cancel, kept, move |readers, cancel, place| {
-                readers.on_state(deadline, cancel, place, |snapshot| {
-                    Ok((work(snapshot, deadline, cancel)?, snapshot.index()))
-                })
-            })
-            .await
-        };
-        let (done, index) = read.cancel.unless(boxed(work)).await?;
-        node.has_read(index);
-        Ok(done)
-    }
-}
-
-impl InUse {
-    /// A method, so that a closure which calls it takes the lock along.
-    fn tables(&self) -> &TemporaryTables {
-        &self.tables
     }
 }

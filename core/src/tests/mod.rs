@@ -323,3 +323,9 @@ async fn opens_before_the_end_of_a_write() -> bool {
     node.close().await.unwrap();
     was_behind
 }
+
+impl Node {
+    pub(crate) fn core_of_test(&self) -> &std::sync::Arc<quorumlite_cluster::ClusterCore> {
+        self.local.core_of_test()
+    }
+}

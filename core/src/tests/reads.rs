@@ -237,7 +237,8 @@ async fn the_leader_tells_a_follower_an_index_that_covers_what_it_has_read_for_i
         while sights.last().is_none_or(|(count, _)| *count < WRITES) {
             let read = "SELECT coalesce(max(rowid), 0) FROM t".into();
             let rows = follower.query_with(read, at(Consistency::Weak, 30_000)).await.unwrap();
-            sights.push((rows.get(0).unwrap()[0].as_i64().unwrap() as usize, follower.seen()));
+            sights
+                .push((rows.get(0).unwrap()[0].as_i64().unwrap() as usize, follower.local.seen()));
         }
         sights
     };

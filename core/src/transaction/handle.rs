@@ -17,15 +17,14 @@ use quorumlite_cluster::{ClusterCore, Turn, check_size};
 use quorumlite_sqlite::callbacks::Callbacks;
 use quorumlite_sqlite::{Act, Guest, Key, Snapshot, StatementInfo, refuse_early};
 
-use super::attempts::is_conflict;
 use super::call::{Attempt, Broken, Kind};
 use super::clock::Clock;
 use super::options::{TransactionMode, TransactionOptions};
 use super::record::{Recorded, TransactionResult};
-use crate::node::{Node, ReadOptions};
+use crate::local::{LocalNode, ReadOptions};
 
-/// A transaction that reads, decides and writes, made by [`Node::begin`] or given to the callback of
-/// [`Node::transaction`].
+/// A transaction that reads, decides and writes, made by [`Node::begin`](crate::Node::begin) or given to the callback of
+/// [`Node::transaction`](crate::Node::transaction).
 ///
 /// It runs on this node alone, on the state that the database had at its first statement, and sees its own
 /// writes; nobody else does, and nobody waits for it. [`Transaction::commit`] sends its statements through the log:
@@ -44,7 +43,7 @@ pub struct Transaction {
 }
 
 pub(super) struct Inner {
-    pub(super) node: Node,
+    pub(super) node: LocalNode,
     pub(super) options: TransactionOptions,
     pub(super) key: Option<Key>,
     /// What it reads must be at least as new.
@@ -101,25 +100,16 @@ impl Progress {
     }
 }
 
-impl Node {
-    /// Begins a transaction: see [`Transaction`]. Costs nothing before its first statement. Where the commit
-    /// fails with `Conflict`, run all of it again, or use [`Node::transaction`], which does.
-    ///
-    /// # Errors
-    /// `Closed`; `Config` for an idempotency key that is none.
-    pub fn begin(&self, options: TransactionOptions) -> Result<Transaction> {
-        self.begin_for(options, 0, Duration::MAX)
-    }
-
-    /// As [`Node::begin`], on a state that includes the log index `after`. It waits for its turn for as long as its
+impl Transaction {
+    /// As [`Node::begin`](crate::Node::begin), on a state that includes the log index `after`. It waits for its turn for as long as its
     /// `patience` lasts.
-    pub(crate) fn begin_for(
-        &self,
+    pub(crate) fn new(
+        node: &LocalNode,
         options: TransactionOptions,
         after: u64,
         patience: Duration,
     ) -> Result<Transaction> {
-        self.core()?;
+        node.core()?;
         let seed = env::random::u64().map_err(|e| {
             let message = format!("the operating system gives no randomness: {e}");
             Error::new(ErrorKind::Unavailable, "NO_RANDOMNESS", message)
@@ -128,8 +118,8 @@ impl Node {
         Ok(Transaction {
             inner: Arc::new(Inner {
                 key,
-                cancel: Cancel::child([self.closing()]),
-                node: self.clone(),
+                cancel: Cancel::child([node.closing()]),
+                node: node.clone(),
                 options,
                 after,
                 patience,
@@ -144,13 +134,11 @@ impl Node {
             }),
         })
     }
-}
 
-impl Transaction {
     /// Reads, with what this transaction has written.
     ///
     /// # Errors
-    /// As [`Node::query`], but the statement must be one that every replica answers alike, as in a write, unless
+    /// As [`Node::query`](crate::Node::query), but the statement must be one that every replica answers alike, as in a write, unless
     /// the transaction is [`read_only`](TransactionOptions::read_only). An error of the statement leaves the
     /// transaction as it was. `Conflict`, `Busy` and `Timeout`: its state was given up, or the call took too long.
     pub async fn query(&self, sql: impl Into<String>, params: impl Into<Params>) -> Result<Rows> {
@@ -161,7 +149,7 @@ impl Transaction {
     /// Writes.
     ///
     /// # Errors
-    /// As [`Node::execute`] for the statement, which has no effect then while the transaction goes on, and as
+    /// As [`Node::execute`](crate::Node::execute) for the statement, which has no effect then while the transaction goes on, and as
     /// [`Transaction::query`].
     pub async fn execute(
         &self,
@@ -189,7 +177,7 @@ impl Transaction {
     }
 
     /// What [`Transaction::commit`] returned, once it has: for those who have it committed by
-    /// [`Node::transaction`] and keep a clone.
+    /// [`Node::transaction`](crate::Node::transaction) and keep a clone.
     pub fn index(&self) -> Option<u64> {
         self.inner.committed.get().copied()
     }
@@ -516,4 +504,8 @@ fn cut_off() -> Error {
 
 fn rolled_back(cause: &Error) -> Error {
     cause.clone().context("the transaction was rolled back by an earlier statement")
+}
+
+pub(super) fn is_conflict(error: &Error) -> bool {
+    error.kind() == ErrorKind::Conflict && error.retryable()
 }

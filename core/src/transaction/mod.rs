@@ -15,9 +15,9 @@ mod record;
 mod savepoints;
 mod streams;
 mod temporary;
+mod timeouts;
 
 pub use attempts::Attempts;
-pub(crate) use clock::Unwatched;
 pub use handle::Transaction;
 pub(crate) use handle::command_time;
 pub use options::{TransactionMode, TransactionOptions};

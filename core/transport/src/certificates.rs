@@ -11,7 +11,7 @@ use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use crate::tls::{Configs, provider};
+use crate::tls_config::{Configs, provider};
 
 /// New connections look at the files at most this often.
 const CHECK_EVERY: Duration = Duration::from_secs(2);

@@ -12,12 +12,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::codec::{Decoder, LengthDelimitedCodec};
 
 use crate::limits::Limits;
-use crate::traffic::{Counted, Traffic};
+use crate::traffic::{Counted, Stream, Traffic};
 use crate::wire::Frame;
-
-/// A TCP or TLS stream.
-pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 pub(super) type Reader = FrameReader<tokio::io::ReadHalf<Box<dyn Stream>>>;
 pub(super) type Writer = tokio::io::WriteHalf<Box<dyn Stream>>;

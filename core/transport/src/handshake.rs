@@ -18,8 +18,9 @@ use tokio_rustls::server::StartHandshake;
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
 use crate::build::same_meaning;
-use crate::connection::{FrameReader, Reader, Stream, Writer, split};
+use crate::connection::{FrameReader, Reader, Writer, split};
 use crate::tls::{is_not_tls, mismatch, other_secret};
+use crate::traffic::Stream;
 use crate::wire::{
     Hello, HelloReply, Levels, MAGIC, MAX_HELLO, MIN_VERSION, VERSION, WireError, encode_hello,
 };

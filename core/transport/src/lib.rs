@@ -30,6 +30,7 @@ mod strangers;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod tls_config;
 mod traffic;
 mod wire;
 

@@ -15,7 +15,7 @@ use rustls::RootCertStore;
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 use sha2::Sha256;
 
-use crate::tls::{Configs, provider};
+use crate::tls_config::{Configs, provider};
 
 /// The one name that every certificate made from a secret carries.
 pub(super) const SERVER_NAME: &str = "node.quorumlite";

@@ -5,14 +5,13 @@ use std::sync::Arc;
 
 use quorumlite_base::address::split_address;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use rustls::client::Resumption;
-use rustls::crypto::CryptoProvider;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::server::{ClientHello, ResolvesServerCertUsingSni, WebPkiClientVerifier};
-use rustls::{AlertDescription, ClientConfig, RootCertStore, ServerConfig};
+use rustls::pki_types::ServerName;
+use rustls::server::{ClientHello, ResolvesServerCertUsingSni};
+use rustls::{AlertDescription, ClientConfig, ServerConfig};
 
 use crate::certificates::Certificates;
 use crate::pass::PassKey;
+use crate::tls_config::{Configs, provider};
 use crate::{Security, secret};
 
 /// Mutual TLS 1.3: both sides present a certificate and both verify.
@@ -30,50 +29,6 @@ enum Source {
         refusing: Arc<ServerConfig>,
     },
     Certificates(Certificates),
-}
-
-/// The rustls configurations of both directions.
-#[derive(Clone)]
-pub(super) struct Configs {
-    pub client: Arc<ClientConfig>,
-    pub server: Arc<ServerConfig>,
-}
-
-/// Named explicitly: with two providers in one process rustls' default panics.
-#[allow(
-    deprecated,
-    reason = "ring has no post-quantum algorithms; aws-lc-rs is far larger to build"
-)]
-pub(super) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
-}
-
-impl Configs {
-    /// Configurations that present `chain` and accept what `roots` vouch for.
-    pub(super) fn new(
-        provider: Arc<CryptoProvider>,
-        roots: RootCertStore,
-        chain: Vec<CertificateDer<'static>>,
-        key: PrivateKeyDer<'static>,
-    ) -> std::result::Result<Self, rustls::Error> {
-        let versions = &[&rustls::version::TLS13];
-        let roots = Arc::new(roots);
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
-            .build()
-            .map_err(|e| rustls::Error::General(e.to_string()))?;
-        let mut server = ServerConfig::builder_with_provider(provider.clone())
-            .with_protocol_versions(versions)?
-            .with_client_cert_verifier(verifier)
-            .with_single_cert(chain.clone(), key.clone_key())?;
-        let mut client = ClientConfig::builder_with_provider(provider)
-            .with_protocol_versions(versions)?
-            .with_root_certificates(roots)
-            .with_client_auth_cert(chain, key)?;
-        // A resumed session would not look at certificates again after they were replaced.
-        server.send_tls13_tickets = 0;
-        client.resumption = Resumption::disabled();
-        Ok(Configs { client: Arc::new(client), server: Arc::new(server) })
-    }
 }
 
 impl Tls {

@@ -4,7 +4,8 @@
 
 use std::sync::atomic::{AtomicU8, Ordering};
 
-use super::simulation::IS_POSSIBLE;
+/// Whether this build can be simulated.
+pub const IS_POSSIBLE: bool = cfg!(all(feature = "simulation", debug_assertions));
 
 const NONE: u8 = u8::MAX;
 

@@ -13,10 +13,7 @@ use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
-pub use super::mistake::Mistake;
-
-/// Whether this build can be simulated.
-pub const IS_POSSIBLE: bool = cfg!(all(feature = "simulation", debug_assertions));
+pub use super::mistake::{IS_POSSIBLE, Mistake};
 
 static SIMULATOR: OnceLock<&'static dyn Simulator> = OnceLock::new();
 

@@ -26,91 +26,12 @@ use windows::open_dir;
 
 #[cfg(unix)]
 use super::descriptors::open_above;
+pub use super::file_id::FileId;
 use super::fork::{Own, Whole};
 use super::system;
 #[cfg(unix)]
 use super::system::open_dir;
 use crate::error::{Error, ErrorKind};
-
-/// What distinguishes a file from all others that exist at the same time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct FileId {
-    device: u64,
-    #[cfg(unix)]
-    inode: u64,
-    #[cfg(windows)]
-    inode: u128,
-}
-
-#[cfg(unix)]
-impl FileId {
-    pub fn of(file: &File) -> io::Result<FileId> {
-        FileId::of_descriptor(file.as_raw_fd())
-    }
-
-    /// Whether `file`, which was this one, still is.
-    pub fn is_of(self, file: &File) -> bool {
-        FileId::of(file).is_ok_and(|now| now == self)
-    }
-
-    /// That of the file to which the descriptor `number` leads.
-    pub fn of_descriptor(number: std::ffi::c_int) -> io::Result<FileId> {
-        #[cfg(all(target_os = "linux", not(miri)))]
-        if let Some(id) = FileId::without_times(number) {
-            return Ok(id);
-        }
-        // SAFETY: all fields of this structure may be 0.
-        let mut found: libc::stat = unsafe { std::mem::zeroed() };
-        // SAFETY: the call writes one such structure; of a number that is no descriptor it only says so.
-        if unsafe { libc::fstat(number, &raw mut found) } == -1 {
-            return Err(io::Error::last_os_error());
-        }
-        // Of other types on some platforms.
-        #[allow(clippy::unnecessary_cast)]
-        Ok(FileId { device: found.st_dev as u64, inode: found.st_ino as u64 })
-    }
-
-    /// This is asked before each write. Once somebody has seen the times of a file, Linux gives it new ones at the next write, and
-    /// not only every few milliseconds (<https://docs.kernel.org/filesystems/multigrain-ts.html>): so each write and each sync
-    /// would be one of the inode, too. None where the system does not have the call, or forbids it.
-    #[cfg(all(target_os = "linux", not(miri)))]
-    fn without_times(number: std::ffi::c_int) -> Option<FileId> {
-        // That of the crate `libc` is not there for musl.
-        const { assert!(size_of::<rustix::fs::Statx>() == 256) };
-        // SAFETY: all fields of this structure may be 0.
-        let mut found: rustix::fs::Statx = unsafe { std::mem::zeroed() };
-        let (flags, wanted) = (libc::AT_EMPTY_PATH, rustix::fs::StatxFlags::INO.bits());
-        // SAFETY: as for `fstat`; the name is terminated. Not by the C library's function, which old ones lack.
-        let code = unsafe {
-            libc::syscall(libc::SYS_statx, number, c"".as_ptr(), flags, wanted, &raw mut found)
-        };
-        let device = libc::makedev(found.stx_dev_major, found.stx_dev_minor);
-        (code == 0 && found.stx_mask & wanted != 0)
-            .then_some(FileId { device, inode: found.stx_ino })
-    }
-
-    /// That of the file to which `path` leads, which a symbolic link is not.
-    pub fn at(path: &Path) -> io::Result<FileId> {
-        fs::symlink_metadata(path).map(|found| FileId::from(&found))
-    }
-
-    /// That of the file to which `path` leads, also by a symbolic link.
-    pub fn behind(path: &Path) -> io::Result<FileId> {
-        fs::metadata(path).map(|found| FileId::from(&found))
-    }
-
-    /// Two numbers that other processes of this machine find too.
-    pub fn numbers(self) -> (u64, u64) {
-        (self.device, self.inode)
-    }
-}
-
-#[cfg(unix)]
-impl From<&Metadata> for FileId {
-    fn from(found: &Metadata) -> FileId {
-        FileId { device: found.dev(), inode: found.ino() }
-    }
-}
 
 /// A path and the file, or directory, that it must lead to as long as that is in use.
 #[derive(Debug)]

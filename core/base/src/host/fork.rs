@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering}
 use std::time::Duration;
 
 use super::descriptors::{above_standard, is_above_standard};
-use super::folder::FileId;
+use super::file_id::FileId;
 use crate::clock;
 use crate::error::{Error, Result};
 use crate::sync::Mutex;

@@ -7,6 +7,7 @@ pub mod boot;
 #[cfg_attr(windows, path = "windows/descriptors.rs")]
 pub mod descriptors;
 pub mod disk;
+mod file_id;
 pub mod files;
 pub mod floats;
 pub mod folder;

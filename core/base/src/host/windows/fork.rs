@@ -4,7 +4,7 @@ use std::io;
 use std::ops::{Deref, DerefMut};
 use std::sync::OnceLock;
 
-use super::folder::FileId;
+use super::file_id::FileId;
 use crate::error::Result;
 
 #[derive(Debug)]

@@ -1,0 +1,137 @@
+//! The client's end of one connection to a node.
+
+use std::io;
+use std::io::Write;
+use std::path::Path;
+use std::time::Duration;
+
+use futures_util::{SinkExt, StreamExt};
+use prost::Message;
+use quorumlite_base::env;
+use quorumlite_base::env::local_socket::Bell;
+use quorumlite_base::env::{FOR_EVER, local_socket};
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_cluster::consensus::codec::{encode, malformed};
+use tokio::io::AsyncWriteExt;
+
+use super::SOCKET;
+use super::wire::{
+    Ask, Frames, HELLO, Io, LONGEST_REQUEST, Reply, Request, Say, frames, to_micros,
+};
+
+/// How long a node may take to let a tool in, where nothing is said.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+const LOOK_AGAIN: Duration = Duration::from_millis(5);
+
+/// One connection.
+pub(super) struct Line {
+    frames: Frames<Box<dyn Io>>,
+    /// That of the last request.
+    id: u64,
+    /// Its reply has not been read.
+    is_waiting: bool,
+}
+
+impl Line {
+    /// None where nobody is there.
+    pub(super) async fn to(dir: &Path, timeout: Option<Duration>) -> Result<Option<Line>> {
+        let deadline = env::now() + timeout.unwrap_or(PATIENCE).min(FOR_EVER);
+        let attempts = async {
+            loop {
+                let has_bell = Bell::ring(dir);
+                match local_socket::connect(dir, SOCKET).await {
+                    Ok(stream) => {
+                        // Otherwise the socket has gone just now, and is rung for again.
+                        if let Some(line) = Line::over(Box::new(stream)).await? {
+                            return Ok(Some(line));
+                        }
+                    }
+                    Err(e) if e.kind() == io::ErrorKind::PermissionDenied => {
+                        let dir = dir.display();
+                        let message =
+                            format!("only the user of the node in {dir} may attach to it");
+                        return Err(Error::config("CONFIG_PERMISSION", message));
+                    }
+                    Err(e) if e.kind() != io::ErrorKind::WouldBlock && !has_bell => {
+                        return Ok(None);
+                    }
+                    Err(_) => {}
+                }
+                env::sleep(LOOK_AGAIN).await;
+            }
+        };
+        env::timeout_at(deadline, attempts).await.unwrap_or_else(|_| {
+            Err(failed(format!(
+                "the node in {} lets nobody in: its process is suspended or out of descriptors, or no socket can be made \
+                 in that directory, as its log says then",
+                dir.display()
+            )))
+        })
+    }
+
+    /// None where the connection ends without a word.
+    pub(super) async fn over(mut io: Box<dyn Io>) -> Result<Option<Line>> {
+        // Who refuses does not wait for it, and has said why.
+        let _ = io.write_all(HELLO).await;
+        let mut line = Line { frames: frames(io), id: 0, is_waiting: false };
+        match line.reply().await {
+            Ok(_) => Ok(Some(line)),
+            Err(e) if e.code() == "ATTACH_FAILED" => Ok(None),
+            Err(e) => Err(e),
+        }
+    }
+
+    pub(super) async fn call(
+        &mut self,
+        ask: Ask,
+        timeout: Option<Duration>,
+    ) -> Result<Option<Say>> {
+        // The node may be writing a long reply to a call that was dropped, and would not read a long request meanwhile.
+        if self.is_waiting {
+            self.exchange(Ask::Forget(()), None).await?;
+        }
+        self.exchange(ask, timeout).await
+    }
+
+    async fn exchange(&mut self, ask: Ask, timeout: Option<Duration>) -> Result<Option<Say>> {
+        self.id += 1;
+        let request = Request { id: self.id, timeout_us: timeout.map(to_micros), ask: Some(ask) };
+        if request.encoded_len() > LONGEST_REQUEST {
+            let message = "more than 64 MB cannot be sent at once: send it in parts";
+            return Err(Error::new(ErrorKind::Busy, "BUSY_COMMAND_TOO_LARGE", message));
+        }
+        self.is_waiting = true;
+        self.frames.send(encode(&request)).await.map_err(|e| gone().with_source(e))?;
+        self.reply().await
+    }
+
+    async fn reply(&mut self) -> Result<Option<Say>> {
+        loop {
+            let frame = self.frames.next().await.ok_or_else(gone)?;
+            let frame = frame.map_err(|e| gone().with_source(e))?;
+            let reply = Reply::decode(frame).map_err(|_| unexpected())?;
+            if reply.id == self.id {
+                self.is_waiting = false;
+                return match reply.say {
+                    Some(Say::Error(error)) => Err(error.into()),
+                    say => Ok(say),
+                };
+            }
+        }
+    }
+}
+
+fn failed(message: String) -> Error {
+    Error::new(ErrorKind::Unavailable, "ATTACH_FAILED", message)
+}
+
+pub(super) fn gone() -> Error {
+    let message = "the node was closed, or its process has ended. An open transaction is rolled back; a write that was \
+                   under way may have been applied";
+    failed(message.to_owned()).with_retryable(false)
+}
+
+pub(super) fn unexpected() -> Error {
+    malformed("an answer of the node")
+}

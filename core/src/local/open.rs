@@ -1,0 +1,71 @@
+//! Opening a data directory, or sharing the node that already has it open in this process.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::descriptors;
+use quorumlite_base::host::memory_folder::MemoryFolder;
+use quorumlite_cluster::config::Config;
+use quorumlite_cluster::{ClusterCore, Registry, canonical};
+
+use super::LocalNode;
+
+impl LocalNode {
+    /// Opens a handle, unless `abandoned` completes first. If this starts the node, `started` receives a
+    /// second handle that does not keep the node open.
+    pub(crate) async fn open(
+        config: Config,
+        abandoned: impl Future<Output = ()> + Send,
+        started: impl FnOnce(&ClusterCore, &Config, LocalNode) + Send,
+    ) -> Result<LocalNode> {
+        // Sockets get whatever number is free.
+        if let Err(e) = descriptors::fill_standard() {
+            tracing::warn!(error = %e, "descriptors 0 to 2 are not seen to");
+        }
+        let memory = MemoryFolder::named(config.dir())?;
+        let config = match &memory {
+            Some(claim) => config.in_memory(claim.0.path()),
+            None => {
+                // Once for all: a link on the way may be switched.
+                let dir = canonical(config.dir())?;
+                config.at(dir)
+            }
+        };
+        let slot = Registry::slot(config.dir().to_owned());
+        let deadline = env::now() + config.timeout;
+        let Ok(mut entry) = env::timeout_at(deadline, slot.lock()).await else {
+            return Err(still_opening(config.dir()));
+        };
+        let in_use = |core: &Arc<ClusterCore>| core.handles() > 0 && core.is_in_place();
+        let core = match entry.upgrade().filter(in_use) {
+            Some(core) => {
+                core.consensus.database().check_files()?;
+                core.check_same(&config)?;
+                core
+            }
+            None => {
+                let core = ClusterCore::open(&config, deadline, abandoned).await?;
+                *entry = Arc::downgrade(&core);
+                let weak = LocalNode::new(core.clone(), slot.clone(), None, &config, true);
+                started(&core, &config, weak);
+                core
+            }
+        };
+        core.add_handle();
+        drop(entry);
+        Ok(LocalNode::new(core, slot, memory, &config, false))
+    }
+}
+
+fn still_opening(dir: &Path) -> Error {
+    Error::new(
+        ErrorKind::Timeout,
+        "TIMEOUT",
+        format!(
+            "another call of this process is still opening or closing {}, and did not end in time",
+            dir.display()
+        ),
+    )
+}

@@ -1,0 +1,280 @@
+//! Reads: waiting until the local replica meets a consistency level, then running the query.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use quorumlite_base::boxed::{Boxed, boxed};
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::consistency::Consistency;
+use quorumlite_base::env;
+use quorumlite_base::env::Mistake;
+use quorumlite_base::error::Result;
+use quorumlite_base::host::floats::StandardFloats;
+use quorumlite_base::statement::{Rows, Statement};
+use quorumlite_cluster::ClusterCore;
+use quorumlite_sqlite::callbacks::Callbacks;
+use quorumlite_sqlite::{Counted, Lossy, Pace, StatementInfo};
+
+use super::{LocalNode, ReadOptions};
+use crate::row_stream::RowStream;
+
+/// See [`ReadOptions::idle_timeout`].
+pub(crate) const STREAM_IDLE: Duration = Duration::from_secs(300);
+
+/// What was decided when a read began.
+pub(crate) struct BegunRead {
+    consistency: Consistency,
+    timeout: Duration,
+    pub(crate) deadline: Instant,
+    pub(crate) cancel: Cancel,
+}
+
+impl LocalNode {
+    /// See [`Node::query_with`](crate::Node::query_with).
+    pub(crate) fn query_with(
+        &self,
+        statement: Statement,
+        options: ReadOptions,
+    ) -> impl Future<Output = Result<Rows>> + Send {
+        boxed(async move {
+            let core = self.core()?;
+            let read = self.begin_read(&options);
+            let (deadline, kept) = (read.deadline, self.handle.reads.token());
+            let statement = Arc::new(statement);
+            let work = async {
+                let level = read.consistency;
+                if level == Consistency::Weak && !self.is_new_enough(core, level) {
+                    let after = self.seen_at_most();
+                    return core
+                        .query_leader(&statement, after, deadline, &read.cancel, kept)
+                        .await;
+                }
+                self.read_as_new(core, &read, &options, || {
+                    core.query_local(statement.clone(), deadline, &read.cancel, kept.clone())
+                })
+                .await
+            };
+            let answer = read.cancel.unless(work).await;
+            core.counters.read(&answer);
+            let (rows, index) = answer?;
+            self.has_read(index);
+            Ok(rows)
+        })
+    }
+
+    /// See [`Node::query_stream`](crate::Node::query_stream).
+    pub(crate) fn query_stream(
+        &self,
+        statement: Statement,
+        options: ReadOptions,
+    ) -> impl Future<Output = Result<RowStream>> + Send {
+        boxed(async move {
+            let core = self.core()?;
+            let read = self.begin_read(&options);
+            let kept = self.handle.reads.token();
+            let readers = core.consensus.database().readers();
+            let idle = options.idle_timeout.unwrap_or(STREAM_IDLE);
+            let pace = Pace { batch: read.timeout, idle };
+            let work = async {
+                self.reach(core, &read, &options).await?;
+                readers.stream(statement, None, pace, read.deadline, &read.cancel, kept).await
+            };
+            let rows = read.cancel.unless(work).await;
+            core.counters.read(&rows);
+            let rows = rows?;
+            self.has_read(rows.index());
+            Ok(RowStream::new(rows))
+        })
+    }
+
+    pub(crate) fn begin_read(&self, options: &ReadOptions) -> BegunRead {
+        let timeout = self.timeout(options.timeout);
+        let parents = std::iter::once(&self.handle.closing).chain(&options.cancel);
+        BegunRead {
+            consistency: options.consistency.unwrap_or(self.handle.consistency),
+            timeout,
+            deadline: env::now() + timeout,
+            cancel: Cancel::child(parents),
+        }
+    }
+
+    /// Carries out `read` on a local copy that is as new as wanted. It may begin more than once, and
+    /// the last one counts.
+    pub(crate) async fn read_as_new<T, F>(
+        &self,
+        core: &ClusterCore,
+        begun: &BegunRead,
+        options: &ReadOptions,
+        read: impl Fn() -> F,
+    ) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        let level = begun.consistency;
+        if level == Consistency::Linearizable && !self.is_new_enough(core, level) {
+            return core.read_beside_barrier(begun.deadline, read).await;
+        }
+        self.reach(core, begun, options).await?;
+        read().await
+    }
+
+    /// Waits until the local copy is as new as the read wants it.
+    pub(crate) async fn reach(
+        &self,
+        core: &ClusterCore,
+        read: &BegunRead,
+        options: &ReadOptions,
+    ) -> Result<()> {
+        // What Raft said last outlives a failure, and so does the local copy.
+        core.check_running()?;
+        if self.is_new_enough(core, read.consistency) {
+            return core.check_staleness(read.consistency, options.max_staleness);
+        }
+        let deadline = read.deadline;
+        let index = match read.consistency {
+            Consistency::Linearizable => core.shared_read_index(deadline).await?,
+            Consistency::Strong => core.log_barrier(deadline).await?,
+            Consistency::Session => self.handle.session.load(Ordering::Acquire),
+            // What the node that believes that it leads has applied.
+            Consistency::Weak => {
+                let look = Arc::new(Statement::from("SELECT 1"));
+                let (_, index) = core
+                    .query_leader(&look, self.seen_at_most(), deadline, &read.cancel, ())
+                    .await?;
+                index.max(core.opened_behind.load(Ordering::Acquire))
+            }
+            Consistency::None => 0,
+        };
+        core.wait_applied(index, deadline).await?;
+        core.check_staleness(read.consistency, options.max_staleness)
+    }
+
+    /// Whether the local copy is as new as a read wants it, as far as that can be told without asking anybody.
+    fn is_new_enough(&self, core: &ClusterCore, consistency: Consistency) -> bool {
+        let applied = || core.consensus.database().applied_index();
+        if matches!(consistency, Consistency::Weak | Consistency::Linearizable)
+            && core.check_not_missed().is_err()
+        {
+            return false;
+        }
+        match consistency {
+            Consistency::None => true,
+            Consistency::Session => applied() >= self.seen() || Mistake::ForgetSession.is_made(),
+            Consistency::Weak => {
+                core.consensus.leads_a_majority()
+                    && applied() >= core.opened_behind.load(Ordering::Acquire).max(self.seen())
+            }
+            Consistency::Linearizable => {
+                core.consensus.is_whole_cluster() || Mistake::ReadWithoutBarrier.is_made()
+            }
+            Consistency::Strong => false,
+        }
+    }
+
+    pub(crate) fn query_here(
+        &self,
+        statement: &Statement,
+        options: &ReadOptions,
+        may_take_long: bool,
+    ) -> Result<Option<Rows>> {
+        let core = self.core()?;
+        let refused = |e| {
+            let answer = Err(e);
+            // An event loop asks again in the usual way, and that one is counted.
+            if may_take_long {
+                core.counters.read(&answer);
+            }
+            answer
+        };
+        if let Some(e) = core.stopped() {
+            return refused(e);
+        }
+        let consistency = options.consistency.unwrap_or(self.handle.consistency);
+        if !self.is_new_enough(core, consistency) {
+            return Ok(None);
+        }
+        if let Err(e) = core.check_staleness(consistency, options.max_staleness) {
+            return refused(e);
+        }
+        let readers = core.consensus.database().readers();
+        let cancel = options.cancel.as_ref().unwrap_or(&self.handle.closing);
+        let answer = match readers.read_quickly(statement, self.timeout(options.timeout), cancel) {
+            Some(answer) => Ok(answer),
+            None if !may_take_long => return Ok(None),
+            None => {
+                let _kept = self.handle.reads.token();
+                let Some(place) = readers.try_place() else { return Ok(None) };
+                let (read, _standard) = (self.begin_read(options), StandardFloats::new());
+                readers.read(statement, read.deadline, &read.cancel, place)
+            }
+        };
+        core.counters.read(&answer);
+        let (rows, index) = answer?;
+        self.has_read(index);
+        Ok(Some(rows))
+    }
+
+    /// Reads this node's copy; `counted` is what `last_insert_rowid()` and its like answer.
+    pub(crate) async fn query_for_session(
+        &self,
+        statement: Statement,
+        counted: Counted,
+        callbacks: Callbacks,
+        lossy: bool,
+        options: ReadOptions,
+    ) -> Result<Rows> {
+        let core = self.core()?;
+        let read = self.begin_read(&options);
+        let (deadline, kept) = (read.deadline, self.reads().token());
+        let statement = Arc::new(statement);
+        let calling = core.consensus.database().readers().calling_place(deadline);
+        let _calling = match callbacks.is_empty() {
+            true => None,
+            false => Some(read.cancel.unless(calling).await?),
+        };
+        let work = self.read_as_new(core, &read, &options, || {
+            let (statement, callbacks) = (statement.clone(), callbacks.clone());
+            core.on_reader(deadline, &read.cancel, kept.clone(), move |readers, cancel, place| {
+                let _lossy = lossy.then(Lossy::begin);
+                readers.read_for_session(&statement, counted, &callbacks, deadline, cancel, place)
+            })
+        });
+        let answer = read.cancel.unless(work).await;
+        core.counters.read(&answer);
+        let (rows, index) = answer?;
+        self.has_read(index);
+        Ok(rows)
+    }
+
+    /// Whether the content has foreign keys checked, as far as this node knows.
+    pub(crate) fn checks_foreign_keys(&self) -> bool {
+        self.core().is_ok_and(|core| {
+            let database = core.consensus.database();
+            // One that is behind knows nothing of now.
+            database.applied_index() >= self.seen() && database.readers().checks_foreign_keys()
+        })
+    }
+
+    /// What a statement takes and gives, by this node's schema.
+    pub(crate) fn describe(
+        &self,
+        sql: String,
+        callbacks: Callbacks,
+    ) -> Boxed<'_, Result<StatementInfo>> {
+        boxed(async move {
+            let core = self.core()?;
+            let options = ReadOptions::default();
+            let read = self.begin_read(&options);
+            let (deadline, kept) = (read.deadline, self.reads().token());
+            let work = async {
+                self.reach(core, &read, &options).await?;
+                core.on_reader(deadline, &read.cancel, kept, move |readers, cancel, _place| {
+                    readers.describe(&sql, &callbacks, deadline, cancel)
+                })
+                .await
+            };
+            read.cancel.unless(work).await
+        })
+    }
+}

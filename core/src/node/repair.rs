@@ -1,0 +1,101 @@
+//! Checking a replica, and recovering from a command or a clock that has stalled the cluster.
+
+use std::time::Duration;
+
+use quorumlite_base::boxed::boxed;
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::status::ContentHash;
+
+use super::Node;
+
+impl Node {
+    /// Takes back the commands of the log entry at `index`, which no node could apply: every node
+    /// skips them, and whoever sent them gets the error `COMMAND_VOIDED`. The decision is replicated;
+    /// it may be asked for on any node, and needs a majority of the voters. Returns when this node has
+    /// gone on beyond it.
+    ///
+    /// `index` is what [`Status::halted`](crate::Status::halted) says. A member that has applied the entry all the same will
+    /// differ from the others and stop: so this is refused while the leader, or any member that
+    /// answers, has applied it, or none has halted there. `force` leaves out what the other members
+    /// say.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_VOID`) where it is refused, `Unavailable` or `Timeout` without a quorum.
+    pub fn void_command(
+        &self,
+        index: u64,
+        force: bool,
+        timeout: Option<Duration>,
+    ) -> impl Future<Output = Result<()>> + Send {
+        boxed(async move {
+            let deadline = self.local.deadline(timeout);
+            let core = self.local.core()?;
+            let at = core.void_on_leader(index, force, deadline).await?;
+            core.wait_voided(index, at, deadline).await?;
+            self.local.saw(at);
+            Ok(())
+        })
+    }
+
+    /// Tries the command before which this node has halted once more, on this node alone, and goes on
+    /// if it gets over it: when what ended the process came from outside or is mended (more memory,
+    /// say). If it ends the process again, the node opens halted again. Does nothing on a node that
+    /// has not halted.
+    ///
+    /// # Errors
+    /// The error that stops the node where it has to stop again; `Timeout`.
+    pub fn retry_apply(
+        &self,
+        timeout: Option<Duration>,
+    ) -> impl Future<Output = Result<()>> + Send {
+        boxed(async move { self.local.core()?.retry_apply(self.local.deadline(timeout)).await })
+    }
+
+    /// Lets the time of commands (`CURRENT_TIMESTAMP`, `uuid7()`) go back to the leader's clock, on all
+    /// nodes. It never goes back by itself, so a write under a clock that was far ahead makes it stand
+    /// still until then. May be called on any node; returns when this node has applied it.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_CLOCK`) where the time is not ahead of the leader's clock; `Unavailable` or
+    /// `Timeout` without a quorum.
+    pub fn reset_clock(
+        &self,
+        timeout: Option<Duration>,
+    ) -> impl Future<Output = Result<()>> + Send {
+        boxed(async move {
+            let deadline = self.local.deadline(timeout);
+            let core = self.local.core()?;
+            let at = core.reset_clock_on_leader(deadline).await?;
+            core.wait_applied(at, deadline).await?;
+            self.local.saw(at);
+            Ok(())
+        })
+    }
+
+    /// A hash of the local database's content, and the applied index that it belongs to. Two nodes
+    /// at the same index have the same hash.
+    ///
+    /// # Errors
+    /// `Closed`, `Corruption`.
+    pub fn content_hash(&self) -> impl Future<Output = Result<ContentHash>> + Send {
+        boxed(async move {
+            let database = self.local.core()?.consensus.database().clone();
+            let cancel = Cancel::child([self.local.closing()]);
+            let kept = self.local.reads().token();
+            let work = async {
+                let place = database.readers().hash_place().await;
+                let (_on_drop, cancel) = (cancel.on_drop(), cancel.clone());
+                let hash = blocking::run(move || {
+                    let hash = database.content_hash_unless(&cancel);
+                    drop((place, kept));
+                    hash
+                });
+                hash.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))
+            };
+            let (hash, index) = cancel.unless(work).await?;
+            Ok(ContentHash { hash, index })
+        })
+    }
+}

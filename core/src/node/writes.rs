@@ -1,0 +1,158 @@
+//! Writes outside a transaction: statements, batches, queued writes and scripts.
+
+use std::fs::File;
+use std::io::{Cursor, Read};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::{ExecuteResult, Params, Statement};
+
+use super::Node;
+use crate::local::WriteOptions;
+use crate::script::{ScriptSummary, run_script, unreadable};
+use crate::write_queue::QueuedWrite;
+
+impl Node {
+    /// Runs one write: it is durable on a majority of the voters, and applied, when this returns.
+    /// On any node; retried by itself through a change of the leader, and never applied twice.
+    ///
+    /// # Errors
+    /// `Sql`, `Constraint` and `Forbidden` for the statement; `Unavailable` and `Timeout` for the
+    /// cluster (a `Timeout` with the code `TIMEOUT_MAYBE_APPLIED` may still be applied).
+    pub async fn execute(
+        &self,
+        sql: impl Into<String>,
+        params: impl Into<Params>,
+    ) -> Result<ExecuteResult> {
+        let statement = Statement::new(sql, params);
+        only(self.local.write(Arc::new([statement]), WriteOptions::default()).await?)
+    }
+
+    /// Like [`Node::execute`], with options.
+    pub async fn execute_with(
+        &self,
+        statement: Statement,
+        options: WriteOptions,
+    ) -> Result<ExecuteResult> {
+        only(self.local.write(Arc::new([statement]), options).await?)
+    }
+
+    /// Runs several statements as one write, all or nothing, and gives a result for each.
+    ///
+    /// # Errors
+    /// As [`Node::execute`]; the message names the statement that failed, counted from 1.
+    pub async fn execute_batch<S: Into<Statement>>(
+        &self,
+        statements: impl IntoIterator<Item = S>,
+    ) -> Result<Vec<ExecuteResult>> {
+        let statements = statements.into_iter().map(Into::into).collect();
+        self.execute_batch_with(statements, WriteOptions::default()).await
+    }
+
+    /// Like [`Node::execute_batch`], with options.
+    pub async fn execute_batch_with(
+        &self,
+        statements: Vec<Statement>,
+        options: WriteOptions,
+    ) -> Result<Vec<ExecuteResult>> {
+        self.local.write(statements.into(), options).await
+    }
+
+    /// Takes a write into the queue of this handle, and returns at once: [`QueuedWrite::wait`] gives its result,
+    /// [`Node::flush`] waits for all. For many small writes whose results are not needed one by one: they go
+    /// together, hundreds at a time, yet each for itself: one that fails takes no other with it. Each is applied
+    /// exactly once, in the order of the calls, and tried until it is, through changes of the leader.
+    ///
+    /// A write in the queue is in memory only: it is lost if the process ends before it is sent. Reads do not see it
+    /// before it is written. A failure that nobody asks for is in the log of the process.
+    ///
+    /// With 16,384 writes or 16 MiB in the queue this waits until there is room.
+    ///
+    /// # Errors
+    /// `Busy` (`BUSY_QUEUE`) where there was no room before the deadline: the write is not in the queue. `Closed`.
+    pub async fn enqueue(
+        &self,
+        sql: impl Into<String>,
+        params: impl Into<Params>,
+    ) -> Result<QueuedWrite> {
+        self.enqueue_with(Statement::new(sql, params), WriteOptions::default()).await
+    }
+
+    /// Like [`Node::enqueue`], with options; the timeout is for the room in the queue. The write has its place with
+    /// this call, not when its future is first polled, and where there is room that needs no runtime. Dropped before
+    /// there was room, it is not written.
+    pub fn enqueue_with(
+        &self,
+        statement: Statement,
+        options: WriteOptions,
+    ) -> impl Future<Output = Result<QueuedWrite>> + Send + use<> {
+        let deadline = self.local.deadline(options.timeout);
+        let entering = self.local.enqueue(statement, options.key.as_deref());
+        async move { entering?.admitted(deadline).await }
+    }
+
+    /// Waits until all writes that were enqueued before have their results, whatever these are.
+    ///
+    /// # Errors
+    /// `Timeout` (`TIMEOUT_QUEUE`): some are still on their way, and go on. `Closed`.
+    pub async fn flush(&self, timeout: Option<Duration>) -> Result<()> {
+        self.local.core()?;
+        self.local.queue().flush(self.local.deadline(timeout)).await
+    }
+
+    /// Runs a text of many statements, such as the `.dump` of a database. Where it has no BEGIN and COMMIT of its own,
+    /// it is one transaction, all or nothing.
+    ///
+    /// A transaction of more than 16 MB or 100,000 statements goes in pieces, each all or nothing: others may see
+    /// what is there so far, and after an error it stays. PRAGMAs are taken as [`Session`](crate::Session) takes them.
+    /// Full-text tables of a dump are filled with their documents again.
+    ///
+    /// # Errors
+    /// Those of the first statement that fails; the message names its line. `Sql` (`SQL_SCRIPT`) where the text ends
+    /// within a transaction, and for savepoints.
+    pub async fn execute_script(
+        &self,
+        script: impl Into<String>,
+        options: WriteOptions,
+    ) -> Result<ScriptSummary> {
+        self.execute_script_from(Cursor::new(script.into()), options).await
+    }
+
+    /// As [`Node::execute_script`], with the text of a file, which may be of any size.
+    ///
+    /// # Errors
+    /// As [`Node::execute_script_from`].
+    pub async fn execute_script_file(
+        &self,
+        path: impl Into<PathBuf>,
+        options: WriteOptions,
+    ) -> Result<ScriptSummary> {
+        let path = path.into();
+        let opened = blocking::run(move || {
+            File::open(&path).map_err(|e| unreadable(e).context(path.display()))
+        });
+        let file = opened.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))?;
+        self.execute_script_from(file, options).await
+    }
+
+    /// As [`Node::execute_script`], with a text that is read piece by piece, and may be compressed with gzip.
+    ///
+    /// # Errors
+    /// As [`Node::execute_script`], and `Unavailable` (`SCRIPT_READ`) where it cannot be read.
+    pub async fn execute_script_from<R: Read + Send + 'static>(
+        &self,
+        script: R,
+        options: WriteOptions,
+    ) -> Result<ScriptSummary> {
+        run_script(&self.local, Box::new(script), options).await
+    }
+}
+
+fn only(mut results: Vec<ExecuteResult>) -> Result<ExecuteResult> {
+    results.pop().ok_or_else(|| {
+        Error::new(ErrorKind::Corruption, "MALFORMED_MESSAGE", "a write without a result")
+    })
+}
