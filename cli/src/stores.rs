@@ -140,7 +140,9 @@ impl StoreOptions {
 /// Makes the directory, or lists what it could be made of.
 pub fn restore(args: RestoreArgs, json: bool) -> Result<(), Failure> {
     let RestoreArgs { url, dir, to_time, to_index, cluster, mut node } = args;
-    let to_time = to_time.map(SystemTime::from);
+    let to_time = to_time.map(SystemTime::try_from).transpose().map_err(|e| {
+        quorumlite::Error::config("CONFIG_RESTORE", format!("--to-time is out of range: {e}"))
+    })?;
     let restore = Restore { to_index, to_time, cluster, ..node.stores.latest(&url)? };
     let Some(dir) = dir else {
         let mut all = threads()?.block_on(restore.list())?;

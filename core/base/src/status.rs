@@ -1,5 +1,6 @@
 //! [`Status`], [`Member`] and [`ContentHash`]: what a node says of itself and its cluster.
 
+use crate::error::{Error, ErrorKind};
 use crate::role::Role;
 
 /// The version of this library.
@@ -7,7 +8,6 @@ pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// What a node knows about itself and its cluster at one moment.
 #[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
 pub struct Status {
     /// This node's id.
     pub node_id: String,
@@ -93,7 +93,6 @@ pub struct Status {
 /// A command that this node does not apply any more, nor anything after it, since its process ended
 /// each time it was applied, or the node had to stop.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Halted {
     /// The index of its entry in the log.
     pub index: u64,
@@ -105,7 +104,6 @@ pub struct Halted {
 
 /// How far a copy of the database is on its way.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SnapshotProgress {
     /// Bytes of the whole database.
     pub total_bytes: u64,
@@ -118,7 +116,6 @@ pub struct SnapshotProgress {
 
 /// One member of the cluster.
 #[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
 pub struct Member {
     /// Its id.
     pub node_id: String,
@@ -168,4 +165,23 @@ pub struct ContentHash {
     pub hash: String,
     /// The applied index that the hash belongs to.
     pub index: u64,
+}
+
+impl Halted {
+    /// The error of everything that needs what is not applied.
+    #[doc(hidden)]
+    pub fn error(&self) -> Error {
+        let Halted { index, attempts, reason } = self;
+        Error::new(
+            ErrorKind::Unavailable,
+            "APPLY_HALTED",
+            format!(
+                "this node has stopped applying before the command at log index {index}, which it \
+                 tried {attempts} times and did not get over ({reason}); reads at \"none\" and \
+                 \"session\" go on. void_command({index}) takes the command back on all nodes, \
+                 retry_apply() tries it once more on this one"
+            ),
+        )
+        .with_retryable(false)
+    }
 }

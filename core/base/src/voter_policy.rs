@@ -14,7 +14,6 @@ const LONGEST: Duration = Duration::from_secs(86_400);
 /// How many members of a cluster vote, and what happens when one of them is away: a setting of the
 /// cluster, the same on all nodes. See `Node::keep_voters`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct VoterPolicy {
     /// How many members vote: 3, 5, 7 or 9. Those beyond are learners until they are needed.
     pub voters: u32,

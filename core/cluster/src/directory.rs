@@ -22,7 +22,7 @@ const IDENTITY_FILE: &str = "node";
 const FORMAT: &str = "quorumlite 1";
 
 /// Whether `path` is the data directory of a node, open or not.
-pub(crate) fn is_data_directory(path: &Path) -> bool {
+pub fn is_data_directory(path: &Path) -> bool {
     path.join(LOCK_FILE).exists()
 }
 

@@ -25,7 +25,7 @@ const MALLOC: &str = "glibc.malloc.arena_max=1:glibc.malloc.hugetlb=1:glibc.mall
 /// See the module's documentation.
 pub struct Campaign {
     pub seeds: Range<u64>,
-    pub mistake: Option<Mistake>,
+    pub bug: Option<Mistake>,
     /// Each is run twice.
     pub twice: bool,
 }
@@ -45,11 +45,8 @@ impl Campaign {
                 }
                 Err(why) => {
                     failed += 1;
-                    let mistake =
-                        self.mistake.map(|m| format!(" MISTAKE={m:?}")).unwrap_or_default();
-                    println!(
-                        "seed {seed} {FAILED} {why}\n    make sim-replay SEED={seed}{mistake}"
-                    );
+                    let bug = self.bug.map(|m| format!(" BUG={m:?}")).unwrap_or_default();
+                    println!("seed {seed} {FAILED} {why}\n    make sim-replay SEED={seed}{bug}");
                 }
             }
             true
@@ -88,8 +85,8 @@ impl Campaign {
     }
 
     fn judge(&self, seed: u64, core: usize) -> Result<String, String> {
-        let first = verdict(seed, core, self.mistake);
-        match self.twice.then(|| verdict(seed, core, self.mistake)) {
+        let first = verdict(seed, core, self.bug);
+        match self.twice.then(|| verdict(seed, core, self.bug)) {
             Some(second) if second != first => {
                 Err(format!("replay: {first:?}, and then {second:?}"))
             }
@@ -99,21 +96,20 @@ impl Campaign {
 }
 
 /// Prints the trace of `seed`. True where it passes.
-pub fn replay(seed: u64, mistake: Option<Mistake>, log: Option<Level>) -> bool {
-    let (mut command, _root) = process(seed, 0, mistake);
+pub fn replay(seed: u64, bug: Option<Mistake>, log: Option<Level>) -> bool {
+    let (mut command, _root) = process(seed, 0, bug);
     command.arg("--trace").args(log.map(|level| format!("--log={level}")));
     command.status().expect("this program starts").success()
 }
 
 /// Prints the table of `docs/testing.md`, for `only` or else for all. True where each is found within so many `seeds`.
-pub fn find_mistakes(seeds: u64, only: &[Mistake]) -> bool {
-    println!("| mistake | what it is | seeds needed | found by |\n|---|---|---:|---|");
+pub fn find_bugs(seeds: u64, only: &[Mistake]) -> bool {
+    println!("| bug | what it is | seeds needed | found by |\n|---|---|---:|---|");
     let mut are_found = true;
-    for (mistake, what) in Mistake::ALL.iter().filter(|(m, _)| only.is_empty() || only.contains(m))
-    {
+    for (bug, what) in Mistake::ALL.iter().filter(|(m, _)| only.is_empty() || only.contains(m)) {
         let mut failed = BTreeMap::new();
-        Campaign { seeds: 0..seeds, mistake: Some(*mistake), twice: false }.run(|seed, outcome| {
-            // A seed that fails without the mistake too says nothing of it.
+        Campaign { seeds: 0..seeds, bug: Some(*bug), twice: false }.run(|seed, outcome| {
+            // A seed that fails without the bug too says nothing of it.
             if let Err(why) = outcome
                 && verdict(seed, 0, None).is_ok()
             {
@@ -125,14 +121,14 @@ pub fn find_mistakes(seeds: u64, only: &[Mistake]) -> bool {
             Some((seed, why)) => ((seed + 1).to_string(), why.split(':').next().unwrap_or(why)),
             None => (format!("over {seeds}"), "NOT FOUND"),
         };
-        println!("| `{mistake:?}` | {what} | {needed} | {} |", by.replace('_', " "));
+        println!("| `{bug:?}` | {what} | {needed} | {} |", by.replace('_', " "));
         are_found &= !failed.is_empty();
     }
     are_found
 }
 
 /// The command for one seed, and the folder that it works in.
-fn process(seed: u64, core: usize, mistake: Option<Mistake>) -> (Command, TempDir) {
+fn process(seed: u64, core: usize, bug: Option<Mistake>) -> (Command, TempDir) {
     let mut folder = tempfile::Builder::new();
     folder.prefix("quorumlite-sim-");
     // In memory where that can be had: it is only faster. A container's 64 MB there would not do.
@@ -141,7 +137,7 @@ fn process(seed: u64, core: usize, mistake: Option<Mistake>) -> (Command, TempDi
     let mut command = Command::new("/proc/self/exe");
     command.arg0("quorumlite-sim").arg("seed").arg(seed.to_string());
     command.arg(root.path().canonicalize().expect("it is there")).arg(core.to_string());
-    command.args(mistake.map(|mistake| format!("--mistake={mistake:?}")));
+    command.args(bug.map(|bug| format!("--bug={bug:?}")));
     // Most of the time of a short run would go into page faults: one heap, of huge pages, that never shrinks.
     command.env("GLIBC_TUNABLES", MALLOC);
     (command, root)
@@ -158,8 +154,8 @@ fn has_room(folder: &str) -> bool {
 }
 
 /// The last line of a run that passes, or why it does not.
-fn verdict(seed: u64, core: usize, mistake: Option<Mistake>) -> Result<String, String> {
-    let (mut command, root) = process(seed, core, mistake);
+fn verdict(seed: u64, core: usize, bug: Option<Mistake>) -> Result<String, String> {
+    let (mut command, root) = process(seed, core, bug);
     let mut child = command.stdout(Stdio::piped()).spawn().expect("this program starts");
     let mut output = child.stdout.take().expect("it is piped");
     let (said, heard) = mpsc::channel();

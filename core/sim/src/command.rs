@@ -24,27 +24,27 @@ enum Command {
         /// Runs each one twice, and fails it where the two runs differ.
         #[arg(long)]
         twice: bool,
-        /// A mistake that all nodes make.
-        #[arg(long, value_parser = mistake)]
-        mistake: Option<Mistake>,
+        /// A bug that all nodes make.
+        #[arg(long, value_parser = bug)]
+        bug: Option<Mistake>,
     },
     /// Runs one seed, and prints all that happens.
     Replay {
         seed: u64,
-        /// A mistake that all nodes make.
-        #[arg(long, value_parser = mistake)]
-        mistake: Option<Mistake>,
+        /// A bug that all nodes make.
+        #[arg(long, value_parser = bug)]
+        bug: Option<Mistake>,
         /// Also prints what the nodes log: error, warn, info, debug or trace.
         #[arg(long)]
         log: Option<Level>,
     },
-    /// Switches mistakes on, one after the other, and prints how many seeds it takes to find each.
-    Mistakes {
+    /// Switches bugs on, one after the other, and prints how many seeds it takes to find each.
+    Bugs {
         /// One that is not found within so many fails.
         #[arg(long, default_value_t = 2000)]
         seeds: u64,
         /// Only these.
-        #[arg(value_parser = mistake)]
+        #[arg(value_parser = bug)]
         only: Vec<Mistake>,
     },
     /// The process of one seed.
@@ -53,8 +53,8 @@ enum Command {
         seed: u64,
         root: PathBuf,
         core: usize,
-        #[arg(long, value_parser = mistake)]
-        mistake: Option<Mistake>,
+        #[arg(long, value_parser = bug)]
+        bug: Option<Mistake>,
         #[arg(long)]
         trace: bool,
         #[arg(long)]
@@ -62,9 +62,9 @@ enum Command {
     },
 }
 
-fn mistake(name: &str) -> Result<Mistake, String> {
-    let all = || Mistake::ALL.iter().map(|(mistake, _)| *mistake);
-    let found = all().find(|mistake| format!("{mistake:?}").eq_ignore_ascii_case(name));
+fn bug(name: &str) -> Result<Mistake, String> {
+    let all = || Mistake::ALL.iter().map(|(bug, _)| *bug);
+    let found = all().find(|bug| format!("{bug:?}").eq_ignore_ascii_case(name));
     found.ok_or_else(|| format!("take one of {:?}", all().collect::<Vec<_>>()))
 }
 
@@ -77,13 +77,13 @@ pub fn main() -> ExitCode {
         return ExitCode::FAILURE;
     }
     let passed = match Command::parse() {
-        Command::Run { seeds, first, twice, mistake } => {
-            Campaign { seeds: first..first.saturating_add(seeds), mistake, twice }.report()
+        Command::Run { seeds, first, twice, bug } => {
+            Campaign { seeds: first..first.saturating_add(seeds), bug, twice }.report()
         }
-        Command::Replay { seed, mistake, log } => campaign::replay(seed, mistake, log),
-        Command::Mistakes { seeds, only } => campaign::find_mistakes(seeds, &only),
-        Command::Seed { seed, root, core, mistake, trace, log } => {
-            Run { seed, mistake, root, core, shows_trace: trace, log }.start()
+        Command::Replay { seed, bug, log } => campaign::replay(seed, bug, log),
+        Command::Bugs { seeds, only } => campaign::find_bugs(seeds, &only),
+        Command::Seed { seed, root, core, bug, trace, log } => {
+            Run { seed, bug, root, core, shows_trace: trace, log }.start()
         }
     };
     if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }

@@ -1,4 +1,4 @@
-//! The program of the simulation: `make sim`, `make sim-replay` and `make sim-mistakes` call it.
+//! The program of the simulation: `make sim`, `make sim-replay` and `make sim-bugs` call it.
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 fn main() -> std::process::ExitCode {

@@ -16,7 +16,7 @@ use crate::{kernel, nemesis, workloads};
 /// What is to be run.
 pub struct Run {
     pub seed: u64,
-    pub mistake: Option<Mistake>,
+    pub bug: Option<Mistake>,
     /// An empty folder.
     pub root: PathBuf,
     /// Which of the cores that this process may use it keeps to.
@@ -29,7 +29,7 @@ impl Run {
     /// Ends this process, which must have no other thread, with the verdict.
     pub fn start(self) -> ! {
         suit_process(self.core);
-        Mistake::choose(self.mistake);
+        Mistake::choose(self.bug);
         kernel::start(self.seed);
         trace::start(self.root.display().to_string(), self.shows_trace, self.log);
         let world = World::create(Plan::draw(), self.root);

@@ -49,11 +49,11 @@ fn a_seed_gives_the_same_trace_each_time_and_another_seed_another() {
 
 #[test]
 fn a_seed_that_fails_is_printed_and_fails_so_again() {
-    let (passed, report) = simulate("run --seeds 4 --mistake OwnRandomness");
+    let (passed, report) = simulate("run --seeds 4 --bug OwnRandomness");
     assert!(!passed, "{report}");
     let failure = report.lines().find_map(|line| line.strip_prefix("seed ")?.split_once(' '));
     let (seed, failure) = failure.expect(&report);
     assert!(failure.starts_with("FAILED equal_state"), "{report}");
-    let (passed, trace) = simulate(&format!("replay {seed} --mistake OwnRandomness"));
+    let (passed, trace) = simulate(&format!("replay {seed} --bug OwnRandomness"));
     assert_eq!((passed, trace.lines().last()), (false, Some(failure)));
 }

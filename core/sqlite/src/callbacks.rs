@@ -26,7 +26,7 @@ use quorumlite_base::value::Value;
 ///
 /// All are called on a thread of the node's, maybe more often than the result shows, and must not wait for their own session.
 #[derive(Clone, Default)]
-pub struct Callbacks(pub(crate) Option<Arc<Registered>>);
+pub struct Callbacks(#[doc(hidden)] pub Option<Arc<Registered>>);
 
 #[derive(Clone, Default)]
 pub struct Registered {

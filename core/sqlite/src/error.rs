@@ -33,11 +33,11 @@ pub(super) fn failure(error: rusqlite::Error) -> Failure {
     match error {
         E::SqliteFailure(code, message) => {
             let message = message.unwrap_or_else(|| code.to_string());
-            from_code(code.extended_code, message)
+            from_code(code.extended_code.get(), message)
         }
         // Not where in the text: SQLite tells that only when it compiles a statement for the first time, and its message
         // is passed on as it is.
-        E::SqlInputError { error, msg, .. } => from_code(error.extended_code, msg),
+        E::SqlInputError { error, msg, .. } => from_code(error.extended_code.get(), msg),
         E::MultipleStatement => Failure::Statement(multiple_statements()),
         // The rest is the binding's, not SQLite's: a mistake of ours, so stop rather than diverge.
         other => Failure::Node(

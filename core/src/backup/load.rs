@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
@@ -87,8 +88,10 @@ struct Prepared {
 impl Prepared {
     fn make(folder: PathBuf, from: &Path, cancel: &Cancel) -> Result<Prepared> {
         let folder = Folder::make(folder)?;
-        let main = folder.0.join("content");
-        with_unpacked(from, &folder.0, cancel, |from| content(&folder.0, from, &main, cancel))?;
+        let main = folder.path().join("content");
+        with_unpacked(from, folder.path(), cancel, |from| {
+            content(folder.path(), from, &main, cancel)
+        })?;
         let failed = |e| backup_failed("read", &main, e);
         let file = File::open(&main).map_err(failed)?;
         let bytes = file.len().map_err(failed)?;
@@ -118,7 +121,7 @@ impl Load {
             let read = blocking::run(move || {
                 let mut piece = Vec::with_capacity(LOAD_PIECE);
                 (&*file).take(LOAD_PIECE as u64).read_to_end(&mut piece)?;
-                let bytes = lz4_flex::compress_prepend_size(&piece).into();
+                let bytes = lz4_flex::block::compress_prepend_size(&piece).into();
                 let (crc, is_over) = (crc32c::crc32c(&piece), piece.is_empty());
                 Ok((LoadAct::Keep { number, crc, bytes }, is_over))
             });

@@ -1,7 +1,6 @@
 //! The client's end of one connection to a node.
 
 use std::io;
-use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::SinkExt;
+use futures_util::{SinkExt, StreamExt};
 use prost::Message;
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::consistency::Consistency;
@@ -17,6 +17,7 @@ use quorumlite_base::host::system::path_of;
 use quorumlite_base::statement::Rows;
 use quorumlite_base::status::VERSION;
 use quorumlite_cluster::consensus::codec::{encode, rows_to_proto, statement_from_proto};
+use tokio::io::AsyncReadExt;
 
 use super::status::Members;
 use super::wire::{

@@ -1,6 +1,6 @@
 //! [`Node::execute_script`](crate::Node::execute_script), and [`Loader`], which puts the statements of a script together to commands.
 
-use std::io::{Cursor, Read};
+use std::io::Read;
 use std::time::Duration;
 
 use quorumlite_base::boxed::{Boxed, boxed};
@@ -451,6 +451,8 @@ fn and_before(error: Error, applied: u64) -> Error {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Cursor;
+
     use super::*;
 
     fn parts(text: &str) -> Result<Vec<Vec<String>>> {

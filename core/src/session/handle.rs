@@ -544,7 +544,7 @@ impl Session {
         // Only the schema says whether it calls a function.
         let kept = (!callbacks.is_empty()).then(|| (before.clone(), statements.clone()));
         let skipped = before.len();
-        let all = before.into_iter().chain(statements).collect();
+        let all: Vec<_> = before.into_iter().chain(statements).collect();
         match (node.write(all.into(), options).await, kept) {
             (Err(error), Some((before, statements))) if callbacks.for_writes(&error).is_some() => {
                 self.write_tried(&before, &statements, callbacks).await

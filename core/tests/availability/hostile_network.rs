@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::support::strangers::client_hello;
+use crate::support::unauthenticated::client_hello;
 use crate::support::{PATIENCE, equal_content, eventually, free_address, integer, member, query};
 
 /// The longest that a write may take while the attacks go on: far less than any call's deadline.

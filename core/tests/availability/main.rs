@@ -5,9 +5,9 @@
 mod failover;
 #[cfg(unix)]
 mod hostile_network;
-mod strangers;
 #[path = "../support/mod.rs"]
 mod support;
 mod suspended_learner;
 #[cfg(unix)]
 mod transactions;
+mod unauthenticated;

@@ -14,7 +14,7 @@ pub mod serializable;
 #[cfg(target_os = "linux")]
 pub mod small_disk;
 #[cfg(unix)]
-pub mod strangers;
+pub mod unauthenticated;
 
 use std::future::Future;
 use std::path::{Path, PathBuf};

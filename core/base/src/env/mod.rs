@@ -26,6 +26,6 @@ pub use task_group::TaskGroup;
 pub use tasks::{Spawner, spawn, spawn_in, spawn_tracked};
 
 pub use crate::clock::{
-    Elapsed, FOR_EVER, asleep, block_for, in_step, interval, let_others_run, now, since, sleep,
-    sleep_until, timeout, timeout_at, wall_clock,
+    Elapsed, FOR_EVER, asleep, block_for, in_step, interval, now, since, sleep, sleep_until,
+    timeout, timeout_at, wall_clock,
 };

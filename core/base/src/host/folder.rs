@@ -10,13 +10,7 @@
 mod windows;
 
 use std::fs::File;
-#[cfg(unix)]
-use std::fs::{self, Metadata};
 use std::io;
-#[cfg(unix)]
-use std::os::fd::AsRawFd;
-#[cfg(unix)]
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 #[cfg(unix)]

@@ -132,7 +132,7 @@ impl Restore {
 ///
 /// # Errors
 /// `CONFIG_RESTORE`, `CONFIG_BACKUP_KEY`, `CORRUPTION_BACKUP`; those of the store and of the disk; what `cancel` says.
-pub(crate) async fn fetch(
+pub async fn fetch(
     archive: &Archive,
     catalog: Catalog,
     restore: &Restore,

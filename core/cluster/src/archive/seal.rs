@@ -142,7 +142,7 @@ impl Sealer {
 
     /// Adds at most [`FRAME`] bytes.
     pub(super) fn frame(&mut self, plain: &[u8], is_last: bool) -> Result<()> {
-        let packed = self.compress.then(|| lz4_flex::compress(plain));
+        let packed = self.compress.then(|| lz4_flex::block::compress(plain));
         let packed = packed.filter(|packed| packed.len() < plain.len());
         let flags = if is_last { LAST } else { 0 } | if packed.is_some() { COMPRESSED } else { 0 };
         let mut body = packed.unwrap_or_else(|| plain.to_vec());
@@ -212,7 +212,9 @@ impl Opener {
             match flags & COMPRESSED {
                 _ if !is_sound => return Err(changed()),
                 0 => each(&frame[..length])?,
-                _ => each(&lz4_flex::decompress(&frame[..length], FRAME).map_err(|_| changed())?)?,
+                _ => each(
+                    &lz4_flex::block::decompress(&frame[..length], FRAME).map_err(|_| changed())?,
+                )?,
             }
             self.has_ended = flags & LAST != 0;
             at = end;

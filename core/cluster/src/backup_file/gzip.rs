@@ -23,7 +23,7 @@ pub(super) const CHUNK: usize = 1 << 20;
 ///
 /// # Errors
 /// `BACKUP_FAILED`; what `cancel` says.
-pub(super) fn pack(from: &Path, to: &Path, cancel: &Cancel, tell: impl Fn(u64, u64)) -> Result<()> {
+pub fn pack(from: &Path, to: &Path, cancel: &Cancel, tell: impl Fn(u64, u64)) -> Result<()> {
     let unreadable = |e| backup_failed("read", from, e);
     let failed = |e| backup_failed("write", to, e);
     let plain = File::open(from).map_err(unreadable)?;
@@ -62,7 +62,7 @@ pub fn with_unpacked<T>(
 }
 
 /// `error`, with `name` where it speaks of `file`, which nobody else knows.
-pub(super) fn named(error: Error, file: &Path, name: &str) -> Error {
+pub fn named(error: Error, file: &Path, name: &str) -> Error {
     let message = error.message().replace(&file.display().to_string(), name);
     error.with_message(message)
 }

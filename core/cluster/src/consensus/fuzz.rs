@@ -211,7 +211,7 @@ fn a_damaged_snapshot_is_refused() {
                 transfer: 1,
                 runs: vec![i as u64 * 8192, piece.len() as u64],
                 crc: crc32c::crc32c(piece),
-                data: lz4_flex::compress_prepend_size(piece).into(),
+                data: lz4_flex::block::compress_prepend_size(piece).into(),
             };
             messages.push(chunk.encode_to_vec());
         }

@@ -421,7 +421,7 @@ impl Transfer {
         if claimed.is_none_or(|n| n as usize > MAX_CHUNK) || !chunk.runs.len().is_multiple_of(2) {
             return Err(codec::malformed("a snapshot chunk"));
         }
-        let bytes = lz4_flex::decompress_size_prepended(&chunk.data)
+        let bytes = lz4_flex::block::decompress_size_prepended(&chunk.data)
             .map_err(|e| codec::malformed("a snapshot chunk").with_source(e))?;
         if crc32c::crc32c(&bytes) != chunk.crc {
             return Err(damaged("was damaged on its way"));

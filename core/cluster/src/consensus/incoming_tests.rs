@@ -72,7 +72,7 @@ fn chunk(image: &Image, transfer: u64, offset: u64, length: usize) -> Bytes {
     encode(&proto::SnapshotChunk {
         transfer,
         runs: vec![offset, bytes.len() as u64],
-        data: lz4_flex::compress_prepend_size(&bytes).into(),
+        data: lz4_flex::block::compress_prepend_size(&bytes).into(),
         crc: crc32c::crc32c(&bytes),
     })
 }
@@ -195,7 +195,7 @@ async fn a_transfer_that_makes_no_sense_is_refused() {
         assert!(incoming.begin(begin(page_size, length)).await.is_err(), "{page_size} {length}");
     }
     incoming.begin(source.begin(&image, 1)).await.unwrap();
-    let data: Bytes = lz4_flex::compress_prepend_size(&[7; 100]).into();
+    let data: Bytes = lz4_flex::block::compress_prepend_size(&[7; 100]).into();
     let crc = crc32c::crc32c(&[7; 100]);
     for runs in [
         vec![],

@@ -21,7 +21,7 @@ use super::{MemberEntry, MemberInfo};
 
 /// A leader that was not heard for so long is not called one any more: some heartbeats may be late,
 /// twice the longest election timeout is not.
-pub(crate) const LEADER_FORGOTTEN: Duration = Duration::from_millis(2000);
+pub const LEADER_FORGOTTEN: Duration = Duration::from_millis(2000);
 /// How long a leader that leaves waits for another one, and how long for each voter that is to be it.
 const HAND_OVER: Duration = Duration::from_secs(1);
 const TAKE_OVER: Duration = Duration::from_millis(500);

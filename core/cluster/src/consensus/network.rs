@@ -49,7 +49,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// How long so many bytes may be on their way.
-pub(crate) fn time_on_the_way(bytes: usize) -> Duration {
+pub fn time_on_the_way(bytes: usize) -> Duration {
     Duration::from_secs(bytes as u64 / SLOWEST_LINK)
 }
 

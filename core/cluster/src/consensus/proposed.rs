@@ -73,7 +73,7 @@ impl ProposedBatch {
         codec::Batch { timestamp_us, commands, check_replicas }
     }
 
-    #[cfg(test)]
+    #[cfg(any(test, feature = "testing"))]
     pub(super) fn from_proto(batch: proto::CommandBatch) -> Result<ProposedBatch> {
         let proto::CommandBatch { timestamp_us, commands, check_replicas } = batch;
         let commands = commands.into_iter().map(Proposed::from_proto).collect::<Result<_>>()?;

@@ -379,7 +379,7 @@ impl Link<'_> {
         let transfer = self.transfer;
         let body = blocking(move || {
             let crc = crc32c::crc32c(&bytes);
-            let data = lz4_flex::compress_prepend_size(&bytes).into();
+            let data = lz4_flex::block::compress_prepend_size(&bytes).into();
             Ok(codec::encode(&proto::SnapshotChunk { transfer, runs, data, crc }))
         });
         let body = body.await.map_err(CallError::NotSent)?;

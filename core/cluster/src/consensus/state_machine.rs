@@ -43,7 +43,7 @@ const CHUNK_BYTES: usize = 4 * 1024 * 1024;
 /// ...or at this many entries.
 const CHUNK_ENTRIES: usize = 64;
 /// One transaction takes at most this many entries.
-pub(crate) const TRANSACTION_ENTRIES: usize = 512;
+pub const TRANSACTION_ENTRIES: usize = 512;
 /// How long the apply thread is waited for where less will do.
 const SETTLE: Duration = Duration::from_secs(2);
 

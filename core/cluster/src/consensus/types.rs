@@ -91,8 +91,8 @@ pub type Snapshot = openraft::Snapshot<
     SharedInfo,
     crate::consensus::snapshot::SnapshotData,
 >;
-pub type Raft = openraft::Raft<TypeConfig, crate::consensus::state_machine::StateMachine>;
-pub type Metrics = openraft::RaftMetrics<TypeConfig>;
+pub(crate) type Raft = openraft::Raft<TypeConfig, crate::consensus::state_machine::StateMachine>;
+pub(crate) type Metrics = openraft::RaftMetrics<TypeConfig>;
 
 /// What the membership says of a node, shared: Raft's errors carry it too.
 pub type SharedInfo = Arc<MemberInfo>;

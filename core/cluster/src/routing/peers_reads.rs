@@ -65,8 +65,8 @@ impl PeersReads {
     }
 
     /// How many run.
-    #[cfg(any(test, feature = "testing"))]
-    pub fn running(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn running(&self) -> usize {
         self.reads.lock().running.len()
     }
 

@@ -6,7 +6,7 @@ use foldhash::fast::RandomState;
 use quorumlite_base::error::{Error, ErrorKind};
 use quorumlite_base::statement::Params;
 use quorumlite_base::value::Value;
-use rusqlite::types::{ToSqlOutput, ValueRef};
+use rusqlite::types::{Assign, ValueRef};
 use rusqlite::{CachedStatement, ToSql};
 
 use crate::apply::budget;
@@ -159,13 +159,14 @@ fn place(name: Option<&str>) -> Option<usize> {
 struct Bound<'a>(&'a Value);
 
 impl ToSql for Bound<'_> {
-    fn to_sql(&self) -> rusqlite::Result<ToSqlOutput<'_>> {
-        Ok(ToSqlOutput::Borrowed(match self.0 {
+    fn to_sql(&self, to: Assign) -> rusqlite::Result<()> {
+        let value = match self.0 {
             Value::Null => ValueRef::Null,
             Value::Integer(v) => ValueRef::Integer(*v),
             Value::Real(v) => ValueRef::Real(*v),
             Value::Text(v) => ValueRef::Text(v.as_bytes()),
             Value::Blob(v) => ValueRef::Blob(v),
-        }))
+        };
+        value.to_sql(to)
     }
 }

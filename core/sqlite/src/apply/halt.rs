@@ -27,7 +27,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use quorumlite_base::env::threads::ProcessorTime;
-use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::error::Error;
 use quorumlite_base::host::descriptors::open_above;
 use quorumlite_base::host::folder::{FileId, check_descriptor};
 use quorumlite_base::host::memory_folder::MemoryFolder;
@@ -397,24 +397,6 @@ fn counts(error: &Error) -> bool {
     }
 }
 
-impl Halted {
-    /// The error of everything that needs what is not applied.
-    pub fn error(&self) -> Error {
-        let Halted { index, attempts, reason } = self;
-        Error::new(
-            ErrorKind::Unavailable,
-            "APPLY_HALTED",
-            format!(
-                "this node has stopped applying before the command at log index {index}, which it \
-                 tried {attempts} times and did not get over ({reason}); reads at \"none\" and \
-                 \"session\" go on. void_command({index}) takes the command back on all nodes, \
-                 retry_apply() tries it once more on this one"
-            ),
-        )
-        .with_retryable(false)
-    }
-}
-
 /// Tells one run of the machine from another; 0 where the system does not say.
 fn boot_id() -> u64 {
     let id = quorumlite_base::host::boot::id();
@@ -442,6 +424,8 @@ fn write(file: Option<&MarkFile>, at: u64, bytes: &[u8]) {
 
 #[cfg(test)]
 mod tests {
+    use quorumlite_base::error::ErrorKind;
+
     use super::*;
 
     /// What a process leaves that dies in `f`, and what the next one finds.

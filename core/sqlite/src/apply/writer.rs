@@ -78,7 +78,7 @@ impl Entry {
 /// After an error that is this node's own (a full disk, say) it refuses everything: what was
 /// committed stands, the rest is applied again from the log after a restart.
 pub struct Writer {
-    pub shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
     /// None only when reopening after an install failed.
     pub(crate) conn: Option<Connection>,
     pub(crate) recent: Recent,

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 
 use rusqlite::functions::{Context, FunctionFlags};
 use rusqlite::limits::Limit;
-use rusqlite::types::{Null, ToSqlOutput, ValueRef};
+use rusqlite::types::{Assign, Null, ValueRef};
 use rusqlite::{Connection, Error, Result, ToSql, ffi};
 
 use super::calls::argument;
@@ -115,8 +115,8 @@ impl Size {
 struct Borrowed<'a>(ValueRef<'a>);
 
 impl ToSql for Borrowed<'_> {
-    fn to_sql(&self) -> Result<ToSqlOutput<'_>> {
-        Ok(ToSqlOutput::Borrowed(self.0))
+    fn to_sql(&self, to: Assign) -> Result<()> {
+        self.0.to_sql(to)
     }
 }
 
@@ -128,11 +128,11 @@ enum Patched {
 }
 
 impl ToSql for Patched {
-    fn to_sql(&self) -> Result<ToSqlOutput<'_>> {
+    fn to_sql(&self, to: Assign) -> Result<()> {
         match self {
-            Patched::Null => Null.to_sql(),
-            Patched::Text(text) => Ok(ToSqlOutput::Borrowed(ValueRef::Text(text))),
-            Patched::Binary(bytes) => Ok(ToSqlOutput::Borrowed(ValueRef::Blob(bytes))),
+            Patched::Null => Null.to_sql(to),
+            Patched::Text(text) => ValueRef::Text(text).to_sql(to),
+            Patched::Binary(bytes) => ValueRef::Blob(bytes).to_sql(to),
         }
     }
 }

@@ -39,7 +39,7 @@ const PRAGMAS: [(&str, &str); 3] = [
 
 /// Gives a new connection the tables that stand in. `in_memory`: that is where the node is.
 pub fn install(conn: &Connection, in_memory: bool) -> Result<()> {
-    const MODULE: &Module<'static, Catalog> = &Module::eponymous_only_module();
+    const MODULE: &Module<Catalog> = &Module::eponymous_only_module();
     for (_, ours) in NAMES {
         conn.create_module(ours, MODULE, Some(Kind::Schema))?;
     }
@@ -230,18 +230,21 @@ struct Catalog {
     kind: Kind,
 }
 
+// SAFETY: the pointers belong to the connection that owns this table, and move between threads with it.
+unsafe impl Send for Catalog {}
+
 // SAFETY: it begins with the base that SQLite needs.
-unsafe impl VTab<'_> for Catalog {
+unsafe impl VTab for Catalog {
     type Aux = Kind;
-    type Cursor = Listing;
+    type Cursor<'a> = Listing;
 
     fn connect(
         db: &mut VTabConnection,
         kind: Option<&Kind>,
-        _: &[u8],
-        _: &[u8],
-        _: &[u8],
-        _: &[&[u8]],
+        _: &str,
+        _: &str,
+        _: &str,
+        _: &[&str],
     ) -> Result<(Cow<'static, CStr>, Self)> {
         let kind = kind.copied().unwrap_or(Kind::Schema);
         let columns = match kind {
@@ -278,7 +281,7 @@ unsafe impl VTab<'_> for Catalog {
         Ok(true)
     }
 
-    fn open(&mut self) -> Result<Listing> {
+    fn open(&self) -> Result<Listing> {
         let base = ffi::sqlite3_vtab_cursor::default();
         Ok(Listing { base, db: self.db, kind: self.kind, rows: Vec::new(), at: 0 })
     }
@@ -320,7 +323,7 @@ impl Listing {
 
 // SAFETY: it begins with the base that SQLite needs.
 unsafe impl VTabCursor for Listing {
-    fn filter(&mut self, _: c_int, _: Option<&str>, arguments: &Filters<'_>) -> Result<()> {
+    fn filter(&mut self, _: c_int, _: Option<&CStr>, arguments: &Filters<'_>) -> Result<()> {
         let main = || Value::Text("main".to_string());
         self.at = 0;
         self.rows = match self.kind {

@@ -253,8 +253,8 @@ impl Readers {
     }
 
     /// As [`Readers::read`], for tests that need no more.
-    #[cfg(any(test, feature = "testing"))]
-    pub fn query(
+    #[cfg(test)]
+    pub(crate) fn query(
         &self,
         statement: &Statement,
         deadline: Instant,

@@ -15,7 +15,7 @@ use quorumlite_base::host::files;
 use quorumlite_base::host::files::File;
 use quorumlite_base::host::write_back::WriteBack;
 use rusqlite::config::DbConfig;
-use rusqlite::types::{ToSqlOutput, ValueRef};
+use rusqlite::types::ValueRef;
 use rusqlite::{Connection, OpenFlags};
 
 use crate::apply::meta::Applied;
@@ -153,7 +153,7 @@ pub fn vacuum_copy(copy: &Path, to: &Path, cancel: &Cancel) -> Result<()> {
 /// Writes the database of `conn` anew into `to`, which is empty.
 pub(super) fn vacuum_into(conn: &Connection, to: &Path) -> Result<()> {
     // Not always UTF-8.
-    let name = ToSqlOutput::Borrowed(ValueRef::Text(to.as_os_str().as_encoded_bytes()));
+    let name = ValueRef::Text(to.as_os_str().as_encoded_bytes());
     // What fails is rolled back, which leaves the file empty.
     with_stand_ins(conn, || internal::with(conn, "VACUUM INTO ?1", |s| s.execute([&name])))
         .map(drop)

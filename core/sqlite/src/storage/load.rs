@@ -133,7 +133,7 @@ impl LoadStep {
 
 /// The bytes of a piece, if they are what they were.
 fn unpack(bytes: &[u8], crc: u32) -> Option<Vec<u8>> {
-    let piece = lz4_flex::decompress_size_prepended(bytes).ok()?;
+    let piece = lz4_flex::block::decompress_size_prepended(bytes).ok()?;
     (crc32c::crc32c(&piece) == crc).then_some(piece)
 }
 

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use quorumlite::{Node, params};
 use tokio::task::JoinHandle;
 
-use crate::support::strangers::{Crowd, Strangers};
+use crate::support::unauthenticated::{Crowd, Strangers};
 use crate::support::{self, Cluster, equal_content, eventually};
 
 /// More to each port than a node has places for.
@@ -29,7 +29,7 @@ const SOME: u64 = 20;
 /// Not a test of its own: see [`support::strangers`].
 #[test]
 fn strangers_process() {
-    support::strangers::run();
+    support::unauthenticated::run();
 }
 
 /// What writes on one node; every write must succeed.

@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
-const CHILD: &str = "QUORUMLITE_STRANGERS_PROCESS";
+const CHILD: &str = "QUORUMLITE_UNAUTHENTICATED_PROCESS";
 
 /// How many of them there are, and how often they may dial together.
 #[derive(Debug, Clone, Copy)]
@@ -37,7 +37,12 @@ impl Strangers {
     pub fn start(addresses: &[String], crowd: Crowd) -> Strangers {
         let Crowd { silent, talking, dials_per_second } = crowd;
         let mut child = Command::new(std::env::current_exe().expect("this executable"))
-            .args(["strangers::strangers_process", "--exact", "--nocapture", "--test-threads=1"])
+            .args([
+                "unauthenticated::strangers_process",
+                "--exact",
+                "--nocapture",
+                "--test-threads=1",
+            ])
             .env(CHILD, format!("{silent}|{talking}|{dials_per_second}|{}", addresses.join(",")))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
