@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { describe, test } from "node:test";
+import { runInNewContext } from "node:vm";
 import ours, { DatabaseSync } from "quorumlite/sqlite";
 import { directory, standalone } from "./support.mjs";
 
@@ -72,6 +73,25 @@ for (const [name, { DatabaseSync, StatementSync, backup }] of Object.entries(mod
       assert.deepEqual(db.prepare("SELECT id AS n FROM t").columns(), [
         row({ name: "n", column: "id", table: "t", database: "main", type: "INTEGER" }),
       ]);
+    });
+
+    test("every kind of buffer is a BLOB in every position", (t) => {
+      const db = database(t, { returnArrays: true });
+      db.exec("CREATE TABLE file(data, name)");
+      const bytes = Uint8Array.of(1, 2, 3);
+      const buffers = [
+        new ArrayBuffer(3),
+        new SharedArrayBuffer(3),
+        runInNewContext("new ArrayBuffer(3)"),
+      ];
+      for (const buffer of buffers) new Uint8Array(buffer).set(bytes);
+      for (const value of [...buffers, new DataView(Uint8Array.of(0, 1, 2, 3).buffer, 1)]) {
+        db.prepare("INSERT INTO file VALUES (?, ?)").run(value, "a.png");
+        assert.deepEqual(db.prepare("DELETE FROM file RETURNING *").all(), [[bytes, "a.png"]]);
+        db.function("content", () => value);
+        const select = db.prepare("SELECT :a, ?, content()");
+        assert.deepEqual(select.get({ a: value }, value), [bytes, bytes, bytes]);
+      }
     });
 
     test("parameters by name", (t) => {
@@ -153,6 +173,17 @@ for (const [name, { DatabaseSync, StatementSync, backup }] of Object.entries(mod
     });
   });
 }
+
+test("a first argument that cannot be bound does not shift the others", (t) => {
+  const db = new DatabaseSync(":memory:", { ...PATIENT, returnArrays: true });
+  t.after(() => db.close());
+  const select = db.prepare("SELECT ?, ?");
+  for (const value of [new Date(), new Map(), Promise.resolve(), new Blob(["a"]), Object(1)]) {
+    assert.throws(() => select.get(value, "a"), { code: "ERR_INVALID_ARG_TYPE" });
+  }
+  assert.deepEqual(select.get(new ArrayBuffer(0), "a"), [new Uint8Array(), "a"]);
+  assert.deepEqual(select.get({}, "a", "b"), ["a", "b"]);
+});
 
 test("import and require give one module", () => {
   assert.equal(require("quorumlite/sqlite").DatabaseSync, DatabaseSync);

@@ -3,7 +3,8 @@
 import type { NodeOptions } from "../types.js";
 
 /** What can be bound; a boolean is 0 or 1, and every number a REAL. */
-export type SQLInputValue = null | boolean | number | bigint | string | ArrayBufferView;
+export type SQLInputValue =
+  null | boolean | number | bigint | string | ArrayBufferView | ArrayBufferLike;
 
 /** What comes out. */
 export type SQLOutputValue = null | number | bigint | string | Uint8Array;

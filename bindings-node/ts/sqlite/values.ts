@@ -1,5 +1,6 @@
 /** Values, parameters and options as node:sqlite takes and gives them. */
 
+import { types } from "node:util";
 import { Form } from "../blocking/forms.js";
 import type { Plain } from "../native.js";
 import type { Value } from "../types.js";
@@ -56,11 +57,28 @@ export function plain(value: unknown): Plain | undefined {
     if (BigInt.asIntN(64, value) === value) return value;
     throw coded(new TypeError("BigInt value is too large to bind."), "ERR_INVALID_ARG_VALUE");
   }
-  if (!ArrayBuffer.isView(value)) return undefined;
-  // Also one whose buffer was transferred, of which no view can be made.
+  if (!isBinary(value)) return undefined;
+  // This includes detached buffers, which cannot be viewed.
   if (value.byteLength === 0) return new Uint8Array();
-  // A copy: `expandedSQL` and an iterator come back to it.
-  return new Uint8Array(new Uint8Array(value.buffer, value.byteOffset, value.byteLength));
+  const bytes = ArrayBuffer.isView(value)
+    ? new Uint8Array(value.buffer, value.byteOffset, value.byteLength)
+    : new Uint8Array(value);
+  // Copy, because `expandedSQL` and iterators read the value later.
+  return bytes.slice();
+}
+
+function isBinary(value: unknown): value is ArrayBufferView | ArrayBufferLike {
+  return ArrayBuffer.isView(value) || types.isAnyArrayBuffer(value);
+}
+
+/**
+ * Whether a first argument holds named parameters. A Date, Map or Promise does not: treating it as an empty set of names
+ * would shift every later value one placeholder to the left.
+ */
+function isNamedParameters(value: unknown): value is object {
+  if (typeof value !== "object" || value === null || isBinary(value)) return false;
+  const isOrdinary = Object.prototype.toString.call(value) === "[object Object]";
+  return isOrdinary || Array.isArray(value) || Object.keys(value).length > 0;
 }
 
 function parameter(value: unknown, place: number): Plain {
@@ -85,7 +103,7 @@ function placeOf(key: string, names: readonly (string | null)[], bare: boolean):
 export function bound(names: readonly (string | null)[], args: unknown[], how: Habits): Plain[] {
   const values = names.map((): Plain => null);
   const [first] = args;
-  const isNamed = typeof first === "object" && first !== null && !ArrayBuffer.isView(first);
+  const isNamed = isNamedParameters(first);
   for (const [key, value] of isNamed ? Object.entries(first) : []) {
     const place = placeOf(key, names, how.allowBareNamedParameters);
     if (place >= 0) values[place] = parameter(value, place);
