@@ -58,7 +58,7 @@ demo: $(STAMPS)/demo-data
 # Stages joined by + run at the same time. No compiler runs beside a test.
 STAGES = rust-build+tools bindings-build+rust-lint bindings-lint rust-test \
 	python-test+$(call with,NODE,node-test) $(call with,KOTLIN,kotlin-test) docs-test
-SLOW_STAGES = rust-slow-test instructions example-test python-release-test \
+SLOW_STAGES = rust-slow-test instructions example-test django-test python-release-test \
 	$(call with,NODE,node-example-test node-release-test) \
 	$(call with,KOTLIN,kotlin-example-test $(call with,NODE,demo-mixed)) \
 	$(call with,SWIFT,swift-lint swift-test swift-example-test swift-docs-test) \
@@ -198,6 +198,15 @@ python-test: python-build
 	$(PYTEST)
 	$(BIN)/python -m pytest --quiet packaging
 	$(BIN)/python conformance/check_with_sqlite3.py
+
+# Django 6 needs Python 3.12+. python-test covers Django 5.2.
+DJANGO_PYTHON ?= $(shell for python in $(PYTHON) python3.12 python3.13 python3.14 $$HOME/.pyenv/versions/3*/bin/python; do \
+	$$python -c 'import sys; assert sys.version_info >= (3, 12); print(sys.executable)' 2>/dev/null && break; done)
+django-test: $(STAMPS)/python
+	$(or $(DJANGO_PYTHON),$(error Django 6 needs Python 3.12+: set DJANGO_PYTHON)) -m venv --clear $(TARGET)/django
+	for version in 6.0 6.1; do \
+		$(TARGET)/django/bin/python -m pip install --quiet .venv/wheels/*.whl 'pytest>=8' "django==$$version.*" && \
+		$(TARGET)/django/bin/python -m pytest bindings-python/tests/test_django*.py $(PYTEST_FLAGS) || exit; done
 
 python-release-test: python-release
 	$(PYTEST)

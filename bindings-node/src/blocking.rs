@@ -1,10 +1,10 @@
 //! What the synchronous drivers (`ts/blocking/`) ask of a node: each call returns its outcome, not a promise.
 
-use napi::bindgen_prelude::Object;
+use napi::bindgen_prelude::{Either, Object};
 use napi::{Env, Result};
 use napi_derive::napi;
 use quorumlite::host::absolute;
-use quorumlite::{BackupOptions, Config, LoadOptions, Node, complete_statements};
+use quorumlite::{BackupOptions, Config, LoadOptions, Node, driver};
 
 use crate::config::OpenOptions;
 use crate::connection::NativeConnection;
@@ -53,15 +53,24 @@ pub fn connect<'e>(env: &'e Env, node: &NativeNode, options: SessionOptions) -> 
     }
 }
 
-/// The statements of a script, of which the last one needs no semicolon. One that ends within a string or a trigger is
-/// given as a whole, for the core to refuse.
+/// The statements of a script, without leading comments or semicolons.
 #[napi]
 pub fn split_script(script: String) -> Vec<String> {
-    let ended_by = |end| {
-        let text = format!("{script}{end}");
-        Some(complete_statements(&text)?.into_iter().map(String::from).collect())
-    };
-    [";", "\n;", "*/;"].into_iter().find_map(ended_by).unwrap_or_else(|| vec![script])
+    driver::split_script(&script).map(|sql| driver::first_statement(sql).0.to_owned()).collect()
+}
+
+/// The text between parameters as strings, and each parameter as its zero-based index.
+#[napi]
+pub fn split_at_parameters(sql: String) -> Vec<Either<String, u32>> {
+    let segments = driver::split_at_parameters(&sql).into_iter();
+    segments
+        .map(|(text, index)| index.map_or_else(|| Either::A(text.into()), |i| Either::B(i as u32)))
+        .collect()
+}
+
+#[napi]
+pub fn is_blank(sql: String) -> bool {
+    driver::is_blank(&sql)
 }
 
 /// The text that gives only the first row of a SELECT; null where that is not known.

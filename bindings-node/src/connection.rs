@@ -4,18 +4,20 @@
 //! only when the event loop turns, which a synchronous program may not let it do for millions of statements.
 
 use std::cell::{Cell, RefCell};
-use std::sync::mpsc::{Receiver, SyncSender};
+use std::rc::Rc;
+use std::sync::mpsc::{Receiver, TryRecvError, channel};
 
 use napi::bindgen_prelude::{BigInt64Array, Either, FromNapiValue, Null, Object, Unknown};
 use napi::{Env, Result, ValueType};
 use napi_derive::napi;
-use quorumlite::{Cancel, Rows, Session, Statement, TransactionResult, Value};
+use quorumlite::driver::CallbackRelay;
+use quorumlite::{Callbacks, Cancel, Rows, Session, Statement, TransactionResult};
 
 use crate::convert::{Plain, plain_statement};
 use crate::operation::{Blocked, block, ended, guarded, wait};
-use crate::outcome::{Integer, Shown, Success, given};
-use crate::relay::{self, Definition, Message, Relay};
+use crate::outcome::{Failure, Integer, Shown, Success, given};
 use crate::rows::add_rows;
+use crate::runtime::runtime;
 use crate::stream::NativeStream;
 
 /// Nothing where the statement has succeeded; `{ failure }`; or `{ call }`, which has to be answered.
@@ -37,8 +39,8 @@ struct Kept {
 
 /// A statement that waits for the answer of a function.
 struct Waiting {
-    messages: Receiver<Message>,
-    reply: SyncSender<Value>,
+    relay: Rc<CallbackRelay>,
+    result: Receiver<Blocked<TransactionResult>>,
     writes: bool,
 }
 
@@ -48,7 +50,9 @@ pub struct NativeConnection {
     session: Session,
     never: Cancel,
     /// Once there are functions.
-    relay: RefCell<Option<Relay>>,
+    relay: RefCell<Option<Rc<CallbackRelay>>>,
+    /// For each function, whether it takes integers as BigInts.
+    bigints: RefCell<Vec<bool>>,
     waiting: Cell<Option<Waiting>>,
     held: Cell<Option<Held>>,
     kept: RefCell<Vec<Kept>>,
@@ -64,6 +68,7 @@ impl NativeConnection {
             session,
             never: Cancel::new(),
             relay: RefCell::default(),
+            bigints: RefCell::default(),
             waiting: Cell::default(),
             held: Cell::default(),
             kept: RefCell::default(),
@@ -82,21 +87,36 @@ impl NativeConnection {
         let Some(relay) = self.relay.borrow().clone() else {
             return self.end(env, block(work), writes);
         };
-        match relay.start(work) {
-            Ok(messages) => self.follow(env, messages, writes),
-            Err(e) => ended(env, e).map(Some),
-        }
+        let runtime = match runtime() {
+            Ok(runtime) => runtime,
+            Err(e) => return ended(env, e).map(Some),
+        };
+        relay.clear();
+        // The statement runs on another thread, so that this one can run its functions.
+        let (running, wake, (sender, result)) = (runtime.spawn(work), relay.waker(), channel());
+        runtime.spawn(async move {
+            _ = sender.send(running.await.map_or(Err(Failure::Panic), |result| Ok(result?)));
+            wake();
+        });
+        self.follow(env, Waiting { relay, result, writes })
     }
 
-    fn follow<'e>(&self, env: &'e Env, messages: Receiver<Message>, writes: bool) -> Step<'e> {
-        let call = match relay::next(&messages) {
-            Message::Call(call) => call,
-            Message::Ended(result) => return self.end(env, result, writes),
+    /// Waits until the statement ends or calls a function. The statement's deadline bounds the wait.
+    fn follow<'e>(&self, env: &'e Env, waiting: Waiting) -> Step<'e> {
+        let call = loop {
+            if let Some(call) = waiting.relay.next_call() {
+                break call;
+            }
+            match waiting.result.try_recv() {
+                Err(TryRecvError::Empty) => {}
+                result => return self.end(env, result.unwrap_or(Err(Failure::Panic)), waiting.writes),
+            }
         };
-        let arguments: Vec<_> = call.arguments.iter().map(|v| Shown(v, call.bigint)).collect();
+        let bigint = self.bigints.borrow().get(call.callback as usize) == Some(&true);
+        let arguments: Vec<_> = call.arguments.iter().map(|v| Shown(v, bigint)).collect();
         let mut step = Object::new(env)?;
-        step.set("call", (call.number, call.method, call.group, arguments))?;
-        self.waiting.set(Some(Waiting { messages, reply: call.reply, writes }));
+        step.set("call", (call.callback, call.method, call.group, arguments))?;
+        self.waiting.set(Some(waiting));
         Ok(Some(step))
     }
 
@@ -183,15 +203,12 @@ impl NativeConnection {
     /// Answers the call of a function; with `failed`, its statement fails.
     #[napi]
     pub fn answer<'e>(&self, env: &'e Env, value: Plain, failed: bool) -> Step<'e> {
-        let Some(Waiting { messages, reply, writes }) = self.waiting.take() else {
+        let Some(waiting) = self.waiting.take() else {
             return Err(napi::Error::from_reason("no function was called"));
         };
-        if !failed {
-            // The statement may have passed its deadline.
-            _ = reply.send(value.0);
-        }
-        drop(reply);
-        self.follow(env, messages, writes)
+        let failure = || Callbacks::failure("a user-defined function failed");
+        waiting.relay.reply(if failed { Err(failure()) } else { Ok(value.0) });
+        self.follow(env, waiting)
     }
 
     /// Takes the rows that are held: calls `add` on `into` with the values of each, of `most` at most, and tells how many there
@@ -256,21 +273,36 @@ impl NativeConnection {
         wait(env, async { self.session.describe(sql).await.map(Success::Described) })
     }
 
-    /// Puts these in the place of all functions.
+    /// A cached description. Each list of names is one string, which is much cheaper to create than
+    /// an array of objects: see `NativePrepared` in `ts/native.ts`.
     #[napi]
-    pub fn define(&self, definitions: Vec<Definition>) {
-        let mut relay = self.relay.borrow_mut();
-        self.session.set_callbacks(relay.get_or_insert_default().callbacks(definitions));
+    pub fn prepare<'e>(&self, env: &'e Env, sql: String) -> Result<Object<'e>> {
+        let info = match block(self.session.describe_cached(&sql)) {
+            Ok(info) => info,
+            Err(failure) => return ended(env, failure),
+        };
+        let (mut names, mut tables) = (String::new(), String::new());
+        for column in &info.columns {
+            names.extend([column.name.as_str(), "\0"]);
+            tables.extend([column.table.as_deref().unwrap_or("$"), "\0"]);
+        }
+        given(env, (info.parameters.clone(), names, tables, info.read_only, info.tail.clone()))
+    }
+
+    /// Replaces all functions; see `CallbackRelay::new`.
+    #[napi]
+    pub fn define(&self, definitions: Vec<(String, String, i64)>, bigints: Vec<bool>) -> Result<()> {
+        let (relay, callbacks) =
+            CallbackRelay::new(definitions).map_err(|e| napi::Error::from_reason(e.to_string()))?;
+        self.session.set_callbacks(callbacks);
+        self.relay.replace(Some(Rc::new(relay)));
+        self.bigints.replace(bigints);
+        Ok(())
     }
 
     #[napi]
     pub fn in_transaction(&self) -> bool {
         self.session.in_transaction()
-    }
-
-    #[napi]
-    pub fn has_temporary(&self) -> bool {
-        self.session.has_temporary()
     }
 
     /// How many writes can be asked about, by their places.
@@ -311,6 +343,7 @@ impl NativeConnection {
     #[napi]
     pub fn close<'e>(&self, env: &'e Env) -> Result<Object<'e>> {
         self.waiting.take();
+        self.relay.take();
         self.held.take();
         wait(env, async {
             self.session.close().await;

@@ -17,7 +17,6 @@ mod node;
 mod operation;
 mod outcome;
 mod queue;
-mod relay;
 mod rows;
 mod runtime;
 mod session;

@@ -304,14 +304,21 @@ export type NativeCall = [
   args: Value[],
 ];
 
-export interface NativeDefinition {
-  number: number;
-  name: string;
-  arity: number | undefined;
-  kind: "function" | "aggregate" | "window";
-  deterministic: boolean;
-  bigint: boolean;
-}
+/** A user-defined function. An arity of -1 allows any number of arguments. */
+export type NativeDefinition = [
+  kind: "function" | "deterministic" | "fold" | "window_fold",
+  name: string,
+  arity: number,
+];
+
+/** A statement's description. In `columns` and `tables`, a NUL ends each name; an expression's table is `$`. */
+export type NativePrepared = [
+  parameters: (string | null)[],
+  columns: string,
+  tables: string,
+  readOnly: boolean,
+  tail: string,
+];
 
 /** How far a statement has come; null where it has succeeded. */
 export type Step = null | { failure?: Failure; call?: NativeCall };
@@ -342,9 +349,9 @@ export interface NativeConnection {
   stream(sql: string, names: string[] | null, values: Plain[]): Outcome<NativeStream | null>;
   advance(stream: NativeStream): Outcome<true | null>;
   describe(sql: string): Outcome<StatementInfo>;
-  define(definitions: NativeDefinition[]): void;
+  prepare(sql: string): Outcome<NativePrepared>;
+  define(definitions: NativeDefinition[], bigints: boolean[]): void;
   inTransaction(): boolean;
-  hasTemporary(): boolean;
   written(): number;
   changes(place: number): number;
   rowid(place: number): number | bigint;
@@ -359,6 +366,8 @@ interface Native {
   loadBlocking(node: NativeNode, path: string): Outcome<BackupSummary>;
   connect(node: NativeNode, options: Partial<NativeSessionOptions>): Outcome<NativeConnection>;
   firstRowOnly(sql: string): string | null;
+  isBlank(sql: string): boolean;
+  splitAtParameters(sql: string): (string | number)[];
   splitScript(script: string): string[];
   open(options: NativeOpenOptions, cancel: Cancel): Pending<NativeNode>;
   takeLock(

@@ -2,8 +2,9 @@
 
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
-use pyo3::types::{PyList, PyTuple};
-use quorumlite::{Statement, Value};
+use pyo3::types::{PyDict, PyList, PyTuple};
+use quorumlite::Statement;
+use quorumlite::driver::MultiRowInsert;
 
 use crate::convert;
 
@@ -20,35 +21,42 @@ pub(crate) fn are_plain(rows: &Bound<'_, PyList>, types: Vec<Bound<'_, PyAny>>) 
     })
 }
 
-/// A statement for each of `texts`, with the values of as many of `rows` as it says.
+/// The statements that run `sql` with each of `rows`.
 ///
 /// # Errors
-/// `ValueError` where a row is not a tuple or a list of `width` values; those of a value that cannot be stored.
+/// `ValueError` if a row does not match the parameters; the errors of converting a value.
 pub(crate) fn statements(
-    texts: Vec<(String, usize)>,
+    sql: &Bound<'_, PyAny>,
     rows: &Bound<'_, PyList>,
-    width: usize,
 ) -> PyResult<Vec<Statement>> {
-    let no_row = || PyValueError::new_err(format!("each row must be a sequence of {width} values"));
-    let mut rows = rows.iter();
-    let mut statements = Vec::with_capacity(texts.len());
-    for (sql, count) in texts {
-        let mut values: Vec<Value> = Vec::with_capacity(count.min(rows.len()) * width);
-        for row in rows.by_ref().take(count) {
-            let row = match row.cast_into::<PyTuple>() {
-                Ok(row) => row,
-                Err(other) => {
-                    other.into_inner().cast_into::<PyList>().map_err(|_| no_row())?.to_tuple()
-                }
-            };
-            if row.len() != width {
-                return Err(no_row());
+    let text = convert::required_text("sql", sql)?;
+    let is_named = |insert: &MultiRowInsert<'_>| insert.parameters()[0] != "?";
+    let insert = MultiRowInsert::parse(&text)
+        .filter(|insert| !is_named(insert) || rows.iter().all(|r| r.is_instance_of::<PyDict>()));
+    let Some(insert) = insert else {
+        return rows.iter().map(|row| convert::statement(sql, &row)).collect();
+    };
+    let names = PyTuple::new(sql.py(), insert.parameters())?;
+    let (named, width) = (is_named(&insert), names.len());
+    let mismatch = || PyValueError::new_err(format!("each row must have {width} values"));
+    let mut values = Vec::with_capacity(rows.len() * width);
+    for row in rows {
+        if named {
+            for (i, name) in names.iter().enumerate() {
+                values.push(convert::parameter(&row.get_item(name)?, i)?);
             }
-            for (i, value) in row.iter_borrowed().enumerate() {
-                values.push(convert::parameter(&value, i)?);
-            }
+            continue;
         }
-        statements.push(Statement::new(sql, values));
+        let row = match row.cast_into::<PyTuple>() {
+            Ok(row) => row,
+            Err(e) => e.into_inner().cast_into::<PyList>().map_err(|_| mismatch())?.to_tuple(),
+        };
+        if row.len() != width {
+            return Err(mismatch());
+        }
+        for (i, value) in row.iter_borrowed().enumerate() {
+            values.push(convert::parameter(&value, i)?);
+        }
     }
-    Ok(statements)
+    Ok(insert.statements(values))
 }

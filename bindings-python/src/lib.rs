@@ -22,6 +22,7 @@ mod relay;
 mod rows;
 mod session;
 mod signals;
+mod sql;
 mod stores;
 mod stream;
 mod tool;
@@ -61,6 +62,8 @@ mod _quorumlite {
     use crate::rows::{Result, Row, Rows, RowsIterator, make_result, make_row, make_rows};
     #[pymodule_export]
     use crate::session::NativeSession;
+    #[pymodule_export]
+    use crate::sql::{complete_statement, first_keyword, limit, split_at_parameters, split_script};
     #[pymodule_export]
     use crate::stream::NativeStream;
     #[pymodule_export]

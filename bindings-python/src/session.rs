@@ -5,16 +5,17 @@ use std::sync::{Arc, Mutex};
 
 use pyo3::prelude::*;
 use pyo3::types::{PyList, PyTuple};
+use quorumlite::driver::CallbackRelay;
 use quorumlite::{Session, Statement, StatementInfo, TransactionResult};
 
 use crate::bulk;
 use crate::calls::Call;
 use crate::convert;
-use crate::errors::Failure;
+use crate::errors::{Failure, to_py};
 use crate::lock::lock;
 use crate::node::detached;
 use crate::operation::{Operation, Success};
-use crate::relay::{Definition, Relay};
+use crate::relay::Relay;
 use crate::signals;
 use crate::transaction::Own;
 use crate::tuples::Tuples;
@@ -105,11 +106,11 @@ impl NativeSession {
     }
 
     /// Puts these in the place of all callbacks; their calls come through what is returned.
-    fn set_callbacks(&self, py: Python<'_>, definitions: Vec<Definition>) -> PyResult<Relay> {
+    fn set_callbacks(&self, py: Python<'_>, definitions: Vec<(String, String, i64)>) -> PyResult<Relay> {
         let (_call, session) = self.own.begin(py)?;
-        let (relay, callbacks) = Relay::new(definitions);
+        let (relay, callbacks) = CallbackRelay::new(definitions).map_err(|e| to_py(py, e))?;
         session.set_callbacks(callbacks);
-        Ok(relay)
+        Ok(Relay(Own::new(relay)))
     }
 
     /// Ends what `execute_here` reads on other threads.
@@ -126,16 +127,15 @@ impl NativeSession {
         )
     }
 
-    /// Like `execute_batch`, for statements that each take the values of so many rows.
-    fn execute_rows(
+    /// Runs `sql` with each of `rows`, as one write.
+    fn execute_many(
         &self,
         py: Python<'_>,
-        texts: Vec<(String, usize)>,
+        sql: Any<'_, '_>,
         rows: &Bound<'_, PyList>,
-        width: usize,
     ) -> PyResult<Operation> {
         let (_call, session) = self.own.begin(py)?;
-        let statements = bulk::statements(texts, rows, width)?;
+        let statements = bulk::statements(sql, rows)?;
         self.own.run(
             py,
             async move { session.execute_batch(statements).await.map(Success::TriedBatch) },

@@ -384,3 +384,39 @@ def test_a_transaction_that_executemany_has_lost_is_not_committed() -> None:
         if not connection.in_transaction:
             with pytest.raises(dbapi2.ProgrammingError, match="rolled back"):
                 connection.execute("INSERT INTO t VALUES ('second')")
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "",
+        ";",
+        "-- x",
+        "SELECT 1",
+        "SELECT ';'; -- x",
+        "SELECT 1; /* x",
+        "SELECT 1; /* x */",
+        "SELECT 1; SELECT 'a;",
+        "CREATE TRIGGER a AFTER INSERT ON t BEGIN SELECT 1;",
+        "EXPLAIN CREATE TRIGGER a AFTER INSERT ON t BEGIN SELECT 1;",
+        "CREATE TRIGGER a AFTER INSERT ON t BEGIN SELECT 1; END;",
+    ],
+)
+def test_complete_statement_agrees_with_sqlite(text: str) -> None:
+    assert dbapi2.complete_statement(text) == sqlite3.complete_statement(text)
+
+
+def test_getlimit_reports_the_enforced_limits(connection: dbapi2.Connection) -> None:
+    for category, query in (
+        (dbapi2.SQLITE_LIMIT_VARIABLE_NUMBER, "SELECT 1 IN ({})"),
+        (dbapi2.SQLITE_LIMIT_COLUMN, "SELECT {}"),
+    ):
+        limit = connection.getlimit(category)
+        connection.execute(query.format(",".join("?" * limit)), [1] * limit)
+        with pytest.raises(dbapi2.OperationalError, match="too many"):
+            connection.execute(query.format(",".join("?" * (limit + 1))), [1] * (limit + 1))
+    for name in dir(dbapi2):
+        if name.startswith("SQLITE_LIMIT_"):
+            assert connection.getlimit(getattr(dbapi2, name)) >= 0
+    with pytest.raises(dbapi2.ProgrammingError, match="out of bounds"):
+        connection.getlimit(1111)

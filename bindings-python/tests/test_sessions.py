@@ -67,3 +67,19 @@ def test_a_session_for_asyncio(tmp_path: Path) -> None:
                 assert (await other.describe("SELECT ?")).parameters == (None,)
 
     asyncio.run(run())
+
+
+def test_one_rollback_may_follow_a_failed_commit(node: quorumlite.Node) -> None:
+    node.execute("CREATE TABLE counter AS SELECT 1 AS n")
+    with node.session() as session:
+        for sql in ("BEGIN", "SELECT n FROM counter", "UPDATE counter SET n = 2"):
+            session.execute(sql)
+        node.execute("UPDATE counter SET n = 10")
+        with pytest.raises(quorumlite.ConflictError):
+            session.execute("COMMIT")
+        session.execute("ROLLBACK")
+        for before in ([], ["BEGIN", "COMMIT"]):
+            for sql in before:
+                session.execute(sql)
+            with pytest.raises(quorumlite.ProgrammingError, match="no transaction is active"):
+                session.execute("ROLLBACK")

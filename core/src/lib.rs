@@ -49,6 +49,7 @@
 #![cfg_attr(not(test), forbid(unsafe_code))]
 
 mod backup;
+pub mod driver;
 pub mod host;
 #[doc(hidden)]
 pub mod ipc;

@@ -16,7 +16,6 @@ import {
 } from "../native.js";
 import { type Node, nativeOf } from "../node.js";
 import type { StatementInfo } from "../types.js";
-import { Descriptions } from "./descriptions.js";
 import { Functions, type UserFunction } from "./functions.js";
 import { Ledger, type RunResult } from "./ledger.js";
 import { Places } from "./places.js";
@@ -25,8 +24,6 @@ import { Places } from "./places.js";
 export type Translate = (error: QuorumliteError) => Error;
 
 const SQLITE_CANTOPEN = 14;
-const COMMIT = /^\s*(COMMIT|END)\b/i;
-const NOTHING_TO_ROLL_BACK = "cannot rollback - no transaction is active";
 
 /** An error that SQLite would give, found without it. */
 export function sqliteError(code: string, sqliteCode: number, message: string): QuorumliteError {
@@ -50,13 +47,7 @@ export class Connection {
   isBusy = false;
   readonly #ownsNode: boolean;
   readonly #functions = new Functions();
-  readonly #descriptions: Descriptions;
   #ledger: Ledger | undefined;
-  /**
-   * The last statement was a COMMIT that failed. SQLite would leave the transaction open, so libraries send a ROLLBACK, whose
-   * error would take the place of the one that matters.
-   */
-  #commitFailed = false;
 
   /** On a node that is open, which stays so; or on one of its own in a directory, with the options of `open`. */
   constructor(source: string | Node, options: unknown, translate: Translate) {
@@ -67,7 +58,6 @@ export class Connection {
     }
     this.node = typeof source === "string" ? this.#open(source, options) : nativeOf(source);
     this.native = this.unwrap(native.connect(this.node, { lossyText: true }));
-    this.#descriptions = new Descriptions(this.node);
     this.places = new Places(this.native);
   }
 
@@ -107,17 +97,8 @@ export class Connection {
     return this.unwrap(this.native.describe(sql));
   }
 
-  /** The same for one that is prepared: what was said of its text before may do. */
-  recall(sql: string): StatementInfo {
-    const describe = () => this.describe(sql);
-    const isOwn = this.inTransaction || (this.isOpen && this.native.hasTemporary());
-    return isOwn ? describe() : this.#descriptions.of(sql, describe);
-  }
-
   /** Carries out a statement, whose rows the native half holds then. */
   execute(sql: string, names: string[] | null = null, values: Plain[] = [], writes = false): void {
-    const mayRollBack = this.#commitFailed;
-    this.#commitFailed = false;
     const step = this.native.start(sql, names, values, writes);
     if (step === null && this.#ledger === undefined) return;
     let failure: Failure | undefined;
@@ -126,9 +107,7 @@ export class Connection {
     } finally {
       this.#settle();
     }
-    if (failure === undefined || (mayRollBack && failure.message === NOTHING_TO_ROLL_BACK)) return;
-    this.#commitFailed = COMMIT.test(sql) && failure.code !== "SQLITE_ERROR";
-    throw this.#error(failure);
+    if (failure !== undefined) throw this.#error(failure);
   }
 
   /** Answers the calls of functions until the statement ends. What one of them throws is what that ends with. */
@@ -179,7 +158,7 @@ export class Connection {
 
   /** Adds a function for reads, in the place of one with that name and number of arguments. */
   define(added: UserFunction): void {
-    this.native.define(this.#functions.add(added));
+    this.native.define(...this.#functions.add(added));
   }
 
   /** Rolls back what is open. Closing again is harmless. */

@@ -38,20 +38,17 @@ export class Functions {
   readonly #windows = new Set<number>();
 
   /** Gives all that there are then. */
-  add(added: UserFunction): NativeDefinition[] {
+  add(added: UserFunction): [definitions: NativeDefinition[], bigints: boolean[]] {
     const name = added.name.toLowerCase();
     const old = this.#all.findIndex(
       (f) => f.arity === added.arity && f.name.toLowerCase() === name,
     );
     this.#all[old < 0 ? this.#all.length : old] = added;
-    return this.#all.map((f, number) => ({
-      number,
-      name: f.name,
-      arity: f.arity,
-      kind: "call" in f ? "function" : f.fold.inverse ? "window" : "aggregate",
-      deterministic: f.deterministic,
-      bigint: f.bigint,
-    }));
+    const kind = (f: UserFunction) => {
+      if ("call" in f) return f.deterministic ? "deterministic" : "function";
+      return f.fold.inverse ? "window_fold" : "fold";
+    };
+    return [this.#all.map((f) => [kind(f), f.name, f.arity ?? -1]), this.#all.map((f) => f.bigint)];
   }
 
   /** Calls the application; throws what that throws. */

@@ -36,7 +36,7 @@ export interface Cursor {
 
 /** See the module's documentation. */
 export class Prepared {
-  readonly info: StatementInfo;
+  readonly info: Omit<StatementInfo, "columns"> & { returnsRows: boolean };
   /** Up to the end of its first statement. */
   readonly sql: string;
   readonly #connection: Connection;
@@ -53,17 +53,19 @@ export class Prepared {
 
   constructor(connection: Connection, source: string) {
     this.#connection = connection;
-    this.info = connection.recall(source);
-    const { parameters, columns, tail } = this.info;
+    const description = connection.unwrap(connection.native.prepare(source));
+    const [parameters, columns, tables, readOnly, tail] = description;
+    this.info = { parameters, readOnly, tail, returnsRows: columns !== "" };
     this.#text = this.sql = source.slice(0, source.length - tail.length);
     const named = parameters.filter((name): name is string => name !== null && name[0] !== "?");
     if (named.length > 0 && named.length < parameters.length) {
-      this.#text = withParameters(this.sql, parameters, (place) => `?${place + 1} `);
+      this.#text = withParameters(this.sql, (place) => `?${place + 1} `);
     } else if (named.length > 0) {
       this.#names = named;
     }
-    this.#expected = columns.map((c) => `${c.name}\0`).join("");
-    this.#columns = columns.map((c) => [c.name, c.table ?? "$"]);
+    this.#expected = columns;
+    const [names, origins] = [columns.split("\0").slice(0, -1), tables.split("\0")];
+    this.#columns = names.map((name, i) => [name, origins[i] as string]);
   }
 
   /** By the schema as it is now. */
@@ -79,7 +81,7 @@ export class Prepared {
 
   /** The text with these values in it, for people. */
   expanded(values: readonly Plain[], most?: number): string {
-    return withParameters(this.sql, this.info.parameters, (i) => literal(values[i] ?? null, most));
+    return withParameters(this.sql, (i) => literal(values[i] ?? null, most));
   }
 
   run(values: Plain[], changes: Count, rowid: Count): RunResult {

@@ -1,33 +1,11 @@
-/** The text of a statement, as far as a driver has to look at it: where its parameters stand. */
+/** Substitutes text for the parameters of a statement. */
 
-import type { Plain } from "../native.js";
+import { type Plain, native } from "../native.js";
 
-// What may hold something that looks like a parameter, or a parameter.
-const PARAMETER =
-  /'[^']*'?|"[^"]*"?|`[^`]*`?|\[[^\]]*\]?|--[^\n]*|\/\*[^]*?(?:\*\/|$)|[\w\x80-\uffff][\w$\x80-\uffff]*|(\?\d*|[:@$][\w$\x80-\uffff]+)/g;
-const BLANKS = /[\s;]+|--[^\n]*|\/\*[^]*?(?:\*\/|$)/y;
-
-/** Whether there is nothing but blanks, semicolons and comments. */
-export function isBlank(sql: string): boolean {
-  BLANKS.lastIndex = 0;
-  while (BLANKS.lastIndex < sql.length) if (!BLANKS.test(sql)) return false;
-  return true;
-}
-
-/** Puts what `written` gives for its place, from 0, where each parameter stands. `names` are SQLite's for these places. */
-export function withParameters(
-  sql: string,
-  names: readonly (string | null)[],
-  written: (place: number) => string,
-): string {
-  let last = -1;
-  return sql.replace(PARAMETER, (token, name: string | undefined) => {
-    if (name === undefined) return token;
-    const place =
-      name === "?" ? last + 1 : name[0] === "?" ? Number(name.slice(1)) - 1 : names.indexOf(name);
-    last = Math.max(last, place);
-    return place < 0 ? token : written(place);
-  });
+/** Replaces each parameter with `render(index)`. Indexes start at 0. */
+export function withParameters(sql: string, render: (index: number) => string): string {
+  const segments = native.splitAtParameters(sql);
+  return segments.map((part) => (typeof part === "number" ? render(part) : part)).join("");
 }
 
 /** A value as SQL, for people to read; of a text or BLOB `most` bytes. */

@@ -2,8 +2,7 @@
 
 import type { Form } from "../blocking/forms.js";
 import { type ColumnDefinition, type Cursor, Prepared } from "../blocking/prepared.js";
-import { isBlank } from "../blocking/text.js";
-import type { Plain } from "../native.js";
+import { type Plain, native } from "../native.js";
 import type { Database } from "./database.js";
 import { STATEMENT_BUSY } from "./error.js";
 import type { State } from "./state.js";
@@ -48,15 +47,15 @@ export class Statement<Parameters extends unknown[] = unknown[], Result = unknow
       throw new TypeError("a Statement is made by: database.prepare(sql)");
     }
     state.checkMayRead();
-    if (isBlank(sql)) throw new RangeError("The supplied SQL string contains no statements");
+    if (native.isBlank(sql)) throw new RangeError("The supplied SQL string contains no statements");
     this.#prepared = new Prepared(state.connection, sql);
-    const { columns, parameters, readOnly, tail } = this.#prepared.info;
-    if (!isBlank(tail)) {
+    const { parameters, readOnly, returnsRows, tail } = this.#prepared.info;
+    if (!native.isBlank(tail)) {
       throw new RangeError("The supplied SQL string contains more than one statement");
     }
     this.database = database;
     this.source = sql;
-    this.reader = lax || columns.length > 0;
+    this.reader = lax || returnsRows;
     this.readonly = readOnly && !TAKES_LOCK.test(sql);
     this.#state = state;
     this.#safeIntegers = state.safeIntegers;

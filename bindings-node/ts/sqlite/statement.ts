@@ -2,8 +2,7 @@
 
 import type { Connection } from "../blocking/connection.js";
 import { type ColumnDefinition, type Cursor, Prepared } from "../blocking/prepared.js";
-import { isBlank } from "../blocking/text.js";
-import type { Plain } from "../native.js";
+import { type Plain, native } from "../native.js";
 import { coded, invalidState } from "./errors.js";
 import type { SQLOutputValue, SQLParameters, StatementResultingChanges } from "./types.js";
 import { type Habits, boolean, bound, form } from "./values.js";
@@ -46,7 +45,7 @@ export class StatementSync {
       const message = "Illegal constructor: a StatementSync is made by database.prepare(sql)";
       throw coded(new TypeError(message), "ERR_ILLEGAL_CONSTRUCTOR");
     }
-    if (isBlank(sql)) {
+    if (native.isBlank(sql)) {
       throw coded(new TypeError("The SQL text has no statement in it"), "ERR_INVALID_ARG_VALUE");
     }
     this.#connection = connection;

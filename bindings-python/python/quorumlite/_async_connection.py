@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from . import dbapi2
 from ._errors import ProgrammingError
+from ._quorumlite import first_keyword
 from ._request import Request
 from ._tasks import run
 from ._worker import Call, Worker
 from .dbapi2._database import NODES
-from .dbapi2._text import first_keyword
 
 if TYPE_CHECKING:
     from typing_extensions import Self

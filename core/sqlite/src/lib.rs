@@ -55,6 +55,7 @@ pub use determinism::precheck::refuse_early;
 pub use dump::dump;
 pub use error::multiple_statements;
 pub use levels::{FIRST_LEVEL, Levels};
+pub use limits::limit;
 pub use overlay::footprint::Footprint;
 pub use overlay::trial::Tried;
 pub use read::calling::Influence;

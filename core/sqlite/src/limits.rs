@@ -26,6 +26,14 @@ pub(super) const LIMITS: &[(Limit, i32)] = &[
     (Limit::SQLITE_LIMIT_WORKER_THREADS, 0),
 ];
 
+/// The value of a [limit category](https://www.sqlite.org/c3ref/c_limit_attached.html) on every
+/// connection, or `None` for an unknown category.
+pub fn limit(category: i32) -> Option<i32> {
+    let sqlite_defaults = [(Limit::SQLITE_LIMIT_VDBE_OP, 250_000_000)];
+    let mut all = LIMITS.iter().chain(&sqlite_defaults);
+    all.find(|(limit, _)| *limit as i32 == category).map(|(_, value)| *value)
+}
+
 /// How SQLite's messages about a limit begin, and what they leave out.
 const MESSAGES: &[(&str, Limit, &str)] = &[
     (

@@ -20,12 +20,14 @@ use quorumlite_sqlite::{
 use super::authorize::is_ignored;
 use super::control::{Control, control, failed};
 use super::counters::{Counters, Replaced};
-use super::limited::{COLUMNS, Limited, numbered};
+use super::description_cache::{DescriptionCache, SCHEMA_VERSION};
+use super::limited::{COLUMNS, Limited};
 use super::open::{Open, no_savepoint};
 use super::options::SessionOptions;
 use super::pragmas::{Answer, CONTENT_FOREIGN_KEYS, Settings, pragma};
 use super::temporary::Temporary;
 use super::verb::{Verb, is_beside};
+use crate::driver::numbered;
 use crate::local::{LocalNode, ReadOptions, STREAM_IDLE, WriteOptions};
 use crate::row_stream::RowStream;
 use crate::transaction::{Attempts, Transaction, TransactionOptions, TransactionResult};
@@ -55,6 +57,7 @@ pub(super) struct Inner {
     state: tokio::sync::Mutex<State>,
     pub(super) counters: Mutex<Counters>,
     callbacks: Mutex<Callbacks>,
+    descriptions: Mutex<DescriptionCache>,
     in_transaction: AtomicBool,
     pub(super) has_temporary: AtomicBool,
     /// Ends what the session reads.
@@ -68,6 +71,9 @@ pub(super) struct State {
     pub(super) settings: Settings,
     pub(super) temporary: Temporary,
     closed: bool,
+    /// The last statement was a COMMIT that failed and ended its transaction. SQLite would have left
+    /// it open, so libraries send a ROLLBACK next. That must succeed, or its error hides the first.
+    commit_failed: bool,
 }
 
 impl Session {
@@ -83,9 +89,11 @@ impl Session {
                     settings: Settings::new(in_memory),
                     temporary: Temporary::default(),
                     closed: false,
+                    commit_failed: false,
                 }),
                 counters: Mutex::default(),
                 callbacks: Mutex::default(),
+                descriptions: Mutex::default(),
                 in_transaction: AtomicBool::new(false),
                 has_temporary: AtomicBool::new(false),
                 closing: Cancel::new(),
@@ -160,6 +168,7 @@ impl Session {
     /// Lets the statements that begin from now on call these, in the place of those before: see [`Callbacks`].
     pub fn set_callbacks(&self, callbacks: Callbacks) {
         *self.inner.callbacks.lock() = callbacks;
+        *self.inner.descriptions.lock() = DescriptionCache::default();
     }
 
     pub(super) fn callbacks(&self) -> Callbacks {
@@ -311,6 +320,30 @@ impl Session {
         Ok(StatementInfo { parameters: parameters.unwrap_or(info.parameters), ..info })
     }
 
+    /// Like [`Session::describe`], but reuses earlier results while the schema version is unchanged.
+    /// Many query builders prepare every statement anew, and describing one costs about 30 small reads.
+    ///
+    /// # Errors
+    /// As [`Session::describe`].
+    pub async fn describe_cached(&self, sql: &str) -> Result<Arc<StatementInfo>> {
+        let private = self.in_transaction() || self.has_temporary() || self.callbacks().watches();
+        let mut version = None;
+        if !private && DescriptionCache::accepts(sql) {
+            let options = self.read_options(self.inner.closing.clone());
+            let rows = self.inner.node.query_with(Statement::from(SCHEMA_VERSION), options).await;
+            version = rows.ok().and_then(|rows| rows.into_values().pop()?.pop());
+        }
+        let cache = &self.inner.descriptions;
+        if let Some(info) = version.as_ref().and_then(|version| cache.lock().get(version, sql)) {
+            return Ok(info);
+        }
+        let info = Arc::new(self.describe(sql).await?);
+        if let Some(version) = version {
+            cache.lock().insert(version, sql, info.clone());
+        }
+        Ok(info)
+    }
+
     /// What is sent in the place of a [`Limited`]. `by_place`: so its values are given.
     async fn without_limit(
         &self,
@@ -358,14 +391,19 @@ impl Session {
         boxed(async move {
             state.check()?;
             let control = control(&statement.sql);
+            let commits = matches!(control, Some(Ok(Control::Commit))) && state.open.is_some();
+            let commit_failed = std::mem::replace(&mut state.commit_failed, commits);
             if !matches!(control, Some(Ok(Control::Rollback))) {
                 state.check_open()?;
+            } else if commit_failed && state.open.is_none() {
+                return Ok(TransactionResult::of_rows(Rows::default()));
             }
             if is_ignored(&self.callbacks(), &statement.sql).await? {
                 return Ok(TransactionResult::of_rows(Rows::default()));
             }
             if let Some(control) = control {
                 self.control_all(state, control?).await?;
+                state.commit_failed = false;
                 return Ok(TransactionResult::of_rows(Rows::default()));
             }
             let mut beside = is_beside(&statement.sql);
@@ -459,6 +497,7 @@ impl Session {
         boxed(async move {
             state.check()?;
             state.check_open()?;
+            state.commit_failed = false;
             let writes = |s: &Statement| Verb::of(&s.sql) != Verb::Read;
             if state.settings.get("query_only") != 0 && statements.iter().any(writes) {
                 return Err(read_only());

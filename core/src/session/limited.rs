@@ -7,12 +7,10 @@ use quorumlite_base::statement::Rows;
 use quorumlite_sqlite::{identifier, mentions, split_first, tokens, verb};
 
 use super::clauses::{outermost, place};
+use crate::driver::is_parameter;
 
 /// The columns of the table `?1`, and before them, with a 1, those of its key if it has no rowid.
 pub(super) const COLUMNS: &str = "SELECT name, 1 FROM pragma_index_info(?1) UNION ALL SELECT name, 0 FROM pragma_table_xinfo(?1)";
-
-/// The largest number of a parameter.
-const MOST_PARAMETERS: usize = 32_766;
 
 /// The parts of the text, in their order; each with its keyword, and empty where it is not there.
 pub(super) struct Limited<'a> {
@@ -119,35 +117,4 @@ impl<'a> Limited<'a> {
              {returning}{tail}"
         ))
     }
-}
-
-fn is_parameter(token: &str) -> bool {
-    token.starts_with(['?', ':', '@', '$'])
-}
-
-/// `sql` with a number for each parameter of its first statement, and the names that SQLite has for them before that. None
-/// where a number is out of range.
-pub(super) fn numbered(sql: &str) -> Option<(String, Vec<Option<String>>)> {
-    let (mut text, mut copied) = (String::new(), 0);
-    let mut names: Vec<Option<String>> = Vec::new();
-    for token in tokens(split_first(sql).0).filter(|token| is_parameter(token)) {
-        let at = place(sql, token);
-        let digits = sql[at + 1..].bytes().take_while(u8::is_ascii_digit).count();
-        let name = if token == "?" { &sql[at..=at + digits] } else { token };
-        let number = match (token, name) {
-            (_, "?") => names.len() + 1,
-            ("?", _) => name[1..].parse().ok()?,
-            _ => names.iter().position(|n| n.as_deref() == Some(name)).unwrap_or(names.len()) + 1,
-        };
-        if !(1..=MOST_PARAMETERS).contains(&number) {
-            return None;
-        }
-        names.resize(names.len().max(number), None);
-        if name != "?" {
-            names[number - 1].get_or_insert_with(|| name.to_owned());
-        }
-        text += &format!("{}?{number} ", &sql[copied..at]);
-        copied = at + name.len();
-    }
-    Some((text + &sql[copied..], names))
 }

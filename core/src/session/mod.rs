@@ -9,6 +9,7 @@ mod authorize;
 mod clauses;
 mod control;
 mod counters;
+mod description_cache;
 mod handle;
 mod limited;
 mod open;

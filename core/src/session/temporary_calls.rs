@@ -13,9 +13,10 @@ use quorumlite_sqlite::{
 
 use super::control::Control;
 use super::handle::{Inner, Session, State};
-use super::limited::{COLUMNS, Limited, numbered};
+use super::limited::{COLUMNS, Limited};
 use super::temporary::InUse;
 use super::verb::Verb;
+use crate::driver::numbered;
 use crate::transaction::TransactionResult;
 
 impl Session {

@@ -24,6 +24,7 @@ from .._errors import InternalError as InternalError
 from .._errors import NotSupportedError as NotSupportedError
 from .._errors import OperationalError as OperationalError
 from .._errors import ProgrammingError as ProgrammingError
+from .._quorumlite import complete_statement as complete_statement
 from .._quorumlite import (
     sqlite_version as sqlite_version,
 )
@@ -42,9 +43,6 @@ from ._errors import (
 )
 from ._row import (
     Row as Row,
-)
-from ._text import (
-    complete_statement as complete_statement,
 )
 from ._types import PARSE_COLNAMES as PARSE_COLNAMES
 from ._types import PARSE_DECLTYPES as PARSE_DECLTYPES

@@ -89,7 +89,7 @@ class Callbacks:
         self._by_key.pop(key, None)
         if call is not None:
             self._by_key[key] = _Callback(kind, name, number, call)
-        all_ = [(c.kind, c.name, c.number, i) for i, c in enumerate(self._by_key.values())]
+        all_ = [(c.kind, c.name, c.number) for c in self._by_key.values()]
         relay = self._session.set_callbacks(all_)
         self._relay = relay if all_ else None
 
@@ -141,9 +141,10 @@ class _Calls:
 
     def answer(self, number: int, method: str, group: int, arguments: tuple[Any, ...]) -> None:
         kind, _, _, call = self._callbacks[number]
+        method = "__init__" if method == "start" else method
         message = "user-defined function raised exception"
         try:
-            if not method:
+            if method == "call":
                 self._relay.answer(_RESULTS.get(kind, _value)(call(*arguments)))
                 return
             message = "user-defined aggregate's '{}' method not defined"

@@ -10,8 +10,8 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
 
 from .. import _errors as errors
+from .._quorumlite import limit
 from .._sync.session import Session
-from . import _bulk
 from ._blob import Blob
 from ._callbacks import Callbacks, report
 from ._cursor import Cursor
@@ -20,7 +20,7 @@ from ._dump import dump
 from ._errors import Warning as _Warning
 from ._errors import closed, translated, unsupported
 from ._statement import Statement
-from ._text import expanded
+from ._trace import expanded
 from ._types import adapted_plain
 
 if TYPE_CHECKING:
@@ -289,7 +289,7 @@ class Connection:
         in_transaction = self.in_transaction
         if self._trace is None and len(batch) > 1:
             try:
-                return self._send(lambda: _bulk.start(native, statement.sql, batch))
+                return self._send(lambda: native.execute_many(statement.sql, batch))
             except (OverflowError, TypeError, ValueError):
                 # A value that cannot be stored: nothing was sent.
                 pass
@@ -577,8 +577,15 @@ class Connection:
             raise refused
 
     def getlimit(self, category: int, /) -> int:
-        """Raise ``NotSupportedError``."""
-        raise self._unsupported("getlimit", "docs/errors.md names the limits that matter")
+        """Return one of the ``SQLITE_LIMIT_*`` limits. They are fixed, and equal on all nodes.
+
+        Raises:
+            ProgrammingError: The category is unknown.
+        """
+        self._check()
+        if (value := limit(category)) is None:
+            raise errors.ProgrammingError("'category' is out of bounds")
+        return value
 
     def setlimit(self, category: int, limit: int, /) -> int:
         """Raise ``NotSupportedError``."""

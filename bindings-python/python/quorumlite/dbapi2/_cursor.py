@@ -7,10 +7,10 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from .._errors import ProgrammingError
+from .._quorumlite import split_script
 from ._bulk import batches
 from ._frames import rows_of
 from ._result import Converters, converters_of, declared_types, described, python_row
-from ._text import statements
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -171,7 +171,7 @@ class Cursor:
                 raise ValueError("embedded null character")
             with connection._lock:
                 connection._begin_script()
-                for sql, _ in statements(sql_script):
+                for sql in split_script(sql_script):
                     statement = connection._statement(sql.strip())
                     if not statement.is_blank:
                         connection._execute(statement, [])

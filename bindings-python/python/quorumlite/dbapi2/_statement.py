@@ -7,8 +7,8 @@ from dataclasses import fields, is_dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, Protocol, TypeAlias, final
 
 from .._errors import ProgrammingError
+from .._quorumlite import first_keyword
 from .._results import StatementInfo
-from ._text import first_keyword, is_blank
 from ._types import stored
 
 if TYPE_CHECKING:
@@ -66,8 +66,9 @@ class Statement:
             raise ProgrammingError("the query contains a null character")
         statement = object.__new__(cls)
         statement.sql = sql
-        statement.keyword = first_keyword(sql)
-        statement.is_blank = not statement.keyword and is_blank(sql)
+        keyword = first_keyword(sql)
+        statement.keyword = keyword or ""
+        statement.is_blank = keyword is None
         statement._names = None
         return statement
 

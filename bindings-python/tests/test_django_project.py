@@ -1,0 +1,91 @@
+"""A project from `startproject`. `make django-test` repeats this on Django 6.0 and 6.1."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from contextlib import closing
+from pathlib import Path
+from unittest.mock import MagicMock
+
+import pytest
+from quorumlite import dbapi2
+
+functions = pytest.importorskip(
+    "django.db.backends.sqlite3._functions", reason="install the dev extra"
+)
+
+MODELS = """
+import django
+from django.db import models
+
+class Item(models.Model):
+    id = models.BigAutoField(primary_key=True)
+    flags = models.IntegerField()
+    note = models.TextField(default="")
+    if django.VERSION >= (6, 1):
+        uid = models.UUIDField(db_default=models.functions.UUID4(), unique=True)
+"""
+
+TESTS = """
+import django
+from django.contrib.auth.models import User
+from django.db import models
+from django.test import TestCase
+from .models import Item
+
+class Tests(TestCase):
+    def test_admin(self):
+        self.client.force_login(User.objects.create_superuser("ann"))
+        self.assertContains(self.client.get("/admin/auth/user/"), "ann")
+
+    def test_functions(self):
+        items = [Item.objects.create(flags=flags, note="a") for flags in (3, 6)]
+        def aggregate(function):
+            return Item.objects.aggregate(x=function)["x"]
+        if django.VERSION >= (6, 0):
+            assert aggregate(models.AnyValue("note")) == "a"
+            joined = models.StringAgg("flags", models.Value(","), order_by="-flags")
+            assert aggregate(joined) == "6,3"
+        if django.VERSION >= (6, 1):
+            bits = [aggregate(f("flags")) for f in (models.BitAnd, models.BitOr, models.BitXor)]
+            assert bits == [2, 7, 5]
+            assert [item.uid.version for item in items] == [4, 4]
+
+    def test_bulk_operations(self):
+        items = Item.objects.bulk_create(Item(flags=0) for _ in range(1200))
+        for item in items:
+            item.flags = 1
+        assert Item.objects.bulk_update(items, ["flags"]) == 1200
+"""
+
+
+def test_a_new_project_migrates_and_passes_its_tests(tmp_path: Path) -> None:
+    def run(*arguments: str) -> str:
+        command = [sys.executable, *arguments]
+        done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout + done.stderr
+
+    run("-m", "django", "startproject", "project", ".")
+    run("-m", "django", "startapp", "shop")
+    with (tmp_path / "project" / "settings.py").open("a") as settings:
+        settings.write('DATABASES["default"] = {"ENGINE": "quorumlite.django", "NAME": "data"}\n')
+        settings.write('INSTALLED_APPS += ["shop"]\n')
+    (tmp_path / "shop" / "models.py").write_text(MODELS)
+    (tmp_path / "shop" / "tests.py").write_text(TESTS)
+    run("manage.py", "makemigrations")
+    assert "shop.0001_initial... OK" in run("manage.py", "migrate")
+    assert (tmp_path / "data" / "quorumlite.lock").exists()
+    assert "Ran 3 tests" in run("manage.py", "test")
+
+
+def test_every_function_that_django_registers_is_built_in() -> None:
+    recorder = MagicMock()
+    functions.register(recorder)
+    calls = recorder.create_function.call_args_list + recorder.create_aggregate.call_args_list
+    needed = {call.args[0].lower() for call in calls}
+    with closing(dbapi2.connect(":memory:")) as connection:
+        rows = connection.execute("SELECT lower(name) FROM pragma_function_list").fetchall()
+    assert "django_date_extract" in needed
+    assert needed - {name for (name,) in rows} == set()
