@@ -109,7 +109,9 @@ impl NativeConnection {
             }
             match waiting.result.try_recv() {
                 Err(TryRecvError::Empty) => {}
-                result => return self.end(env, result.unwrap_or(Err(Failure::Panic)), waiting.writes),
+                result => {
+                    return self.end(env, result.unwrap_or(Err(Failure::Panic)), waiting.writes);
+                }
             }
         };
         let bigint = self.bigints.borrow().get(call.callback as usize) == Some(&true);
@@ -291,7 +293,11 @@ impl NativeConnection {
 
     /// Replaces all functions; see `CallbackRelay::new`.
     #[napi]
-    pub fn define(&self, definitions: Vec<(String, String, i64)>, bigints: Vec<bool>) -> Result<()> {
+    pub fn define(
+        &self,
+        definitions: Vec<(String, String, i64)>,
+        bigints: Vec<bool>,
+    ) -> Result<()> {
         let (relay, callbacks) =
             CallbackRelay::new(definitions).map_err(|e| napi::Error::from_reason(e.to_string()))?;
         self.session.set_callbacks(callbacks);

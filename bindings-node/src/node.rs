@@ -83,6 +83,15 @@ pub struct QueryOptions {
     pub idle_timeout: Option<f64>,
 }
 
+/// The arguments of an `AdminCommand`, and its timeout in seconds.
+#[napi(object, object_to_js = false)]
+pub struct AdminArguments {
+    pub node_id: Option<String>,
+    pub index: Option<f64>,
+    pub force: Option<bool>,
+    pub timeout: Option<f64>,
+}
+
 fn read_options(o: QueryOptions) -> quorumlite::Result<ReadOptions> {
     Ok(ReadOptions {
         consistency: o.consistency.map(|level| level.parse()).transpose()?,
@@ -388,91 +397,27 @@ impl NativeNode {
         }
     }
 
+    /// Starts `Node::admin`.
     #[napi]
-    pub fn transfer_leadership<'e>(
+    pub fn admin<'e>(
         &self,
         env: &'e Env,
-        node_id: String,
-        timeout: Option<f64>,
+        name: String,
+        arguments: AdminArguments,
         cancel: Cancel<'_>,
     ) -> Result<Object<'e>> {
         let node = self.node.clone();
-        match seconds("timeout", timeout) {
-            Ok(timeout) => self.start(env, cancel, async move {
-                node.transfer_leadership(&node_id, timeout).await.map(|()| Success::Done)
-            }),
-            Err(e) => ended(env, e),
-        }
-    }
-
-    #[napi]
-    pub fn promote<'e>(
-        &self,
-        env: &'e Env,
-        node_id: String,
-        timeout: Option<f64>,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        let node = self.node.clone();
-        match seconds("timeout", timeout) {
-            Ok(timeout) => self.start(env, cancel, async move {
-                node.promote(&node_id, timeout).await.map(|()| Success::Done)
-            }),
-            Err(e) => ended(env, e),
-        }
-    }
-
-    #[napi]
-    pub fn demote<'e>(
-        &self,
-        env: &'e Env,
-        node_id: String,
-        force: bool,
-        timeout: Option<f64>,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        let node = self.node.clone();
-        match seconds("timeout", timeout) {
-            Ok(timeout) => self.start(env, cancel, async move {
-                node.demote(&node_id, force, timeout).await.map(|()| Success::Done)
-            }),
-            Err(e) => ended(env, e),
-        }
-    }
-
-    #[napi]
-    pub fn remove_member<'e>(
-        &self,
-        env: &'e Env,
-        node_id: String,
-        force: bool,
-        timeout: Option<f64>,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        let node = self.node.clone();
-        match seconds("timeout", timeout) {
-            Ok(timeout) => self.start(env, cancel, async move {
-                node.remove_member(&node_id, force, timeout).await.map(|()| Success::Done)
-            }),
-            Err(e) => ended(env, e),
-        }
-    }
-
-    #[napi]
-    pub fn leave<'e>(
-        &self,
-        env: &'e Env,
-        force: bool,
-        timeout: Option<f64>,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        let node = self.node.clone();
-        match seconds("timeout", timeout) {
-            Ok(timeout) => self.start(env, cancel, async move {
-                node.leave(force, timeout).await.map(|()| Success::Done)
-            }),
-            Err(e) => ended(env, e),
-        }
+        let command = quorumlite::AdminCommand {
+            name,
+            node_id: arguments.node_id.unwrap_or_default(),
+            index: arguments.index.unwrap_or_default() as u64,
+            force: arguments.force.unwrap_or_default(),
+        };
+        self.start(env, cancel, async move {
+            node.admin(command, seconds("timeout", arguments.timeout)?)
+                .await
+                .map(|()| Success::Done)
+        })
     }
 
     #[napi]
@@ -491,56 +436,6 @@ impl NativeNode {
         match options {
             Ok((policy, timeout)) => self.start(env, cancel, async move {
                 node.keep_voters(policy, timeout).await.map(|()| Success::Done)
-            }),
-            Err(e) => ended(env, e),
-        }
-    }
-
-    #[napi]
-    pub fn void_command<'e>(
-        &self,
-        env: &'e Env,
-        index: f64,
-        force: bool,
-        timeout: Option<f64>,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        let node = self.node.clone();
-        match seconds("timeout", timeout) {
-            Ok(timeout) => self.start(env, cancel, async move {
-                node.void_command(index as u64, force, timeout).await.map(|()| Success::Done)
-            }),
-            Err(e) => ended(env, e),
-        }
-    }
-
-    #[napi]
-    pub fn retry_apply<'e>(
-        &self,
-        env: &'e Env,
-        timeout: Option<f64>,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        let node = self.node.clone();
-        match seconds("timeout", timeout) {
-            Ok(timeout) => self.start(env, cancel, async move {
-                node.retry_apply(timeout).await.map(|()| Success::Done)
-            }),
-            Err(e) => ended(env, e),
-        }
-    }
-
-    #[napi]
-    pub fn reset_clock<'e>(
-        &self,
-        env: &'e Env,
-        timeout: Option<f64>,
-        cancel: Cancel<'_>,
-    ) -> Result<Object<'e>> {
-        let node = self.node.clone();
-        match seconds("timeout", timeout) {
-            Ok(timeout) => self.start(env, cancel, async move {
-                node.reset_clock(timeout).await.map(|()| Success::Done)
             }),
             Err(e) => ended(env, e),
         }

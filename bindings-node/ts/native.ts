@@ -214,6 +214,13 @@ export interface Cancellation {
 type Cancel = Cancellation | undefined;
 type Seconds = number | undefined;
 
+export interface AdminArguments {
+  nodeId?: string;
+  index?: number;
+  force?: boolean;
+  timeout: Seconds;
+}
+
 export interface NativeNode {
   execute(
     sql: string,
@@ -274,11 +281,7 @@ export interface NativeNode {
   metricsText(): Outcome<string>;
   members(cancel: Cancel): Pending<Member[]>;
   waitForLeader(timeout: Seconds, cancel: Cancel): Pending<string>;
-  transferLeadership(nodeId: string, timeout: Seconds, cancel: Cancel): Pending<null>;
-  promote(nodeId: string, timeout: Seconds, cancel: Cancel): Pending<null>;
-  demote(nodeId: string, force: boolean, timeout: Seconds, cancel: Cancel): Pending<null>;
-  removeMember(nodeId: string, force: boolean, timeout: Seconds, cancel: Cancel): Pending<null>;
-  leave(force: boolean, timeout: Seconds, cancel: Cancel): Pending<null>;
+  admin(name: string, args: AdminArguments, cancel: Cancel): Pending<null>;
   keepVoters(
     voters: number | undefined,
     replaceAfter: Seconds,
@@ -286,9 +289,6 @@ export interface NativeNode {
     timeout: Seconds,
     cancel: Cancel,
   ): Pending<null>;
-  voidCommand(index: number, force: boolean, timeout: Seconds, cancel: Cancel): Pending<null>;
-  retryApply(timeout: Seconds, cancel: Cancel): Pending<null>;
-  resetClock(timeout: Seconds, cancel: Cancel): Pending<null>;
   contentHash(cancel: Cancel): Pending<ContentHash>;
   close(): Pending<null>;
 }

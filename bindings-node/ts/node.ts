@@ -8,7 +8,7 @@ import { type EventStream, toEvents } from "./events.js";
 import * as locks from "./lock.js";
 import type { Lock, LockHolder, LockOptions } from "./lock.js";
 import { type MigrateOptions, type Migration, type MigrationReport, migrate } from "./migration.js";
-import { type NativeNode, native } from "./native.js";
+import { type AdminArguments, type NativeNode, native } from "./native.js";
 import { call, unwrap } from "./outcome.js";
 import { type QueuedWrite, toQueuedWrite } from "./queue.js";
 import { toResult, toRows, toRowsNow } from "./rows.js";
@@ -449,23 +449,23 @@ export class Node {
 
   /** Hands leadership to another voter, and returns when it leads. */
   async transferLeadership(nodeId: string, options?: CallOptions): Promise<void> {
-    const id = check.text(nodeId, "nodeId");
-    const { timeout, signal } = callOptions(options, "transferLeadership");
-    await call(signal, (cancel) => this.#native.transferLeadership(id, timeout, cancel));
+    check.text(nodeId, "nodeId");
+    await this.#admin("transfer_leadership", {
+      nodeId,
+      ...callOptions(options, "transferLeadership"),
+    });
   }
 
   /** Gives a learner a vote, once it has caught up. */
   async promote(nodeId: string, options?: CallOptions): Promise<void> {
-    const id = check.text(nodeId, "nodeId");
-    const { timeout, signal } = callOptions(options, "promote");
-    await call(signal, (cancel) => this.#native.promote(id, timeout, cancel));
+    check.text(nodeId, "nodeId");
+    await this.#admin("promote", { nodeId, ...callOptions(options, "promote") });
   }
 
   /** Makes a voter a learner, until it is promoted again. */
   async demote(nodeId: string, options?: MemberOptions): Promise<void> {
-    const id = check.text(nodeId, "nodeId");
-    const { force, timeout, signal } = memberOptions(options, "demote");
-    await call(signal, (cancel) => this.#native.demote(id, force, timeout, cancel));
+    check.text(nodeId, "nodeId");
+    await this.#admin("demote", { nodeId, ...memberOptions(options, "demote") });
   }
 
   /**
@@ -473,15 +473,13 @@ export class Node {
    * Opened with `join` it joins again.
    */
   async removeMember(nodeId: string, options?: MemberOptions): Promise<void> {
-    const id = check.text(nodeId, "nodeId");
-    const { force, timeout, signal } = memberOptions(options, "removeMember");
-    await call(signal, (cancel) => this.#native.removeMember(id, force, timeout, cancel));
+    check.text(nodeId, "nodeId");
+    await this.#admin("remove_member", { nodeId, ...memberOptions(options, "removeMember") });
   }
 
   /** Removes this node from its cluster; then close it. */
   async leave(options?: MemberOptions): Promise<void> {
-    const { force, timeout, signal } = memberOptions(options, "leave");
-    await call(signal, (cancel) => this.#native.leave(force, timeout, cancel));
+    await this.#admin("leave", memberOptions(options, "leave"));
   }
 
   /**
@@ -508,23 +506,21 @@ export class Node {
    */
   async voidCommand(index: number, options?: VoidOptions): Promise<void> {
     const at = check.logIndex(index, "index");
-    const o = check.options(options, "voidCommand", ["force", "timeoutMs", "signal"]);
-    const force = check.optional(o.force, "force", check.boolean) ?? false;
-    const timeout = check.duration(o.timeoutMs, "timeoutMs");
-    const signal = check.signal(o.signal);
-    await call(signal, (cancel) => this.#native.voidCommand(at, force, timeout, cancel));
+    await this.#admin("void_command", { index: at, ...memberOptions(options, "voidCommand") });
   }
 
   /** Tries the command before which this node has halted once more, on this node alone. */
   async retryApply(options?: CallOptions): Promise<void> {
-    const { timeout, signal } = callOptions(options, "retryApply");
-    await call(signal, (cancel) => this.#native.retryApply(timeout, cancel));
+    await this.#admin("retry_apply", callOptions(options, "retryApply"));
   }
 
   /** Lets `CURRENT_TIMESTAMP` go back to the leader's clock, which it was ahead of. */
   async resetClock(options?: CallOptions): Promise<void> {
-    const { timeout, signal } = callOptions(options, "resetClock");
-    await call(signal, (cancel) => this.#native.resetClock(timeout, cancel));
+    await this.#admin("reset_clock", callOptions(options, "resetClock"));
+  }
+
+  #admin(name: string, args: AdminArguments & { signal: AbortSignal | undefined }): Promise<null> {
+    return call(args.signal, (cancel) => this.#native.admin(name, args, cancel));
   }
 
   /** Hashes the logical content of the local database: equal on nodes at the same index. */

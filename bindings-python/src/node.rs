@@ -640,75 +640,27 @@ impl NativeNode {
         self.start(py, async move { node.wait_for_leader(timeout).await.map(Success::Text) })
     }
 
-    fn transfer_leadership(
+    /// Starts `Node::admin`. `arguments` holds the fields of `AdminCommand` that the command uses.
+    fn admin(
         &self,
         py: Python<'_>,
-        node_id: Any<'_, '_>,
+        name: String,
+        arguments: &Bound<'_, PyDict>,
         timeout: Any<'_, '_>,
     ) -> PyResult<Operation> {
         let (_call, node) = self.begin(py)?;
-        let id = convert::required_text("node_id", node_id)?;
+        let mut command = quorumlite::AdminCommand { name, ..Default::default() };
+        if let Some(id) = arguments.get_item("node_id")? {
+            command.node_id = convert::required_text("node_id", &id)?;
+        }
+        if let Some(index) = arguments.get_item("index")? {
+            command.index = index.extract()?;
+        }
+        if let Some(force) = arguments.get_item("force")? {
+            command.force = convert::boolean("force", &force)?;
+        }
         let timeout = convert::seconds("timeout", timeout)?;
-        self.start(py, async move {
-            node.transfer_leadership(&id, timeout).await.map(|()| Success::Done)
-        })
-    }
-
-    fn promote(
-        &self,
-        py: Python<'_>,
-        node_id: Any<'_, '_>,
-        timeout: Any<'_, '_>,
-    ) -> PyResult<Operation> {
-        let (_call, node) = self.begin(py)?;
-        let id = convert::required_text("node_id", node_id)?;
-        let timeout = convert::seconds("timeout", timeout)?;
-        self.start(py, async move { node.promote(&id, timeout).await.map(|()| Success::Done) })
-    }
-
-    fn demote(
-        &self,
-        py: Python<'_>,
-        node_id: Any<'_, '_>,
-        force: Any<'_, '_>,
-        timeout: Any<'_, '_>,
-    ) -> PyResult<Operation> {
-        let (_call, node) = self.begin(py)?;
-        let id = convert::required_text("node_id", node_id)?;
-        let force = convert::boolean("force", force)?;
-        let timeout = convert::seconds("timeout", timeout)?;
-        self.start(
-            py,
-            async move { node.demote(&id, force, timeout).await.map(|()| Success::Done) },
-        )
-    }
-
-    fn remove_member(
-        &self,
-        py: Python<'_>,
-        node_id: Any<'_, '_>,
-        force: Any<'_, '_>,
-        timeout: Any<'_, '_>,
-    ) -> PyResult<Operation> {
-        let (_call, node) = self.begin(py)?;
-        let id = convert::required_text("node_id", node_id)?;
-        let force = convert::boolean("force", force)?;
-        let timeout = convert::seconds("timeout", timeout)?;
-        self.start(py, async move {
-            node.remove_member(&id, force, timeout).await.map(|()| Success::Done)
-        })
-    }
-
-    fn leave(
-        &self,
-        py: Python<'_>,
-        force: Any<'_, '_>,
-        timeout: Any<'_, '_>,
-    ) -> PyResult<Operation> {
-        let (_call, node) = self.begin(py)?;
-        let force = convert::boolean("force", force)?;
-        let timeout = convert::seconds("timeout", timeout)?;
-        self.start(py, async move { node.leave(force, timeout).await.map(|()| Success::Done) })
+        self.start(py, async move { node.admin(command, timeout).await.map(|()| Success::Done) })
     }
 
     fn keep_voters(
@@ -732,32 +684,6 @@ impl NativeNode {
             py,
             async move { node.keep_voters(policy, timeout).await.map(|()| Success::Done) },
         )
-    }
-
-    fn void_command(
-        &self,
-        py: Python<'_>,
-        index: u64,
-        force: bool,
-        timeout: Any<'_, '_>,
-    ) -> PyResult<Operation> {
-        let (_call, node) = self.begin(py)?;
-        let timeout = convert::seconds("timeout", timeout)?;
-        self.start(py, async move {
-            node.void_command(index, force, timeout).await.map(|()| Success::Done)
-        })
-    }
-
-    fn retry_apply(&self, py: Python<'_>, timeout: Any<'_, '_>) -> PyResult<Operation> {
-        let (_call, node) = self.begin(py)?;
-        let timeout = convert::seconds("timeout", timeout)?;
-        self.start(py, async move { node.retry_apply(timeout).await.map(|()| Success::Done) })
-    }
-
-    fn reset_clock(&self, py: Python<'_>, timeout: Any<'_, '_>) -> PyResult<Operation> {
-        let (_call, node) = self.begin(py)?;
-        let timeout = convert::seconds("timeout", timeout)?;
-        self.start(py, async move { node.reset_clock(timeout).await.map(|()| Success::Done) })
     }
 
     fn content_hash(&self, py: Python<'_>) -> PyResult<Operation> {

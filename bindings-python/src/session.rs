@@ -106,7 +106,11 @@ impl NativeSession {
     }
 
     /// Puts these in the place of all callbacks; their calls come through what is returned.
-    fn set_callbacks(&self, py: Python<'_>, definitions: Vec<(String, String, i64)>) -> PyResult<Relay> {
+    fn set_callbacks(
+        &self,
+        py: Python<'_>,
+        definitions: Vec<(String, String, i64)>,
+    ) -> PyResult<Relay> {
         let (_call, session) = self.own.begin(py)?;
         let (relay, callbacks) = CallbackRelay::new(definitions).map_err(|e| to_py(py, e))?;
         session.set_callbacks(callbacks);

@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 
+use quorumlite::AdminCommand;
 use serde_json::json;
 
 use crate::args::MemberArgs;
@@ -12,7 +13,7 @@ use crate::run::check_there;
 /// Removes a member from its cluster.
 pub fn remove(args: MemberArgs, force: bool, json: bool) -> Result<(), Failure> {
     let id = &args.member;
-    reach(&args)?.once(async |client| Ok(client.remove_member(id, force).await?))?;
+    admin("remove_member", &args, force)?;
     let said = if json { json!({ "removed": id }).to_string() } else { format!("{id} is removed") };
     Ok(writeln!(io::stdout(), "{said}")?)
 }
@@ -20,12 +21,13 @@ pub fn remove(args: MemberArgs, force: bool, json: bool) -> Result<(), Failure> 
 /// Has another voter lead.
 pub fn transfer(args: MemberArgs, json: bool) -> Result<(), Failure> {
     let id = &args.member;
-    reach(&args)?.once(async |client| Ok(client.transfer_leadership(id).await?))?;
+    admin("transfer_leadership", &args, false)?;
     let said = if json { json!({ "leader_id": id }).to_string() } else { format!("{id} leads") };
     Ok(writeln!(io::stdout(), "{said}")?)
 }
 
-fn reach(args: &MemberArgs) -> Result<Reached, Failure> {
+fn admin(name: &str, args: &MemberArgs, force: bool) -> Result<(), Failure> {
     check_there(&args.dir)?;
-    Reached::new(&args.dir, &args.node)
+    let command = AdminCommand { name: name.into(), node_id: args.member.clone(), index: 0, force };
+    Reached::new(&args.dir, &args.node)?.once(async |client| Ok(client.admin(command).await?))
 }

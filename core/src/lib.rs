@@ -75,7 +75,7 @@ pub use lock::{Lock, LockHolder, LockOptions};
 pub use migration::{
     MigrateOptions, Migration, MigrationReport, MigrationStep, Migrations, Migrator,
 };
-pub use node::Node;
+pub use node::{AdminCommand, Node};
 pub use quorumlite_base::cancel::Cancel;
 pub use quorumlite_base::consistency::Consistency;
 #[cfg(feature = "simulation")]

@@ -33,7 +33,8 @@ impl<'a> MultiRowInsert<'a> {
         let mut rest = tokens(sql).peekable();
         let mut take = |word| rest.next_if(|token| token.eq_ignore_ascii_case(word)).is_some();
         let mergeable = take("REPLACE")
-            || take("INSERT") && (!take("OR") || take("ABORT") || take("IGNORE") || take("REPLACE"));
+            || take("INSERT")
+                && (!take("OR") || take("ABORT") || take("IGNORE") || take("REPLACE"));
         if !(mergeable && take("INTO")) {
             return None;
         }

@@ -18,12 +18,12 @@ use super::connection::{Line, gone, unexpected};
 use super::guest;
 use super::session::ClientSession;
 use super::status::for_ever;
-use super::wire::{Ask, BackupStart, FileToLoad, Removal, Say, Summary};
+use super::wire::{Admin, Ask, BackupStart, FileToLoad, Say, Summary};
 use crate::backup::{
     BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, LoadOptions, Pieces,
 };
 use crate::local::WriteOptions;
-use crate::node::Node;
+use crate::node::{AdminCommand, Node};
 use crate::script::ScriptSummary;
 use crate::session::SessionOptions;
 
@@ -98,14 +98,10 @@ impl Client {
         Ok(all.members.into_iter().map(Into::into).collect())
     }
 
-    /// As [`Node::remove_member`].
-    pub async fn remove_member(&self, node_id: &str, force: bool) -> Result<()> {
-        self.call(Ask::Remove(Removal { node_id: node_id.to_owned(), force })).await.map(drop)
-    }
-
-    /// As [`Node::transfer_leadership`].
-    pub async fn transfer_leadership(&self, node_id: &str) -> Result<()> {
-        self.call(Ask::Transfer(node_id.to_owned())).await.map(drop)
+    /// As [`Node::admin`].
+    pub async fn admin(&self, command: AdminCommand) -> Result<()> {
+        let AdminCommand { name, node_id, index, force } = command;
+        self.call(Ask::Admin(Admin { name, node_id, index, force })).await.map(drop)
     }
 
     /// As [`Node::backup`]. The file is written by this process, with its rights and where it sees `path`.

@@ -21,12 +21,12 @@ use tokio::io::AsyncReadExt;
 
 use super::status::Members;
 use super::wire::{
-    Ask, Changes, FileToLoad, Frames, HELLO, Io, LONGEST_REQUEST, Progress, Reply, Request, Say,
-    SessionStart, Summary, frames,
+    Admin, Ask, Changes, FileToLoad, Frames, HELLO, Io, LONGEST_REQUEST, Progress, Reply, Request,
+    Say, SessionStart, Summary, frames,
 };
 use crate::backup::{Backup, BackupOptions, BackupStep, BackupSummary, LoadOptions, Upload};
 use crate::local::{ReadOptions, WriteOptions};
-use crate::node::Node;
+use crate::node::{AdminCommand, Node};
 use crate::row_stream::RowStream;
 use crate::session::{Session, SessionOptions};
 
@@ -177,12 +177,8 @@ impl Guest {
                 let members = node.members().await?.into_iter().map(Into::into).collect();
                 Some(Say::Members(Members { members }))
             }
-            Ask::Remove(removal) => {
-                node.remove_member(&removal.node_id, removal.force, timeout).await?;
-                None
-            }
-            Ask::Transfer(node_id) => {
-                node.transfer_leadership(&node_id, timeout).await?;
+            Ask::Admin(Admin { name, node_id, index, force }) => {
+                node.admin(AdminCommand { name, node_id, index, force }, timeout).await?;
                 None
             }
             Ask::Backup(start) => {

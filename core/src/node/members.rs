@@ -3,13 +3,46 @@
 use std::time::Duration;
 
 use quorumlite_base::boxed::{Boxed, boxed};
-use quorumlite_base::error::Result;
+use quorumlite_base::error::{Error, Result};
 use quorumlite_base::voter_policy::VoterPolicy;
 use quorumlite_cluster::proto::Method;
 
 use crate::node::Node;
 
+/// An administrative call as data, for [`Node::admin`]. A command ignores the fields it has no use for.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AdminCommand {
+    /// The name of the [`Node`] method, such as `promote`.
+    pub name: String,
+    /// The member to act on.
+    pub node_id: String,
+    /// The log index to act on.
+    pub index: u64,
+    /// Whether to skip the method's safety check.
+    pub force: bool,
+}
+
 impl Node {
+    /// Calls a membership or repair method by name. Bindings and the command line tool use this, so
+    /// they need no conversion code for each method. Rust applications call the methods directly.
+    ///
+    /// # Errors
+    /// Those of the method; `Config` (`CONFIG_DRIVER`) for an unknown name.
+    pub async fn admin(&self, command: AdminCommand, timeout: Option<Duration>) -> Result<()> {
+        let AdminCommand { name, node_id, index, force } = command;
+        match name.as_str() {
+            "transfer_leadership" => self.transfer_leadership(&node_id, timeout).await,
+            "promote" => self.promote(&node_id, timeout).await,
+            "demote" => self.demote(&node_id, force, timeout).await,
+            "remove_member" => self.remove_member(&node_id, force, timeout).await,
+            "leave" => self.leave(force, timeout).await,
+            "void_command" => self.void_command(index, force, timeout).await,
+            "retry_apply" => self.retry_apply(timeout).await,
+            "reset_clock" => self.reset_clock(timeout).await,
+            _ => Err(Error::config("CONFIG_DRIVER", format!("no administrative command {name}"))),
+        }
+    }
+
     /// Waits until some node leads, and returns its id.
     ///
     /// # Errors

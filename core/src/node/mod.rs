@@ -9,6 +9,8 @@ mod status;
 mod transactions;
 mod writes;
 
+pub use members::AdminCommand;
+
 use std::sync::Arc;
 
 use quorumlite_base::error::Result;

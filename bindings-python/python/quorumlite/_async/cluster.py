@@ -50,7 +50,7 @@ class AsyncClusterMethods(Handle[NativeNode]):
             ConfigError: The target is not a voter, is unreachable, or lags behind.
             UnavailableError: The target did not take over (``TRANSFER_FAILED``).
         """
-        await run(self._native.transfer_leadership, node_id, timeout)
+        await run(self._native.admin, "transfer_leadership", {"node_id": node_id}, timeout)
 
     async def promote(self, node_id: str, *, timeout: float | None = None) -> None:
         """Make a learner a voter once it has caught up, waiting up to ``timeout`` seconds.
@@ -59,13 +59,13 @@ class AsyncClusterMethods(Handle[NativeNode]):
             ConfigError: The target is not a reachable member, or the cluster already has the
                 number of voters set by ``keep_voters``.
         """
-        await run(self._native.promote, node_id, timeout)
+        await run(self._native.admin, "promote", {"node_id": node_id}, timeout)
 
     async def demote(
         self, node_id: str, *, force: bool = False, timeout: float | None = None
     ) -> None:
         """Make a voter a learner. Arguments and errors are as for ``remove_member``."""
-        await run(self._native.demote, node_id, force, timeout)
+        await run(self._native.admin, "demote", {"node_id": node_id, "force": force}, timeout)
 
     async def remove_member(
         self, node_id: str, *, force: bool = False, timeout: float | None = None
@@ -84,11 +84,11 @@ class AsyncClusterMethods(Handle[NativeNode]):
         Raises:
             ConfigError: The target is not a member, is the last voter, or is needed for a quorum.
         """
-        await run(self._native.remove_member, node_id, force, timeout)
+        await run(self._native.admin, "remove_member", {"node_id": node_id, "force": force}, timeout)
 
     async def leave(self, *, force: bool = False, timeout: float | None = None) -> None:
         """Remove this node from its cluster, as ``remove_member`` does. Close it afterwards."""
-        await run(self._native.leave, force, timeout)
+        await run(self._native.admin, "leave", {"force": force}, timeout)
 
     async def keep_voters(
         self,
@@ -124,12 +124,12 @@ class AsyncClusterMethods(Handle[NativeNode]):
             force: Ignore what the other members report as applied.
             timeout: In seconds.
         """
-        await run(self._native.void_command, index, force, timeout)
+        await run(self._native.admin, "void_command", {"index": index, "force": force}, timeout)
 
     async def retry_apply(self, *, timeout: float | None = None) -> None:
         """Retry, on this node only, the command that halted it. ``timeout`` is in seconds."""
-        await run(self._native.retry_apply, timeout)
+        await run(self._native.admin, "retry_apply", {}, timeout)
 
     async def reset_clock(self, *, timeout: float | None = None) -> None:
         """Move ``CURRENT_TIMESTAMP`` back to the leader's clock. ``timeout`` is in seconds."""
-        await run(self._native.reset_clock, timeout)
+        await run(self._native.admin, "reset_clock", {}, timeout)

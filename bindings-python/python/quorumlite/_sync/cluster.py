@@ -49,7 +49,7 @@ class ClusterMethods(Handle[NativeNode]):
             ConfigError: The target is not a voter, is unreachable, or lags behind.
             UnavailableError: The target did not take over (``TRANSFER_FAILED``).
         """
-        self._native.transfer_leadership(node_id, timeout).wait()
+        self._native.admin("transfer_leadership", {"node_id": node_id}, timeout).wait()
 
     def promote(self, node_id: str, *, timeout: float | None = None) -> None:
         """Make a learner a voter once it has caught up, waiting up to ``timeout`` seconds.
@@ -58,11 +58,11 @@ class ClusterMethods(Handle[NativeNode]):
             ConfigError: The target is not a reachable member, or the cluster already has the
                 number of voters set by ``keep_voters``.
         """
-        self._native.promote(node_id, timeout).wait()
+        self._native.admin("promote", {"node_id": node_id}, timeout).wait()
 
     def demote(self, node_id: str, *, force: bool = False, timeout: float | None = None) -> None:
         """Make a voter a learner. Arguments and errors are as for ``remove_member``."""
-        self._native.demote(node_id, force, timeout).wait()
+        self._native.admin("demote", {"node_id": node_id, "force": force}, timeout).wait()
 
     def remove_member(
         self, node_id: str, *, force: bool = False, timeout: float | None = None
@@ -81,11 +81,11 @@ class ClusterMethods(Handle[NativeNode]):
         Raises:
             ConfigError: The target is not a member, is the last voter, or is needed for a quorum.
         """
-        self._native.remove_member(node_id, force, timeout).wait()
+        self._native.admin("remove_member", {"node_id": node_id, "force": force}, timeout).wait()
 
     def leave(self, *, force: bool = False, timeout: float | None = None) -> None:
         """Remove this node from its cluster, as ``remove_member`` does. Close it afterwards."""
-        self._native.leave(force, timeout).wait()
+        self._native.admin("leave", {"force": force}, timeout).wait()
 
     def keep_voters(
         self,
@@ -121,12 +121,12 @@ class ClusterMethods(Handle[NativeNode]):
             force: Ignore what the other members report as applied.
             timeout: In seconds.
         """
-        self._native.void_command(index, force, timeout).wait()
+        self._native.admin("void_command", {"index": index, "force": force}, timeout).wait()
 
     def retry_apply(self, *, timeout: float | None = None) -> None:
         """Retry, on this node only, the command that halted it. ``timeout`` is in seconds."""
-        self._native.retry_apply(timeout).wait()
+        self._native.admin("retry_apply", {}, timeout).wait()
 
     def reset_clock(self, *, timeout: float | None = None) -> None:
         """Move ``CURRENT_TIMESTAMP`` back to the leader's clock. ``timeout`` is in seconds."""
-        self._native.reset_clock(timeout).wait()
+        self._native.admin("reset_clock", {}, timeout).wait()
