@@ -8,9 +8,12 @@ use quorumlite_base::host::fork;
 use rusqlite::{Connection, ffi};
 use sha2::{Digest, Sha256};
 
-use crate::determinism::{functions, modules, regexp, zones};
+use crate::exec::connection;
+use crate::functions;
+use crate::functions::{regexp, zones};
 use crate::levels::FIRST_LEVEL;
-use crate::{allocator, connection};
+use crate::policy::modules;
+use crate::runtime::allocator;
 
 /// Compile options of SQLite's that decide what a statement does. The others name the compiler or the
 /// platform.

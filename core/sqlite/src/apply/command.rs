@@ -8,19 +8,20 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use rusqlite::{Connection, ffi};
 
-use crate::apply::budget::Budget;
-use crate::apply::execute::reset_connection_state;
-use crate::apply::keys::Key;
-use crate::apply::ordinary::is_ordinary;
 use crate::apply::repair::Repairs;
 use crate::apply::step::Step;
-use crate::apply::{carried, compile, execute, leases};
-use crate::determinism::context::CommandContext;
-use crate::determinism::{analyze, context};
-use crate::error::Failure;
-use crate::internal::node_error;
-use crate::text::of_each_text;
-use crate::{internal, text};
+use crate::exec::execute::reset_connection_state;
+use crate::exec::plain_dml::is_ordinary;
+use crate::exec::{compile, directives, execute, leases};
+use crate::policy::analyze;
+use crate::runtime::budget::Budget;
+use crate::runtime::command_context::CommandContext;
+use crate::runtime::error::Failure;
+use crate::runtime::internal::node_error;
+use crate::runtime::{command_context, internal};
+use crate::sql;
+use crate::sql::of_each_text;
+use crate::state::keys::Key;
 
 /// Statements that are applied all or not at all, exactly once.
 #[derive(Debug, Clone)]
@@ -44,7 +45,7 @@ pub struct Command {
 impl Command {
     /// Whether the text of a statement contains `word`, given in lower case, in upper or lower case.
     pub(crate) fn mentions(&self, word: &str) -> bool {
-        text::of_each_text(&self.statements).any(|s| text::mentions(&s.sql, word))
+        sql::of_each_text(&self.statements).any(|s| sql::mentions(&s.sql, word))
     }
 }
 
@@ -181,9 +182,9 @@ impl Running<'_> {
     /// when the command began, with all of the budget.
     fn run(&self, afresh: bool) -> Result<(CommandResult, bool)> {
         let _budget = Budget::begin(if afresh { self.budget } else { self.budget / 2 }, afresh);
-        carried::begin();
+        directives::begin();
         let result = self.run_statements();
-        carried::end(self.conn, self.foreign_keys)?;
+        directives::end(self.conn, self.foreign_keys)?;
         let result = result?;
         Ok((result, Budget::was_close()))
     }
@@ -217,7 +218,7 @@ impl Running<'_> {
     }
 
     /// To be called before each statement.
-    pub(super) fn come_to(&self, place: usize) -> Result<()> {
+    pub(crate) fn come_to(&self, place: usize) -> Result<()> {
         self.place.set(place);
         match self.repairs {
             Some(repairs) => repairs.before(self.conn, &self.command.statements, place),
@@ -229,8 +230,8 @@ impl Running<'_> {
         let Running { conn, index, timestamp_us, command, .. } = *self;
         let mut results = Vec::with_capacity(command.statements.len());
         let mut result_left = execute::COMMAND_RESULT_LIMIT;
-        let _context = context::enter(CommandContext { timestamp_us, seed: command.seed });
-        let all_blank = command.statements.iter().all(text::is_blank);
+        let _context = command_context::enter(CommandContext { timestamp_us, seed: command.seed });
+        let all_blank = command.statements.iter().all(sql::is_blank);
         let mut last: Option<(&str, bool)> = None;
         let mut held = None;
         for (i, statement) in command.statements.iter().enumerate() {
@@ -244,7 +245,7 @@ impl Running<'_> {
                 None => !is_ordinary(&statement.sql) && analyze::outlives(statement),
             };
             let last = last.replace((&statement.sql, outlives));
-            if !all_blank && text::is_blank(statement) {
+            if !all_blank && sql::is_blank(statement) {
                 results.push(ExecuteResult { index, ..ExecuteResult::default() });
                 continue;
             }
@@ -271,7 +272,7 @@ impl Running<'_> {
                 }
                 Err(Failure::Node(error)) => return Err(error),
                 Err(Failure::Statement(error)) => {
-                    return Ok(Err(carried::located(&command.statements, i, error)));
+                    return Ok(Err(directives::located(&command.statements, i, error)));
                 }
             }
             if conn.is_autocommit() {

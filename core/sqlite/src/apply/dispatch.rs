@@ -8,22 +8,23 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::Statement;
 use rusqlite::{Connection, ffi};
 
-use crate::apply::carried::{Carried, carried};
 use crate::apply::command::{Command, Outcome, Running, Verdict};
-use crate::apply::ordinary::is_ordinary;
-use crate::apply::recent::{Identity, Known};
 use crate::apply::repair::Repairs;
 use crate::apply::step::Step;
 use crate::apply::writer::{Writer, connection};
-use crate::apply::{compile, keys, recent, settings};
-use crate::determinism::analyze;
-use crate::determinism::modules::makes_virtual_table;
-use crate::internal;
-use crate::text::{first_keyword, of_each_text};
+use crate::exec::compile;
+use crate::exec::directives::{Carried, carried};
+use crate::exec::plain_dml::is_ordinary;
+use crate::policy::analyze;
+use crate::policy::modules::makes_virtual_table;
+use crate::runtime::internal;
+use crate::sql::{first_keyword, of_each_text};
+use crate::state::dedup::{Identity, Known};
+use crate::state::{dedup, keys, settings};
 
 impl Writer {
     /// Runs one command in the open transaction, or finds its answer from before.
-    pub(super) fn command(
+    pub(crate) fn command(
         &mut self,
         (index, slot): (u64, usize),
         timestamp_us: i64,
@@ -54,7 +55,7 @@ impl Writer {
             Known::Kept(place) => {
                 return Ok(Outcome::Done(self.recent.result(conn, place)?));
             }
-            Known::Expired => return Ok(Outcome::Done(Err(recent::expired()))),
+            Known::Expired => return Ok(Outcome::Done(Err(dedup::expired()))),
         }
         if command.key.is_some() && keys::prepare(conn)? {
             // As after any other change of the schema.

@@ -14,9 +14,9 @@ use quorumlite_base::error::{ErrorKind, Result};
 use quorumlite_base::statement::Statement;
 use rusqlite::Connection;
 
-use crate::apply::compile;
-use crate::internal;
-use crate::text::of_each_text;
+use crate::exec::compile;
+use crate::runtime::internal;
+use crate::sql::of_each_text;
 
 /// In so many places one command may damage an index that it needs later. Each time it is run anew.
 const MOST: usize = 4;
@@ -28,7 +28,7 @@ pub struct Repairs(Vec<usize>);
 impl Repairs {
     /// With those that the statement at `place` needs, where it has found one damaged. None where that is no help: the
     /// statement itself has damaged it, or there were too many.
-    pub(super) fn with(&self, place: usize) -> Option<Repairs> {
+    pub(crate) fn with(&self, place: usize) -> Option<Repairs> {
         let is_new = place > 0 && !self.0.contains(&place) && self.0.len() < MOST;
         is_new.then(|| Repairs(self.0.iter().copied().chain([place]).collect()))
     }
@@ -37,7 +37,7 @@ impl Repairs {
     ///
     /// # Errors
     /// A table is damaged too, which is this node's own trouble: then nothing says that the others fail as well.
-    pub(super) fn before(
+    pub(crate) fn before(
         &self,
         conn: &Connection,
         statements: &[Statement],

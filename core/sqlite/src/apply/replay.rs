@@ -10,18 +10,17 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use rusqlite::Connection;
 
-use crate::apply::carried::carried;
 use crate::apply::command::{CommandResult, Running, transaction_lost};
-use crate::apply::execute::{COMMAND_RESULT_LIMIT, StatementOutcome};
 use crate::apply::step::{Act, Step};
-use crate::apply::undone::Undone;
-use crate::apply::{compile, execute};
-use crate::determinism::authorizer::InTransaction;
-use crate::determinism::context;
-use crate::determinism::context::CommandContext;
-use crate::error::Failure;
-use crate::internal;
-use crate::overlay::trial::{RELEASE_SAVEPOINT, RETURN_TO_SAVEPOINT, SAVEPOINT};
+use crate::exec::directives::carried;
+use crate::exec::execute::{COMMAND_RESULT_LIMIT, StatementOutcome};
+use crate::exec::stale_caches::Undone;
+use crate::exec::{compile, execute};
+use crate::policy::authorizer::InTransaction;
+use crate::runtime::command_context::CommandContext;
+use crate::runtime::error::Failure;
+use crate::runtime::{command_context, internal};
+use crate::speculative::executor::{RELEASE_SAVEPOINT, RETURN_TO_SAVEPOINT, SAVEPOINT};
 
 /// Runs one statement of a transaction, on trial and when it is applied. Virtual tables write what they hold back:
 /// otherwise that would count as what a later statement did, or fail at a savepoint.
@@ -42,7 +41,7 @@ pub(crate) fn run_whole(
 impl Running<'_> {
     /// Runs the steps of a transaction up to the first that differs. The results are without rows, which the caller
     /// has seen.
-    pub(super) fn replay(&self) -> Result<CommandResult> {
+    pub(crate) fn replay(&self) -> Result<CommandResult> {
         let Running { conn, command, index, .. } = *self;
         let nothing = ExecuteResult { index, ..ExecuteResult::default() };
         let mut results = Vec::with_capacity(command.statements.len());
@@ -85,7 +84,7 @@ impl Running<'_> {
                 internal::run(conn, "SAVEPOINT quorumlite_statement")?;
             }
             let context = CommandContext { timestamp_us: step.timestamp_us, seed: step.seed };
-            let context = context::enter(context);
+            let context = command_context::enter(context);
             let now = known(match &step.answers {
                 Some(answers) => answers.replay(conn, statement, self.virtual_tables),
                 None => run_whole(conn, statement, self.virtual_tables),

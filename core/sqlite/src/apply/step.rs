@@ -8,9 +8,9 @@ use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_base::value::Value;
 use sha2::{Digest, Sha256};
 
-use crate::apply::answers::Answers;
-use crate::apply::execute::StatementOutcome;
-use crate::text::tokens;
+use crate::exec::execute::StatementOutcome;
+use crate::exec::recorded_calls::Answers;
+use crate::sql::tokens;
 
 /// What a step does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -54,7 +54,7 @@ impl Step {
     }
 
     /// Whether something is taken back within the transaction.
-    pub(super) fn is_undone(&self) -> bool {
+    pub(crate) fn is_undone(&self) -> bool {
         self.act == Act::Return || self.seen.error.is_some()
     }
 }
@@ -74,7 +74,7 @@ pub struct Seen {
 
 impl Seen {
     /// What would be another now than it was, if anything. `now` is what came of `statement`.
-    pub(super) fn difference(
+    pub(crate) fn difference(
         &self,
         statement: &Statement,
         now: &Result<StatementOutcome, Error>,
@@ -127,18 +127,18 @@ pub fn digest_error(error: &Error) -> [u8; 16] {
 }
 
 /// The first 128 bits.
-pub(super) fn half(hash: Sha256) -> [u8; 16] {
+pub(crate) fn half(hash: Sha256) -> [u8; 16] {
     let hash: [u8; 32] = hash.finalize().into();
     std::array::from_fn(|i| hash[i])
 }
 
-pub(super) const NULL: u8 = 0;
-pub(super) const INTEGER: u8 = 1;
-pub(super) const REAL: u8 = 2;
-pub(super) const TEXT: u8 = 3;
-pub(super) const BLOB: u8 = 4;
+pub(crate) const NULL: u8 = 0;
+pub(crate) const INTEGER: u8 = 1;
+pub(crate) const REAL: u8 = 2;
+pub(crate) const TEXT: u8 = 3;
+pub(crate) const BLOB: u8 = 4;
 
-pub(super) fn hash_row(row: &[Value]) -> [u8; 32] {
+pub(crate) fn hash_row(row: &[Value]) -> [u8; 32] {
     let mut hash = Sha256::new();
     for value in row {
         match value {
@@ -153,7 +153,7 @@ pub(super) fn hash_row(row: &[Value]) -> [u8; 32] {
 }
 
 /// Adds `bytes` so that nothing else looks the same.
-pub(super) fn update(hash: &mut Sha256, tag: u8, bytes: &[u8]) {
+pub(crate) fn update(hash: &mut Sha256, tag: u8, bytes: &[u8]) {
     hash.update([tag]);
     hash.update((bytes.len() as u64).to_le_bytes());
     hash.update(bytes);

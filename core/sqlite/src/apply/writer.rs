@@ -8,22 +8,23 @@ use quorumlite_base::env::simulation::simulator;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use rusqlite::Connection;
 
-use crate::apply::brake::RolledBack;
 use crate::apply::command::{Command, CommandResult, Outcome, Verdict};
-use crate::apply::halt::ApplyMark;
-use crate::apply::meta::{Applied, Owner, Position, Raised};
-use crate::apply::recent::Recent;
-use crate::apply::record::{result_dropped, size_of_rows};
-use crate::apply::settings::Switches;
-use crate::apply::{meta, settings};
-use crate::database::Shared;
-use crate::determinism::analyze;
-use crate::internal::node_error;
+use crate::apply::load::LoadStep;
+use crate::levels;
 use crate::levels::Levels;
-use crate::storage::file_lock::FileLock;
-use crate::storage::load::LoadStep;
-use crate::storage::soundness::KnownSound;
-use crate::{internal, levels};
+use crate::policy::analyze;
+use crate::runtime::internal;
+use crate::runtime::internal::node_error;
+use crate::state::dedup::Recent;
+use crate::state::meta::{Applied, Owner, Position, Raised};
+use crate::state::record::{result_dropped, size_of_rows};
+use crate::state::settings::Switches;
+use crate::state::{meta, settings};
+use crate::storage::database::Shared;
+use crate::storage::integrity::KnownSound;
+use crate::vfs::file_lock::FileLock;
+use crate::watchdog::commit_guard::RolledBack;
+use crate::watchdog::crash_marker::ApplyMark;
 
 /// A committed entry of the log.
 #[derive(Debug, Clone)]
@@ -173,7 +174,7 @@ impl Writer {
     /// Frees the locks that another cluster has left in the database, before a new one begins with it.
     pub fn forget_locks(&mut self) -> Result<()> {
         let _write = self.shared.write_lock.lock();
-        super::leases::forget_all(connection(&self.conn)?)
+        crate::exec::leases::forget_all(connection(&self.conn)?)
     }
 
     /// Applies `entries`, which follow what was applied in rising order, and answers one list of
@@ -282,7 +283,7 @@ impl Writer {
     }
 
     /// Reads the settings as the connection sees them, and puts the switches into force.
-    pub(super) fn load_settings(&mut self) -> Result<()> {
+    pub(crate) fn load_settings(&mut self) -> Result<()> {
         let conn = connection(&self.conn)?;
         self.budget = settings::write_steps(conn)?;
         let switches = settings::switches(conn)?;

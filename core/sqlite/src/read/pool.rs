@@ -17,16 +17,16 @@ use quorumlite_base::statement::Statement;
 use quorumlite_base::sync::{Condvar, Mutex, MutexGuard};
 use rusqlite::{Connection, InterruptHandle};
 
-use crate::apply::settings::Switches;
-use crate::connection::open_reader;
-use crate::error;
-use crate::overlay::changed::AllChanged;
-use crate::overlay::trial::Trial;
-use crate::read::queue::{Place, Queue};
-use crate::read::quick::Quick;
-use crate::read::running::{PROGRESS_INSTRUCTIONS, Running};
+use crate::exec::connection::open_reader;
+use crate::read::inline::Quick;
+use crate::read::permits::{Place, Queue};
 use crate::read::temporary::tables::AllTemporary;
-use crate::storage::file_names::FileNames;
+use crate::runtime::active_read::{PROGRESS_INSTRUCTIONS, Running};
+use crate::runtime::error;
+use crate::speculative::dirty_pages::AllChanged;
+use crate::speculative::executor::Trial;
+use crate::state::settings::Switches;
+use crate::vfs::file_names::FileNames;
 
 /// A transaction that was begun so shortly before is likely to end while a gate waits.
 const SHORT: Duration = Duration::from_millis(20);
@@ -40,109 +40,109 @@ const FREE: usize = 2 + 4;
 /// How often a read that waits looks whether it must end.
 const WAIT_SLICE: Duration = Duration::from_millis(50);
 
-pub(super) struct Shared {
-    pub(super) path: PathBuf,
+pub(crate) struct Shared {
+    pub(crate) path: PathBuf,
     /// The log index that the latest commit of the writer has reached, published after it.
-    pub(super) applied: Arc<AtomicU64>,
+    pub(crate) applied: Arc<AtomicU64>,
     /// The [`Switches`] of the content, by their bits.
-    pub(super) switches: AtomicU8,
+    pub(crate) switches: AtomicU8,
     /// How often the writer has committed other statistics of the planner: the schema's version does not tell.
-    pub(super) statistics: AtomicU64,
+    pub(crate) statistics: AtomicU64,
     /// Set while a gate asks the running reads to end.
-    pub(super) interrupt: Arc<AtomicBool>,
+    pub(crate) interrupt: Arc<AtomicBool>,
     /// Ends everything.
-    pub(super) closing: Cancel,
-    pub(super) pool: Mutex<Pool>,
+    pub(crate) closing: Cancel,
+    pub(crate) pool: Mutex<Pool>,
     /// `running` fell to 0, the last gate went, or the pool was closed.
-    pub(super) changed: Condvar,
+    pub(crate) changed: Condvar,
     /// A connection is free, or was closed.
-    pub(super) returned: Condvar,
-    pub(super) max_idle: usize,
+    pub(crate) returned: Condvar,
+    pub(crate) max_idle: usize,
     /// Held while one is opened: each looks at what the others have left.
-    pub(super) opening: Mutex<()>,
+    pub(crate) opening: Mutex<()>,
     /// The files that connections must find.
-    pub(super) names: OnceLock<Arc<FileNames>>,
-    pub(super) quick: Quick,
+    pub(crate) names: OnceLock<Arc<FileNames>>,
+    pub(crate) quick: Quick,
     /// The connections that may have a large page cache.
-    pub(super) large_caches: Queue,
-    pub(super) reads: Queue,
+    pub(crate) large_caches: Queue,
+    pub(crate) reads: Queue,
     /// Of the reads, those that may wait for callbacks.
-    pub(super) calling: Queue,
-    pub(super) streams: Queue,
-    pub(super) snapshots: Queue,
+    pub(crate) calling: Queue,
+    pub(crate) streams: Queue,
+    pub(crate) snapshots: Queue,
     /// What transactions on trial have changed.
-    pub(super) all_changed: AllChanged,
+    pub(crate) all_changed: AllChanged,
     /// The connections that sessions have for their temporary tables.
-    pub(super) temporary: AllTemporary,
+    pub(crate) temporary: AllTemporary,
     /// One content hash at a time: a second one of the same content would only slow it down.
-    pub(super) hashes: Queue,
+    pub(crate) hashes: Queue,
     /// How many reads there may be, and how many streams, for the messages.
-    pub(super) places: usize,
+    pub(crate) places: usize,
 }
 
 #[derive(Default)]
-pub(super) struct Pool {
-    pub(super) idle: Vec<Reader>,
+pub(crate) struct Pool {
+    pub(crate) idle: Vec<Reader>,
     /// Reads that run, or are about to: each has a turn.
-    pub(super) running: usize,
+    pub(crate) running: usize,
     /// How many of those have a connection.
-    pub(super) leased: usize,
+    pub(crate) leased: usize,
     /// The most that had one at once since the last gate.
-    pub(super) most_leased: usize,
+    pub(crate) most_leased: usize,
     /// Those of streams, which may wait for their consumers while a gate wants them to end.
-    pub(super) streams: Vec<Registered>,
-    pub(super) next_stream: u64,
-    pub(super) gates: usize,
-    pub(super) closed: bool,
-    pub(super) shortage: Option<Shortage>,
+    pub(crate) streams: Vec<Registered>,
+    pub(crate) next_stream: u64,
+    pub(crate) gates: usize,
+    pub(crate) closed: bool,
+    pub(crate) shortage: Option<Shortage>,
 }
 
 /// Who holds a connection for longer than a call.
-pub(super) struct Registered {
-    pub(super) id: u64,
+pub(crate) struct Registered {
+    pub(crate) id: u64,
     /// Makes it look whether it must end.
-    pub(super) wake: Arc<dyn Fn() + Send + Sync>,
+    pub(crate) wake: Arc<dyn Fn() + Send + Sync>,
     /// Until then it may end by itself.
-    pub(super) short_until: Option<Instant>,
+    pub(crate) short_until: Option<Instant>,
     /// Of a transaction.
     used: Option<LastUsed>,
 }
 
 /// When a statement of a transaction has ended last; none while a stream reads its state.
-pub(super) type LastUsed = Arc<Mutex<Option<Instant>>>;
+pub(crate) type LastUsed = Arc<Mutex<Option<Instant>>>;
 
 /// One more connection could not be opened.
 #[derive(Clone, Copy)]
-pub(super) struct Shortage {
+pub(crate) struct Shortage {
     /// How many there may be for a while.
     most: usize,
     since: Instant,
 }
 
 /// A connection, and what interrupts it.
-pub(super) struct Reader {
+pub(crate) struct Reader {
     /// Goes first: it reads the state that the connection holds.
-    pub(super) trial: Option<Box<Trial>>,
-    pub(super) conn: Connection,
-    pub(super) handle: Arc<InterruptHandle>,
+    pub(crate) trial: Option<Box<Trial>>,
+    pub(crate) conn: Connection,
+    pub(crate) handle: Arc<InterruptHandle>,
     /// Those that are in force on it.
-    pub(super) switches: Switches,
+    pub(crate) switches: Switches,
     /// The thread of its last quick read, whose processor may still have it in its caches.
-    pub(super) thread: Option<ThreadId>,
+    pub(crate) thread: Option<ThreadId>,
     /// Where it has a large page cache.
-    pub(super) large_cache: Option<Place>,
+    pub(crate) large_cache: Option<Place>,
 }
 
 impl Reader {
     /// Whether it is known that trying `statement` on it ends at once.
-    pub(super) fn is_brief(&self, statement: &Statement) -> bool {
+    pub(crate) fn is_brief(&self, statement: &Statement) -> bool {
         self.trial.as_ref().is_some_and(|trial| trial.is_brief(statement))
     }
 }
 
 impl Shared {
     /// Whether a connection that was opened just now has found the files that it must.
-    pub(super) fn check_names(&self) -> quorumlite_base::error::Result<()> {
+    pub(crate) fn check_names(&self) -> quorumlite_base::error::Result<()> {
         self.names.get().map_or(Ok(()), |names| names.check())
     }
 
@@ -152,7 +152,7 @@ impl Shared {
     }
 
     /// As [`Shared::connect`], in the way that `open` has.
-    pub(super) fn connect_by(
+    pub(crate) fn connect_by(
         &self,
         only: bool,
         open: impl FnOnce(&Path) -> quorumlite_base::error::Result<Connection>,
@@ -179,7 +179,7 @@ impl Shared {
     }
 
     /// Waits for a moment, or until `on` is notified.
-    pub(super) fn wait(
+    pub(crate) fn wait(
         &self,
         on: &Condvar,
         pool: &mut MutexGuard<'_, Pool>,
@@ -198,12 +198,12 @@ impl Shared {
     }
 
     /// Registers a stream, which `wake` makes look whether it must end.
-    pub(super) fn add_stream(&self, wake: Arc<dyn Fn() + Send + Sync>) -> u64 {
+    pub(crate) fn add_stream(&self, wake: Arc<dyn Fn() + Send + Sync>) -> u64 {
         self.register(wake, None)
     }
 
     /// As [`Shared::add_stream`], for a transaction, which is likely to be short.
-    pub(super) fn add_snapshot(&self, wake: Arc<dyn Fn() + Send + Sync>, used: LastUsed) -> u64 {
+    pub(crate) fn add_snapshot(&self, wake: Arc<dyn Fn() + Send + Sync>, used: LastUsed) -> u64 {
         self.register(wake, Some((env::now() + SHORT, used)))
     }
 
@@ -221,7 +221,7 @@ impl Shared {
     }
 
     /// Lets the oldest state go whose transaction has had no statement for `idle`.
-    pub(super) fn oldest_snapshot_gives_way(&self, idle: Duration) {
+    pub(crate) fn oldest_snapshot_gives_way(&self, idle: Duration) {
         let pool = self.pool.lock();
         let count = pool.streams.len();
         let lies_idle = |used: &LastUsed| used.lock().is_some_and(|used| env::since(used) >= idle);
@@ -236,7 +236,7 @@ impl Shared {
         }
     }
 
-    pub(super) fn remove_stream(&self, id: u64) {
+    pub(crate) fn remove_stream(&self, id: u64) {
         self.pool.lock().streams.retain(|held| held.id != id);
     }
 }
@@ -252,7 +252,7 @@ impl Pool {
     }
 
     /// Takes out the connections that were not needed since the last gate, but for `kept`.
-    pub(super) fn take_surplus(&mut self, kept: usize) -> Vec<Reader> {
+    pub(crate) fn take_surplus(&mut self, kept: usize) -> Vec<Reader> {
         let needed = std::mem::replace(&mut self.most_leased, self.leased).max(kept);
         let surplus = self.idle.len().saturating_sub(needed);
         // Those that were used least recently.
@@ -272,7 +272,7 @@ fn is_shortage(error: &Error) -> bool {
         .any(|code| error.code().starts_with(code))
 }
 
-pub(super) fn timeout() -> Error {
+pub(crate) fn timeout() -> Error {
     Error::new(
         ErrorKind::Timeout,
         "TIMEOUT",
@@ -281,14 +281,14 @@ pub(super) fn timeout() -> Error {
 }
 
 /// The place of a running read in the count, until it is dropped.
-pub(super) struct Turn<'a> {
-    pub(super) shared: &'a Shared,
-    pub(super) has_connection: bool,
+pub(crate) struct Turn<'a> {
+    pub(crate) shared: &'a Shared,
+    pub(crate) has_connection: bool,
 }
 
 impl<'a> Turn<'a> {
     /// Takes a connection or opens one; where that lacks what others have, waits for theirs.
-    pub(super) fn connection(
+    pub(crate) fn connection(
         mut self,
         mut pool: MutexGuard<'a, Pool>,
         trial: bool,
@@ -337,7 +337,7 @@ impl<'a> Turn<'a> {
 
     /// Puts the connection back into the pool, or closes it where there is no room, and ends the
     /// turn.
-    pub(super) fn give_back(self, reader: Reader) {
+    pub(crate) fn give_back(self, reader: Reader) {
         let mut pool = self.shared.pool.lock();
         let kept = pool.idle.len() + pool.leased <= pool.most();
         // Where many are needed at once, opening them takes longer than what they are for.

@@ -14,32 +14,32 @@ use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_base::sync::{Condvar, Mutex};
 use rusqlite::Connection;
 
-use crate::apply::execute;
-use crate::apply::settings::Switches;
-use crate::callbacks::Callbacks;
-use crate::determinism::analyze;
-use crate::determinism::authorizer::Role;
-use crate::error::Failure;
-use crate::overlay::changed::AllChanged;
-use crate::read::calling::{Calling, Influence, Purpose};
-use crate::read::counted::Counted;
-use crate::read::describe::{StatementInfo, describe};
+use crate::exec::describe::{StatementInfo, describe};
+use crate::exec::execute;
+use crate::exec::with_callbacks::{Calling, Influence, Purpose};
+use crate::functions::counters::Counted;
+use crate::policy::analyze;
+use crate::policy::authorizer::Role;
+use crate::read::inline::{LARGE_CACHES, Quick};
+use crate::read::permits::{Place, Queue};
 use crate::read::pool::{Pool, Shared};
-use crate::read::queue::{Place, Queue};
-use crate::read::quick::{LARGE_CACHES, Quick};
-use crate::storage::file_names::FileNames;
+use crate::runtime::callbacks::Callbacks;
+use crate::runtime::error::Failure;
+use crate::speculative::dirty_pages::AllChanged;
+use crate::state::settings::Switches;
+use crate::vfs::file_names::FileNames;
 
 /// How many reads, and how many streams, run at once: several for each core, so that quick ones pass
 /// those that take long.
 const PLACES_PER_CORE: usize = 4;
 const MIN_PLACES: usize = 16;
 /// Transactions, which mostly wait for their callers.
-pub(super) const SNAPSHOTS_PER_PLACE: usize = 4;
+pub(crate) const SNAPSHOTS_PER_PLACE: usize = 4;
 
 /// Answers queries on the calling thread, each on a connection of its own from a pool. Clones share
 /// the pool.
 #[derive(Clone)]
-pub struct Readers(pub(super) Arc<Shared>);
+pub struct Readers(pub(crate) Arc<Shared>);
 
 impl Readers {
     /// A pool for the database at `path`; connections are opened when they are needed. `applied` is

@@ -15,25 +15,25 @@ use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_base::sync::Mutex;
 use rusqlite::Connection;
 
-use crate::apply::execute;
-use crate::apply::keys::Key;
-use crate::callbacks::Callbacks;
-use crate::connection::open_guest;
-use crate::determinism::analyze;
-use crate::determinism::authorizer::Role;
-use crate::determinism::context::CommandContext;
-use crate::error::Failure;
-use crate::internal;
-use crate::internal::node_error;
-use crate::overlay::trial::{Trial, Tried};
-use crate::overlay::vfs;
-use crate::overlay::wal_index::LogState;
-use crate::read::describe::{StatementInfo, describe};
-use crate::read::lease::Lease;
+use crate::exec::connection::open_guest;
+use crate::exec::describe::{StatementInfo, describe};
+use crate::exec::execute;
+use crate::policy::analyze;
+use crate::policy::authorizer::Role;
+use crate::read::checkout::Lease;
+use crate::read::permits::Place;
 use crate::read::pool::{LastUsed, Reader, Shared};
-use crate::read::queue::Place;
 use crate::read::readers::{Readers, SNAPSHOTS_PER_PLACE};
-use crate::read::running::Running;
+use crate::runtime::active_read::Running;
+use crate::runtime::callbacks::Callbacks;
+use crate::runtime::command_context::CommandContext;
+use crate::runtime::error::Failure;
+use crate::runtime::internal;
+use crate::runtime::internal::node_error;
+use crate::speculative::executor::{Trial, Tried};
+use crate::state::keys::Key;
+use crate::vfs::overlay;
+use crate::vfs::wal_index::LogState;
 
 /// How long is waited for the place of others before one that lies idle gives way.
 const IDLE: Duration = Duration::from_secs(1);
@@ -349,7 +349,7 @@ impl Snapshot {
     ///
     /// # Errors
     /// As [`Snapshot::describe`].
-    pub(super) fn host<T>(
+    pub(crate) fn host<T>(
         &self,
         deadline: Instant,
         cancel: &Cancel,
@@ -400,7 +400,7 @@ impl Guest {
     ///
     /// # Errors
     /// As [`Snapshot::read`].
-    pub(super) fn connect(&self, deadline: Instant, cancel: &Cancel) -> Result<Connection> {
+    pub(crate) fn connect(&self, deadline: Instant, cancel: &Cancel) -> Result<Connection> {
         let held = &*self.0;
         let log = held.log.get().ok_or_else(given_way)?;
         // Where it fails, the transaction goes on.
@@ -408,12 +408,12 @@ impl Guest {
     }
 
     /// A log index that the state includes for certain.
-    pub(super) fn index(&self) -> u64 {
+    pub(crate) fn index(&self) -> u64 {
         self.0.index
     }
 
     /// What ends it with the state.
-    pub(super) fn leave(&self) -> &Cancel {
+    pub(crate) fn leave(&self) -> &Cancel {
         &self.0.leave
     }
 }
@@ -509,7 +509,8 @@ impl Held {
     }
 
     fn connect(&self, reader: &Reader, log: &LogState) -> Result<Connection> {
-        let prepare = |conn: &mut Connection| vfs::index_of(conn)?.copy_state(&reader.conn, log);
+        let prepare =
+            |conn: &mut Connection| overlay::index_of(conn)?.copy_state(&reader.conn, log);
         let beside = self.readers.0.connect_by(false, |path| open_guest(path, prepare))?;
         reader.switches.put_into_force(&beside.conn)?;
         analyze::reload(&beside.conn)?;

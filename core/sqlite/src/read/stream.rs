@@ -17,13 +17,13 @@ use quorumlite_base::value::Value;
 use rusqlite::Connection;
 use tokio::sync::mpsc;
 
-use crate::apply::execute;
-use crate::error::Failure;
+use crate::exec::execute;
+use crate::read::permits::Place;
 use crate::read::pool::timeout;
-use crate::read::queue::Place;
 use crate::read::readers::Readers;
-use crate::read::running::Running;
 use crate::read::snapshot::Guest;
+use crate::runtime::active_read::Running;
+use crate::runtime::error::Failure;
 
 /// A batch ends at so many rows, or so many bytes...
 const BATCH_ROWS: usize = 1000;
@@ -329,7 +329,7 @@ impl Producer {
             if gathered.is_full() {
                 if head.is_none() {
                     let columns = execute::columns(statement);
-                    head = Some(head_of(columns.map_err(crate::error::failure)?));
+                    head = Some(head_of(columns.map_err(crate::runtime::error::failure)?));
                 }
                 let rows = std::mem::take(&mut gathered.rows);
                 let rows = head.as_ref().map(|head| head.like(rows)).unwrap_or_default();

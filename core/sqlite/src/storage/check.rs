@@ -5,16 +5,16 @@ use std::path::Path;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use rusqlite::OpenFlags;
 
-use crate::apply::meta;
-use crate::apply::meta::{Applied, Owner};
-use crate::apply::recent::{Limits, Recent};
-use crate::connection::absolute;
-use crate::database::Files;
-use crate::determinism::clock_vfs;
-use crate::error;
-use crate::storage::file_lock::FileLock;
+use crate::exec::connection::absolute;
+use crate::runtime::error;
+use crate::state::dedup::{Limits, Recent};
+use crate::state::meta;
+use crate::state::meta::{Applied, Owner};
+use crate::storage::database::Files;
 use crate::storage::image::prepare_to_check;
-use crate::storage::soundness;
+use crate::storage::integrity;
+use crate::vfs::disk;
+use crate::vfs::file_lock::FileLock;
 
 /// The most problems that one check lists.
 const PROBLEMS: usize = 100;
@@ -46,11 +46,10 @@ fn check(main: &Path, checked: &mut CheckedDatabase) -> Result<()> {
     }
     let _lock = FileLock::take(main)?;
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-    let conn =
-        rusqlite::Connection::open_with_flags_and_vfs(absolute(main)?, flags, clock_vfs::name()?)
-            .map_err(error::internal)?;
+    let conn = rusqlite::Connection::open_with_flags_and_vfs(absolute(main)?, flags, disk::name()?)
+        .map_err(error::internal)?;
     prepare_to_check(&conn)?;
-    let problems = soundness::problems(&conn).map_err(|e| e.context(main.display()))?;
+    let problems = integrity::problems(&conn).map_err(|e| e.context(main.display()))?;
     checked.problems.extend(problems.into_iter().take(PROBLEMS).map(damaged));
     if Applied::exists(&conn)? {
         checked.applied = Some(Applied::load(&conn)?);

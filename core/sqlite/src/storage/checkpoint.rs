@@ -10,13 +10,13 @@ use quorumlite_base::env::Mistake;
 use quorumlite_base::error::{Error, Result};
 use rusqlite::{Connection, ffi};
 
-use crate::apply::meta::Applied;
-use crate::connection;
-use crate::database::{Database, Shared};
-use crate::error::code_name;
-use crate::internal::node_error;
+use crate::exec::connection;
 use crate::read::gate::ReaderGate;
-use crate::storage::background::Background;
+use crate::runtime::error::code_name;
+use crate::runtime::internal::node_error;
+use crate::state::meta::Applied;
+use crate::storage::database::{Database, Shared};
+use crate::vfs::background::Background;
 
 /// How many checkpoints precede the one that empties the write-ahead log, at most...
 const PASSES: u32 = 4;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use quorumlite_base::env;
 use quorumlite_base::env::blocking;
 
-use crate::database::Database;
+use crate::storage::database::Database;
 
 /// How often sizes are looked at while something is applied, and until nothing is left to do...
 pub const INTERVAL: Duration = Duration::from_millis(200);

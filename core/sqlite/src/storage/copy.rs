@@ -18,16 +18,16 @@ use rusqlite::config::DbConfig;
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, OpenFlags};
 
-use crate::apply::meta::Applied;
-use crate::connection::vfs_of;
-use crate::database::{Database, Files};
-use crate::determinism::authorizer::INTERNAL_PREFIX;
-use crate::internal::node_error;
+use crate::exec::connection::vfs_of;
+use crate::policy::authorizer::INTERNAL_PREFIX;
+use crate::runtime::internal::node_error;
+use crate::runtime::{error, internal};
+use crate::state::meta::Applied;
+use crate::storage::database::{Database, Files};
 use crate::storage::image::{Image, prepare_to_check};
-use crate::storage::soundness;
-use crate::storage::stand_ins::with_stand_ins;
-use crate::storage::temporary::TemporaryFiles;
-use crate::{error, internal};
+use crate::storage::integrity;
+use crate::storage::placeholders::with_stand_ins;
+use crate::vfs::temporary::TemporaryFiles;
 
 /// So many bytes are copied at once.
 const CHUNK: usize = 1 << 20;
@@ -132,7 +132,7 @@ impl Database {
 /// `Corruption` (`CORRUPTION_DATABASE`); what `cancel` says.
 pub fn check_copy(copy: &Path, cancel: &Cancel) -> Result<()> {
     on_copy(copy, cancel, prepare_to_check, |conn| {
-        soundness::problems(conn)?.first().map_or(Ok(()), |problem| Err(damaged(problem)))
+        integrity::problems(conn)?.first().map_or(Ok(()), |problem| Err(damaged(problem)))
     })
 }
 
@@ -151,7 +151,7 @@ pub fn vacuum_copy(copy: &Path, to: &Path, cancel: &Cancel) -> Result<()> {
 }
 
 /// Writes the database of `conn` anew into `to`, which is empty.
-pub(super) fn vacuum_into(conn: &Connection, to: &Path) -> Result<()> {
+pub(crate) fn vacuum_into(conn: &Connection, to: &Path) -> Result<()> {
     // Not always UTF-8.
     let name = ValueRef::Text(to.as_os_str().as_encoded_bytes());
     // What fails is rolled back, which leaves the file empty.

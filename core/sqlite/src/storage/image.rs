@@ -20,15 +20,17 @@ use quorumlite_base::sync::Mutex;
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, OpenFlags, ffi};
 
-use crate::apply::meta;
-use crate::apply::meta::{Applied, Owner};
-use crate::apply::recent::{Limits, Recent};
-use crate::database::{Database, Files, disk_error};
-use crate::determinism::functions;
-use crate::internal::node_error;
+use crate::exec::connection;
+use crate::functions;
+use crate::runtime::internal::node_error;
+use crate::runtime::{allocator, error};
+use crate::state::dedup::{Limits, Recent};
+use crate::state::meta;
+use crate::state::meta::{Applied, Owner};
 use crate::storage::checkpoint::{Mode, sqlite_io_error};
-use crate::storage::soundness;
-use crate::{allocator, connection, error, in_memory};
+use crate::storage::database::{Database, Files, disk_error};
+use crate::storage::integrity;
+use crate::vfs::memory;
 
 /// How long reads and writes may hold up an image, each time that it tries.
 const PATIENCE: Duration = Duration::from_millis(100);
@@ -223,7 +225,7 @@ impl ImageFile {
 fn read_pages(conn: &Connection, offset: u64, bytes: &mut [u8]) -> Result<()> {
     #[cfg(windows)]
     {
-        use crate::storage::file_lock::LOCKED_BYTE;
+        use crate::vfs::file_lock::LOCKED_BYTE;
 
         if (offset..offset + bytes.len() as u64).contains(&LOCKED_BYTE) {
             let (before, after) = bytes.split_at_mut((LOCKED_BYTE - offset) as usize);
@@ -249,7 +251,7 @@ pub fn verify_image(path: &Path) -> Result<Applied> {
     drop(file);
 
     let conn = open_immutable(path)?;
-    let problems = soundness::problems(&conn);
+    let problems = integrity::problems(&conn);
     let problems = problems.map_err(|e| bad_image("it cannot be read").with_source(e))?;
     if let Some(problem) = problems.first() {
         return Err(bad_image(problem));
@@ -324,7 +326,7 @@ pub(crate) fn open_to_read(name: &Path, flags: OpenFlags, copy: &Path) -> Result
     let flags = flags | OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     allocator::install();
     let opened = match MemoryFolder::holds(copy) {
-        true => Connection::open_with_flags_and_vfs(name, flags, in_memory::vfs::name()?),
+        true => Connection::open_with_flags_and_vfs(name, flags, memory::vfs::name()?),
         false => Connection::open_with_flags(name, flags),
     };
     opened.map_err(error::internal)
@@ -443,7 +445,7 @@ mod tests {
     use quorumlite_base::host::system::FileExt;
 
     use super::*;
-    use crate::storage::file_lock::{FileLock, LOCKED_BYTE};
+    use crate::vfs::file_lock::{FileLock, LOCKED_BYTE};
 
     #[test]
     fn a_large_file_is_read_around_its_lock() {

@@ -10,9 +10,9 @@ use quorumlite_base::value::Value;
 use rusqlite::Connection;
 
 use super::state_support::*;
-use crate::apply::budget::Budget;
 use crate::apply::command::Command;
 use crate::apply::writer::{Entry, EntryKind};
+use crate::runtime::budget::Budget;
 
 /// Rounds take turns, so that a noisy machine disturbs both alike.
 const ROUNDS: u64 = 30;
@@ -106,7 +106,7 @@ fn schema(load: &Load) -> Vec<&'static str> {
 }
 
 fn plain(schema: &[&str]) -> (tempfile::TempDir, Connection) {
-    crate::allocator::install();
+    crate::runtime::allocator::install();
     let dir = tempfile::tempdir().unwrap();
     let conn = Connection::open(dir.path().join("plain.db")).unwrap();
     conn.execute_batch(

@@ -1,7 +1,7 @@
 //! The content hash tells what is different, and nothing else.
 
 use super::*;
-use crate::determinism::content_hash::content_hash;
+use crate::storage::content_hash::content_hash;
 
 fn hash(engine: &Engine) -> String {
     let (hash, _) = content_hash(&engine.reader()).unwrap();

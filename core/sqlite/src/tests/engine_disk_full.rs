@@ -3,7 +3,7 @@
 use quorumlite_base::error::ErrorKind;
 
 use super::*;
-use crate::storage::disk_full;
+use crate::vfs::disk_full;
 
 #[test]
 fn autoincrement_at_its_end_is_the_statements_failure() {

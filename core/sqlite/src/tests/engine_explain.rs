@@ -132,7 +132,7 @@ fn a_pragma_that_only_looks_is_answered_by_a_query() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a)");
     let readers = Readers::new(&engine.path, Arc::new(AtomicU64::new(0)));
-    for name in crate::determinism::pragmas::LOCAL_PRAGMAS {
+    for name in crate::policy::pragmas::LOCAL_PRAGMAS {
         let sql = format!("PRAGMA {name}");
         readers.query(&sql.as_str().into(), soon()).unwrap_or_else(|e| panic!("{sql}: {e}"));
         readers.query(&format!("PRAGMA main.{name}").into(), soon()).unwrap();

@@ -10,7 +10,7 @@ use quorumlite_base::params;
 use super::engine_strings::Random;
 use super::*;
 use crate::read::readers::Readers;
-use crate::read::running::Running;
+use crate::runtime::active_read::Running;
 
 const SNIPPET: &str = "SELECT snippet(f, 0, '[', ']', '', 8) FROM f('a')";
 

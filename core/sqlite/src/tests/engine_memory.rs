@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::apply::command::CommandResult;
-use crate::memory;
-use crate::memory::Allowance;
+use crate::runtime::memory;
+use crate::runtime::memory::Allowance;
 
 const MANY: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT";
 

@@ -229,7 +229,7 @@ fn work_that_leaves_a_transaction_open_does_not_spoil_the_pool() {
     let readers = readers(&engine);
     readers
         .with_connection(soon(), &Cancel::new(), |conn| {
-            conn.execute_batch("BEGIN").map_err(crate::error::internal)
+            conn.execute_batch("BEGIN").map_err(crate::runtime::error::internal)
         })
         .unwrap();
     assert_eq!((readers.idle(), readers.running()), (0, 0));

@@ -49,12 +49,12 @@ use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
 use rusqlite::Connection;
 
-use crate::apply::budget::Budget;
-use crate::apply::execute::{Failure, StatementOutcome};
-use crate::apply::{budget, compile, execute};
-use crate::connection::{open_reader, open_writer};
-use crate::determinism::context::CommandContext;
-use crate::determinism::{context, precheck};
+use crate::exec::connection::{open_reader, open_writer};
+use crate::exec::execute::{Failure, StatementOutcome};
+use crate::exec::{compile, execute, precheck};
+use crate::runtime::budget::Budget;
+use crate::runtime::command_context::CommandContext;
+use crate::runtime::{budget, command_context};
 
 /// A writer and a directory that lives as long.
 struct Engine {
@@ -104,7 +104,7 @@ impl Engine {
 
     /// Runs a statement as a command of its own: with a clock, a seed and fresh counters.
     fn command(&self, context: CommandContext, sql: &str) -> StatementOutcome {
-        let _guard = context::enter(context);
+        let _guard = command_context::enter(context);
         execute::reset_connection_state(&self.conn, true).unwrap();
         self.run(sql)
     }

@@ -5,12 +5,12 @@ use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
 
 use super::state_support::*;
-use crate::apply::budget::Budget;
-use crate::apply::meta::Position;
-use crate::apply::recent::Limits;
 use crate::apply::writer::{Entry, EntryKind};
-use crate::database::Database;
-use crate::storage::disk_full;
+use crate::runtime::budget::Budget;
+use crate::state::dedup::Limits;
+use crate::state::meta::Position;
+use crate::storage::database::Database;
+use crate::vfs::disk_full;
 
 #[test]
 fn what_was_applied_survives_a_crash_and_what_was_not_does_not() {

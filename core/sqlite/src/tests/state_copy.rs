@@ -7,9 +7,9 @@ use quorumlite_base::cancel::Cancel;
 use rusqlite::Connection;
 
 use super::state_support::*;
-use crate::determinism::content_hash::content_hash;
-use crate::determinism::functions;
-use crate::{check_copy, dump, vacuum_copy};
+use crate::storage::content_hash::content_hash;
+use crate::storage::dump;
+use crate::{check_copy, functions, vacuum_copy};
 
 /// Whatever a database may have in it.
 const SCHEMA: &[&str] = &[

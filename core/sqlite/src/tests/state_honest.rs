@@ -4,7 +4,7 @@ use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
 
 use super::state_support::*;
-use crate::apply::budget::DEFAULT_STEPS;
+use crate::runtime::budget::DEFAULT_STEPS;
 
 fn run(r: &mut Replica, statement: Statement) {
     let index = r.writer.applied().index() + 1;

@@ -10,9 +10,9 @@ use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
 
 use super::state_support::*;
-use crate::apply::recent::Limits;
 use crate::apply::writer::{Entry, EntryKind};
-use crate::database::Database;
+use crate::state::dedup::Limits;
+use crate::storage::database::Database;
 use crate::storage::image::{Image, verify_image};
 
 const PATIENCE: Duration = Duration::from_millis(200);
@@ -64,7 +64,7 @@ fn a_read_holds_a_checkpoint_up_but_not_the_writer() {
     let mut r = filled(10);
     assert!(r.db.checkpoint_truncate(PATIENCE).unwrap());
     let path = folder(&r).join("quorumlite.replica");
-    let reader = crate::connection::open_reader(&path).unwrap();
+    let reader = crate::exec::connection::open_reader(&path).unwrap();
     reader.execute_batch("BEGIN; SELECT count(*) FROM t").unwrap();
     r.execute(&["INSERT INTO t(b) VALUES (1)"]).unwrap();
     let outcome = r.db.checkpoint().unwrap();
@@ -217,7 +217,7 @@ fn an_image_is_the_state_at_its_position_while_writes_go_on() {
     let conn = rusqlite::Connection::open(&path).unwrap();
     let rows: i64 = conn.query_row("SELECT count(*) FROM t", [], |r| r.get(0)).unwrap();
     assert_eq!(rows, 2000);
-    assert_eq!(crate::determinism::content_hash::content_hash(&conn).unwrap(), before.content);
+    assert_eq!(crate::storage::content_hash::content_hash(&conn).unwrap(), before.content);
     drop(conn);
     assert_eq!(verify_image(&path).unwrap().position, Some(at(3)));
 
@@ -290,7 +290,7 @@ fn an_image_that_is_being_read_outlives_an_installation() {
         let copied = to.dir.path().join("copy");
         copy(&old, &copied);
         let conn = rusqlite::Connection::open(&copied).unwrap();
-        assert_eq!(crate::determinism::content_hash::content_hash(&conn).unwrap(), before.content);
+        assert_eq!(crate::storage::content_hash::content_hash(&conn).unwrap(), before.content);
     }
     drop(old);
     to.execute(&["INSERT INTO t(b) VALUES (2)"]).unwrap();

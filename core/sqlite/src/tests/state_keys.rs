@@ -5,9 +5,9 @@ use quorumlite_base::value::Value;
 
 use super::state_support::*;
 use crate::apply::command::{Command, CommandResult};
-use crate::apply::keys::{Key, Room};
-use crate::apply::recent::Limits;
 use crate::apply::step::Step;
+use crate::state::dedup::Limits;
+use crate::state::keys::{Key, Room};
 
 const SECOND: i64 = 1_000_000;
 const HOUR: i64 = 3600 * SECOND;

@@ -4,7 +4,7 @@ use quorumlite_base::error::ErrorKind;
 
 use super::state_support::*;
 use super::state_transactions::{begin, run};
-use crate::apply::budget::Budget;
+use crate::runtime::budget::Budget;
 
 /// REPLACE deletes row 1, whose foreign key action changes row 2, which is just being updated.
 fn damaged(r: &mut Replica, table: &str, unique: &str) {

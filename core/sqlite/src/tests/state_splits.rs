@@ -9,10 +9,10 @@ use quorumlite_base::value::Value;
 
 use super::state_support::*;
 use crate::apply::command::{Command, CommandResult};
-use crate::apply::keys::{Key, Room};
-use crate::apply::recent::Limits;
 use crate::apply::step::{Act, Seen, Step, digest_error};
 use crate::apply::writer::{Entry, EntryKind};
+use crate::state::dedup::Limits;
+use crate::state::keys::{Key, Room};
 
 /// Small, so that a few commands reach them.
 const LIMITS: Limits =

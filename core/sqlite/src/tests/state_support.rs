@@ -10,11 +10,11 @@ use rusqlite::Connection;
 use tempfile::TempDir;
 
 use crate::apply::command::{Command, CommandResult};
-use crate::apply::meta::{Applied, Position};
-use crate::apply::recent::{Limits, Recent};
 use crate::apply::writer::{Entry, EntryKind, Writer};
-use crate::connection;
-use crate::database::Database;
+use crate::exec::connection;
+use crate::state::dedup::{Limits, Recent};
+use crate::state::meta::{Applied, Position};
+use crate::storage::database::Database;
 
 pub(super) struct Replica {
     pub dir: TempDir,

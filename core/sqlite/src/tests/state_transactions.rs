@@ -15,10 +15,10 @@ use super::state_splits::{SCHEMA, statement};
 use super::state_support::*;
 use crate::apply::command::Command;
 use crate::apply::step::{Act, Seen, Step, digest, digest_error};
-use crate::database::Database;
-use crate::overlay::trial::Tried;
 use crate::read::readers::Readers;
 use crate::read::snapshot::Snapshot;
+use crate::speculative::executor::Tried;
+use crate::storage::database::Database;
 
 fn soon() -> Instant {
     Instant::now() + Duration::from_secs(60)

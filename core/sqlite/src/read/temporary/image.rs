@@ -5,30 +5,30 @@ use std::ffi::CStr;
 use quorumlite_base::error::Result;
 use rusqlite::{Connection, ffi};
 
-use crate::{error, internal};
+use crate::runtime::{error, internal};
 
 /// See the module's documentation. By default that of an empty one.
 #[derive(Default)]
-pub(super) struct Image {
+pub(crate) struct Image {
     copy: Option<Connection>,
-    pub(super) pages: u32,
+    pub(crate) pages: u32,
 }
 
 impl Image {
     /// How many pages that of `conn` would have.
-    pub(super) fn pages_of(conn: &Connection) -> Result<u32> {
+    pub(crate) fn pages_of(conn: &Connection) -> Result<u32> {
         internal::with(conn, "PRAGMA temp.page_count", |s| s.query_row([], |row| row.get(0)))
     }
 
     /// Reads nothing of the main database.
-    pub(super) fn of(conn: &Connection) -> Result<Image> {
+    pub(crate) fn of(conn: &Connection) -> Result<Image> {
         let copy = Connection::open_in_memory().map_err(error::internal)?;
         let pages = copy_pages((conn, c"temp"), (&copy, c"main"))?;
         Ok(Image { copy: (pages > 0).then_some(copy), pages })
     }
 
     /// Fills a connection that has nothing temporary yet.
-    pub(super) fn put_into(&self, conn: &Connection) -> Result<()> {
+    pub(crate) fn put_into(&self, conn: &Connection) -> Result<()> {
         let Some(copy) = &self.copy else { return Ok(()) };
         copy_pages((copy, c"main"), (conn, c"temp")).map(drop)
     }

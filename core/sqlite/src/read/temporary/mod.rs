@@ -7,11 +7,10 @@
 //! [`names`] tells which statements come here, [`call`] carries them out, [`reads`] finds what they need of the replicated
 //! tables, and [`image`] is a copy: to go back to, and for while the connection is closed.
 
-pub mod call;
-mod image;
-pub mod names;
-mod reads;
-pub mod tables;
+pub(crate) mod image;
+pub(crate) mod names;
+pub(crate) mod reads;
+pub(crate) mod tables;
 
 use std::cell::Cell;
 use std::marker::PhantomData;

@@ -9,9 +9,9 @@ use std::collections::HashMap;
 use quorumlite_base::error::Result;
 use rusqlite::Connection;
 
-use crate::internal;
-use crate::read::describe::first_statement;
-use crate::text::{first_keyword, identifier, mentions, tokens, verb};
+use crate::exec::describe::first_statement;
+use crate::runtime::internal;
+use crate::sql::{first_keyword, identifier, mentions, tokens, verb};
 
 /// The pragmas whose argument is a table or an index.
 const OF_OBJECTS: &str = "table_info table_xinfo table_list index_list index_info index_xinfo \
@@ -39,7 +39,7 @@ enum Kind {
 
 /// See the module's documentation. In lower case.
 #[derive(Clone, Default)]
-pub(super) struct Names(HashMap<String, Kind>);
+pub(crate) struct Names(HashMap<String, Kind>);
 
 /// A name as a statement has it, in lower case.
 struct Name<'a> {
@@ -60,7 +60,7 @@ impl Scope {
 }
 
 impl Names {
-    pub(super) fn of(conn: &Connection) -> Result<Names> {
+    pub(crate) fn of(conn: &Connection) -> Result<Names> {
         internal::with(conn, "SELECT name, type FROM sqlite_temp_schema", |all| {
             let entry = |row: &rusqlite::Row<'_>| {
                 let kind = match row.get_ref(1)?.as_str()? {
@@ -74,12 +74,12 @@ impl Names {
         })
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// That of the first statement of `sql`.
-    pub(super) fn scope(&self, sql: &str) -> Scope {
+    pub(crate) fn scope(&self, sql: &str) -> Scope {
         let plain = plain(sql);
         let (sql, _) = first_statement(&plain);
         let words: Vec<&str> = tokens(sql).collect();

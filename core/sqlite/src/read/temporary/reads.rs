@@ -1,5 +1,5 @@
 //! What a statement about temporary objects reads of the replicated tables, told by its instructions as in
-//! [`program`](crate::program).
+//! [`program`](crate::exec::program).
 //!
 //! No other node could run it again. So its transaction records a stand-in for each of those tables, which the commit takes for a
 //! read that cannot be compared: nobody may have written the table meanwhile.
@@ -8,16 +8,16 @@ use std::collections::BTreeSet;
 
 use rusqlite::Connection;
 
-use crate::apply::budget::Budget;
-use crate::apply::compile::with_deep_stack;
-use crate::callbacks::Callbacks;
-use crate::error::Failure;
-use crate::memory::Allowance;
-use crate::read::calling::{Calling, Purpose};
-use crate::read::catalog;
-use crate::read::describe::first_statement;
-use crate::text::first_keyword;
-use crate::{error, internal};
+use crate::exec::compile::with_deep_stack;
+use crate::exec::describe::first_statement;
+use crate::exec::with_callbacks::{Calling, Purpose};
+use crate::policy::catalog;
+use crate::runtime::budget::Budget;
+use crate::runtime::callbacks::Callbacks;
+use crate::runtime::error::Failure;
+use crate::runtime::memory::Allowance;
+use crate::runtime::{error, internal};
+use crate::sql::first_keyword;
 
 /// Stands in for what depends on the schema.
 const SCHEMA: &str = "SELECT 1 FROM sqlite_schema LIMIT 1";
@@ -41,7 +41,7 @@ struct Opened {
 ///
 /// # Errors
 /// It does not compile.
-pub(super) fn stand_ins(
+pub(crate) fn stand_ins(
     conn: &Connection,
     sql: &str,
     callbacks: &Callbacks,

@@ -12,28 +12,28 @@ use rusqlite::Connection;
 use super::image::Image;
 use super::names::{Names, Scope};
 use super::{MOST_KEPT_PAGES, MOST_PAGES, too_large};
-use crate::apply::compile::reload_schema;
-use crate::connection::open_guest;
-use crate::determinism::analyze;
-use crate::internal;
-use crate::overlay::vfs;
-use crate::overlay::wal_index::LogState;
+use crate::exec::compile::reload_schema;
+use crate::exec::connection::open_guest;
+use crate::policy::analyze;
 use crate::read::pool::{Reader, Shared};
+use crate::runtime::internal;
+use crate::vfs::overlay;
+use crate::vfs::wal_index::LogState;
 
 /// See the module's documentation. Each method waits for the statement that is under way, if there is one.
 #[derive(Default)]
-pub struct TemporaryTables(pub(super) Arc<Mutex<Content>>);
+pub struct TemporaryTables(pub(crate) Arc<Mutex<Content>>);
 
 #[derive(Default)]
-pub(super) struct Content {
-    pub(super) pages: Pages,
-    pub(super) names: Names,
+pub(crate) struct Content {
+    pub(crate) pages: Pages,
+    pub(crate) names: Names,
     /// By rising depth.
     marks: Vec<Mark>,
 }
 
 /// Where they are.
-pub(super) enum Pages {
+pub(crate) enum Pages {
     Open(Box<Reader>),
     Closed(Image),
     /// The names stay: what was meant for these tables must not reach others.
@@ -55,7 +55,7 @@ struct Mark {
 
 /// Those of all sessions that have had a connection.
 #[derive(Default)]
-pub(in crate::read) struct AllTemporary(Mutex<Vec<Weak<Mutex<Content>>>>);
+pub(crate) struct AllTemporary(Mutex<Vec<Weak<Mutex<Content>>>>);
 
 impl TemporaryTables {
     /// What `sql` is about.
@@ -108,13 +108,13 @@ impl Drop for TemporaryTables {
 
 impl Content {
     /// The connection, on the `state` that `host` holds.
-    pub(super) fn connect(
+    pub(crate) fn connect(
         &mut self,
         shared: &Shared,
         host: &Reader,
         state: &LogState,
     ) -> Result<&mut Reader> {
-        let show = |conn: &mut Connection| vfs::index_of(conn)?.copy_state(&host.conn, state);
+        let show = |conn: &mut Connection| overlay::index_of(conn)?.copy_state(&host.conn, state);
         if let Pages::Closed(image) = &self.pages {
             let own = shared.connect_by(false, |path| open_guest(path, show))?;
             // Pages that never leave the cache need no file. With `temp_store` large sorts would be in memory too.
@@ -143,7 +143,7 @@ impl Content {
     }
 
     /// To be called, when connected, before a change in a transaction that has `depth` savepoints.
-    pub(super) fn mark(&mut self, depth: usize) -> Result<()> {
+    pub(crate) fn mark(&mut self, depth: usize) -> Result<()> {
         let Pages::Open(own) = &self.pages else { return Err(Error::closed()) };
         if self.marks.last().is_some_and(|mark| mark.depth >= depth) {
             return Ok(());
@@ -160,14 +160,14 @@ impl Content {
     }
 
     /// Nobody knows what the connection holds.
-    pub(super) fn lose(&mut self, cause: Error) {
+    pub(crate) fn lose(&mut self, cause: Error) {
         let advice = "the temporary tables of this session are lost, open another one";
         self.pages = Pages::Lost(cause.context(advice).with_retryable(false));
     }
 }
 
 impl AllTemporary {
-    pub(super) fn add(&self, tables: &TemporaryTables) {
+    pub(crate) fn add(&self, tables: &TemporaryTables) {
         let (mut all, new) = (self.0.lock(), Arc::downgrade(&tables.0));
         all.retain(|other| other.strong_count() > 0 && !other.ptr_eq(&new));
         all.push(new);
@@ -178,7 +178,7 @@ impl AllTemporary {
     }
 
     /// Closes their connections, under a gate, and keeps what these hold.
-    pub(in crate::read) fn disconnect(&self) {
+    pub(crate) fn disconnect(&self) {
         for content in self.all() {
             let mut content = content.lock();
             let Pages::Open(own) = &content.pages else { continue };
@@ -190,7 +190,7 @@ impl AllTemporary {
     }
 
     /// Closes them for good. `is_quiet`: no statement runs, which would have to be waited for.
-    pub(in crate::read) fn close(&self, is_quiet: bool) {
+    pub(crate) fn close(&self, is_quiet: bool) {
         for content in self.all() {
             if let Some(mut content) =
                 if is_quiet { Some(content.lock()) } else { content.try_lock() }

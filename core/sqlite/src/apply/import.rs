@@ -1,0 +1,357 @@
+//! Making a replica of a database of somebody else's: a file of SQLite that a new cluster begins with, or that takes the
+//! place of the content of one.
+//!
+//! It is written anew, with the pages that a replica has and the same rowids. What it declares is run once in an empty
+//! database, under the rules of the writer: so it is refused for what writes are refused for.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::host::files;
+use quorumlite_base::host::files::File;
+use rusqlite::{Connection, OpenFlags, OptionalExtension};
+
+use crate::apply::command::Command;
+use crate::apply::step::Step;
+use crate::apply::writer::{Entry, EntryKind};
+use crate::exec::compile::{reload_schema, with_deep_stack};
+use crate::exec::connection;
+use crate::exec::recorded_calls::Answers;
+use crate::functions;
+use crate::policy::analyze::read_statistics;
+use crate::policy::authorizer::INTERNAL_PREFIX;
+use crate::policy::modules;
+use crate::runtime::callbacks::missed_function;
+use crate::runtime::limits::LONGEST_VALUE;
+use crate::runtime::{error, internal};
+use crate::sql::{identifier, tokens};
+use crate::state::meta::{Applied, Position};
+use crate::storage::content_hash::{quote, rowid_name};
+use crate::storage::copy::{INSTRUCTIONS, beside, keep_journal, leave_room, on_copy, vacuum_into};
+use crate::storage::database::{Database, Files, disk_error};
+use crate::storage::image::{open_immutable, open_immutable_for, open_to_read, prepare_to_check};
+
+/// Where such a database stands in the log: behind an entry that nobody has, so that members who join are sent a copy.
+pub(crate) const FIRST: Position = Position { term: 1, index: 1 };
+
+impl Database {
+    /// Makes a database in `dir`, where there is none, that has the content of `file` and stands at [`FIRST`]. It is on
+    /// disk when this returns.
+    ///
+    /// # Errors
+    /// As [`content`]; the disk failed.
+    pub fn adopt(dir: &Path, file: &Path) -> Result<()> {
+        let files = Files::prepare(dir)?;
+        let cancel = Cancel::new();
+        content(dir, file, &files.main, &cancel)?;
+        on_copy(&files.main, &cancel, prepare_to_check, |conn| {
+            internal::run(conn, "BEGIN")?;
+            Applied::create(conn)?;
+            let applied = Applied { position: Some(FIRST), ..Applied::default() };
+            applied.store(&Applied::default(), false, conn)?;
+            internal::run(conn, "COMMIT")
+        })?;
+        files::sync(&files.main).map_err(|e| disk_error("sync", &files.main, e))?;
+        files.sync_dir()
+    }
+}
+
+/// Writes what is in `file` into `main`, which is empty or not there, as a replica has it, if the disk has room for it;
+/// tries it out in a folder that it makes in `dir`.
+///
+/// # Errors
+/// `Config` (`CONFIG_LOAD`) where the file cannot be read, or is damaged; those of the statement that made what
+/// cannot be replicated; what `cancel` says; the disk failed.
+pub fn content(dir: &Path, file: &Path, main: &Path, cancel: &Cancel) -> Result<()> {
+    // SQLite compiles some of a schema when it copies it.
+    with_deep_stack(|| {
+        let refused = |e: Error| match cancel.why() {
+            Some(why) => why,
+            None => unusable(file, e.message()).with_source(e),
+        };
+        let mut source = open(file, main).map_err(refused)?;
+        let ends = cancel.clone();
+        source
+            .progress_handler(INSTRUCTIONS, Some(move || ends.ended()))
+            .map_err(error::internal)?;
+        let objects = objects(&source, file, refused)?;
+        // First: what is refused here would hold up or end what follows.
+        try_out(&dir.join("trial"), objects).map_err(|e| e.context(file.display()))?;
+        write_anew(&source, file, main, refused)?;
+        drop(source);
+        open_as_nodes_do(main).map_err(refused)?;
+        on_copy(main, cancel, modules::install, |conn| check_rows(conn, file))?;
+        on_copy(main, cancel, prepare_to_check, |conn| {
+            keep_journal(conn, "delete")?;
+            reindex(conn).map_err(refused)?;
+            check(conn, file)
+        })
+    })
+    .map_err(error::internal)?
+}
+
+/// What the schema declares, to be made in this order.
+fn objects(
+    conn: &Connection,
+    file: &Path,
+    refused: impl Fn(Error) -> Error,
+) -> Result<Vec<(String, String, String)>> {
+    let encoding: String =
+        internal::with(conn, "PRAGMA encoding", |s| s.query_row([], |row| row.get(0)))
+            .map_err(&refused)?;
+    if encoding != "UTF-8" {
+        let advice = "is the encoding of its texts, and UTF-8 is that of a node: write it anew with \
+                      sqlite3 old.db .dump | sqlite3 new.db";
+        return Err(unusable(file, format!("{encoding} {advice}")));
+    }
+    // Virtual tables first: they make others.
+    let sql = "SELECT type, name, sql FROM sqlite_schema ORDER BY type <> 'table', type = 'table' AND rootpage > 0, rowid";
+    let all: Vec<(String, String, Option<String>)> = internal::with(conn, sql, |s| {
+        s.query_map([], |row| Ok((row.get(0)?, row.get(1)?, row.get(2)?)))?.collect()
+    })
+    .map_err(refused)?;
+    let mut objects = Vec::new();
+    for (kind, name, sql) in all {
+        let lower = name.to_ascii_lowercase();
+        if lower.starts_with(INTERNAL_PREFIX) {
+            return Err(unusable(file, "it is the database of a node: take a backup of that node"));
+        }
+        match sql {
+            // Every node would take these for what SQLite has made there.
+            Some(sql) if lower.starts_with("sqlite_") && !OF_SQLITE.contains(&&*sql) => {
+                let why = format!("{name} is not what SQLite means by that name: drop it");
+                return Err(unusable(file, why));
+            }
+            Some(sql) if kind == "table" && sql.to_ascii_lowercase().contains(INTERNAL_PREFIX) => {
+                let why =
+                    format!("{name} names a table that belongs to the node ({INTERNAL_PREFIX}...)");
+                return Err(unusable(file, why));
+            }
+            Some(sql) if !lower.starts_with("sqlite_") => objects.push((kind, name, sql)),
+            _ => {}
+        }
+    }
+    Ok(objects)
+}
+
+/// The tables that SQLite makes by itself, as it declares them.
+const OF_SQLITE: [&str; 5] = [
+    "CREATE TABLE sqlite_sequence(name,seq)",
+    "CREATE TABLE sqlite_stat1(tbl,idx,stat)",
+    "CREATE TABLE sqlite_stat2(tbl,idx,sampleno,sample)",
+    "CREATE TABLE sqlite_stat3(tbl,idx,neq,nlt,ndlt,sample)",
+    "CREATE TABLE sqlite_stat4(tbl,idx,neq,nlt,ndlt,sample)",
+];
+
+/// What every node reads when it opens its database must be readable: there would be no way back.
+fn open_as_nodes_do(main: &Path) -> Result<()> {
+    let conn = connection::open_writer(main)?;
+    reload_schema(&conn)?;
+    read_statistics(&conn).map(drop)
+}
+
+/// Writes what is in `file`, which `conn` has open, into `main`, which is empty.
+fn write_anew(
+    conn: &Connection,
+    file: &Path,
+    main: &Path,
+    refused: impl Fn(Error) -> Error,
+) -> Result<()> {
+    let size = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size";
+    let size: i64 =
+        internal::with(conn, size, |s| s.query_row([], |row| row.get(0))).map_err(&refused)?;
+    // SQLite takes an empty file, and leaves it its permissions.
+    File::create(main)
+        .and_then(|main| leave_room(&main, size.cast_unsigned()))
+        .map_err(|e| disk_error("write", main, e))?;
+    // What a statement may use is counted in pages of this size.
+    internal::batch(conn, "PRAGMA page_size = 4096; PRAGMA auto_vacuum = NONE")
+        .map_err(&refused)?;
+    vacuum_into(conn, main).map_err(&refused)?;
+    check_rowids(conn, &open_immutable(main)?, file)
+}
+
+/// SQLite counts them anew where it writes indexes in another format than the file has, that of before 2012.
+fn check_rowids(before: &Connection, after: &Connection, file: &Path) -> Result<()> {
+    for (table, rowid) in tables_with_rowids(after)? {
+        let all = format!(
+            "SELECT count(*) || ' ' || min({rowid}) || ' ' || max({rowid}) || ' ' || total({rowid}) FROM {}",
+            quote(&table)
+        );
+        let of = |conn: &Connection| {
+            internal::with(conn, &all, |s| s.query_row([], |row| row.get::<_, Option<String>>(0)))
+        };
+        if of(before)? != of(after)? {
+            let advice = "the rows of so old a file would get other rowids: write it anew with sqlite3 old.db \
+                          '.dump --preserve-rowids' | sqlite3 new.db";
+            return Err(unusable(file, advice));
+        }
+    }
+    Ok(())
+}
+
+/// The tables of which the rowid has a name, with that.
+fn tables_with_rowids(conn: &Connection) -> Result<Vec<(String, &'static str)>> {
+    let tables = "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage > 0";
+    let tables: Vec<String> =
+        internal::with(conn, tables, |s| s.query_map([], |row| row.get(0))?.collect())?;
+    let mut named = Vec::new();
+    for table in tables {
+        let columns = "SELECT name FROM pragma_table_xinfo(?1)";
+        let columns: Vec<String> =
+            internal::with(conn, columns, |s| s.query_map([&table], |row| row.get(0))?.collect())?;
+        if let Some(rowid) = rowid_name(conn, &table, columns.iter().map(|name| &**name)) {
+            named.push((table, rowid));
+        }
+    }
+    Ok(named)
+}
+
+/// Opens `file`, to write it into `main`.
+fn open(file: &Path, main: &Path) -> Result<Connection> {
+    let path = std::path::absolute(file).map_err(|e| disk_error("find", file, e))?;
+    let opened = open_to_read(&path, OpenFlags::empty(), main).and_then(|conn| {
+        let read = conn.query_row("SELECT count(*) FROM sqlite_schema", [], |_| Ok(()));
+        read.map(|()| conn).map_err(error::internal)
+    });
+    let conn = match opened {
+        // With write-ahead logging SQLite wants to make files beside it.
+        Err(e) if e.code().starts_with("SQLITE_CANTOPEN") && path.is_file() => {
+            let log = beside(&path, "-wal");
+            if fs::metadata(&log).is_ok_and(|found| found.len() > 0) {
+                let why = format!(
+                    "{} belongs to it, and SQLite cannot read that there: copy both to a folder in which this process \
+                     may write",
+                    log.display()
+                );
+                return Err(Error::config("CONFIG_LOAD", why).with_source(e));
+            }
+            open_immutable_for(&path, main)?
+        }
+        opened => opened?,
+    };
+    functions::install(&conn)?;
+    Ok(conn)
+}
+
+/// Other versions of SQLite write some numbers with other digits, and indexes on expressions keep them. One on a function of
+/// the application stays as it is.
+fn reindex(conn: &Connection) -> Result<()> {
+    let is_missed = |result: &Result<()>| result.as_ref().err().and_then(missed_function).is_some();
+    let all = internal::batch(conn, "REINDEX");
+    if !is_missed(&all) {
+        return all;
+    }
+    let indexes = "SELECT name FROM sqlite_schema WHERE type = 'index'";
+    let indexes: Vec<String> =
+        internal::with(conn, indexes, |s| s.query_map([], |row| row.get(0))?.collect())?;
+    let each =
+        indexes.iter().map(|name| internal::batch(conn, &format!("REINDEX main.{}", quote(name))));
+    each.filter(|one| !is_missed(one)).collect()
+}
+
+fn check(conn: &Connection, file: &Path) -> Result<()> {
+    let ask = |sql| internal::with(conn, sql, |s| s.query_row([], |row| row.get::<_, String>(0)));
+    let problem = match ask("PRAGMA integrity_check(1)") {
+        // The other indexes were just made from their tables.
+        Err(e) if missed_function(&e).is_some() => ask("PRAGMA quick_check(1)")?,
+        problem => problem?,
+    };
+    if problem != "ok" {
+        return Err(unusable(file, format!("it is damaged: {problem}")));
+    }
+    for (table, rowid) in tables_with_rowids(conn)? {
+        let last = format!("SELECT 1 FROM {} WHERE {rowid} = {}", quote(&table), i64::MAX);
+        if internal::with(conn, &last, |s| s.exists([]))? {
+            let why = format!(
+                "the table {table} has a row with the largest rowid, {}, after which SQLite picks others at random: \
+                 give it another one",
+                i64::MAX
+            );
+            return Err(unusable(file, why));
+        }
+    }
+    Ok(())
+}
+
+/// Nobody could read a row that is larger than one may be.
+fn check_rows(conn: &Connection, file: &Path) -> Result<()> {
+    let large = "SELECT name FROM dbstat WHERE mx_payload > ?1 LIMIT 1";
+    let large: Option<String> =
+        internal::with(conn, large, |s| s.query_row([LONGEST_VALUE], |row| row.get(0)).optional())?;
+    large.map_or(Ok(()), |table| {
+        let why = format!("a row of {table} has more than {} MiB: split it", LONGEST_VALUE >> 20);
+        Err(unusable(file, why))
+    })
+}
+
+/// Makes all that the schema has in an empty database.
+fn try_out(dir: &Path, objects: Vec<(String, String, String)>) -> Result<()> {
+    files::create_dir_all(dir).map_err(|e| disk_error("create", dir, e))?;
+    let (database, mut writer) = Database::open(dir)?;
+    let mut index = 0;
+    let mut run = |sql: String, steps: Vec<Step>| {
+        index += 1;
+        let command = Command {
+            client: 0,
+            sequence: index,
+            acked_below: index,
+            seed: 0,
+            statements: Arc::new([sql.into()]),
+            steps,
+            key: None,
+        };
+        let kind = EntryKind::Commands { timestamp_us: 1, commands: vec![command] };
+        let entry = Entry { position: Position { term: 1, index }, kind };
+        let mut results = writer.apply(vec![entry])?;
+        results.pop().and_then(|mut results| results.pop()).unwrap_or_else(|| Ok(Vec::new()))
+    };
+    // SQLite takes names in double quotes for texts wherever a schema has them already.
+    run("PRAGMA quorumlite_dqs_ddl = ON".into(), Vec::new())?;
+    let mut made = Ok(());
+    for (kind, name, sql) in objects {
+        // Virtual tables have made theirs.
+        let exists = format!(
+            "SELECT 1 FROM sqlite_schema WHERE type = '{kind}' AND name = '{}' COLLATE NOCASE",
+            name.replace('\'', "''")
+        );
+        let there = run(exists, Vec::new())?;
+        let mut tried = Ok(Vec::new());
+        if there.first().is_none_or(|found| found.rows.is_empty()) {
+            tried = run(sql.clone(), Vec::new());
+        }
+        if kind == "index" && tried.as_ref().err().and_then(missed_function).is_some() {
+            // Its table is empty: nothing is asked of them.
+            let answers = Some(Arc::new(Answers { names: called_in(&sql), given: Vec::new() }));
+            tried = run(sql, vec![Step { answers, ..Step::default() }]).or(tried);
+        }
+        // SQLite compiles that when it copies the table, without asking whether it takes too much.
+        if tried.is_ok() && kind == "table" {
+            tried = run(format!("SELECT * FROM {} LIMIT 0", quote(&name)), Vec::new());
+        }
+        if let Err(e) = tried {
+            made = Err(e.context(format_args!("{kind} {name}")));
+            break;
+        }
+    }
+    drop(writer);
+    database.close();
+    made
+}
+
+/// What may be the names of the functions that `sql` calls, in lower case.
+fn called_in(sql: &str) -> Vec<String> {
+    let tokens: Vec<&str> = tokens(sql).collect();
+    let called =
+        tokens.windows(2).filter(|pair| pair[1] == "(").filter_map(|pair| identifier(pair[0]));
+    let names: BTreeSet<String> = called.map(|name| name.to_ascii_lowercase()).collect();
+    names.into_iter().collect()
+}
+
+fn unusable(file: &Path, why: impl std::fmt::Display) -> Error {
+    Error::config("CONFIG_LOAD", format!("{} cannot be loaded: {why}", file.display()))
+}

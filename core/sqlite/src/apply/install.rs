@@ -1,0 +1,168 @@
+//! Putting a received page image in the place of the database.
+
+use std::mem;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::files;
+use quorumlite_base::host::memory_folder::MemoryFolder;
+
+use crate::apply::writer::Writer;
+use crate::policy::analyze;
+use crate::speculative::write_history::Written;
+use crate::state::meta::Applied;
+use crate::state::settings::Switches;
+use crate::storage::checkpoint::Checkpointer;
+use crate::storage::database::disk_error;
+use crate::storage::image::verify_image;
+use crate::storage::{database, image};
+use crate::vfs::file_lock::FileLock;
+
+/// How often a swap is tried while reads are in the way.
+const ATTEMPTS: u32 = 30;
+/// How long reads may go on before they are interrupted.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+impl Writer {
+    /// Checks the image in `image_file` and puts it in the place of the database; the file is gone
+    /// then. Reads wait meanwhile, and are interrupted where they take long. After a crash at any
+    /// moment there is the old database or the new one.
+    ///
+    /// # Errors
+    /// `Corruption` where the image is damaged, `Conflict` where it is older than the database:
+    /// the old database goes on then. After other errors [`Writer::applied`] tells; where the
+    /// database could not be opened again, this node must stop.
+    pub fn install_patiently(&mut self, image_file: &Path) -> Result<Applied> {
+        let lock = self.check_image(image_file)?;
+        self.swap_patiently(image_file, &lock)
+    }
+
+    /// As [`Writer::install_patiently`], but with one try.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn install(&mut self, image_file: &Path) -> Result<Applied> {
+        let lock = self.check_image(image_file)?;
+        self.swap(image_file, &lock)
+    }
+
+    /// As [`Writer::swap`], several times: a node that cannot install must stop.
+    pub(crate) fn swap_patiently(
+        &mut self,
+        image_file: &Path,
+        lock: &Arc<FileLock>,
+    ) -> Result<Applied> {
+        for _ in 1..ATTEMPTS {
+            match self.swap(image_file, lock) {
+                Err(e) if e.kind() == ErrorKind::Busy => {
+                    tracing::warn!(error = %e, "another database does not take the place of this one yet");
+                }
+                result => return result,
+            }
+        }
+        self.swap(image_file, lock)
+    }
+
+    /// The first half of [`Writer::install_patiently`]: all that takes long, while everybody reads and writes.
+    pub(crate) fn check_image(&self, image_file: &Path) -> Result<Arc<FileLock>> {
+        let shared = self.shared.clone();
+        shared.check()?;
+        let incoming = verify_image(image_file)?;
+        if incoming.index() < self.applied.index() {
+            return Err(Error::new(
+                ErrorKind::Conflict,
+                "IMAGE_TOO_OLD",
+                format!(
+                    "the image ends at index {}, the database is at {} already",
+                    incoming.index(),
+                    self.applied.index()
+                ),
+            )
+            .with_retryable(false));
+        }
+        self.check_content(&incoming)?;
+        if let Some(owner) = self.owner {
+            image::change_owner(image_file, owner)?;
+        }
+        files::sync(image_file).map_err(|e| disk_error("sync", image_file, e))?;
+        // Before the file has the name that others may know.
+        Ok(Arc::new(FileLock::take(image_file)?))
+    }
+
+    /// The other half. Again after `Busy`: reads did not end.
+    pub fn swap(&mut self, image_file: &Path, lock: &Arc<FileLock>) -> Result<Applied> {
+        let shared = self.shared.clone();
+        let mut checkpointer = shared.checkpointer.lock();
+        let Some(gate) = shared.readers.gate_within(PATIENCE, true) else {
+            return Err(Error::new(
+                ErrorKind::Busy,
+                "BUSY_READS",
+                "reads did not end for the installation of a snapshot: try again",
+            ));
+        };
+        let _write = shared.write_lock.lock();
+        // The checkpoint changes the file if anything was written since the image was made.
+        let is_written = files::len(&shared.files.wal).is_ok_and(|wal| wal > 0);
+        if let Some(image) = shared.image().filter(|_| is_written) {
+            image.end();
+        }
+        if !checkpointer.truncate(&shared, &gate)? {
+            return Err(Error::new(
+                ErrorKind::Busy,
+                "BUSY_CHECKPOINT",
+                "a checkpoint before the installation of a snapshot did not complete: try again",
+            ));
+        }
+        // The main file alone is the old database now. Nobody may have it open when it goes.
+        shared.readers.close_idle();
+        let _no_compiler = shared.preflight.close();
+        checkpointer.close();
+        self.conn = None;
+        // Windows replaces no file that is open, be it for an image or for its lock.
+        let lets_go = cfg!(windows) && !MemoryFolder::holds(&shared.files.main);
+        if lets_go {
+            shared.image().inspect(|image| image.close());
+            self.keep_lock(lock.clone());
+        }
+        let replaced = shared.files.replace_main(image_file);
+        if replaced.is_ok() {
+            self.keep_lock(lock.clone());
+        } else if lets_go && image_file.exists() {
+            let again = FileLock::take(&shared.files.main).map_err(|e| shared.fail(e))?;
+            self.keep_lock(Arc::new(again));
+        }
+        // An image of the file of before holds no checkpoint up any more: so it must end where that file has stayed.
+        let image = mem::take(&mut *shared.image.lock()).upgrade();
+        if let Some(image) = image.filter(|_| replaced.is_err()) {
+            image.end();
+        }
+        self.reopen(&mut checkpointer).map_err(|e| shared.fail(e))?;
+        replaced?;
+        shared.publish_durable(self.applied.position);
+        Ok(self.applied.clone())
+    }
+
+    fn keep_lock(&mut self, lock: Arc<FileLock>) {
+        *self.shared.lock.lock() = Some(lock.clone());
+        self.lock = lock;
+    }
+
+    fn reopen(&mut self, checkpointer: &mut Checkpointer) -> Result<()> {
+        let shared = self.shared.clone();
+        let (conn, applied, recent) = database::open_writer(&shared.files, self.recent.limits())?;
+        *checkpointer = Checkpointer::open(&shared.files.main)?;
+        shared.files.sync_dir()?;
+        shared.names.renew(&shared.files.main, &shared.files.wal)?;
+        self.uses_changes = database::uses_changes(&conn)?;
+        self.virtual_tables = database::has_virtual_tables(&conn)?;
+        self.references = database::has_references(&conn)?;
+        self.stale_statistics = analyze::read_statistics(&conn)?;
+        (self.conn, self.applied, self.recent) = (Some(conn), applied, recent);
+        self.switches = Switches::default();
+        self.publish_settings()?;
+        *shared.written.lock() = Written::after(self.applied.index());
+        shared.publish_applied(&self.applied);
+        self.publish_halted();
+        Ok(())
+    }
+}

@@ -1,0 +1,364 @@
+//! Replacing the whole content by that of a file, in steps of the log.
+//!
+//! The file comes over in pieces, which lie in a table of ours until the last one is there: so a member that joins, is
+//! sent a copy or starts again meanwhile has them as well. Then every replica puts them together beside its database, adds
+//! what the node keeps there for itself, and lets the new file take the place of the old one. All of that is a function of
+//! the log; a crash at any moment leaves the old content, of which the log goes on, or the new one.
+
+use std::io::{Read, Write};
+use std::path::Path;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::files::File;
+use quorumlite_base::host::write_back::WriteBack;
+use rusqlite::types::Value as SqlValue;
+use rusqlite::{Connection, params, params_from_iter};
+
+use crate::apply::command::CommandResult;
+use crate::apply::writer::{Entry, EntryKind, Writer, connection, voided};
+use crate::policy::authorizer::INTERNAL_PREFIX;
+use crate::runtime::internal;
+use crate::runtime::internal::node_error;
+use crate::state::meta;
+use crate::state::meta::{Applied, Position};
+use crate::storage::copy::{go_on, keep_journal, with_copy};
+use crate::storage::database::{disk_error, remove_with_journals};
+use crate::storage::image::prepare_to_check;
+use crate::storage::integrity;
+use crate::vfs::file_lock::FileLock;
+use crate::watchdog::commit_guard::RolledBack;
+
+/// The table of the pieces; that there is one says that a load is under way.
+const TABLE: &str = "_quorumlite_load";
+/// Which load that is, among what the node keeps for itself.
+const UNDER_WAY: &str = "load";
+/// Which load has the content come from, if any.
+const LOADED: &str = "loaded";
+
+/// Bytes of a piece before it is compressed. Each is an entry of the log.
+pub const PIECE: usize = 256 << 10;
+
+/// One step of a load.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LoadStep {
+    /// Names the load; drawn by whoever began it.
+    pub load: u64,
+    /// What is done.
+    pub act: LoadAct,
+}
+
+/// What a [`LoadStep`] does.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum LoadAct {
+    /// Keeps a piece of the file. The first one, number 0, ends all other loads.
+    Keep {
+        /// Its place among the pieces.
+        number: u64,
+        /// The CRC32C of its bytes.
+        crc: u32,
+        /// Its bytes, LZ4-compressed with their size in front.
+        bytes: Bytes,
+    },
+    /// Lets the file take the place of the content.
+    Install {
+        /// How many pieces it has.
+        pieces: u64,
+    },
+    /// Forgets the pieces.
+    Abandon,
+}
+
+impl Entry {
+    /// Whether it replaces the database's file, which no other entry has a part in.
+    fn installs(&self) -> bool {
+        matches!(&self.kind, EntryKind::Load(LoadStep { act: LoadAct::Install { .. }, .. }))
+    }
+}
+
+impl LoadStep {
+    /// What it, and what comes of it, needs on the disk of a node, in bytes.
+    pub fn room(&self) -> u64 {
+        match &self.act {
+            // In the log, in SQLite's own log, in the database, and in the new one.
+            LoadAct::Keep { bytes, .. } => 4 * bytes.len() as u64,
+            LoadAct::Install { pieces } => pieces * PIECE as u64,
+            LoadAct::Abandon => 0,
+        }
+    }
+
+    /// Carries out what happens within the database. Runs in the transaction of the entry. Says also whether the schema
+    /// has changed.
+    ///
+    /// # Errors
+    /// This node's own.
+    pub fn apply(&self, conn: &Connection) -> Result<(CommandResult, bool)> {
+        let name = self.load.cast_signed();
+        let is_under_way = meta::integer(conn, UNDER_WAY)? == Some(name);
+        let done = Ok(Vec::new());
+        match &self.act {
+            // Asked for once more, after a lost answer.
+            _ if meta::integer(conn, LOADED)? == Some(name) => Ok((done, false)),
+            LoadAct::Keep { number, crc, bytes } => {
+                let begins = *number == 0 && !is_under_way;
+                if !is_under_way && !begins {
+                    return Ok((Err(superseded()), false));
+                }
+                // Here it is the same on every node. What is wrong with it later is wrong on one.
+                if unpack(bytes, *crc).is_none() {
+                    return Ok((Err(damaged("a piece of it was changed on its way")), false));
+                }
+                if begins {
+                    forget(conn)?;
+                    let table = "CREATE TABLE _quorumlite_load(number INTEGER PRIMARY KEY, crc INTEGER NOT NULL, \
+                                 bytes BLOB NOT NULL)";
+                    internal::run(conn, table)?;
+                    meta::put(conn, UNDER_WAY, name)?;
+                }
+                let number = meta::to_integer(*number)?;
+                let sql = "REPLACE INTO _quorumlite_load VALUES (?1, ?2, ?3)";
+                internal::with(conn, sql, |s| s.execute(params![number, crc, &bytes[..]]))?;
+                Ok((done, begins))
+            }
+            LoadAct::Abandon if is_under_way => forget(conn).map(|()| (done, true)),
+            LoadAct::Abandon => Ok((done, false)),
+            LoadAct::Install { .. } => {
+                Err(node_error("APPLY_OUT_OF_ORDER", "a load is no part of a transaction"))
+            }
+        }
+    }
+}
+
+/// The bytes of a piece, if they are what they were.
+fn unpack(bytes: &[u8], crc: u32) -> Option<Vec<u8>> {
+    let piece = lz4_flex::block::decompress_size_prepended(bytes).ok()?;
+    (crc32c::crc32c(&piece) == crc).then_some(piece)
+}
+
+/// Takes away what another load has left.
+fn forget(conn: &Connection) -> Result<()> {
+    internal::run(conn, "DROP TABLE IF EXISTS _quorumlite_load")?;
+    internal::with(conn, "DELETE FROM _quorumlite_meta WHERE key = ?1", |s| {
+        s.execute([UNDER_WAY])
+    })?;
+    Ok(())
+}
+
+impl Writer {
+    /// Applies `entries` in order, in transactions but for those that replace the file.
+    ///
+    /// # Errors
+    /// As [`Writer::apply`].
+    pub(crate) fn apply_all(&mut self, entries: &[Entry]) -> Result<Vec<Vec<CommandResult>>> {
+        let mut results = Vec::with_capacity(entries.len());
+        for part in entries.split_inclusive(Entry::installs) {
+            match part.split_last().filter(|(last, _)| last.installs()) {
+                None => results.extend(self.apply_entries(part)?),
+                Some((last, before)) => {
+                    results.extend(self.apply_entries(before)?);
+                    results.push(vec![self.load(last)?]);
+                }
+            }
+        }
+        Ok(results)
+    }
+
+    /// Puts what was loaded in the place of the content, and answers what every replica does.
+    fn load(&mut self, entry: &Entry) -> Result<CommandResult> {
+        let (at, kind) = (entry.position, &entry.kind);
+        let EntryKind::Load(LoadStep { load, act: LoadAct::Install { pieces } }) = kind else {
+            return Err(node_error("APPLY_OUT_OF_ORDER", "this entry installs nothing"));
+        };
+        let answer = if self.voids.contains(&at.index) {
+            Err(voided())
+        } else if let Some(answer) = self.is_complete(*load, *pieces)? {
+            answer
+        } else {
+            self.mark.begin(at.index, at.index);
+            // As long as it takes: how long that is depends on the disk.
+            self.mark.allow(u64::MAX);
+            self.mark.command(Some(at.index));
+            let replaced = self.replace(at, *load, *pieces);
+            self.mark.command(None);
+            match replaced? {
+                Ok(()) => return Ok(Ok(Vec::new())),
+                Err(refusal) => Err(refusal),
+            }
+        };
+        // The same step may stand in the log once more.
+        let step = LoadStep { load: *load, act: LoadAct::Abandon };
+        self.apply_entries(&[Entry { position: at, kind: EntryKind::Load(step) }])?;
+        Ok(answer.map_err(|e| e.with_index(at.index)))
+    }
+
+    fn replace(&mut self, at: Position, load: u64, pieces: u64) -> Result<Result<()>> {
+        let (shared, cancel) = (self.shared.clone(), Cancel::new());
+        let image = shared.files.incoming.clone();
+        let index = at.index;
+        self.voids.extend(shared.brake.begin(connection(&self.conn)?, index..=index));
+        shared.brake.replaces(Some(cancel.clone()));
+        let made = self.make_ready(&image, at, load, pieces, &cancel);
+        shared.brake.replaces(None);
+        let lock = match made {
+            Ok(Ok(lock)) if shared.brake.may_commit()? => lock,
+            Ok(Err(refusal)) => {
+                shared.brake.rolled_back();
+                return remove_with_journals(&image).map(|()| Err(refusal));
+            }
+            other => match shared.brake.rolled_back() {
+                RolledBack::TakenBack => {
+                    return remove_with_journals(&image).map(|()| Err(voided()));
+                }
+                _ => return Err(other.err().unwrap_or_else(Error::closed)),
+            },
+        };
+        self.swap_patiently(&image, &lock).map(|_| Ok(()))
+    }
+
+    /// Makes the file that will be the database, or says why no replica does.
+    fn make_ready(
+        &self,
+        image: &Path,
+        at: Position,
+        load: u64,
+        pieces: u64,
+        cancel: &Cancel,
+    ) -> Result<Result<Arc<FileLock>>> {
+        let conn = connection(&self.conn)?;
+        assemble(conn, image, pieces, cancel)?;
+        let problems = with_copy(image, cancel, prepare_to_check, integrity::problems);
+        let problem = match problems {
+            Err(e) if e.kind() == ErrorKind::Corruption => Some(e.message().to_owned()),
+            problems => problems?.into_iter().next(),
+        };
+        if let Some(problem) = problem {
+            // Of the file that all replicas have got, or of this one's disk.
+            is_as_loaded(conn, image, pieces)?;
+            return Ok(Err(damaged(&problem)));
+        }
+        let applied = Applied { position: Some(at), ..self.applied.clone() };
+        with_copy(image, cancel, prepare_to_check, |copy| carry_over(conn, copy, &applied, load))?;
+        self.check_image(image).map(Ok)
+    }
+
+    /// None where all pieces of `load` are there, and nothing was made of them yet; otherwise the answer.
+    fn is_complete(&self, load: u64, pieces: u64) -> Result<Option<CommandResult>> {
+        let (conn, name) = (connection(&self.conn)?, load.cast_signed());
+        if meta::integer(conn, LOADED)? == Some(name) {
+            return Ok(Some(Ok(Vec::new())));
+        }
+        if meta::integer(conn, UNDER_WAY)? != Some(name) {
+            return Ok(Some(Err(superseded())));
+        }
+        // They are numbered from 0 on.
+        let sql = "SELECT count(*), max(number) FROM _quorumlite_load";
+        let found: (i64, Option<i64>) =
+            internal::with(conn, sql, |s| s.query_row([], |row| Ok((row.get(0)?, row.get(1)?))))?;
+        let pieces = meta::to_integer(pieces)?;
+        Ok((found != (pieces, Some(pieces - 1))).then(|| Err(superseded())))
+    }
+}
+
+/// Writes the file that the pieces make.
+fn assemble(conn: &Connection, path: &Path, pieces: u64, cancel: &Cancel) -> Result<()> {
+    remove_with_journals(path)?;
+    let failed = |e| disk_error("write", path, e);
+    let mut file = File::create(path).map_err(failed)?;
+    // Writes wait until it is synced: the disk begins at once.
+    let mut disk = WriteBack::default();
+    each_piece(conn, pieces, |piece| {
+        go_on(cancel)?;
+        file.write_all(piece).and_then(|()| disk.wrote(&file, piece.len(), false)).map_err(failed)
+    })
+}
+
+/// # Errors
+/// `Corruption` where the file is not what [`assemble`] has written: this node's disk has changed it.
+fn is_as_loaded(conn: &Connection, path: &Path, pieces: u64) -> Result<()> {
+    let failed = |e| disk_error("read", path, e);
+    let mut file = File::open(path).map_err(failed)?;
+    each_piece(conn, pieces, |piece| {
+        let mut found = vec![0; piece.len()];
+        file.read_exact(&mut found).map_err(failed)?;
+        if found == piece { Ok(()) } else { Err(changed_by_disk()) }
+    })
+}
+
+fn each_piece(
+    conn: &Connection,
+    pieces: u64,
+    mut each: impl FnMut(&[u8]) -> Result<()>,
+) -> Result<()> {
+    for number in 0..meta::to_integer(pieces)? {
+        let sql = "SELECT crc, bytes FROM _quorumlite_load WHERE number = ?1";
+        let (crc, bytes): (u32, Vec<u8>) = internal::with(conn, sql, |s| {
+            s.query_row([number], |row| Ok((row.get(0)?, row.get(1)?)))
+        })?;
+        each(&unpack(&bytes, crc).ok_or_else(changed_by_disk)?)?;
+    }
+    Ok(())
+}
+
+/// Gives the new database what the node keeps in the old one, and `applied`.
+fn carry_over(old: &Connection, new: &Connection, applied: &Applied, load: u64) -> Result<()> {
+    let own = "SELECT name, sql FROM sqlite_schema WHERE type = 'table' AND substr(name, 1, ?1) = ?2 AND name <> ?3";
+    let own: Vec<(String, String)> = internal::with(old, own, |s| {
+        let rows = s
+            .query_map(params![INTERNAL_PREFIX.len() as i64, INTERNAL_PREFIX, TABLE], |row| {
+                Ok((row.get(0)?, row.get(1)?))
+            })?;
+        rows.collect()
+    })?;
+    internal::run(new, "BEGIN")?;
+    for (name, sql) in own {
+        internal::run(new, &sql)?;
+        copy_rows(old, new, &name)?;
+    }
+    internal::with(new, "DELETE FROM _quorumlite_meta WHERE key = ?1", |s| s.execute([UNDER_WAY]))?;
+    meta::put(new, LOADED, load.cast_signed())?;
+    applied.store(&Applied::default(), false, new)?;
+    internal::run(new, "COMMIT")?;
+    // As that of every replica.
+    keep_journal(new, "wal")
+}
+
+fn copy_rows(old: &Connection, new: &Connection, table: &str) -> Result<()> {
+    internal::with(old, &format!("SELECT * FROM {table}"), |from| {
+        let width = from.column_count();
+        let places = vec!["?"; width].join(", ");
+        let mut into = new.prepare(&format!("INSERT INTO {table} VALUES ({places})"))?;
+        let mut rows = from.query([])?;
+        while let Some(row) = rows.next()? {
+            let values: Vec<SqlValue> = (0..width).map(|i| row.get(i)).collect::<Result<_, _>>()?;
+            into.execute(params_from_iter(values))?;
+        }
+        Ok(())
+    })
+}
+
+fn superseded() -> Error {
+    Error::new(
+        ErrorKind::Conflict,
+        "LOAD_SUPERSEDED",
+        "another file is being loaded into this cluster since, or was: nothing was changed by this one",
+    )
+    .with_retryable(false)
+}
+
+fn damaged(problem: &str) -> Error {
+    Error::config(
+        "CONFIG_LOAD",
+        format!("the file that was to be loaded is damaged, and nothing was changed: {problem}"),
+    )
+}
+
+fn changed_by_disk() -> Error {
+    Error::new(
+        ErrorKind::Corruption,
+        "CORRUPTION_DATABASE",
+        "a file that is being loaded is not what the others have: the disk has changed it. Remove this node's directory \
+         and let it join again",
+    )
+}

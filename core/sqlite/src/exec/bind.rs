@@ -1,0 +1,172 @@
+//! Binding the parameters of a statement, by place or by name.
+
+use std::collections::HashMap;
+
+use foldhash::fast::RandomState;
+use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::statement::Params;
+use quorumlite_base::value::Value;
+use rusqlite::types::{Assign, ValueRef};
+use rusqlite::{CachedStatement, ToSql};
+
+use crate::exec::diagnostics::too_long;
+use crate::runtime::budget;
+
+/// So many names are passed by in the time of an instruction.
+const NAMES_PER_STEP: u64 = 16;
+
+/// Why parameters could not be bound.
+pub(crate) enum BindError {
+    /// They are not those of the statement.
+    Parameters(Error),
+    /// SQLite took one of them not.
+    Sqlite(rusqlite::Error),
+}
+
+impl From<rusqlite::Error> for BindError {
+    fn from(error: rusqlite::Error) -> Self {
+        BindError::Sqlite(error)
+    }
+}
+
+impl From<String> for BindError {
+    fn from(message: String) -> Self {
+        BindError::Parameters(Error::new(ErrorKind::Sql, "SQL_PARAMETERS", message))
+    }
+}
+
+/// Binds `params`, which must be exactly those of the statement.
+pub(crate) fn bind(prepared: &mut CachedStatement<'_>, params: &Params) -> Result<(), BindError> {
+    let expected = prepared.parameter_count();
+    match params {
+        Params::Positional(values) => bind_positional(prepared, values, expected)?,
+        Params::Named(values) => bind_named(prepared, values, expected)?,
+    }
+    Ok(())
+}
+
+fn bind_positional(
+    prepared: &mut CachedStatement<'_>,
+    values: &[Value],
+    expected: usize,
+) -> Result<(), BindError> {
+    let wrong_number = |expected: usize| {
+        format!("the statement takes {expected} parameters, {} were given", values.len())
+    };
+    // SQLite goes through all names to find one.
+    const FEW: usize = 16;
+    let is_plain = (1..=expected).all(|i| match prepared.parameter_name(i) {
+        None => true,
+        Some(name) => expected <= FEW && name.starts_with('?'),
+    });
+    let names = if is_plain { Vec::new() } else { names(prepared, expected)? };
+    let Some(name) = names.iter().find_map(|name| bare(*name)) else {
+        if values.len() != expected {
+            return Err(wrong_number(expected).into());
+        }
+        for (i, value) in values.iter().enumerate() {
+            prepared.raw_bind_parameter(i + 1, Bound(value))?;
+        }
+        return Ok(());
+    };
+    // `$1` and the like are names to SQLite, and places to users of other databases.
+    let places = names.iter().map(|name| place(*name)).collect::<Option<Vec<usize>>>();
+    let Some(places) = places else {
+        let error = format!("the statement names its parameters (:{name}): give them by name");
+        return Err(error.into());
+    };
+    let last = places.iter().copied().max().unwrap_or(0);
+    if values.len() != last {
+        return Err(wrong_number(last).into());
+    }
+    for (i, place) in places.into_iter().enumerate() {
+        let value = values.get(place - 1).ok_or_else(|| wrong_number(last))?;
+        prepared.raw_bind_parameter(i + 1, Bound(value))?;
+    }
+    Ok(())
+}
+
+fn bind_named(
+    prepared: &mut CachedStatement<'_>,
+    values: &[(String, Value)],
+    expected: usize,
+) -> Result<(), BindError> {
+    // Where each name was given first, and how often.
+    let mut given = HashMap::with_capacity_and_hasher(values.len(), RandomState::default());
+    for (at, (name, _)) in values.iter().enumerate() {
+        given.entry(name.as_str()).or_insert((at, 0)).1 += 1;
+    }
+    let mut used = vec![false; values.len()];
+    let mut places = Vec::with_capacity(expected);
+    for (i, full) in names(prepared, expected)?.into_iter().enumerate() {
+        let Some(name) = bare(full) else {
+            return Err(format!(
+                "parameter {} of the statement has no name (?), but parameters were given by \
+                 name: give a list, or write :name",
+                i + 1
+            )
+            .into());
+        };
+        let found = [Some(name), full].into_iter().flatten().filter_map(|name| given.get(name));
+        let (place, times) = found.fold((0, 0), |(_, before), (at, times)| (*at, before + times));
+        match times {
+            0 => return Err(format!("the statement's parameter {name} was not given").into()),
+            1 => {}
+            _ => return Err(format!("parameter {name} was given twice").into()),
+        }
+        used[place] = true;
+        places.push(place);
+    }
+    if let Some(unknown) = used.iter().position(|used| !used) {
+        let name = &values[unknown].0;
+        return Err(
+            format!("parameter {name} was given, but the statement has none of that name").into()
+        );
+    }
+    for (i, place) in places.into_iter().enumerate() {
+        prepared.raw_bind_parameter(i + 1, Bound(&values[place].1))?;
+    }
+    Ok(())
+}
+
+/// The names of all parameters, with their prefix; none for `?`. For each of them SQLite goes through the names from the
+/// first one on, for a `?` through all, which is paid for.
+fn names<'a>(
+    prepared: &'a CachedStatement<'_>,
+    expected: usize,
+) -> Result<Vec<Option<&'a str>>, BindError> {
+    let names: Vec<_> = (1..=expected).map(|i| prepared.parameter_name(i)).collect();
+    let named = names.iter().flatten().count() as u64;
+    if !budget::charge(named * expected as u64 / NAMES_PER_STEP) {
+        return Err(BindError::Parameters(too_long()));
+    }
+    Ok(names)
+}
+
+/// A name without its prefix; none for `?` and `?NNN`.
+fn bare(name: Option<&str>) -> Option<&str> {
+    name?.strip_prefix([':', '@', '$'])
+}
+
+/// The place, from 1, that a name says, as `$2` does.
+fn place(name: Option<&str>) -> Option<usize> {
+    let name = bare(name)?;
+    let digits = name.bytes().all(|b| b.is_ascii_digit()) && !name.starts_with('0');
+    name.parse().ok().filter(|_| digits)
+}
+
+/// Binds a [`Value`] without copying it first.
+struct Bound<'a>(&'a Value);
+
+impl ToSql for Bound<'_> {
+    fn to_sql(&self, to: Assign) -> rusqlite::Result<()> {
+        let value = match self.0 {
+            Value::Null => ValueRef::Null,
+            Value::Integer(v) => ValueRef::Integer(*v),
+            Value::Real(v) => ValueRef::Real(*v),
+            Value::Text(v) => ValueRef::Text(v.as_bytes()),
+            Value::Blob(v) => ValueRef::Blob(v),
+        };
+        value.to_sql(to)
+    }
+}

@@ -1,0 +1,190 @@
+//! Compiling a statement within bounds, so that each node comes to the same verdict whatever it has
+//! compiled before.
+
+use quorumlite_base::error::{Error, ErrorKind};
+use rusqlite::{CachedStatement, Connection};
+
+use crate::exec::diagnostics::{check_memory, explain};
+use crate::policy::analyze;
+use crate::policy::authorizer::{Role, UserStatement};
+use crate::policy::compile_cost::Questions;
+use crate::policy::table_access::{Gathering, Tables};
+use crate::runtime::budget::Budget;
+use crate::runtime::error::Failure;
+use crate::runtime::memory::Allowance;
+use crate::runtime::{budget, error, internal};
+use crate::sql;
+use crate::sql::{first_keyword, only_statement, trim};
+
+/// Compiles a statement, or finds it compiled.
+///
+/// What that takes is bounded but not charged, since some nodes have done it before. It depends a
+/// little on what a connection remembers of its views: near the bound the whole command is to run again on
+/// one that remembers nothing, which decides.
+pub fn compile<'conn>(
+    conn: &'conn Connection,
+    sql: &str,
+    role: Role,
+    user: &UserStatement,
+) -> Result<CachedStatement<'conn>, Failure> {
+    // The cache of compiled statements leaves away what looks like a blank at the end, and is part of a name in SQL.
+    let ended = sql::ends_with_no_blank(sql).then(|| format!("{sql};"));
+    let sql = ended.as_deref().unwrap_or(sql);
+    let attempt = || {
+        let _free = Budget::free();
+        let allowance = Allowance::compiling();
+        let questions = Questions::begin(sql);
+        let result = conn.prepare_cached(sql).map_err(|error| {
+            if allowance.was_refused() || questions.were_too_many() {
+                return Failure::Statement(too_complex());
+            }
+            explain(user, error)
+        });
+        (result, allowance.was_close() || questions.were_many())
+    };
+    let (result, close) = attempt();
+    match role {
+        Role::Reader => match result {
+            // SQLite compiles with the schema that this connection read last, and of some errors it
+            // does not ask whether that is still the one in the file.
+            Err(_) if !close => {
+                drop(user.denial());
+                user.pause();
+                reload_schema(conn).map_err(Failure::Node)?;
+                user.resume();
+                attempt().0
+            }
+            result => result,
+        },
+        Role::Writer if close && !Budget::is_decisive() => {
+            if let Ok(prepared) = result {
+                prepared.discard();
+            }
+            budget::come_close();
+            Err(Failure::Statement(too_complex()))
+        }
+        Role::Writer => result,
+    }
+}
+
+/// What SQLite may need of the stack to compile a write: some calls for each trigger that fires another one,
+/// down to the limit of their depth, and up to 91 KB for each of a thousand views or common tables that hold each other
+/// within deep expressions. Only the pages that are used take memory.
+pub const DEEP_STACK: usize = 128 << 20;
+
+/// Runs `work` with that.
+///
+/// # Errors
+/// The process has no room for it among its addresses.
+pub(crate) fn with_deep_stack<T>(work: impl FnOnce() -> T) -> rusqlite::Result<T> {
+    if stacker::remaining_stack().is_some_and(|left| left >= DEEP_STACK * 3 / 4) {
+        return Ok(work());
+    }
+    // stacker would panic. Nothing of this is touched.
+    let mut room = Vec::<u8>::new();
+    if room.try_reserve_exact(DEEP_STACK + (1 << 20)).is_err() {
+        let message = format!(
+            "the process has no {} MiB of address space left, which compiling a statement may need for its stack: \
+             raise its limit (ulimit -v)",
+            DEEP_STACK >> 20
+        );
+        let code = rusqlite::ffi::Error::new(rusqlite::ffi::SQLITE_NOMEM);
+        return Err(rusqlite::Error::SqliteFailure(code, Some(message)));
+    }
+    drop(std::hint::black_box(room));
+    Ok(stacker::grow(DEEP_STACK, work))
+}
+
+/// Notices that another connection changed the schema. A SELECT does so by itself; a PRAGMA or EXPLAIN
+/// answers from the schema that this connection read last.
+pub(crate) fn reload_schema(conn: &Connection) -> quorumlite_base::error::Result<()> {
+    internal::with(conn, "SELECT 1 FROM sqlite_schema LIMIT 1", |statement| statement.exists([]))
+        .map(drop)
+}
+
+/// Goes back to a savepoint with a statement of ours, and forgets the schema that was taken back with the rest: SQLite
+/// does not, once it was read anew in the open transaction.
+///
+/// # Errors
+/// This node's own.
+pub(crate) fn roll_back_to(conn: &Connection, sql: &str) -> quorumlite_base::error::Result<()> {
+    internal::run(conn, sql)?;
+    reload_schema(conn)
+}
+
+/// Has virtual tables write what they hold back, within the transaction. They would do so at the next
+/// savepoint or COMMIT, where an error is nobody's.
+pub(crate) fn flush_virtual_tables(conn: &Connection) -> Result<(), Failure> {
+    let user = UserStatement::begin("");
+    user.pause();
+    let mut statement = conn
+        .prepare_cached("/* quorumlite */ SAVEPOINT quorumlite_flush")
+        .map_err(|error| Failure::Node(error::internal(error)))?;
+    let _allowance = Allowance::running(true);
+    statement.raw_execute().map_err(|error| explain(&user, error))?;
+    check_memory()?;
+    // FTS5 goes on counting rows that had no words, until something is rolled back. All is written.
+    internal::run(conn, "ROLLBACK TO quorumlite_flush").map_err(Failure::Node)?;
+    internal::run(conn, "RELEASE quorumlite_flush").map_err(Failure::Node)
+}
+
+/// What it costs to read a table, an index, a view or a trigger of the schema, in steps.
+const READ_OF_SCHEMA: u64 = 500;
+
+/// Makes the writer's connection one that remembers nothing, as after a restart, at any place within
+/// a transaction.
+pub(crate) fn forget_all(conn: &Connection) -> Result<(), Failure> {
+    flush_virtual_tables(conn)?;
+    // Where the budget ends, the next statement finds that soon enough.
+    budget::charge(cost_of_schema(conn).map_err(Failure::Node)?);
+    analyze::reload(conn).map_err(Failure::Node)
+}
+
+/// The steps that it takes to read the schema.
+pub(crate) fn cost_of_schema(conn: &Connection) -> quorumlite_base::error::Result<u64> {
+    let count = internal::with(conn, "SELECT count(*) FROM sqlite_schema", |statement| {
+        statement.query_row([], |row| row.get::<_, i64>(0))
+    });
+    Ok(READ_OF_SCHEMA * u64::try_from(count?).unwrap_or(0))
+}
+
+/// The tables that `sql` reads and writes, also through views, triggers and foreign keys; none where it does not compile,
+/// or would act while it is compiled.
+pub(crate) fn tables_of(conn: &Connection, sql: &str) -> Option<Tables> {
+    let sql = only_statement(trim(sql)).ok()?;
+    let keyword = first_keyword(sql);
+    if keyword.is_empty() || keyword.eq_ignore_ascii_case("PRAGMA") {
+        return None;
+    }
+    let gathering = Gathering::begin();
+    let _user = UserStatement::begin(keyword);
+    let (_free, _allowance) = (Budget::free(), Allowance::compiling());
+    let _questions = Questions::begin(sql);
+    // Not from the cache: SQLite does not say again of what it has compiled.
+    let compiled = conn.prepare(sql).is_ok();
+    gathering.end().filter(|_| compiled)
+}
+
+/// Whether `sql` may touch a virtual table, which may remember it.
+pub(crate) fn may_touch_virtual_table(
+    conn: &Connection,
+    sql: &str,
+) -> quorumlite_base::error::Result<bool> {
+    let Some(tables) = tables_of(conn, sql) else { return Ok(true) };
+    let is_virtual = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND rootpage = 0 \
+                      AND name = ?1 COLLATE NOCASE";
+    tables.read.iter().chain(&tables.written).try_fold(false, |found, table| {
+        Ok(found || internal::with(conn, is_virtual, |statement| statement.exists([table]))?)
+    })
+}
+
+/// The error of a statement that does not get done with being compiled.
+pub fn too_complex() -> Error {
+    Error::new(
+        ErrorKind::Sql,
+        "SQL_TOO_COMPLEX",
+        "the statement takes too much memory to compile: views, subqueries or generated columns that \
+         name another one twice double it each time. Use fewer of them on top of each other, or \
+         store what is between",
+    )
+}

@@ -1,0 +1,307 @@
+//! The two ways to open the database file: one writer, many readers.
+
+use std::ffi::CStr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::host::memory_folder::MemoryFolder;
+use rusqlite::config::DbConfig;
+use rusqlite::{Connection, OpenFlags};
+
+use crate::exec::{compile, rowids};
+use crate::functions::{count, counters, full_text, patterns, substring};
+use crate::policy::authorizer::Role;
+use crate::policy::{authorizer, catalog, modules, planner};
+use crate::runtime::limits::LIMITS;
+use crate::runtime::{budget, error};
+use crate::storage::image::prepare_to_check;
+use crate::vfs::{disk, memory};
+use crate::{build, functions, overlay};
+
+/// Statements that each connection keeps compiled.
+const STATEMENT_CACHE: usize = 256;
+
+/// The most pages that a transaction on trial may have changed: they stay in memory.
+pub(crate) const TRIAL_PAGES: u32 = 16 << 10;
+/// What such a connection may keep in memory of what is not changed, in KiB.
+pub(crate) const TRIAL_CACHE: usize = 4096;
+
+/// SQLite's `MAX_PATHNAME`, less what it adds for the names of other files.
+const LONGEST_PATH: usize = 512 - 8;
+
+/// Also for those who only read, which `query_only` and the authorizer see to: the locks of a file that
+/// is opened read-only are the system's, not those within this process.
+const SHARED: OpenFlags = OpenFlags::SQLITE_OPEN_READ_WRITE.union(OpenFlags::SQLITE_OPEN_NO_MUTEX);
+
+const SWITCHES: &[(DbConfig, bool)] = &[
+    (DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY, true),
+    (DbConfig::SQLITE_DBCONFIG_ENABLE_TRIGGER, true),
+    (DbConfig::SQLITE_DBCONFIG_ENABLE_VIEW, true),
+    (DbConfig::SQLITE_DBCONFIG_ENABLE_FTS3_TOKENIZER, false),
+    (DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true),
+    // The planner must not look at bound values, or replicas could take different plans.
+    (DbConfig::SQLITE_DBCONFIG_ENABLE_QPSG, true),
+    (DbConfig::SQLITE_DBCONFIG_DEFENSIVE, true),
+    (DbConfig::SQLITE_DBCONFIG_TRUSTED_SCHEMA, true),
+    (DbConfig::SQLITE_DBCONFIG_DQS_DML, false),
+    (DbConfig::SQLITE_DBCONFIG_DQS_DDL, false),
+];
+
+/// The limits, for comparison with those of other builds.
+pub(crate) fn limits() -> String {
+    format!("{LIMITS:?} {SWITCHES:?}")
+}
+
+/// Opens the connection that applies commands, and creates the file if it is missing.
+///
+/// WAL with `synchronous=NORMAL` and no checkpoints of SQLite's own (design: a power cut may rewind
+/// the file to an earlier transaction, never tear it; the log replays the rest).
+///
+/// # Errors
+/// `Corruption` where the file is not a database, `Unavailable` where it cannot be opened.
+pub(crate) fn open_writer(path: &Path) -> quorumlite_base::error::Result<Connection> {
+    let mut conn = open(path, SHARED | OpenFlags::SQLITE_OPEN_CREATE)?;
+    // Before anything reads the schema: tables that were loaded with their samples stay marked so, and
+    // the planner asks for that mark even where it disregards the samples.
+    planner::install(&conn);
+    // Not before that: a query may read the schema.
+    if let Some(known) = build::known_functions() {
+        modules::check(&conn, known)?;
+    }
+    conn.busy_timeout(Duration::from_secs(5)).map_err(error::internal)?;
+    // Apple's fsync leaves all in the drive's cache, in any order. Whenever the write-ahead log begins anew, its header
+    // must be on the disk before old frames are written over.
+    #[cfg(target_vendor = "apple")]
+    conn.execute_batch("PRAGMA fullfsync = ON").map_err(error::internal)?;
+    let mode = write_ahead_mode(&conn).map_err(error::internal)?;
+    if !mode.eq_ignore_ascii_case("wal") {
+        return Err(Error::new(
+            ErrorKind::Unavailable,
+            "SQLITE_NO_WAL",
+            format!(
+                "SQLite cannot keep a write-ahead log at {} (journal mode {mode}): put the data \
+                 directory on a local file system",
+                path.display()
+            ),
+        )
+        .with_retryable(false));
+    }
+    // 16 MiB of pages: rows at random places of a large table take half the time that they take with
+    // SQLite's 2 MB, and more of it gains little.
+    conn.execute_batch(
+        "PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = 0; PRAGMA mmap_size = 0; \
+         PRAGMA cache_size = -16384; PRAGMA cache_spill = 16384",
+    )
+    .map_err(error::internal)?;
+    bind_to_rules(&mut conn, || false)?;
+    Ok(conn)
+}
+
+/// Opens the connection that makes checkpoints, with its write-ahead log, after the writer. It runs no statement, and
+/// waits for nobody.
+///
+/// # Errors
+/// As [`open_writer`].
+pub(crate) fn open_checkpointer(path: &Path) -> quorumlite_base::error::Result<Connection> {
+    let conn = open(path, SHARED)?;
+    conn.execute_batch("PRAGMA synchronous = NORMAL; PRAGMA checkpoint_fullfsync = ON")
+        .map_err(error::internal)?;
+    conn.busy_timeout(Duration::ZERO).map_err(error::internal)?;
+    Ok(conn)
+}
+
+/// What makes a connection compute what every replica computes. `must_end` may end its statements, too.
+fn bind_to_rules(
+    conn: &mut Connection,
+    must_end: impl FnMut() -> bool + Send + 'static,
+) -> quorumlite_base::error::Result<()> {
+    full_text::install(conn)?;
+    functions::install_seeded_random(conn)?;
+    patterns::install(conn)?;
+    substring::install(conn)?;
+    count::install(conn)?;
+    rowids::install_update_hook(conn);
+    budget::install(conn, must_end)?;
+    authorizer::install(conn, Role::Writer)?;
+    #[cfg(debug_assertions)]
+    crate::functions::fault::install(conn)?;
+    Ok(())
+}
+
+/// Opens a connection on which a transaction is tried, under the rules of the writer. `prepare` is called
+/// before it reads anything; `must_end` ends its statements.
+///
+/// # Errors
+/// As [`open_writer`].
+pub(crate) fn open_trial(
+    path: &Path,
+    prepare: impl FnOnce(&mut Connection) -> quorumlite_base::error::Result<()>,
+    must_end: impl FnMut() -> bool + Send + 'static,
+) -> quorumlite_base::error::Result<Connection> {
+    let mut conn = open_unread(path, SHARED, crate::vfs::overlay::name(path)?)?;
+    planner::install(&conn);
+    // It is alone with its locks.
+    conn.busy_timeout(Duration::ZERO).map_err(error::internal)?;
+    prepare(&mut conn)?;
+    touch(&conn, path)?;
+    conn.execute_batch(&format!(
+        "PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = 0; PRAGMA cache_size = -{TRIAL_CACHE}; \
+         PRAGMA cache_spill = {TRIAL_PAGES}"
+    ))
+    .map_err(error::internal)?;
+    bind_to_rules(&mut conn, must_end)?;
+    Ok(conn)
+}
+
+/// Opens a connection that only compiles what the writer will run.
+///
+/// # Errors
+/// As [`open_writer`].
+pub(crate) fn open_compiler(path: &Path) -> quorumlite_base::error::Result<Connection> {
+    let conn = open(path, SHARED)?;
+    // What does not compile is not looked at: rather too much than too little does.
+    for switch in [DbConfig::SQLITE_DBCONFIG_DQS_DML, DbConfig::SQLITE_DBCONFIG_DQS_DDL] {
+        conn.set_db_config(switch, true).map_err(error::internal)?;
+    }
+    planner::install(&conn);
+    conn.busy_timeout(Duration::from_millis(250)).map_err(error::internal)?;
+    conn.execute_batch("PRAGMA query_only = ON; PRAGMA wal_autocheckpoint = 0")
+        .map_err(error::internal)?;
+    functions::install_seeded_random(&conn)?;
+    patterns::install(&conn)?;
+    substring::install(&conn)?;
+    count::install(&conn)?;
+    authorizer::install(&conn, Role::Writer)?;
+    Ok(conn)
+}
+
+/// Asks for write-ahead logging and says which mode the connection has now.
+fn write_ahead_mode(conn: &Connection) -> rusqlite::Result<String> {
+    let mut statement = conn.prepare("PRAGMA journal_mode = WAL")?;
+    let mut rows = statement.query([])?;
+    let mode = rows.next()?.map_or_else(|| Ok(String::new()), |row| row.get(0))?;
+    // The row comes before the commit that changes the file: only the end of the statement says
+    // whether that succeeded.
+    while rows.next()?.is_some() {}
+    Ok(mode)
+}
+
+/// Opens a connection that answers queries. The file must exist, in WAL mode.
+///
+/// # Errors
+/// As [`open_writer`].
+pub(crate) fn open_reader(path: &Path) -> quorumlite_base::error::Result<Connection> {
+    let conn = open(path, SHARED)?;
+    make_reader(&conn, path)?;
+    Ok(conn)
+}
+
+/// As [`open_reader`], on a state that another connection holds: `prepare` gives this one its index of the write-ahead
+/// log before it reads anything.
+///
+/// # Errors
+/// As [`open_writer`].
+pub(crate) fn open_guest(
+    path: &Path,
+    prepare: impl FnOnce(&mut Connection) -> quorumlite_base::error::Result<()>,
+) -> quorumlite_base::error::Result<Connection> {
+    let mut conn = open_unread(path, SHARED, crate::vfs::overlay::name(path)?)?;
+    prepare(&mut conn)?;
+    touch(&conn, path)?;
+    make_reader(&conn, path)?;
+    Ok(conn)
+}
+
+fn make_reader(conn: &Connection, path: &Path) -> quorumlite_base::error::Result<()> {
+    // Readers of a WAL wait for nobody, but for the moment in which it is recovered or reset.
+    conn.busy_timeout(Duration::from_millis(250)).map_err(error::internal)?;
+    // Nothing is mapped: where somebody copies a file over this one, or the disk fails, a read must be an error, and not
+    // end the application with SIGBUS (https://www.sqlite.org/mmap.html).
+    conn.execute_batch(
+        "PRAGMA query_only = ON; PRAGMA mmap_size = 0; PRAGMA wal_autocheckpoint = 0",
+    )
+    .map_err(error::internal)?;
+    let in_memory = MemoryFolder::holds(path);
+    catalog::install(conn, in_memory).map_err(error::internal)?;
+    full_text::install_functions(conn)?;
+    patterns::install_with_indexes(conn)?;
+    counters::install(conn)?;
+    authorizer::install(conn, Role::Reader)?;
+    // A large schema would count as what the first query takes to compile.
+    compile::reload_schema(conn)
+}
+
+/// Opens a connection that asks whether the pages of the database are sound, and runs nothing of users'.
+///
+/// # Errors
+/// As [`open_writer`].
+pub(crate) fn open_checker(path: &Path) -> quorumlite_base::error::Result<Connection> {
+    let conn = open(path, SHARED)?;
+    conn.busy_timeout(Duration::from_secs(5)).map_err(error::internal)?;
+    conn.execute_batch(
+        "PRAGMA query_only = ON; PRAGMA mmap_size = 0; PRAGMA wal_autocheckpoint = 0",
+    )
+    .map_err(error::internal)?;
+    prepare_to_check(&conn)?;
+    Ok(conn)
+}
+
+/// The path as SQLite is to be given it: absolute, since it takes a name that begins with `file:` for a
+/// URI.
+///
+/// # Errors
+/// `Config` (`CONFIG_DIRECTORY`) where it is longer than SQLite can use.
+pub fn absolute(path: &Path) -> quorumlite_base::error::Result<PathBuf> {
+    let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    if absolute.as_os_str().len() > LONGEST_PATH {
+        return Err(Error::config(
+            "CONFIG_DIRECTORY",
+            format!(
+                "the path of the database, {}, is longer than the {LONGEST_PATH} bytes that SQLite \
+                 can use; name a data directory with a shorter one",
+                absolute.display()
+            ),
+        ));
+    }
+    Ok(absolute)
+}
+
+/// The name of the VFS through which the database at `path` is used.
+///
+/// # Errors
+/// It cannot be registered.
+pub(crate) fn vfs_of(path: &Path) -> quorumlite_base::error::Result<&'static CStr> {
+    if MemoryFolder::holds(path) { memory::vfs::name() } else { disk::name() }
+}
+
+fn open(path: &Path, flags: OpenFlags) -> quorumlite_base::error::Result<Connection> {
+    let conn = open_unread(path, flags, vfs_of(path)?)?;
+    touch(&conn, path)?;
+    Ok(conn)
+}
+
+/// The file is opened lazily: reads it now, so that a file that is no database is told here.
+fn touch(conn: &Connection, path: &Path) -> quorumlite_base::error::Result<()> {
+    conn.query_row("PRAGMA schema_version", [], |_| Ok(()))
+        .map_err(|e| error::internal(e).context(path.display()))
+}
+
+fn open_unread(
+    path: &Path,
+    flags: OpenFlags,
+    vfs: &CStr,
+) -> quorumlite_base::error::Result<Connection> {
+    let at = |error: rusqlite::Error| error::internal(error).context(path.display());
+    let conn = Connection::open_with_flags_and_vfs(absolute(path)?, flags, vfs).map_err(at)?;
+    for (switch, on) in SWITCHES {
+        conn.set_db_config(*switch, *on).map_err(at)?;
+    }
+    for (limit, value) in LIMITS {
+        conn.set_limit(*limit, *value).map_err(at)?;
+    }
+    conn.set_prepared_statement_cache_capacity(STATEMENT_CACHE);
+    functions::install(&conn).map_err(|e| e.context(path.display()))?;
+    modules::install(&conn).map_err(|e| e.context(path.display()))?;
+    Ok(conn)
+}

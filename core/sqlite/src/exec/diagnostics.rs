@@ -1,0 +1,124 @@
+//! What a user is told of a statement that fails.
+
+use quorumlite_base::error::{Error, ErrorKind};
+use rusqlite::ffi;
+
+use crate::exec::execute::{COMMAND_RESULT_LIMIT, RESULT_LIMIT};
+use crate::policy::authorizer::{Role, UserStatement};
+use crate::policy::{catalog, local_time};
+use crate::runtime::active_read::Running;
+use crate::runtime::budget::Budget;
+use crate::runtime::error::Failure;
+use crate::runtime::{allocator, command_context, error, limits, memory};
+use crate::vfs::{disk, disk_full};
+
+/// Turns what SQLite says into what the user should know.
+pub fn explain(user: &UserStatement, error: rusqlite::Error) -> Failure {
+    if let Some(denial) = user.denial() {
+        return Failure::Statement(denial);
+    }
+    if let Err(ended) = check_whole() {
+        return ended;
+    }
+    match error::failure(error) {
+        Failure::Node(e)
+            if matches!(e.code(), "SQLITE_INTERRUPT" | "SQLITE_NOMEM" | "SQLITE_IOERR_NOMEM")
+                && Budget::is_spent() =>
+        {
+            Failure::Statement(too_long())
+        }
+        Failure::Node(e) if e.code().ends_with("NOMEM") && memory::was_refused() => {
+            Failure::Statement(too_much_memory())
+        }
+        // SQLite has not asked for it.
+        Failure::Node(e)
+            if e.code() == "SQLITE_NOMEM" && !memory::was_lacking() && allocator::is_bounded() =>
+        {
+            Failure::Statement(too_much_memory())
+        }
+        // No write to a file found the disk full, so it is the other thing that SQLite says in
+        // these words, which is the same on each node.
+        Failure::Node(e) if e.code() == "SQLITE_FULL" && !disk_full::seen() => Failure::Statement(
+            Error::new(
+                ErrorKind::Sql,
+                "SQLITE_FULL",
+                "the table has used up its AUTOINCREMENT rowids: lower its entry in \
+                     sqlite_sequence, or give the rowid",
+            )
+            .with_sqlite_code(ffi::SQLITE_FULL),
+        ),
+        Failure::Statement(e)
+            if e.message() == disk::LOCAL_TIME_REFUSED && command_context::is_active() =>
+        {
+            Failure::Statement(local_time::refusal())
+        }
+        Failure::Statement(error) => Failure::Statement(match catalog::restored(error.message()) {
+            Some(message) => error.with_message(message),
+            None => limits::name_in(error),
+        }),
+        node => node,
+    }
+}
+
+/// Fails a statement that was refused memory, though SQLite says nothing of it: it may have left something out.
+pub(crate) fn check_memory() -> Result<(), Failure> {
+    check_whole()?;
+    match memory::was_refused() {
+        true if Budget::is_spent() => Err(Failure::Statement(too_long())),
+        true => Err(Failure::Statement(too_much_memory())),
+        false => Ok(()),
+    }
+}
+
+/// Fails a statement whose read was cut short, whatever SQLite says of it.
+pub(crate) fn check_whole() -> Result<(), Failure> {
+    if !Running::was_cut_short() {
+        return Ok(());
+    }
+    let interrupt = ffi::Error::new(ffi::SQLITE_INTERRUPT);
+    Err(error::failure(rusqlite::Error::SqliteFailure(interrupt, None)))
+}
+
+pub(crate) fn result_too_large(role: Role) -> Error {
+    let (limit, advice) = match role {
+        Role::Writer => (COMMAND_RESULT_LIMIT, ""),
+        Role::Reader => (RESULT_LIMIT, ", or read it in pieces, with query_stream()"),
+    };
+    Error::new(
+        ErrorKind::Busy,
+        "BUSY_RESULT_TOO_LARGE",
+        format!(
+            "the result is larger than {} MiB: ask for fewer rows or columns at once{advice}",
+            limit >> 20
+        ),
+    )
+    .with_retryable(false)
+}
+
+pub(crate) fn rowid_exhausted() -> Error {
+    Error::new(
+        ErrorKind::Sql,
+        "SQL_ROWID_EXHAUSTED",
+        "a row would get the largest rowid there is (9223372036854775807), after which SQLite picks \
+         rowids at random: use a smaller one",
+    )
+}
+
+pub fn too_long() -> Error {
+    Error::new(
+        ErrorKind::Sql,
+        "SQL_TOO_LONG",
+        "the write takes longer than a replicated one may: split it into several, let it work on \
+         fewer or smaller values, read with query() and write the result, or allow more with PRAGMA \
+         quorumlite_write_steps",
+    )
+}
+
+fn too_much_memory() -> Error {
+    Error::new(
+        ErrorKind::Sql,
+        "SQL_TOO_MUCH_MEMORY",
+        "the statement builds values that take more memory than one statement may: let it work on \
+         fewer or smaller values at once",
+    )
+}

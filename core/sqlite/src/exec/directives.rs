@@ -1,0 +1,137 @@
+//! What a session brings along into a command, as statements that go before its own: that foreign keys are not
+//! checked, and which rowid was inserted last. Both hold for the one command, equally on every node.
+
+use std::cell::Cell;
+
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::statement::Statement;
+use rusqlite::config::DbConfig;
+use rusqlite::{Connection, ffi};
+
+use crate::runtime::{error, internal};
+
+/// Foreign keys are neither checked nor acted upon by what follows in the command.
+///
+/// SQLite's own PRAGMA has no effect within a transaction, and every command is applied within one.
+pub const FOREIGN_KEYS_OFF: &str = "PRAGMA quorumlite_command_foreign_keys = OFF";
+/// They are, though the content says that they are not.
+pub const FOREIGN_KEYS_ON: &str = "PRAGMA quorumlite_command_foreign_keys = ON";
+
+/// As the PRAGMA of SQLite's, for the whole command.
+pub const DEFER_FOREIGN_KEYS: &str = "PRAGMA quorumlite_command_defer_foreign_keys = ON";
+
+const LAST_INSERT_ROWID: &str = "PRAGMA quorumlite_command_last_insert_rowid = ";
+
+thread_local! {
+    /// The command that this thread applies has switched foreign keys.
+    static SWITCHED: Cell<bool> = const { Cell::new(false) };
+}
+
+/// What makes `last_insert_rowid()` answer `rowid` until the command inserts something.
+pub fn last_insert_rowid_is(rowid: i64) -> String {
+    format!("{LAST_INSERT_ROWID}{rowid}")
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Carried {
+    ForeignKeys(bool),
+    DeferForeignKeys,
+    LastInsertRowid(i64),
+}
+
+/// What `statement` brings along, if it is one of these.
+pub fn carried(statement: &Statement) -> Option<Carried> {
+    let sql = &*statement.sql;
+    if !statement.params.is_empty() || !sql.starts_with("PRAGMA quorumlite_command_") {
+        return None;
+    }
+    match sql {
+        FOREIGN_KEYS_OFF => Some(Carried::ForeignKeys(false)),
+        FOREIGN_KEYS_ON => Some(Carried::ForeignKeys(true)),
+        DEFER_FOREIGN_KEYS => Some(Carried::DeferForeignKeys),
+        _ => sql.strip_prefix(LAST_INSERT_ROWID)?.parse().ok().map(Carried::LastInsertRowid),
+    }
+}
+
+/// Says in `error` which of several statements it is about: `at`, counted without what was brought along.
+pub(crate) fn located(statements: &[Statement], at: usize, error: Error) -> Error {
+    let own = |statements: &[Statement]| statements.iter().filter(|s| carried(s).is_none()).count();
+    if own(statements) > 1 {
+        return error.context(format_args!("statement {}", own(&statements[..=at])));
+    }
+    error
+}
+
+/// Which of several statements an error is about, counted from 1, and what it is without that: what [`located`] has
+/// put together.
+pub fn location(error: &Error) -> Option<(usize, &str)> {
+    let (number, message) = error.message().strip_prefix("statement ")?.split_once(": ")?;
+    Some((number.parse().ok()?, message))
+}
+
+impl Carried {
+    /// Whether the statements after it may read or write tables that they would leave alone without it.
+    pub(crate) fn reaches_more_tables(self) -> bool {
+        self == Carried::ForeignKeys(true)
+    }
+
+    /// Lets it hold from here on, until the command ends.
+    ///
+    /// # Errors
+    /// This node's own.
+    pub fn apply(self, conn: &Connection) -> Result<()> {
+        match self {
+            Carried::ForeignKeys(on) => {
+                SWITCHED.set(true);
+                switch(conn, on)
+            }
+            Carried::DeferForeignKeys => internal::batch(conn, "PRAGMA defer_foreign_keys = ON"),
+            Carried::LastInsertRowid(rowid) => {
+                // SAFETY: the handle is open.
+                unsafe { ffi::sqlite3_set_last_insert_rowid(conn.handle(), rowid) };
+                Ok(())
+            }
+        }
+    }
+}
+
+/// A command begins on this thread.
+pub fn begin() {
+    SWITCHED.set(false);
+}
+
+/// It has ended: foreign keys are checked again as the content has it.
+///
+/// # Errors
+/// This node's own.
+pub fn end(conn: &Connection, foreign_keys: bool) -> Result<()> {
+    if SWITCHED.take() { switch(conn, foreign_keys) } else { Ok(()) }
+}
+
+fn switch(conn: &Connection, on: bool) -> Result<()> {
+    conn.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY, on).map_err(error::internal)?;
+    // What is compiled holds the checks, or holds none.
+    conn.flush_prepared_statement_cache();
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_a_session_sends_is_taken() {
+        let of = |sql: &str| carried(&sql.into());
+        assert_eq!(of(FOREIGN_KEYS_OFF), Some(Carried::ForeignKeys(false)));
+        assert_eq!(of(&last_insert_rowid_is(-7)), Some(Carried::LastInsertRowid(-7)));
+        for sql in [
+            "PRAGMA quorumlite_foreign_keys = ON",
+            "PRAGMA quorumlite_command_last_insert_rowid = x",
+            "PRAGMA quorumlite_write_steps",
+            "PRAGMA foreign_keys = OFF",
+            "",
+        ] {
+            assert_eq!(of(sql), None, "{sql}");
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! `PRAGMA foreign_key_check` of all tables, in a write: SQLite goes through them in the order of a hash table, which is
+//! another one on each node, and so is the first error that it finds.
+
+use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::statement::{Rows, Statement};
+use rusqlite::{Connection, ffi};
+
+use crate::exec::execute;
+use crate::exec::execute::StatementOutcome;
+use crate::runtime::error::Failure;
+use crate::runtime::internal;
+use crate::sql::tokens;
+
+pub const COLUMNS: [&str; 4] = ["table", "rowid", "parent", "fkid"];
+
+/// The same as a statement that fails where a row is found, and its write with it.
+pub const FOREIGN_KEYS_HOLD: &str = "PRAGMA quorumlite_references_hold";
+
+/// Whether `statement` is that.
+pub(crate) fn is_check_of_all(statement: &Statement) -> bool {
+    let sql = &*statement.sql;
+    // Asked for each write: most are longer, and do not begin so.
+    if sql.len() > 200 || !statement.params.is_empty() {
+        return false;
+    }
+    let mut words = tokens(sql).filter(|token| *token != ";");
+    let mut next = |word: &str| words.next().is_some_and(|w| w.eq_ignore_ascii_case(word));
+    next("PRAGMA") && next("foreign_key_check") && words.next().is_none()
+}
+
+/// Checks one table after the other, by their names.
+///
+/// # Errors
+/// As [`execute::run`], for the first table of which something is wrong.
+pub(crate) fn check_all(
+    conn: &Connection,
+    result_limit: usize,
+) -> Result<StatementOutcome, Failure> {
+    let tables =
+        "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage > 0 ORDER BY name";
+    let names = internal::with(conn, tables, |s| {
+        s.query_map([], |row| row.get(0))?.collect::<rusqlite::Result<Vec<String>>>()
+    });
+    let (mut rows, mut result_bytes) = (Vec::new(), 0);
+    for name in names.map_err(Failure::Node)? {
+        let sql = format!("PRAGMA foreign_key_check(\"{}\")", name.replace('"', "\"\""));
+        let outcome = execute::run(conn, &sql.into(), result_limit - result_bytes)?;
+        result_bytes += outcome.result_bytes;
+        rows.extend(outcome.rows.into_values());
+    }
+    let rows = Rows::new(COLUMNS.map(String::from).to_vec(), rows);
+    Ok(StatementOutcome { rows, result_bytes, ..StatementOutcome::default() })
+}
+
+/// Runs [`FOREIGN_KEYS_HOLD`].
+///
+/// # Errors
+/// `Constraint`, with the first row that lacks its parent; as [`check_all`].
+pub(crate) fn require_all(
+    conn: &Connection,
+    result_limit: usize,
+) -> Result<StatementOutcome, Failure> {
+    let found = check_all(conn, result_limit)?.rows;
+    let Some(row) = found.get(0) else { return Ok(StatementOutcome::default()) };
+    let [table, parent] = [0, 2].map(|column| row[column].as_str().unwrap_or_default());
+    let message = format!(
+        "FOREIGN KEY constraint failed: a row of {table} refers to one that {parent} does not have ({} in all)",
+        found.len()
+    );
+    let error = Error::new(ErrorKind::Constraint, "SQLITE_CONSTRAINT_FOREIGNKEY", message);
+    Err(Failure::Statement(error.with_sqlite_code(ffi::SQLITE_CONSTRAINT_FOREIGNKEY)))
+}

@@ -1,0 +1,235 @@
+//! [`Lease`]: who holds a lock, as a row of `_quorumlite_meta`, and the statements that change it.
+//!
+//! They look like pragmas and are parts of ordinary commands, so each is applied once. The rows are the state machine's
+//! own: no statement of a user's writes them, no backup has them, and a load keeps them.
+
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::{Params, Rows, Statement};
+use quorumlite_base::value::Value;
+use rusqlite::{Connection, OptionalExtension};
+
+use crate::exec::execute::StatementOutcome;
+use crate::runtime::error::Failure;
+use crate::runtime::internal;
+use crate::sql::identifier;
+use crate::state::meta;
+
+const TAKE: &str = "PRAGMA quorumlite_lock_take";
+const RENEW: &str = "PRAGMA quorumlite_lock_renew";
+const RELEASE: &str = "PRAGMA quorumlite_lock_release";
+const GUARD: &str = "PRAGMA quorumlite_lock_held = ";
+const FIND: &str = "SELECT value FROM _quorumlite_meta WHERE key = ?1";
+
+/// The longest name of a lock, in bytes.
+pub const LONGEST_NAME: usize = 255;
+
+/// Somebody who wants a lock.
+#[derive(Debug, Clone)]
+pub struct Claim {
+    pub name: String,
+    /// Drawn for one acquisition: who has not heard its token can still take it back.
+    pub holder: i64,
+    pub ttl_us: i64,
+    pub node_id: String,
+}
+
+impl Claim {
+    /// Takes the lock where it is free, has run out or is this claim's own. Answers an [`Answer`].
+    pub fn take(&self) -> Statement {
+        self.statement(TAKE)
+    }
+
+    /// Lets the time begin anew where the lock is this claim's own. Answers an [`Answer`].
+    pub fn renew(&self) -> Statement {
+        self.statement(RENEW)
+    }
+
+    /// Frees the lock where it is this claim's own.
+    pub fn release(&self) -> Statement {
+        self.statement(RELEASE)
+    }
+
+    fn statement(&self, sql: &str) -> Statement {
+        let Claim { name, holder, ttl_us, node_id } = self.clone();
+        Statement::new(sql, [name.into(), holder.into(), ttl_us.into(), Value::from(node_id)])
+    }
+
+    fn of(params: &Params) -> Option<Claim> {
+        let Params::Positional(values) = params else { return None };
+        let [name, holder, ttl_us, node_id] = &values[..] else { return None };
+        let text = |v: &Value| v.as_str().filter(|s| s.len() <= LONGEST_NAME).map(String::from);
+        let (holder, ttl_us) = (holder.as_i64()?, ttl_us.as_i64().filter(|us| *us > 0)?);
+        Some(Claim { name: text(name)?, holder, ttl_us, node_id: text(node_id)? })
+    }
+}
+
+/// What came of taking or renewing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Answer {
+    Held {
+        token: u64,
+    },
+    /// `left_us`: for how long somebody else has it, unless that is renewed.
+    Refused {
+        left_us: i64,
+    },
+}
+
+impl Answer {
+    pub fn of(rows: &Rows) -> Option<Answer> {
+        match &rows.values().first()?[..] {
+            [Value::Integer(token), _] => Some(Answer::Held { token: token.cast_unsigned() }),
+            [_, left_us] => Some(Answer::Refused { left_us: left_us.as_i64()? }),
+            _ => None,
+        }
+    }
+
+    fn rows(self) -> Rows {
+        let row = match self {
+            Answer::Held { token } => vec![token.cast_signed().into(), Value::Null],
+            Answer::Refused { left_us } => vec![Value::Null, left_us.into()],
+        };
+        Rows::new(["token", "left_us"].map(String::from).to_vec(), vec![row])
+    }
+}
+
+/// A lock that was taken and not released; its time may have run out.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Lease {
+    /// The log index at which it was taken.
+    pub token: u64,
+    holder: i64,
+    /// By the clock of the log.
+    renewed_us: i64,
+    pub ttl_us: i64,
+    pub node_id: String,
+}
+
+impl Lease {
+    /// The query whose rows are for [`Lease::of`].
+    pub fn query(name: &str) -> Statement {
+        Statement::new(FIND, [Value::from(key(name))])
+    }
+
+    pub fn of(rows: &Rows) -> Option<Lease> {
+        Lease::parse(rows.get(0)?[0].as_str()?)
+    }
+
+    /// How long it lasts from `now_us` on; 0 where it has run out.
+    pub fn left_us(&self, now_us: i64) -> i64 {
+        self.renewed_us.saturating_add(self.ttl_us).saturating_sub(now_us).max(0)
+    }
+
+    fn parse(text: &str) -> Option<Lease> {
+        let mut fields = text.splitn(5, ' ');
+        Some(Lease {
+            token: fields.next()?.parse().ok()?,
+            holder: fields.next()?.parse().ok()?,
+            renewed_us: fields.next()?.parse().ok()?,
+            ttl_us: fields.next()?.parse().ok()?,
+            node_id: fields.next()?.to_owned(),
+        })
+    }
+
+    fn load(conn: &Connection, name: &str) -> Result<Option<Lease>> {
+        let text: Option<String> =
+            internal::with(conn, FIND, |s| s.query_row([key(name)], |row| row.get(0)).optional())?;
+        let damaged = || meta::not_a_replica("the row of a lock cannot be read");
+        text.map(|text| Lease::parse(&text).ok_or_else(damaged)).transpose()
+    }
+
+    fn store(&self, conn: &Connection, name: &str) -> Result<()> {
+        let Lease { token, holder, renewed_us, ttl_us, node_id } = self;
+        meta::put(conn, &key(name), format!("{token} {holder} {renewed_us} {ttl_us} {node_id}"))
+    }
+}
+
+fn key(name: &str) -> String {
+    format!("lock:{name}")
+}
+
+/// Frees all of them.
+pub(crate) fn forget_all(conn: &Connection) -> Result<()> {
+    internal::run(conn, "DELETE FROM _quorumlite_meta WHERE key >= 'lock:' AND key < 'lock;'")
+}
+
+/// The statement that fails unless the lock `name` still has this token.
+pub fn guard(name: &str, token: u64) -> String {
+    format!("{GUARD}'{token} {}'", name.replace('\'', "''"))
+}
+
+/// Whether `statement` is one of those that are carried out here.
+pub(crate) fn is_about_locks(statement: &Statement) -> bool {
+    [TAKE, RENEW, RELEASE].contains(&&*statement.sql) || guarded(statement).is_some()
+}
+
+fn guarded(statement: &Statement) -> Option<(u64, String)> {
+    let value = statement.sql.strip_prefix(GUARD).filter(|_| statement.params.is_empty())?;
+    let value = identifier(value)?;
+    let (token, name) = value.split_once(' ')?;
+    Some((token.parse().ok()?, name.to_owned()))
+}
+
+/// Runs `statement`, if it is a [`guard`]. It does not ask for the time: while nobody else has taken a lock that has run
+/// out, its holder is still alone. So it means the same on trial and when it is applied.
+pub(crate) fn run_guard(
+    conn: &Connection,
+    statement: &Statement,
+) -> Option<Result<StatementOutcome, Failure>> {
+    let (token, name) = guarded(statement)?;
+    Some(match Lease::load(conn, &name) {
+        Ok(Some(lease)) if lease.token == token => Ok(StatementOutcome::default()),
+        Ok(_) => Err(Failure::Statement(lock_lost(&name, token))),
+        Err(error) => Err(Failure::Node(error)),
+    })
+}
+
+/// Runs `statement`, if it is one of a [`Claim`], in the entry at `index` with the time `now_us`.
+pub(crate) fn run_claim(
+    conn: &Connection,
+    statement: &Statement,
+    index: u64,
+    now_us: i64,
+) -> Option<Result<StatementOutcome, Failure>> {
+    let sql = [TAKE, RENEW, RELEASE].into_iter().find(|sql| *sql == statement.sql)?;
+    let Some(claim) = Claim::of(&statement.params) else {
+        let message = format!("{sql} is for the node itself: call lock()");
+        return Some(Err(Failure::Statement(Error::config("CONFIG_LOCK", message))));
+    };
+    let answer = decide(conn, sql, claim, index, now_us).map_err(Failure::Node);
+    Some(answer.map(|answer| StatementOutcome { rows: answer.rows(), ..Default::default() }))
+}
+
+fn decide(conn: &Connection, sql: &str, claim: Claim, index: u64, now_us: i64) -> Result<Answer> {
+    let Claim { name, holder, ttl_us, node_id } = claim;
+    let token = match Lease::load(conn, &name)? {
+        Some(own) if own.holder == holder && sql == RELEASE => {
+            let delete = "DELETE FROM _quorumlite_meta WHERE key = ?1";
+            internal::with(conn, delete, |s| s.execute([key(&name)]))?;
+            return Ok(Answer::Refused { left_us: 0 });
+        }
+        Some(own) if own.holder == holder => own.token,
+        _ if sql != TAKE => return Ok(Answer::Refused { left_us: 0 }),
+        // The clock of the log was set back, maybe by years: the time of the lock begins now.
+        Some(other) if other.renewed_us > now_us => {
+            let left_us = other.ttl_us;
+            Lease { renewed_us: now_us, ..other }.store(conn, &name)?;
+            return Ok(Answer::Refused { left_us });
+        }
+        Some(other) if other.left_us(now_us) > 0 => {
+            return Ok(Answer::Refused { left_us: other.left_us(now_us) });
+        }
+        _ => index,
+    };
+    Lease { token, holder, renewed_us: now_us, ttl_us, node_id }.store(conn, &name)?;
+    Ok(Answer::Held { token })
+}
+
+/// The error of who takes a lock for his own that is not.
+pub fn lock_lost(name: &str, token: u64) -> Error {
+    let message = format!(
+        "the lock {name:?} is no longer held with the token {token}: somebody else may have it. Take it again, and \
+         look at what was done meanwhile"
+    );
+    Error::new(ErrorKind::Conflict, "LOCK_LOST", message).with_retryable(false)
+}

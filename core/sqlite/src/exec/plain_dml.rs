@@ -1,0 +1,59 @@
+//! Most commands have one statement, and the text of the one before. What they are to be looked through for is decided
+//! once for such a text.
+
+use std::cell::RefCell;
+
+use crate::exec::execute::CACHED_SQL;
+use crate::policy::analyze;
+use crate::sql::{first_keyword, mentions};
+
+/// They change neither the schema nor a setting.
+const WORDS: [&str; 5] = ["INSERT", "UPDATE", "DELETE", "REPLACE", "SELECT"];
+
+thread_local! {
+    static LAST: RefCell<(String, bool)> = const { RefCell::new((String::new(), false)) };
+}
+
+/// Whether `sql` only reads or writes rows, and names neither `changes()` nor the planner's statistics.
+pub(crate) fn is_ordinary(sql: &str) -> bool {
+    LAST.with_borrow_mut(|(last, is_ordinary)| {
+        if last != sql {
+            *is_ordinary = look(sql);
+            last.clear();
+            last.push_str(if sql.len() <= CACHED_SQL { sql } else { "" });
+        }
+        *is_ordinary
+    })
+}
+
+fn look(sql: &str) -> bool {
+    let keyword = first_keyword(sql);
+    sql.len() <= CACHED_SQL
+        && WORDS.iter().any(|word| keyword.eq_ignore_ascii_case(word))
+        && !mentions(sql, "changes")
+        && !analyze::mentions_statistics(sql)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{CACHED_SQL, is_ordinary};
+
+    #[test]
+    fn what_asks_for_more_than_rows_is_not_ordinary() {
+        let long = format!("INSERT INTO t VALUES ('{}')", "x".repeat(CACHED_SQL));
+        for (sql, expected) in [
+            ("INSERT INTO t VALUES (?)", true),
+            ("INSERT INTO t VALUES (?)", true),
+            (" -- x\n update t set a = 1", true),
+            ("INSERT INTO t SELECT Changes()", false),
+            ("INSERT INTO t SELECT stat FROM SQLITE_STAT1", false),
+            ("WITH n AS (SELECT 1) DELETE FROM t", false),
+            (&*long, false),
+            ("", false),
+            ("PRAGMA user_version = 1", false),
+            ("DROP TABLE t", false),
+        ] {
+            assert_eq!(is_ordinary(sql), expected, "{sql:.60}");
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! What can be refused before a statement is proposed: it costs no place in the log then.
+//!
+//! Only what no replica would ever take, whatever its schema: the node that is asked may not have
+//! applied a table that the statement needs. All else is decided when the statement is applied,
+//! and equally on each node.
+
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::statement::Statement;
+
+use crate::exec::{directives, foreign_keys, leases};
+use crate::policy::{local_time, refusals};
+use crate::sql::{after_blanks, first_keyword, only_statement, trim};
+use crate::state::settings;
+
+/// Refuses a command whose text alone shows that it cannot be replicated.
+///
+/// # Errors
+/// The one that applying the command would give.
+pub fn refuse_early(statements: &[Statement]) -> Result<()> {
+    for (i, statement) in statements.iter().enumerate() {
+        // Only of a pragma may the parameters matter.
+        let is_known =
+            i > 0 && statements[i - 1].sql == statement.sql && is_about_rows(&statement.sql);
+        if !is_known && let Some(error) = refusal(statement) {
+            return Err(directives::located(statements, i, error));
+        }
+    }
+    Ok(())
+}
+
+fn is_about_rows(sql: &str) -> bool {
+    let keyword = first_keyword(sql);
+    let words = ["INSERT", "UPDATE", "DELETE", "REPLACE", "WITH", "SELECT"];
+    words.iter().any(|word| keyword.eq_ignore_ascii_case(word))
+}
+
+fn refusal(statement: &Statement) -> Option<Error> {
+    let sql = trim(&statement.sql);
+    let keyword = first_keyword(sql);
+    let is = |words: &[&str]| words.iter().any(|word| keyword.eq_ignore_ascii_case(word));
+    // Most of them.
+    if is_about_rows(sql) {
+        return only_statement(sql).err();
+    }
+    if directives::carried(statement).is_some() {
+        return None;
+    }
+    if leases::is_about_locks(statement) || sql == foreign_keys::FOREIGN_KEYS_HOLD {
+        return None;
+    }
+    if let Some(request) = settings::request(statement) {
+        return request.err();
+    }
+    let rest = after_blanks(sql).get(keyword.len()..)?;
+    if is(&["BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE"]) {
+        return Some(refusals::transaction_control());
+    }
+    if is(&["ATTACH", "DETACH"]) {
+        return Some(refusals::attach());
+    }
+    if is(&["VACUUM"]) {
+        return Some(refusals::vacuum());
+    }
+    if is(&["EXPLAIN"]) {
+        return Some(refusals::explain_in_write());
+    }
+    if let Err(error) = only_statement(sql) {
+        return Some(error);
+    }
+    if local_time::is_kept(sql) {
+        return Some(local_time::refusal());
+    }
+    if is(&["CREATE"]) {
+        let next = first_keyword(rest);
+        let temporary = ["TEMP", "TEMPORARY"].iter().any(|word| next.eq_ignore_ascii_case(word));
+        return temporary.then(refusals::temporary);
+    }
+    if is(&["PRAGMA"]) {
+        return pragma(rest);
+    }
+    None
+}
+
+/// Judges `PRAGMA name`, with a value or without; a name in quotes or of another database is left
+/// to SQLite.
+fn pragma(rest: &str) -> Option<Error> {
+    let rest = after_blanks(rest);
+    let end = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(rest.len());
+    let (name, after) = rest.split_at(end);
+    let has_value = match after_blanks(after).bytes().next() {
+        None => false,
+        Some(b'=' | b'(') => true,
+        Some(_) => return None,
+    };
+    if name.is_empty() { None } else { refusals::refused_pragma(name, has_value) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_no_replica_would_take_is_known_by_its_text() {
+        for (sql, code) in [
+            ("begin", "FORBIDDEN_TRANSACTION_CONTROL"),
+            (" /* x */ ;Rollback TO a", "FORBIDDEN_TRANSACTION_CONTROL"),
+            ("CREATE TABLE t(a DEFAULT (time('now', 'localtime')))", "FORBIDDEN_LOCAL_TIME"),
+            ("ATTACH 'x' AS y", "FORBIDDEN_ATTACH"),
+            ("vacuum;", "FORBIDDEN_VACUUM"),
+            ("CREATE -- x\n TEMPORARY TABLE t(a)", "FORBIDDEN_TEMP"),
+            ("PRAGMA foreign_keys=OFF", "FORBIDDEN_PRAGMA"),
+            ("PRAGMA foreign_keys", "FORBIDDEN_PRAGMA"),
+            ("PRAGMA journal_mode (delete)", "FORBIDDEN_PRAGMA"),
+            ("PRAGMA data_version;", "FORBIDDEN_PRAGMA"),
+            ("SELECT 1; SELECT 2", "SQL_MULTIPLE_STATEMENTS"),
+        ] {
+            assert_eq!(
+                refusal(&sql.into()).map(|e| e.code().to_string()).as_deref(),
+                Some(code),
+                "{sql}"
+            );
+        }
+    }
+
+    #[test]
+    fn what_a_replica_may_take_passes() {
+        for sql in [
+            "",
+            ";",
+            "CREATE TABLE temp_readings(a)",
+            "CREATE TABLE IF NOT EXISTS temp(a)",
+            "PRAGMA user_version = 7",
+            "PRAGMA main.user_version",
+            "PRAGMA defer_foreign_keys = ON",
+            "PRAGMA table_info(t)",
+            "PRAGMA \"foreign_keys\"",
+            "PRAGMA",
+            "INSERT INTO begin VALUES (1)",
+            "SELECT 'vacuum'",
+            "REINDEX",
+            "é",
+        ] {
+            assert!(refusal(&sql.into()).is_none(), "{sql}");
+        }
+        assert!(refuse_early(&["SELECT 1".into(), "SELECT 2".into()]).is_ok());
+        let error = refuse_early(&["SELECT 1".into(), "COMMIT".into()]).unwrap_err();
+        assert!(error.message().starts_with("statement 2: "), "{error}");
+    }
+}

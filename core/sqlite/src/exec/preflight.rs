@@ -1,0 +1,323 @@
+//! [`Preflight`]: compiles what is to be proposed on a connection of its own, under a deadline. A
+//! statement whose compilation does not end, or ends the process, must not reach the log, where every
+//! replica would meet it.
+//!
+//! Nothing else is decided here: the schema may be older than the one to which the statement will be
+//! applied, so what is wrong with it is said when it is applied, equally on each node.
+
+use std::cell::Cell;
+use std::collections::{HashMap, HashSet};
+use std::hash::{BuildHasher, RandomState};
+use std::path::{Path, PathBuf};
+use std::ptr;
+use std::time::{Duration, Instant};
+
+use quorumlite_base::env;
+use quorumlite_base::env::threads;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::sync::{Mutex, MutexGuard};
+use rusqlite::{Connection, ffi};
+
+use crate::exec::execute::CACHED_SQL;
+use crate::exec::{compile, connection};
+use crate::policy::analyze;
+use crate::policy::authorizer::UserStatement;
+use crate::policy::compile_cost::Questions;
+use crate::runtime::error;
+use crate::runtime::memory::Allowance;
+use crate::sql::first_keyword;
+use crate::storage::database::Database;
+
+/// How long a processor may work on compiling one statement: the slowest honest one takes some milliseconds.
+const COMPILE_TIME: Duration = Duration::from_secs(1);
+/// How long for all statements of a write. Of those that take less than `SHORT` their number is bound enough.
+const COMPILE_ALL: Duration = Duration::from_secs(10);
+const SHORT: Duration = Duration::from_micros(200);
+/// Steps of the compiler between two looks at the clock: some take long.
+const STEPS: i32 = 1;
+/// Texts that are known to compile.
+const KNOWN: usize = 8192;
+/// Compilations at once.
+const CONNECTIONS: usize = 2;
+/// How long one waits for one of them before it looks at the next.
+const TURN: Duration = Duration::from_millis(20);
+/// Statements that begin so cost something to compile. Of the others some act while they are
+/// compiled.
+const COMPILED: [&str; 8] =
+    ["INSERT", "REPLACE", "UPDATE", "DELETE", "WITH", "SELECT", "VALUES", "CREATE"];
+
+thread_local! {
+    static BOUND: Cell<Option<Bound>> = const { Cell::new(None) };
+}
+
+/// When a compilation has taken its time.
+#[derive(Clone, Copy)]
+struct Bound {
+    /// Not before: this clock is the cheap one.
+    earliest: Instant,
+    processor: Duration,
+}
+
+impl Bound {
+    /// For this thread, which had used the processor for so long when it began.
+    fn after(begun: Duration) -> Bound {
+        Bound { earliest: env::now() + COMPILE_TIME, processor: begun + COMPILE_TIME }
+    }
+
+    fn is_reached(self) -> bool {
+        env::now() >= self.earliest && threads::processor_time() >= self.processor
+    }
+}
+
+/// See the module's documentation.
+pub struct Preflight {
+    path: PathBuf,
+    connections: [Mutex<Option<Connection>>; CONNECTIONS],
+    /// Hashes of texts that have compiled with this schema.
+    known: Mutex<foldhash::HashSet<u64>>,
+    /// How long a processor took for those that are not short.
+    long: Mutex<HashMap<u64, Duration>>,
+    hasher: RandomState,
+}
+
+/// No connection of a [`Preflight`] is open while it lives.
+pub struct Closed<'a>(#[expect(dead_code)] [MutexGuard<'a, Option<Connection>>; CONNECTIONS]);
+
+impl Preflight {
+    /// For the database at `path`; connections are opened when they are needed.
+    pub fn new(path: &Path) -> Preflight {
+        Preflight {
+            path: path.to_path_buf(),
+            connections: Default::default(),
+            known: Mutex::default(),
+            long: Mutex::default(),
+            hasher: RandomState::new(),
+        }
+    }
+
+    /// The schema may have changed: what compiled at once may not any more.
+    pub fn forget(&self) {
+        self.known.lock().clear();
+        self.long.lock().clear();
+    }
+
+    /// Closes the connections, and keeps them closed.
+    pub fn close(&self) -> Closed<'_> {
+        self.forget();
+        Closed(self.connections.each_ref().map(|c| {
+            let mut connection = c.lock();
+            *connection = None;
+            connection
+        }))
+    }
+
+    fn unknown<'a>(&self, texts: impl Iterator<Item = &'a str>) -> Vec<(u64, String)> {
+        let mut before = None;
+        let hashes = texts
+            .filter(|sql| before.replace(*sql) != Some(sql))
+            .map(|sql| (self.hasher.hash_one(sql), sql));
+        let known = self.known.lock();
+        let mut seen = HashSet::new();
+        hashes
+            .filter(|(hash, _)| !known.contains(hash) && seen.insert(*hash))
+            .filter(|(_, sql)| is_compiled(sql))
+            .map(|(hash, sql)| (hash, sql.to_owned()))
+            .collect()
+    }
+
+    fn remember(&self, hash: u64, took: Duration) {
+        if took >= SHORT {
+            let mut long = self.long.lock();
+            if long.len() >= KNOWN {
+                long.clear();
+            }
+            long.insert(hash, took);
+        }
+        let mut known = self.known.lock();
+        if known.len() >= KNOWN {
+            known.clear();
+        }
+        known.insert(hash);
+    }
+
+    /// How long compiling all of `texts` takes: each once, and again after a change of the schema; long ones each time.
+    fn time_for_all<'a>(&self, texts: impl Iterator<Item = &'a str> + Clone) -> Duration {
+        let of_several = texts.clone().nth(1).map(|_| self.long.lock());
+        let Some(long) = of_several.filter(|long| !long.is_empty()) else { return Duration::ZERO };
+        let mut compiled = HashSet::new();
+        let mut all = Duration::ZERO;
+        for sql in texts {
+            if analyze::changes_schema(sql) {
+                compiled.clear();
+            }
+            let hash = self.hasher.hash_one(sql);
+            if compiled.insert(hash) || sql.len() > CACHED_SQL {
+                all += long.get(&hash).copied().unwrap_or_default();
+            }
+        }
+        all
+    }
+
+    /// Whichever is free first; none once `deadline` has passed.
+    fn connection(&self, deadline: Instant) -> Option<MutexGuard<'_, Option<Connection>>> {
+        let mut place = 0;
+        let mut wait = Duration::ZERO;
+        loop {
+            let next = &self.connections[place % CONNECTIONS];
+            if let Some(connection) = next.try_lock_for(wait) {
+                return Some(connection);
+            }
+            place += 1;
+            if place >= CONNECTIONS {
+                let left = deadline.checked_duration_since(env::now())?;
+                wait = TURN.min(left);
+            }
+        }
+    }
+}
+
+fn is_compiled(sql: &str) -> bool {
+    let keyword = first_keyword(sql);
+    COMPILED.iter().any(|word| keyword.eq_ignore_ascii_case(word))
+}
+
+impl Database {
+    /// Those of `texts` that [`Database::preflight`] should look at: none, for most commands.
+    pub fn unknown_texts<'a>(&self, texts: impl Iterator<Item = &'a str>) -> Vec<(u64, String)> {
+        self.shared.preflight.unknown(texts)
+    }
+
+    /// Whether `texts`, each of which compiles in time, do so together. To be asked after [`Database::preflight`].
+    ///
+    /// # Errors
+    /// `Sql` (`SQL_TOO_COMPLEX`).
+    pub fn check_time_for_all<'a>(
+        &self,
+        texts: impl Iterator<Item = &'a str> + Clone,
+    ) -> Result<()> {
+        if self.shared.preflight.time_for_all(texts) < COMPILE_ALL {
+            return Ok(());
+        }
+        Err(compile::too_complex().with_message(
+            "the statements of this write take too long to compile, all together: split it into several writes"
+                .to_owned(),
+        ))
+    }
+
+    /// Compiles what [`Database::unknown_texts`] gave, each of them: nothing is passed for want of time.
+    /// Blocks, and says with `begun` when others that are compiled have made room for it.
+    ///
+    /// # Errors
+    /// `Sql` (`SQL_TOO_COMPLEX`) where one does not end in time, `Timeout` where `deadline` has passed
+    /// before it was looked at. Whatever else is wrong with it is not told here.
+    pub fn preflight(
+        &self,
+        texts: &[(u64, String)],
+        deadline: Instant,
+        begun: impl FnOnce(),
+    ) -> Result<()> {
+        let preflight = &self.shared.preflight;
+        let Some(mut slot) = preflight.connection(deadline) else { return Err(not_compiled()) };
+        begun();
+        if let Some(connection) = &*slot
+            && compile::reload_schema(connection).is_err()
+        {
+            *slot = None;
+        }
+        for (hash, sql) in texts {
+            let connection = match &mut *slot {
+                Some(connection) => connection,
+                // Without one, applying still has its own bounds.
+                none => match open(&preflight.path) {
+                    Ok(connection) => {
+                        // Reading a large schema is no part of compiling.
+                        _ = compile::reload_schema(&connection);
+                        none.insert(connection)
+                    }
+                    Err(e) => {
+                        tracing::debug!(error = %e, "nothing is compiled before it is proposed");
+                        return Ok(());
+                    }
+                },
+            };
+            if env::now() >= deadline {
+                return Err(not_compiled());
+            }
+            let (code, took) = compile::with_deep_stack(|| {
+                let begun = threads::processor_time();
+                let code = compile(connection, sql, Bound::after(begun));
+                (code, threads::processor_time().saturating_sub(begun))
+            })
+            .map_err(error::internal)?;
+            // SQLite does not ask everywhere whether it is to end, and then gives other codes too.
+            if code.is_none() || took >= COMPILE_TIME {
+                return Err(compile::too_complex());
+            }
+            if code == Some(ffi::SQLITE_OK) {
+                preflight.remember(*hash, took);
+            }
+        }
+        Ok(())
+    }
+}
+
+fn not_compiled() -> Error {
+    Error::new(
+        ErrorKind::Timeout,
+        "TIMEOUT",
+        "the deadline passed before the write was proposed, while others were compiled: it has no effect",
+    )
+}
+
+fn open(path: &Path) -> Result<Connection> {
+    let mut conn = connection::open_compiler(path)?;
+    let must_end = || BOUND.get().is_some_and(Bound::is_reached);
+    conn.progress_handler(STEPS, Some(must_end)).map_err(error::internal)?;
+    Ok(conn)
+}
+
+/// Compiles the first statement of `sql` and answers SQLite's primary result code; none where it is
+/// beyond the bound that applying it has.
+fn compile(conn: &Connection, sql: &str, bound: Bound) -> Option<i32> {
+    let Ok(length) = i32::try_from(sql.len()) else { return Some(ffi::SQLITE_TOOBIG) };
+    let user = UserStatement::begin(first_keyword(sql));
+    let questions = Questions::begin(sql);
+    // While it puts views in their places SQLite asks nobody, neither for the time.
+    let allowance = Allowance::compiling();
+    BOUND.set(Some(bound));
+    let mut statement = ptr::null_mut();
+    // SAFETY: the handle is open and this thread has it to itself; the text has `length` bytes; a
+    // statement that was made is finalized, and null is allowed there.
+    let code = unsafe {
+        let code = ffi::sqlite3_prepare_v3(
+            conn.handle(),
+            sql.as_ptr().cast(),
+            length,
+            0,
+            &mut statement,
+            ptr::null_mut(),
+        );
+        ffi::sqlite3_finalize(statement);
+        code
+    };
+    BOUND.set(None);
+    drop(user.denial());
+    let is_beyond = questions.were_too_many() || allowance.was_refused();
+    if is_beyond { None } else { Some(code & 0xff) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A process that is paused, or a processor that is busy with others, is no fault of the statement's.
+    #[test]
+    fn only_work_brings_a_compilation_to_its_bound() {
+        let processor = threads::processor_time() + Duration::from_millis(50);
+        let bound = Bound { earliest: Instant::now(), processor };
+        std::thread::sleep(Duration::from_millis(100));
+        assert!(!bound.is_reached());
+        while threads::processor_time() < processor {}
+        assert!(bound.is_reached());
+    }
+}

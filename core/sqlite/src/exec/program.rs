@@ -1,0 +1,116 @@
+//! [`Program`]: what a statement may do, told by the instructions that SQLite compiles it to
+//! (<https://www.sqlite.org/opcode.html>). They include views, triggers and foreign keys, and the columns of a join with
+//! USING, of which the authorizer is told nothing.
+//!
+//! Nothing that a replica applies depends on this.
+
+use std::collections::BTreeSet;
+
+use rusqlite::Connection;
+
+use crate::exec::compile::with_deep_stack;
+use crate::runtime::budget::Budget;
+use crate::runtime::memory::Allowance;
+use crate::sql::{first_keyword, only_statement, trim};
+
+/// Statements that begin otherwise change more than rows, or act while they are compiled.
+const OF_ROWS: [&str; 7] = ["SELECT", "VALUES", "WITH", "INSERT", "REPLACE", "UPDATE", "DELETE"];
+
+/// Every loop has one of the first six; each of the others may take any time by itself.
+const UNBOUNDED: &str = "Rewind Next Prev SorterNext RowSetRead Yield \
+                         Count Clear Program Function PureFunc AggStep Concat VOpen VUpdate";
+/// A brief program has no more instructions.
+const BRIEF: usize = 400;
+
+/// See the module's documentation. Tables and indexes are named by their root pages.
+#[derive(Debug, Default)]
+pub struct Program {
+    /// What it may read or write.
+    pub opened: BTreeSet<i64>,
+    /// What it may write.
+    pub written: BTreeSet<i64>,
+    /// It reads a virtual table, which may read anything.
+    pub reads_unseen: bool,
+    /// It writes one, and with that its shadow tables.
+    pub writes_unseen: bool,
+    /// It calls `changes()` or `last_insert_rowid()`.
+    pub asks_for_counters: bool,
+    /// It looks up or writes a few rows by their keys, however many there are.
+    pub is_brief: bool,
+}
+
+impl Program {
+    /// None where `sql` does not compile, or is about more than rows.
+    pub fn of(conn: &Connection, sql: &str) -> Option<Program> {
+        Program::compile(conn, sql).ok()?
+    }
+
+    /// As [`Program::of`], and says why it does not compile.
+    pub fn compile(conn: &Connection, sql: &str) -> rusqlite::Result<Option<Program>> {
+        let Ok(sql) = only_statement(trim(sql)) else { return Ok(None) };
+        let keyword = first_keyword(sql);
+        if !OF_ROWS.iter().any(|word| keyword.eq_ignore_ascii_case(word)) {
+            return Ok(None);
+        }
+        let _bounds = (Budget::free(), Allowance::compiling());
+        let mut explained = with_deep_stack(|| conn.prepare(&format!("EXPLAIN {sql}")))??;
+        let mut instructions = explained.raw_query();
+        let mut program = Program { is_brief: true, ..Program::default() };
+        let mut count = 0;
+        while let Some(row) = instructions.next()? {
+            count += 1;
+            let p4 = row.get_ref(5)?.as_bytes().unwrap_or_default();
+            program.asks_for_counters |=
+                p4.starts_with(b"changes(") || p4.starts_with(b"last_insert_rowid(");
+            program.note(row.get_ref(1)?.as_str()?, row.get(2)?, row.get(3)?);
+        }
+        program.is_brief &= count <= BRIEF;
+        program.opened.extend(&program.written);
+        Ok(Some(program))
+    }
+
+    fn note(&mut self, opcode: &str, p1: i64, p2: i64) {
+        match opcode {
+            "OpenRead" | "ReopenIdx" => _ = self.opened.insert(p2),
+            "OpenWrite" => _ = self.written.insert(p2),
+            "Clear" => _ = self.written.insert(p1),
+            "VOpen" => self.reads_unseen = true,
+            "VUpdate" => (self.reads_unseen, self.writes_unseen) = (true, true),
+            _ => {}
+        }
+        self.is_brief = self.is_brief && !UNBOUNDED.split(' ').any(|other| other == opcode);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_goes_by_keys_is_brief() {
+        let conn = Connection::open_in_memory().unwrap();
+        conn.execute_batch(
+            "CREATE TABLE t(id INTEGER PRIMARY KEY, name TEXT UNIQUE, n); CREATE INDEX by_n ON t(n);
+             CREATE TABLE fires(a); CREATE TRIGGER f AFTER INSERT ON fires BEGIN UPDATE t SET n = 0; END",
+        )
+        .unwrap();
+        for (sql, is_brief) in [
+            ("SELECT n FROM t WHERE id = ?", true),
+            ("SELECT n FROM t WHERE name = ?", true),
+            ("UPDATE t SET n = n + 1 WHERE id = ?", true),
+            ("INSERT INTO t(name) VALUES (?)", true),
+            ("DELETE FROM t WHERE id = ?", true),
+            ("SELECT name FROM t WHERE n = ?", false),
+            ("SELECT name FROM t WHERE id < ? ORDER BY id DESC", false),
+            ("SELECT count(*) FROM t", false),
+            ("SELECT randomblob(?)", false),
+            ("SELECT * FROM json_each(?)", false),
+            ("WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i FROM c) SELECT i FROM c", false),
+            ("INSERT INTO fires VALUES (1)", false),
+            ("DELETE FROM t", false),
+        ] {
+            assert_eq!(Program::of(&conn, sql).unwrap().is_brief, is_brief, "{sql}");
+        }
+        assert!(Program::of(&conn, "DROP TABLE t").is_none());
+    }
+}

@@ -1,0 +1,224 @@
+//! [`Answers`]: what functions of the application said to one statement while it was tried. They travel with the
+//! transaction, and stand in for the functions when it is applied: no replica needs the application's code, now or at a
+//! restart, and none can compute something else. A question that was not asked on trial fails the statement, which makes
+//! the commit a conflict.
+//!
+//! The functions exist for the time of the statement alone. Afterwards the connection must be one that has never known
+//! them, as that of a node which was restarted is.
+
+use std::sync::Arc;
+
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::statement::Statement;
+use quorumlite_base::value::Value;
+use rusqlite::functions::{Context, FunctionFlags};
+use rusqlite::types::ValueRef;
+use rusqlite::{Connection, ffi};
+use sha2::{Digest, Sha256};
+
+use crate::apply::replay::run_whole;
+use crate::apply::step::{BLOB, INTEGER, NULL, REAL, TEXT, half, update};
+use crate::exec::compile;
+use crate::exec::execute::StatementOutcome;
+use crate::exec::with_callbacks::to_sql;
+use crate::policy::analyze;
+use crate::runtime::error::Failure;
+use crate::runtime::limits::MOST_ARGUMENTS;
+use crate::runtime::{budget, error, internal, memory};
+
+/// 128 bits that stand for the name of a function and its arguments. Part of the replicated format.
+pub type Question = [u8; 16];
+
+/// What an answer takes in a message beside its value, at most.
+pub(crate) const ANSWER_SIZE: usize = 25;
+
+/// What a call costs in steps of the budget, and how many bytes of its arguments cost one more.
+const CALL_STEPS: u64 = 40;
+const BYTES_PER_STEP: usize = 2;
+
+const NOT_ASKED: &str = "a function of the application was not asked this on trial";
+
+/// See the module's documentation.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Answers {
+    /// The functions, in lower case; also those that were only compiled.
+    pub names: Vec<String>,
+    /// In the order of the questions.
+    pub given: Vec<(Question, Value)>,
+}
+
+impl Answers {
+    /// The size that counts towards limits, in bytes: no less than it takes in a message.
+    pub fn size(&self) -> usize {
+        let names: usize = self.names.iter().map(|name| name.len() + 4).sum();
+        names + self.given.iter().map(|(_, value)| ANSWER_SIZE + value.size()).sum::<usize>()
+    }
+
+    /// Runs `statement` as [`run_whole`] does, with these in the place of the functions.
+    pub(crate) fn replay(
+        self: &Arc<Self>,
+        conn: &Connection,
+        statement: &Statement,
+        virtual_tables: bool,
+    ) -> Result<StatementOutcome, Failure> {
+        let answers = self.clone();
+        let answer = move |_: &str, question: Question, _: &Context<'_>| {
+            let at = answers.given.binary_search_by_key(&question, |(asked, _)| *asked);
+            at.map(|at| answers.given[at].1.clone())
+                .map_err(|_| failed(ffi::SQLITE_ERROR, NOT_ASKED))
+        };
+        Functions(&self.names).run(conn, statement, virtual_tables, answer)
+    }
+
+    /// Whether a statement has failed because it had no answer.
+    pub(crate) fn were_lacking(error: &Error) -> bool {
+        error.message() == NOT_ASKED
+    }
+}
+
+/// Functions that a connection is to have for one write.
+pub struct Functions<'a>(pub &'a [String]);
+
+impl Functions<'_> {
+    /// Runs `statement` as [`run_whole`] does, while `answer` says what the functions give. Where it fails it has no effect.
+    pub fn run(
+        &self,
+        conn: &Connection,
+        statement: &Statement,
+        virtual_tables: bool,
+        answer: impl Fn(&str, Question, &Context<'_>) -> rusqlite::Result<Value>
+        + Clone
+        + Send
+        + 'static,
+    ) -> Result<StatementOutcome, Failure> {
+        // SQLite changes no function while a statement is under way, and virtual tables keep theirs so until a savepoint.
+        internal::run(conn, "SAVEPOINT quorumlite_answers").map_err(Failure::Node)?;
+        // What SQLite makes of an index depends on the functions that it knows when it reads the schema.
+        compile::reload_schema(conn).map_err(Failure::Node)?;
+        let mut names = Vec::new();
+        for name in self.0 {
+            if is_free(conn, name).map_err(Failure::Node)? {
+                names.push(name);
+            }
+        }
+        // With any number of arguments, since SQLite takes a schema for damaged that calls a function which it knows with
+        // another one. Each by itself: one that was removed leaves an empty place, which SQLite would find first.
+        let arities = || (0..=MOST_ARGUMENTS).map(i32::from);
+        let each = || names.iter().flat_map(|name| arities().map(move |n| (*name, n)));
+        conn.flush_prepared_statement_cache();
+        let outcome = each()
+            .try_for_each(|(name, arity)| define(conn, name, arity, answer.clone()))
+            .map_err(trouble)
+            .and_then(|()| run_whole(conn, statement, virtual_tables));
+        let ended = end_savepoint(conn, outcome.is_err());
+        conn.flush_prepared_statement_cache();
+        each()
+            .try_for_each(|(name, arity)| conn.remove_function(&**name, arity))
+            .map_err(trouble)?;
+        if matches!(outcome, Err(Failure::Node(_))) || conn.is_autocommit() {
+            // The transaction is lost; where it had changed the schema, SQLite reads that anew.
+            internal::batch(conn, "PRAGMA writable_schema = RESET").map_err(Failure::Node)?;
+            return outcome;
+        }
+        ended.map_err(Failure::Node)?;
+        let remembers =
+            analyze::changes(statement) || is_in_a_view(conn, &names).map_err(Failure::Node)?;
+        if remembers {
+            budget::charge(compile::cost_of_schema(conn).map_err(Failure::Node)?);
+        }
+        // Virtual tables may have had the schema read anew, at a savepoint. Not charged: whether there may be any is not
+        // the same on each node.
+        if remembers || virtual_tables {
+            analyze::reload(conn).map_err(Failure::Node)?;
+        }
+        outcome
+    }
+}
+
+fn end_savepoint(conn: &Connection, failed: bool) -> Result<()> {
+    if conn.is_autocommit() {
+        return Ok(());
+    }
+    if failed {
+        internal::run(conn, "ROLLBACK TO quorumlite_answers")?;
+        // Virtual tables end what they had under way.
+        internal::run(conn, "SAVEPOINT quorumlite_answers")?;
+        internal::run(conn, "RELEASE quorumlite_answers")?;
+    }
+    internal::run(conn, "RELEASE quorumlite_answers")
+}
+
+/// Whether a function may be called `name` for a while. One that SQL has would be gone afterwards.
+///
+/// # Errors
+/// This node's own.
+pub fn is_free(conn: &Connection, name: &str) -> Result<bool> {
+    let is_plain = name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_');
+    if !is_plain || name.is_empty() || name.len() > 255 || name.starts_with("sqlite_") {
+        return Ok(false);
+    }
+    match internal::parse(conn, &format!("SELECT \"{name}\"()")) {
+        Err(e) if e.code() == "SQLITE_ERROR" => Ok(e.message().starts_with("no such function")),
+        parsed => parsed.map(|()| false),
+    }
+}
+
+/// SQLite remembers the columns of a view that it could work out once.
+fn is_in_a_view(conn: &Connection, names: &[&String]) -> Result<bool> {
+    let views: Vec<Vec<u8>> = internal::with(
+        conn,
+        "SELECT CAST(sql AS BLOB) FROM sqlite_schema WHERE type = 'view'",
+        |views| views.query_map([], |row| row.get(0))?.collect(),
+    )?;
+    let has = |view: &[u8], name: &str| memchr::memmem::find(view, name.as_bytes()).is_some();
+    let mut views = views.iter().map(|view| view.to_ascii_lowercase());
+    Ok(views.any(|view| names.iter().any(|name| has(&view, name))))
+}
+
+fn define(
+    conn: &Connection,
+    name: &str,
+    arity: i32,
+    answer: impl Fn(&str, Question, &Context<'_>) -> rusqlite::Result<Value> + Send + 'static,
+) -> rusqlite::Result<()> {
+    let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DETERMINISTIC;
+    let own = name.to_owned();
+    conn.create_scalar_function(name, arity, flags, move |context| {
+        answer(&own, question(&own, context)?, context).map(to_sql)
+    })
+}
+
+fn question(name: &str, context: &Context<'_>) -> rusqlite::Result<Question> {
+    let mut hash = Sha256::new();
+    let mut size = 0;
+    let mut add = |tag, bytes: &[u8]| {
+        size += bytes.len();
+        update(&mut hash, tag, bytes);
+    };
+    add(TEXT, name.as_bytes());
+    for i in 0..context.len() {
+        match memory::granted(|| context.get_raw(i)) {
+            ValueRef::Null => add(NULL, &[]),
+            ValueRef::Integer(v) => add(INTEGER, &v.to_le_bytes()),
+            ValueRef::Real(v) => add(REAL, &v.to_bits().to_le_bytes()),
+            ValueRef::Text(v) => add(TEXT, v),
+            ValueRef::Blob(v) => add(BLOB, v),
+        }
+    }
+    if !budget::pay(CALL_STEPS + (size / BYTES_PER_STEP) as u64) {
+        return Err(failed(ffi::SQLITE_INTERRUPT, "interrupted"));
+    }
+    Ok(half(hash))
+}
+
+fn failed(code: i32, message: &str) -> rusqlite::Error {
+    rusqlite::Error::SqliteFailure(ffi::Error::new(code), Some(message.to_owned()))
+}
+
+fn trouble(error: rusqlite::Error) -> Failure {
+    let error = error::internal(error);
+    Failure::Node(internal::node_error(
+        "SQLITE_MISUSE",
+        format!("a function of the application cannot be defined or removed: {}", error.message()),
+    ))
+}

@@ -1,0 +1,343 @@
+//! [`Calling`]: the callbacks of a session, on a connection that serves everybody, for the time of one statement.
+//!
+//! A function or collation is defined when SQLite says that it lacks it, and removed afterwards. So none takes the place of one
+//! that SQL has, and those that nobody calls cost nothing. Never on the writer's connection: a write
+//! takes their answers along (`overlay/answering.rs`).
+
+use std::cell::{Cell, RefCell};
+use std::cmp::Ordering;
+use std::ffi::c_int;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::value::Value;
+use rusqlite::functions::{self, Context, FunctionFlags};
+use rusqlite::types::{Value as SqlValue, ValueRef};
+use rusqlite::{Connection, ffi};
+
+use crate::policy::authorizer;
+use crate::policy::authorizer::Role;
+use crate::runtime::active_read::{PROGRESS_INSTRUCTIONS, Running};
+use crate::runtime::budget::INSTRUCTIONS_PER_TICK;
+use crate::runtime::callbacks::{
+    Action, Aggregate, Authorization, Begin, Body, Callbacks, Function, Missed, Registered,
+    not_deterministic, not_in_writes,
+};
+use crate::runtime::error::Failure;
+use crate::runtime::limits::MOST_ARGUMENTS;
+use crate::runtime::{error, memory};
+
+thread_local! {
+    static CALLING: RefCell<Option<Rc<Calling>>> = const { RefCell::new(None) };
+}
+
+/// What is done with the statement.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// It does not run: only names matter.
+    Compile,
+    Read,
+    TryQuery,
+    /// Every replica has to do the same with it.
+    TryOther,
+}
+
+/// How callbacks have made a statement do what it would not do without them; the last one that applies.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Influence {
+    #[default]
+    None,
+    /// It was refused or interrupted, and has shown nothing.
+    Stopped,
+    /// It has used a function or a collation.
+    Computed,
+    /// The authorizer had something ignored, which virtual tables remember until the schema is read anew.
+    Masked,
+}
+
+/// See the module's documentation.
+pub struct Calling {
+    all: Arc<Registered>,
+    purpose: Purpose,
+    /// The first error of a callback; SQLite would keep only its text.
+    failure: RefCell<Option<Error>>,
+    stopped: Cell<bool>,
+    masked: Cell<bool>,
+    /// Since the progress handler was called.
+    instructions: Cell<u32>,
+}
+
+/// While it lives, [`CALLING`] is set.
+struct Entered;
+
+impl Drop for Entered {
+    fn drop(&mut self) {
+        CALLING.take();
+    }
+}
+
+impl Calling {
+    /// Calls `statement`, which compiles and runs one on `conn`, until that does not fail for want of one of `callbacks`.
+    ///
+    /// After a [`Failure::Node`] they may be left on the connection.
+    pub fn run<T>(
+        conn: &Connection,
+        callbacks: &Callbacks,
+        purpose: Purpose,
+        mut statement: impl FnMut() -> Result<T, Failure>,
+    ) -> (Result<T, Failure>, Influence) {
+        let Some(all) = callbacks.0.clone() else { return (statement(), Influence::None) };
+        let calling = Rc::new(Calling {
+            all,
+            purpose,
+            failure: RefCell::default(),
+            stopped: Cell::default(),
+            masked: Cell::default(),
+            instructions: Cell::default(),
+        });
+        CALLING.set((purpose != Purpose::Compile).then(|| calling.clone()));
+        let entered = Entered;
+        if calling.all.authorizer.is_some() && purpose != Purpose::Compile {
+            // SQLite asks only while it compiles. To set the authorizer again has virtual tables compile their statements anew.
+            conn.flush_prepared_statement_cache();
+            let role = if purpose == Purpose::Read { Role::Reader } else { Role::Writer };
+            if let Err(error) = authorizer::install(conn, role) {
+                return (Err(Failure::Node(error)), Influence::None);
+            }
+        }
+        let mut defined = Vec::new();
+        let mut result = match Calling::interrupts() {
+            true => Err(Failure::Statement(interrupted())),
+            false => statement(),
+        };
+        while purpose != Purpose::TryOther
+            && let Err(Failure::Statement(error)) = &result
+            && let Some(missed) = callbacks.missed_by(error).filter(|m| !defined.contains(m))
+        {
+            result = calling.define(conn, &missed).map_err(trouble).and_then(|()| statement());
+            defined.push(missed);
+        }
+        drop(entered);
+        if calling.masked.get() || !defined.is_empty() {
+            conn.flush_prepared_statement_cache();
+        }
+        let removed = defined.iter().try_for_each(|name| calling.remove(conn, name));
+        let influence = match () {
+            () if calling.masked.get() => Influence::Masked,
+            () if !defined.is_empty() => Influence::Computed,
+            () if calling.stopped.get() => Influence::Stopped,
+            () => Influence::None,
+        };
+        // What a callback answers that has given up waiting means nothing.
+        if influence != Influence::None && Running::has_ended() {
+            return (Err(Failure::Node(interrupted())), influence);
+        }
+        let result = match (result, calling.failure.take()) {
+            (Err(Failure::Node(e)), _) if e.code() != "SQLITE_INTERRUPT" => Err(Failure::Node(e)),
+            (_, Some(error)) => Err(Failure::Statement(error)),
+            (result, None) => result,
+        };
+        (removed.map_err(trouble).and(result), influence)
+    }
+
+    fn current() -> Option<Rc<Calling>> {
+        CALLING.with_borrow(Clone::clone)
+    }
+
+    /// Whether this thread is within such a statement: what is kept for each thread is taken.
+    pub(crate) fn is_active() -> bool {
+        CALLING.with_borrow(Option::is_some)
+    }
+
+    /// The answer to SQLite's question about something that the node allows.
+    pub fn authorize(action: &Action<'_>) -> c_int {
+        let Some(calling) = Calling::current() else { return ffi::SQLITE_OK };
+        let Some(authorize) = &calling.all.authorizer else { return ffi::SQLITE_OK };
+        match called(|| Ok(authorize(action))).unwrap_or(Authorization::Deny) {
+            Authorization::Allow => return ffi::SQLITE_OK,
+            Authorization::Ignore if calling.purpose != Purpose::TryOther => {
+                calling.masked.set(true);
+                return ffi::SQLITE_IGNORE;
+            }
+            Authorization::Ignore => calling.fail(not_in_writes("what the authorizer ignores")),
+            Authorization::Deny => calling.stopped.set(true),
+        }
+        ffi::SQLITE_DENY
+    }
+
+    /// To be called whenever SQLite asks whether to go on: whether the progress handler says no.
+    pub(crate) fn interrupts() -> bool {
+        let Some(calling) = Calling::current() else { return false };
+        let Some((every, goes_on)) = &calling.all.progress else { return false };
+        let tick = match calling.purpose {
+            Purpose::Read => PROGRESS_INSTRUCTIONS,
+            _ => INSTRUCTIONS_PER_TICK,
+        };
+        let instructions = calling.instructions.take().saturating_add(tick.unsigned_abs());
+        if instructions < every.get() {
+            calling.instructions.set(instructions);
+            return false;
+        }
+        called(|| if goes_on() { Ok(()) } else { Err(interrupted()) }).is_err()
+    }
+
+    /// Calls the deterministic function `name` for a write, and hands its result to `keep`.
+    pub(crate) fn compute(
+        name: &str,
+        context: &Context<'_>,
+        keep: impl FnOnce(&Value) -> Result<()>,
+    ) -> rusqlite::Result<Value> {
+        let all = Calling::current().map(|calling| calling.all.clone()).unwrap_or_default();
+        called(|| match u8::try_from(context.len()).ok().and_then(|n| all.function(name, n)) {
+            Some(Function { body: Body::Scalar { compute, deterministic: true }, .. }) => {
+                let value = compute(arguments(context)?)?;
+                keep(&value).map(|()| value)
+            }
+            Some(_) => Err(not_deterministic(name)),
+            None => {
+                Err(Callbacks::failure(format!("wrong number of arguments to function {name}()")))
+            }
+        })
+    }
+
+    /// Lets the statement fail with `error`, for a reason that only this node has.
+    pub fn refuse(error: Error) {
+        if let Some(calling) = Calling::current() {
+            calling.fail(error);
+        }
+    }
+
+    fn fail(&self, error: Error) {
+        self.stopped.set(true);
+        self.failure.borrow_mut().get_or_insert(error);
+    }
+
+    /// What `name` means, for each number of arguments. None is defined for any number: what another session has removed
+    /// leaves an empty place, which SQLite would find first.
+    fn functions<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a Function, c_int)> {
+        (0..=MOST_ARGUMENTS).filter_map(move |n| Some((self.all.function(name, n)?, n.into())))
+    }
+
+    fn define(&self, conn: &Connection, missed: &Missed) -> rusqlite::Result<()> {
+        match missed {
+            Missed::Function(name) => {
+                self.functions(name).try_for_each(|(function, arity)| define(conn, function, arity))
+            }
+            Missed::Collation(name) => {
+                let last = self.all.collations.iter().rfind(|(n, _)| n.eq_ignore_ascii_case(name));
+                let Some((_, compare)) = last.cloned() else { return Ok(()) };
+                conn.create_collation(&**name, move |a, b| {
+                    called(|| compare(a, b)).unwrap_or(Ordering::Equal)
+                })
+            }
+        }
+    }
+
+    fn remove(&self, conn: &Connection, missed: &Missed) -> rusqlite::Result<()> {
+        match missed {
+            Missed::Function(name) => {
+                self.functions(name).try_for_each(|(_, arity)| conn.remove_function(&**name, arity))
+            }
+            Missed::Collation(name) => conn.remove_collation(&**name),
+        }
+    }
+}
+
+fn define(conn: &Connection, function: &Function, arity: c_int) -> rusqlite::Result<()> {
+    let (name, mut flags) = (&*function.name, FunctionFlags::SQLITE_UTF8);
+    match function.body.clone() {
+        Body::Scalar { compute, deterministic } => {
+            flags.set(FunctionFlags::SQLITE_DETERMINISTIC, deterministic);
+            conn.create_scalar_function(name, arity, flags, move |context| {
+                called(|| compute(arguments(context)?)).map(to_sql)
+            })
+        }
+        Body::Aggregate { begin, window: false, also_empty } => {
+            conn.create_aggregate_function(name, arity, flags, Groups(begin, also_empty))
+        }
+        Body::Aggregate { begin, window: true, also_empty } => {
+            conn.create_window_function(name, arity, flags, Groups(begin, also_empty))
+        }
+    }
+}
+
+/// An aggregate function, as rusqlite takes it, and whether it is asked about a group without rows.
+struct Groups(Arc<Begin>, bool);
+type Group = AssertUnwindSafe<Box<dyn Aggregate>>;
+
+impl functions::Aggregate<Group, SqlValue> for Groups {
+    fn init(&self, _: &mut Context<'_>) -> rusqlite::Result<Group> {
+        called(&*self.0).map(AssertUnwindSafe)
+    }
+
+    fn step(&self, context: &mut Context<'_>, group: &mut Group) -> rusqlite::Result<()> {
+        called(|| group.step(arguments(context)?))
+    }
+
+    fn finalize(&self, _: &mut Context<'_>, group: Option<Group>) -> rusqlite::Result<SqlValue> {
+        match group {
+            Some(mut group) => called(|| group.finalize()),
+            None if self.1 => called(|| self.0()?.finalize()),
+            None => Ok(Value::Null),
+        }
+        .map(to_sql)
+    }
+}
+
+impl functions::WindowAggregate<Group, SqlValue> for Groups {
+    fn value(&self, group: Option<&mut Group>) -> rusqlite::Result<SqlValue> {
+        // The first frames may be empty.
+        called(|| group.map_or_else(|| self.0()?.value(), |group| group.value())).map(to_sql)
+    }
+
+    fn inverse(&self, context: &mut Context<'_>, group: &mut Group) -> rusqlite::Result<()> {
+        called(|| group.inverse(arguments(context)?))
+    }
+}
+
+/// Calls the application, unless that has failed already in this statement.
+fn called<T>(callback: impl FnOnce() -> Result<T>) -> rusqlite::Result<T> {
+    let failed = || rusqlite::Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_ERROR), None);
+    let calling = Calling::current().filter(|c| c.failure.borrow().is_none()).ok_or_else(failed)?;
+    let panicked = |_| Err(Callbacks::failure("a callback of the application has panicked"));
+    catch_unwind(AssertUnwindSafe(callback)).unwrap_or_else(panicked).map_err(|error| {
+        calling.fail(error);
+        failed()
+    })
+}
+
+fn arguments(context: &Context<'_>) -> Result<Vec<Value>> {
+    let no_text = |_| Callbacks::failure("an argument is not valid UTF-8: CAST it AS BLOB");
+    let argument = |i| {
+        Ok(match memory::granted(|| context.get_raw(i)) {
+            ValueRef::Null => Value::Null,
+            ValueRef::Integer(v) => Value::Integer(v),
+            ValueRef::Real(v) => Value::Real(v),
+            ValueRef::Text(v) => Value::Text(str::from_utf8(v).map_err(no_text)?.to_owned()),
+            ValueRef::Blob(v) => Value::Blob(v.to_vec()),
+        })
+    };
+    (0..context.len()).map(argument).collect()
+}
+
+pub(crate) fn to_sql(value: Value) -> SqlValue {
+    match value {
+        Value::Null => SqlValue::Null,
+        Value::Integer(v) => SqlValue::Integer(v),
+        Value::Real(v) => SqlValue::Real(v),
+        Value::Text(v) => SqlValue::Text(v),
+        Value::Blob(v) => SqlValue::Blob(v),
+    }
+}
+
+/// Nobody else may get the connection.
+fn trouble(error: rusqlite::Error) -> Failure {
+    Failure::Node(error::internal(error).context("defining a function or a collation"))
+}
+
+fn interrupted() -> Error {
+    Error::new(ErrorKind::Sql, "SQLITE_INTERRUPT", "interrupted")
+        .with_sqlite_code(ffi::SQLITE_INTERRUPT)
+}

@@ -1,0 +1,114 @@
+//! [`Call`]: a call of one of our functions, for those that are written without `unsafe`.
+
+use std::borrow::Cow;
+
+use rusqlite::functions::{Context, FunctionFlags};
+use rusqlite::types::{Value, ValueRef};
+use rusqlite::{Connection, Error, Result, ffi};
+
+use crate::runtime::{budget, error, memory};
+
+/// Allowed in what a schema keeps, also in indexes and generated columns.
+pub(super) const FLAGS: FunctionFlags = FunctionFlags::SQLITE_UTF8
+    .union(FunctionFlags::SQLITE_DETERMINISTIC)
+    .union(FunctionFlags::SQLITE_INNOCUOUS);
+
+/// The arguments of a call.
+pub(super) struct Call<'a>(pub(super) &'a Context<'a>);
+
+/// Defines a function whose result follows from its arguments alone.
+pub(super) fn define(
+    conn: &Connection,
+    name: &str,
+    arguments: i32,
+    function: fn(&Call<'_>) -> Result<Value>,
+) -> quorumlite_base::error::Result<()> {
+    conn.create_scalar_function(name, arguments, FLAGS, move |context| function(&Call(context)))
+        .map_err(error::internal)
+}
+
+/// The error of a call. Without a message it is SQLite's own for `code`.
+pub(super) fn failure(code: i32, message: Option<String>) -> Error {
+    Error::SqliteFailure(ffi::Error::new(code), message)
+}
+
+/// An error that says what was wrong with the arguments.
+pub(super) fn refusal(message: impl Into<String>) -> Error {
+    failure(ffi::SQLITE_ERROR, Some(message.into()))
+}
+
+/// Pays for `steps` of work.
+///
+/// # Errors
+/// The budget is spent, or the read has ended.
+pub(super) fn pay(steps: u64) -> Result<()> {
+    if budget::pay(steps) { Ok(()) } else { Err(failure(ffi::SQLITE_INTERRUPT, None)) }
+}
+
+/// An argument of a call. To be asked for only here: rusqlite panics where SQLite has no room for the NUL after a text.
+pub(super) fn argument<'a>(context: &'a Context<'_>, i: usize) -> ValueRef<'a> {
+    memory::granted(|| context.get_raw(i))
+}
+
+impl Call<'_> {
+    pub(super) fn value(&self, i: usize) -> ValueRef<'_> {
+        argument(self.0, i)
+    }
+
+    /// The bytes of a value, those of a number as Python writes it; none for NULL.
+    pub(super) fn bytes(&self, i: usize) -> Option<Cow<'_, [u8]>> {
+        Some(match self.value(i) {
+            ValueRef::Null => return None,
+            ValueRef::Integer(i) => Cow::Owned(i.to_string().into_bytes()),
+            ValueRef::Real(x) => Cow::Owned(real(x).into_bytes()),
+            ValueRef::Text(bytes) | ValueRef::Blob(bytes) => Cow::Borrowed(bytes),
+        })
+    }
+
+    /// The same as text; what is no UTF-8 is replaced.
+    pub(super) fn text(&self, i: usize) -> Option<Cow<'_, str>> {
+        Some(match self.bytes(i)? {
+            Cow::Borrowed(bytes) => String::from_utf8_lossy(bytes),
+            Cow::Owned(bytes) => Cow::Owned(String::from_utf8_lossy(&bytes).into_owned()),
+        })
+    }
+
+    /// A whole number: 0 for what is none, like SQLite's own functions.
+    pub(super) fn integer(&self, i: usize) -> Option<i64> {
+        match self.value(i) {
+            ValueRef::Null => None,
+            ValueRef::Integer(i) => Some(i),
+            ValueRef::Real(x) => Some(x as i64),
+            _ => Some(self.text(i)?.trim().parse().unwrap_or(0)),
+        }
+    }
+}
+
+/// `str()` of a float: the shortest digits that mean it.
+fn real(x: f64) -> String {
+    let text = format!("{x:?}");
+    let Some((digits, exponent)) = text.split_once('e') else { return text };
+    let (sign, exponent) = exponent.strip_prefix('-').map_or(('+', exponent), |e| ('-', e));
+    format!("{digits}e{sign}{exponent:0>2}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::real;
+
+    #[test]
+    fn floats_are_written_as_python_does() {
+        for (x, text) in [
+            (2.0, "2.0"),
+            (0.1 + 0.2, "0.30000000000000004"),
+            (1e15, "1000000000000000.0"),
+            (1e16, "1e+16"),
+            (-1.5e300, "-1.5e+300"),
+            (1e-4, "0.0001"),
+            (1.25e-5, "1.25e-05"),
+            (f64::INFINITY, "inf"),
+        ] {
+            assert_eq!(real(x), text);
+        }
+    }
+}

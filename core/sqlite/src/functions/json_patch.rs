@@ -1,0 +1,137 @@
+//! `json_patch()` and `jsonb_patch()`, whose cost SQLite leaves unbounded: it looks for each key of the
+//! patch among all keys of the target, within one instruction that nothing can stop. Here that is paid
+//! for first, and refused where it would take longer than a whole write may. The work itself is
+//! SQLite's, done by a connection that has the original functions.
+
+use std::cell::RefCell;
+
+use rusqlite::functions::{Context, FunctionFlags};
+use rusqlite::limits::Limit;
+use rusqlite::types::{Assign, Null, ValueRef};
+use rusqlite::{Connection, Error, Result, ToSql, ffi};
+
+use super::calls::argument;
+use crate::runtime::budget::{Budget, DEFAULT_STEPS};
+use crate::runtime::limits::LONGEST_VALUE;
+use crate::runtime::memory::Allowance;
+use crate::runtime::{budget, error};
+
+/// What SQLite's own have: the result is known to be JSON.
+const FLAGS: FunctionFlags = FunctionFlags::SQLITE_UTF8
+    .union(FunctionFlags::SQLITE_DETERMINISTIC)
+    .union(FunctionFlags::SQLITE_INNOCUOUS)
+    .union(FunctionFlags::SQLITE_RESULT_SUBTYPE);
+
+/// JSON_SUBTYPE of SQLite's `json.c`.
+const JSON: u32 = b'J' as u32;
+
+/// So many keys are compared, bytes moved, or bytes read and written, in the time of an instruction.
+const KEYS_PER_STEP: u64 = 4;
+const MOVED_PER_STEP: u64 = 128;
+const READ_PER_STEP: u64 = 8;
+
+thread_local! {
+    static ORIGINAL: RefCell<Option<Connection>> = const { RefCell::new(None) };
+}
+
+pub fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
+    let text = |context: &mut Context<'_>| {
+        let patched = patch(context, "SELECT json_patch(?1, ?2)")?;
+        let subtype = matches!(patched, Patched::Text(_)).then_some(JSON);
+        Ok((patched, subtype))
+    };
+    let binary = |context: &mut Context<'_>| patch(context, "SELECT jsonb_patch(?1, ?2)");
+    conn.create_scalar_function("json_patch", 2, FLAGS, text)
+        .and_then(|()| conn.create_scalar_function("jsonb_patch", 2, FLAGS, binary))
+        .map_err(error::internal)
+}
+
+fn patch(context: &Context<'_>, sql: &str) -> Result<Patched> {
+    let [target, patch] = [0, 1].map(|i| argument(context, i));
+    let steps = cost(target, patch);
+    if steps > DEFAULT_STEPS {
+        let message = "json_patch() of so many keys takes too long: patch the parts one by one";
+        return Err(failure(ffi::SQLITE_ERROR, Some(message)));
+    }
+    if !budget::pay(steps) {
+        return Err(failure(ffi::SQLITE_INTERRUPT, None));
+    }
+    // Whether this thread has the connection already must not show in what the command is charged.
+    let _unbounded = (Budget::free(), Allowance::unbounded());
+    ORIGINAL.with_borrow_mut(|original| {
+        let conn = match original {
+            Some(conn) => conn,
+            none => {
+                let conn = Connection::open_in_memory()?;
+                conn.set_limit(Limit::SQLITE_LIMIT_LENGTH, LONGEST_VALUE)?;
+                none.insert(conn)
+            }
+        };
+        conn.prepare_cached(sql)?.query_row([target, patch].map(Borrowed), |row| {
+            Ok(match row.get_ref(0)? {
+                ValueRef::Text(text) => Patched::Text(text.to_vec()),
+                ValueRef::Blob(blob) => Patched::Binary(blob.to_vec()),
+                _ => Patched::Null,
+            })
+        })
+    })
+}
+
+fn failure(code: i32, message: Option<&str>) -> Error {
+    Error::SqliteFailure(ffi::Error::new(code), message.map(str::to_string))
+}
+
+/// At least what SQLite takes, in steps of the budget: each key of the patch is compared with those of
+/// the target, to which the ones before it may have been added, and may move what stands behind it.
+fn cost(target: ValueRef<'_>, patch: ValueRef<'_>) -> u64 {
+    let (target, patch) = (Size::of(target), Size::of(patch));
+    let compared = patch.keys.saturating_mul(target.keys + patch.keys) / KEYS_PER_STEP;
+    let bytes = target.bytes + patch.bytes;
+    let moved = patch.keys.saturating_mul(bytes) / MOVED_PER_STEP;
+    compared.saturating_add(moved).saturating_add(bytes / READ_PER_STEP)
+}
+
+#[derive(Clone, Copy)]
+struct Size {
+    bytes: u64,
+    /// No fewer than there are.
+    keys: u64,
+}
+
+impl Size {
+    fn of(value: ValueRef<'_>) -> Size {
+        let (bytes, keys) = match value {
+            ValueRef::Text(text) => (text.len(), memchr::memchr_iter(b':', text).count()),
+            // A key and its value have a byte each at least.
+            ValueRef::Blob(blob) => (blob.len(), blob.len() / 2),
+            _ => (0, 0),
+        };
+        Size { bytes: bytes as u64, keys: keys as u64 }
+    }
+}
+
+/// An argument as it is, also where it is no UTF-8.
+struct Borrowed<'a>(ValueRef<'a>);
+
+impl ToSql for Borrowed<'_> {
+    fn to_sql(&self, to: Assign) -> Result<()> {
+        self.0.to_sql(to)
+    }
+}
+
+/// What SQLite made of them, which need not be UTF-8 either.
+enum Patched {
+    Null,
+    Text(Vec<u8>),
+    Binary(Vec<u8>),
+}
+
+impl ToSql for Patched {
+    fn to_sql(&self, to: Assign) -> Result<()> {
+        match self {
+            Patched::Null => Null.to_sql(to),
+            Patched::Text(text) => ValueRef::Text(text).to_sql(to),
+            Patched::Binary(bytes) => ValueRef::Blob(bytes).to_sql(to),
+        }
+    }
+}

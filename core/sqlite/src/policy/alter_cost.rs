@@ -1,0 +1,509 @@
+//! What an ALTER TABLE that gives another name, or drops a column, costs beside the instructions that SQLite counts.
+//!
+//! It parses the text of every trigger, view and table several times then, and keeps a list of the words. That list it
+//! goes through for each name that it resolves, also for those in the views and common tables that the text uses. It does
+//! not ask whether it is to end before it is done with a text: a trigger of some hundred kilobytes would hold up all nodes
+//! for an hour. So the cost is worked out first, from the texts alone, which are equal on all nodes.
+
+use std::collections::HashMap;
+
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use rusqlite::Connection;
+
+use crate::runtime::internal;
+use crate::sql::{identifier, tokens};
+
+/// What a word costs where nothing is resolved, in steps.
+const WORD: u64 = 32;
+
+/// How often the list of words is gone through, in eighths: for a name with a dot, such as `new.a`.
+const DOTTED: u64 = 8;
+/// For a column that `*` stands for.
+const STAR: u64 = 16;
+/// For a word, on average; it is more in a text that names the table that is altered.
+const PLAIN: u64 = 1;
+const OF_ALTERED: u64 = 4;
+
+/// What each of those eighths costs in a view or a common table that a text uses, in steps: it is copied and resolved anew for
+/// each use, however short the text.
+const COPIED: u64 = 96;
+
+/// The most columns that `*` may stand for.
+const MOST_COLUMNS: u64 = 2000;
+
+/// A virtual table renames each of the tables in which it keeps its content: FTS5 has five.
+const VIRTUAL: u64 = 6;
+
+/// Something in the schema.
+#[derive(Debug)]
+pub(crate) struct Object {
+    /// `table`, `index`, `view` or `trigger`.
+    kind: String,
+    name: String,
+    sql: String,
+}
+
+/// What an ALTER TABLE costs.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Cost {
+    pub steps: u64,
+    /// To what most of that is due, such as `trigger t`.
+    most: String,
+}
+
+/// A view, a table, a common table or one statement of a trigger.
+#[derive(Debug, Default)]
+struct Part {
+    /// How often it has the list of words gone through, in eighths; its common tables have counts of their own.
+    searches: u64,
+    commas: u64,
+    /// Each `*` that stands for columns.
+    stars: u64,
+    /// What it reads, once for each time.
+    uses: Vec<usize>,
+    /// It is a table: what uses it does not go through its text.
+    is_table: bool,
+}
+
+/// Of a [`Part`], with all that it uses.
+#[derive(Clone, Copy, Default)]
+struct Weight {
+    searches: u64,
+    /// Of those, what is due to others.
+    used: u64,
+    columns: u64,
+}
+
+impl Cost {
+    /// That of a change to `table`.
+    ///
+    /// # Errors
+    /// Only this node's own trouble.
+    pub(crate) fn of(conn: &Connection, table: &str) -> Result<Cost> {
+        let sql = "SELECT type, name, sql FROM sqlite_schema WHERE sql IS NOT NULL \
+                   AND name NOT LIKE '~_quorumlite~_%' ESCAPE '~' ORDER BY type, name";
+        let objects = internal::with(conn, sql, |s| {
+            s.query_map([], |row| {
+                Ok(Object { kind: row.get(0)?, name: row.get(1)?, sql: row.get(2)? })
+            })?
+            .collect::<rusqlite::Result<Vec<_>>>()
+        })?;
+        Ok(Cost::among(&objects, table))
+    }
+
+    fn among(objects: &[Object], table: &str) -> Cost {
+        let mut schema = Schema::default();
+        let reads = |object: &Object| ["table", "view"].contains(&&*object.kind);
+        for object in objects.iter().filter(|object| reads(object)) {
+            schema.names.insert(object.name.to_lowercase(), schema.parts.len());
+            schema.parts.push(Part { is_table: object.kind == "table", ..Part::default() });
+        }
+        let mut named = 0..schema.parts.len();
+        let scanned: Vec<Text> = objects
+            .iter()
+            .map(|object| match reads(object).then(|| named.next()).flatten() {
+                Some(part) => schema.scan(&object.sql, part, table),
+                None => {
+                    schema.parts.push(Part::default());
+                    schema.scan(&object.sql, schema.parts.len() - 1, table)
+                }
+            })
+            .collect();
+        let weights = weigh(&schema.parts);
+        let mut cost = Cost::default();
+        let mut highest = 0;
+        for (object, text) in objects.iter().zip(scanned) {
+            let own = if text.names_altered { text.words * (OF_ALTERED - PLAIN) } else { 0 };
+            let sum = |of: fn(&Weight) -> u64| {
+                text.statements
+                    .iter()
+                    .filter_map(|part| weights.get(*part))
+                    .map(of)
+                    .fold(0, u64::saturating_add)
+            };
+            let searches = sum(|weight| weight.searches).saturating_add(own);
+            let copies = sum(|weight| weight.used).saturating_mul(COPIED);
+            let steps = text.words.saturating_mul(WORD + searches / 8).saturating_add(copies);
+            cost.steps = cost.steps.saturating_add(steps);
+            if steps > highest {
+                highest = steps;
+                cost.most = format!("{} {}", object.kind, object.name);
+            }
+        }
+        let is_virtual = |object: &Object| {
+            object.name.eq_ignore_ascii_case(table)
+                && tokens(&object.sql).nth(1).is_some_and(|t| t.eq_ignore_ascii_case("VIRTUAL"))
+        };
+        if objects.iter().any(is_virtual) {
+            cost.steps = cost.steps.saturating_mul(VIRTUAL);
+        }
+        cost
+    }
+
+    /// The error of a command that has not so much left.
+    pub(crate) fn refusal(&self) -> Error {
+        Error::new(
+            ErrorKind::Sql,
+            "SQL_TOO_LONG",
+            format!(
+                "SQLite goes through all triggers, views and tables for this ALTER TABLE, which would take longer than \
+                 a replicated write may, most of it for the {}: drop that first and create it again afterwards, make \
+                 several smaller ones of it, or allow more with PRAGMA quorumlite_write_steps",
+                self.most
+            ),
+        )
+    }
+}
+
+#[derive(Default)]
+struct Schema {
+    parts: Vec<Part>,
+    /// The parts that are tables and views, by their names in lower case.
+    names: HashMap<String, usize>,
+}
+
+/// What is known of an [`Object`] by its text alone.
+struct Text {
+    words: u64,
+    /// The parts that are its statements.
+    statements: Vec<usize>,
+    names_altered: bool,
+}
+
+/// What a name stands for at some place of a text.
+#[derive(Clone, Copy, PartialEq)]
+enum Place {
+    /// In the list of tables after FROM.
+    Tables,
+    /// In a condition between two of them.
+    Condition,
+    Elsewhere,
+}
+
+/// What stands between two parentheses, without what stands in others within.
+#[derive(Clone, Copy)]
+struct Level<'a> {
+    id: usize,
+    /// The word before it.
+    before: &'a str,
+    place: Place,
+    /// There was a SELECT: no common tables follow.
+    selects: bool,
+    part: usize,
+}
+
+/// One statement of a text.
+#[derive(Default)]
+struct Names<'a> {
+    /// The levels around each level.
+    around: Vec<Option<usize>>,
+    /// The common tables, by the level from which on they are known, and their names in lower case.
+    common: HashMap<(usize, String), usize>,
+    /// What is read: by which part, at which level, under which name.
+    read: Vec<(usize, usize, &'a str)>,
+}
+
+impl<'a> Names<'a> {
+    /// Begins a level within `outer`.
+    fn level(&mut self, outer: Option<usize>, part: usize) -> Level<'a> {
+        self.around.push(outer);
+        let id = self.around.len() - 1;
+        Level { id, before: "", place: Place::Elsewhere, selects: false, part }
+    }
+}
+
+impl Schema {
+    /// Goes through the text of `part`.
+    fn scan(&mut self, sql: &str, part: usize, altered: &str) -> Text {
+        let is_table = self.parts[part].is_table;
+        let mut text = Text { words: 0, statements: vec![part], names_altered: false };
+        let mut names = Names::default();
+        let mut level = names.level(None, part);
+        let mut outer: Vec<Level<'_>> = Vec::new();
+        // The last four, the newest first; and the one before the parenthesis that was closed last.
+        let (mut last, mut before_closed) = ([""; 4], "");
+        // The last word was the name of a database.
+        let mut qualified = false;
+        for token in tokens(sql) {
+            let is = |word: &str| token.eq_ignore_ascii_case(word);
+            let after = |word: &str| last[0].eq_ignore_ascii_case(word);
+            let begins_table = level.place == Place::Tables
+                && (matches!(last[0], "," | "(") || after("FROM") || after("JOIN"));
+            let current = &mut self.parts[level.part];
+            match token {
+                "(" => {
+                    let mut inner = names.level(Some(level.id), level.part);
+                    inner.before = last[0];
+                    if begins_table {
+                        inner.place = Place::Tables;
+                    }
+                    let name = common_table(last, before_closed).and_then(identifier);
+                    if let Some(name) = name.filter(|_| !is_table && !level.selects) {
+                        self.parts.push(Part::default());
+                        inner.part = self.parts.len() - 1;
+                        // It is gone through where it stands, too.
+                        self.parts[level.part].uses.push(inner.part);
+                        names.common.insert((level.id, name.to_lowercase()), inner.part);
+                    }
+                    outer.push(std::mem::replace(&mut level, inner));
+                }
+                ")" => {
+                    if let Some(outer) = outer.pop() {
+                        before_closed = std::mem::replace(&mut level, outer).before;
+                    }
+                }
+                ";" => {
+                    self.resolve(std::mem::take(&mut names));
+                    text.statements.push(self.parts.len());
+                    level = names.level(None, self.parts.len());
+                    self.parts.push(Part::default());
+                    outer.clear();
+                }
+                "," => {
+                    current.commas += 1;
+                    if level.place == Place::Condition {
+                        level.place = Place::Tables;
+                    }
+                }
+                "." => {
+                    current.searches += DOTTED;
+                    let read = names.read.pop_if(|(.., name)| std::ptr::eq(*name, last[0]));
+                    qualified = read.is_some();
+                }
+                "*" if is_list(last[0]) => current.stars += 1,
+                _ if token.starts_with(is_word) => {
+                    text.words += 1;
+                    text.names_altered = text.names_altered
+                        || identifier(token).is_some_and(|name| name.eq_ignore_ascii_case(altered));
+                    // A table's own columns are resolved only in expressions.
+                    if !is_table || outer.len() > 1 {
+                        current.searches += PLAIN;
+                    }
+                    let is_named = std::mem::take(&mut qualified)
+                        || begins_table
+                        || ["INTO", "UPDATE", "IN"].into_iter().any(after)
+                        || last[1].eq_ignore_ascii_case("OR")
+                            && last[2].eq_ignore_ascii_case("UPDATE");
+                    if is("FROM") && !after("DISTINCT") || is("JOIN") {
+                        level.place = Place::Tables;
+                    } else if is("ON") && level.place == Place::Tables {
+                        level.place = Place::Condition;
+                    } else if ENDS_TABLES.into_iter().any(is) {
+                        level.place = Place::Elsewhere;
+                        level.selects |= is("SELECT");
+                    } else if is_named && !is_table && !(is("WITH") && last[0] == "(") {
+                        names.read.push((level.part, level.id, token));
+                    }
+                }
+                _ => {}
+            }
+            last = [token, last[0], last[1], last[2]];
+        }
+        self.resolve(names);
+        text
+    }
+
+    /// Finds what the names of one statement stand for: the nearest common table goes before the schema's.
+    fn resolve(&mut self, names: Names<'_>) {
+        for (part, level, token) in names.read {
+            let Some(name) = identifier(token) else { continue };
+            let mut key = (level, name.to_lowercase());
+            let found = loop {
+                if let Some(common) = names.common.get(&key) {
+                    break Some(*common);
+                }
+                match names.around.get(key.0).copied().flatten() {
+                    Some(outer) => key.0 = outer,
+                    None => break self.names.get(&key.1).copied(),
+                }
+            };
+            self.parts[part].uses.extend(found);
+        }
+    }
+}
+
+/// Words after which no names of tables follow, none of which can be a name itself.
+const ENDS_TABLES: [&str; 8] =
+    ["SELECT", "WHERE", "SET", "VALUES", "GROUP", "ORDER", "HAVING", "LIMIT"];
+
+/// The name of the common table whose text begins with the next parenthesis.
+fn common_table<'a>(last: [&'a str; 4], before_closed: &'a str) -> Option<&'a str> {
+    let is = |at: usize, word: &str| last[at].eq_ignore_ascii_case(word);
+    let name = match () {
+        () if is(0, "AS") => last[1],
+        () if is(0, "MATERIALIZED") && is(1, "AS") => last[2],
+        () if is(0, "MATERIALIZED") && is(1, "NOT") && is(2, "AS") => last[3],
+        () => return None,
+    };
+    Some(if name == ")" { before_closed } else { name })
+}
+
+/// Whether `*` after this stands for columns.
+fn is_list(before: &str) -> bool {
+    matches!(before, "," | ".")
+        || ["SELECT", "DISTINCT", "ALL"].iter().any(|word| before.eq_ignore_ascii_case(word))
+}
+
+fn is_word(first: char) -> bool {
+    first.is_alphanumeric() || !first.is_ascii() || matches!(first, '_' | '"' | '\'' | '`' | '[')
+}
+
+/// Without recursion: thousands of views may name one another.
+fn weigh(parts: &[Part]) -> Vec<Weight> {
+    let mut weights: Vec<Option<Weight>> = vec![None; parts.len()];
+    let mut begun = vec![false; parts.len()];
+    for start in 0..parts.len() {
+        let mut open = vec![start];
+        while let Some(&at) = open.last() {
+            let part = &parts[at];
+            if weights[at].is_none() && !begun[at] {
+                begun[at] = true;
+                open.extend(part.uses.iter().filter(|of| !begun[**of]));
+                continue;
+            }
+            open.pop();
+            if weights[at].is_none() {
+                // One that uses itself is not gone through again within itself.
+                let of = |at: &usize| weights[*at].unwrap_or_default();
+                let read = part.uses.iter().map(of).fold(0, |sum, w| w.columns.saturating_add(sum));
+                let stars = part.stars.saturating_mul(read.min(MOST_COLUMNS));
+                let inner = part.uses.iter().filter(|of| !parts[**of].is_table).map(of);
+                let used = inner.fold(0, |sum, w| w.searches.saturating_add(sum));
+                let all = part.searches.saturating_add(used);
+                weights[at] = Some(Weight {
+                    searches: stars.saturating_mul(STAR).saturating_add(all),
+                    used,
+                    columns: stars.saturating_add(part.commas + 1).min(MOST_COLUMNS),
+                });
+            }
+        }
+    }
+    weights.into_iter().map(Option::unwrap_or_default).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Cost, Object};
+
+    fn steps(objects: &[(&str, &str, &str)], table: &str) -> u64 {
+        let of = |(kind, name, sql): &(&str, &str, &str)| Object {
+            kind: (*kind).into(),
+            name: (*name).into(),
+            sql: (*sql).into(),
+        };
+        Cost::among(&objects.iter().map(of).collect::<Vec<_>>(), table).steps
+    }
+
+    #[test]
+    fn a_view_counts_wherever_it_is_used() {
+        let view = "CREATE VIEW v AS SELECT x.a, x.b, x.c, x.d FROM x";
+        let of = |w| steps(&[("view", "v", view), ("view", "w", w)], "t");
+        // 15 words and 4 dots of v, 8 and 9 words of w.
+        let v = 15 + 4 * 8;
+        let alone = 15 * (32 + v / 8);
+        assert_eq!(of("CREATE VIEW w AS SELECT 1 FROM v"), alone + 8 * (32 + (8 + v) / 8) + 96 * v);
+        let twice = "CREATE VIEW w AS SELECT 1 FROM v, \"V\"";
+        assert_eq!(of(twice), alone + 9 * (32 + (9 + 2 * v) / 8) + 96 * 2 * v);
+        // A column of that name is none, nor is an alias the beginning of something else.
+        assert_eq!(of("CREATE VIEW w AS SELECT v FROM t2"), alone + 8 * (32 + 8 / 8));
+        let alias = "CREATE VIEW w AS SELECT 1 FROM x AS with, v";
+        assert_eq!(of(alias), alone + 11 * (32 + (11 + v) / 8) + 96 * v);
+    }
+
+    #[test]
+    fn names_of_tables_are_told_from_others() {
+        let view = format!("CREATE VIEW v AS SELECT 1{} FROM x", ", x.a".repeat(100));
+        let of = |select: &str| {
+            let sql = format!("CREATE VIEW w AS {select}");
+            let both = [("view", "v", &*view), ("view", "w", &*sql)];
+            steps(&both, "t") - steps(&both[..1], "t") > 10 * 100
+        };
+        for reads in [
+            "SELECT 1 FROM main.v",
+            "SELECT 1 FROM x JOIN y ON x.a = y.a, v",
+            "SELECT 1 FROM (x, (v))",
+            "SELECT 1 WHERE 1 IN v",
+            "SELECT 1 FROM v WHERE 1 WINDOW v AS (ORDER BY 1)",
+            "SELECT 1 FROM (WITH v AS (SELECT 2) SELECT 3 FROM v), v",
+            "WITH a AS (SELECT 1 FROM v) SELECT 1",
+            "WITH a AS (WITH a AS (SELECT 1 FROM v) SELECT 1 FROM a) SELECT 1 FROM a",
+        ] {
+            assert!(of(reads), "{reads}");
+        }
+        for does_not in [
+            "SELECT v, v.a, max(1, v) FROM x AS v",
+            "SELECT 1 FROM x v JOIN y ON max(x.a, v) AND x.b IS DISTINCT FROM v",
+            "SELECT 1 FROM x JOIN y USING (a, v) GROUP BY 1, v ORDER BY 1, v",
+            "SELECT 1 FROM v.x",
+            "WITH v AS (SELECT 1) SELECT 2 FROM v",
+        ] {
+            assert!(!of(does_not), "{does_not}");
+        }
+    }
+
+    #[test]
+    fn common_tables_count_wherever_they_are_used() {
+        for name in ["c AS", "c(x, y) AS MATERIALIZED", "c AS NOT MATERIALIZED"] {
+            let of = |uses: &str| {
+                let sql = format!(
+                    "CREATE TRIGGER g AFTER INSERT ON u BEGIN INSERT INTO l WITH {name} (SELECT 1, 2, 3, 4, 5) \
+                     SELECT 1 FROM {uses}; DELETE FROM l; END"
+                );
+                let words = sql.split([' ', '(']).filter(|w| w.starts_with(char::is_alphanumeric));
+                (steps(&[("trigger", "g", &sql)], "t"), words.count() as u64)
+            };
+            let ((one, words), (nine, more)) = (of("c"), of("c, c, c, c, c, c, c, c, c"));
+            // Once more where it stands.
+            assert_eq!(one, words * (32 + (words + 6) / 8) + 96 * 2 * 6, "{name}");
+            assert_eq!(nine, more * (32 + (more + 9 * 6) / 8) + 96 * 10 * 6, "{name}");
+        }
+    }
+
+    #[test]
+    fn stars_count_as_the_columns_that_they_stand_for() {
+        let table = "CREATE TABLE x(a, b, c, d, e)";
+        let of = |select: &str| {
+            let sql = format!("CREATE VIEW v AS SELECT {select} FROM x");
+            steps(&[("table", "x", table), ("view", "v", &sql)], "t") - 8 * 32
+        };
+        let all = 5 * 16;
+        assert_eq!(of("x.*"), 8 * (32 + (8 + 8 + all) / 8));
+        assert_eq!(of("x.*, *"), 8 * (32 + (8 + 8 + 2 * all) / 8));
+        assert_eq!(of("2 * 3"), 9 * (32 + 9 / 8));
+    }
+
+    #[test]
+    fn a_text_that_names_the_altered_table_costs_more() {
+        let view = [("view", "v", "CREATE VIEW v AS SELECT a, b FROM \"T\"")];
+        assert_eq!(steps(&view, "u"), 9 * (32 + 9 / 8));
+        assert_eq!(steps(&view, "t"), 9 * (32 + 4 * 9 / 8));
+    }
+
+    #[test]
+    fn views_that_double_or_go_round_end() {
+        let double = |n: usize| format!("CREATE VIEW v{n} AS SELECT 1 FROM v{0}, v{0}", n + 1);
+        let texts: Vec<(String, String)> =
+            (0..50_000).map(|n| (format!("v{n}"), double(n))).collect();
+        let objects: Vec<_> = texts.iter().map(|(name, sql)| ("view", &**name, &**sql)).collect();
+        assert_eq!(steps(&objects, "t"), u64::MAX);
+        let round = [
+            ("view", "a", "CREATE VIEW a AS SELECT 1 FROM b"),
+            ("view", "b", "CREATE VIEW b AS SELECT 1 FROM a"),
+            (
+                "view",
+                "c",
+                "CREATE VIEW c AS WITH RECURSIVE n(i) AS (SELECT 1 UNION SELECT i FROM n) SELECT i FROM n",
+            ),
+        ];
+        assert!(steps(&round, "t") < 10_000);
+    }
+
+    #[test]
+    fn a_virtual_table_is_renamed_with_its_tables() {
+        let objects = [
+            ("table", "f", "CREATE VIRTUAL TABLE f USING fts5(a)"),
+            ("table", "t", "CREATE TABLE t(a)"),
+        ];
+        assert!(steps(&objects, "F") > 5 * steps(&objects, "t"));
+    }
+}

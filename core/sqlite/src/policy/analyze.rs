@@ -1,0 +1,168 @@
+//! ANALYZE and the planner's statistics, the same on each replica.
+//!
+//! Two things in SQLite depend on how a connection came to its schema: the order in which ANALYZE
+//! goes through the tables (that of a hash table), and what the planner still knows of tables whose
+//! statistics are gone. So the writer goes through the tables by name, and reads its schema anew
+//! after each command that may have changed statistics.
+
+use quorumlite_base::error::Result;
+use quorumlite_base::statement::Statement;
+use rusqlite::Connection;
+
+use crate::exec::compile;
+use crate::runtime::internal;
+use crate::sql::{after_blanks, first_keyword, of_each_text};
+
+/// Statements after which the statistics in memory may not be those of the file.
+const CHANGING: &[&str] = &["ALTER", "ANALYZE", "CREATE", "DROP"];
+
+/// Whether `sql` is an ANALYZE of all tables.
+pub(crate) fn is_of_all_tables(sql: &str) -> bool {
+    if !first_keyword(sql).eq_ignore_ascii_case("ANALYZE") {
+        return false;
+    }
+    let what = after_blanks(&after_blanks(sql)["ANALYZE".len()..]);
+    if what.is_empty() {
+        return true;
+    }
+    ["main", "\"main\"", "'main'", "`main`", "[main]"].iter().any(|database| {
+        what.get(..database.len()).is_some_and(|start| start.eq_ignore_ascii_case(database))
+            && after_blanks(&what[database.len()..]).is_empty()
+    })
+}
+
+/// Analyzes all tables but the state machine's, in the order of their names.
+///
+/// # Errors
+/// As SQLite says.
+pub(crate) fn all_tables(conn: &Connection) -> rusqlite::Result<()> {
+    // Creates the tables of statistics where there is nothing else to analyze.
+    conn.execute_batch("ANALYZE main.sqlite_schema")?;
+    let mut names = conn.prepare(
+        "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage > 0 \
+         AND name NOT LIKE 'sqlite~_%' ESCAPE '~' AND name NOT LIKE '~_quorumlite~_%' ESCAPE '~' \
+         ORDER BY name",
+    )?;
+    let names = names.query_map([], |row| row.get(0))?.collect::<Result<Vec<String>, _>>()?;
+    for name in names {
+        conn.execute_batch(&format!("ANALYZE main.\"{}\"", name.replace('"', "\"\"")))?;
+    }
+    Ok(())
+}
+
+/// Whether `statement` may change the schema or the statistics.
+pub fn changes(statement: &Statement) -> bool {
+    changes_schema(&statement.sql)
+}
+
+/// As [`changes`], of a text.
+pub fn changes_schema(sql: &str) -> bool {
+    let keyword = first_keyword(sql);
+    CHANGING.iter().any(|word| keyword.eq_ignore_ascii_case(word))
+}
+
+/// Whether a connection remembers after `statement` what one that is opened then does not know. Of a view SQLite keeps
+/// the types that its columns had, also where the table below is dropped and made anew with others.
+pub(crate) fn outlives(statement: &Statement) -> bool {
+    is_drop(statement) || is_about_statistics(statement)
+}
+
+fn is_drop(statement: &Statement) -> bool {
+    first_keyword(&statement.sql).eq_ignore_ascii_case("DROP")
+}
+
+/// Whether `statement` makes statistics, or touches those that there are.
+pub fn is_about_statistics(statement: &Statement) -> bool {
+    first_keyword(&statement.sql).eq_ignore_ascii_case("ANALYZE")
+        || mentions_statistics(&statement.sql)
+}
+
+/// Whether `sql` names the tables that have them.
+pub(crate) fn mentions_statistics(sql: &str) -> bool {
+    const NAME: &[u8] = b"sqlite_stat";
+    let sql = sql.as_bytes();
+    let at = |underscore: usize| underscore.checked_sub("sqlite".len()).and_then(|i| sql.get(i..));
+    memchr::memchr_iter(b'_', sql)
+        .filter_map(at)
+        .any(|rest| rest.get(..NAME.len()).is_some_and(|name| name.eq_ignore_ascii_case(NAME)))
+}
+
+/// Forgets every compiled statement where `statement`, which has run or was rolled back, may have
+/// changed the schema. SQLite would compile them again while they run, at another time on each node,
+/// and under other bounds than those of compiling.
+pub(crate) fn forget_compiled(conn: &Connection, statement: &Statement) {
+    if changes(statement) {
+        conn.flush_prepared_statement_cache();
+    }
+}
+
+/// Whether the schema must be read anew after `statements`, which have run or were rolled back. Forgets what was
+/// compiled before them, too.
+pub(crate) fn may_have_changed(
+    conn: &Connection,
+    statements: &[Statement],
+    rolled_back: bool,
+) -> Result<bool> {
+    if !of_each_text(statements).any(changes) {
+        return Ok(false);
+    }
+    conn.flush_prepared_statement_cache();
+    // SQLite forgets with `reload` that the schema was changed in the open transaction. What it has read after
+    // that outlives the rollback, and some errors of ALTER and CREATE are found without a look at the file.
+    Ok(rolled_back
+        // They may have existed until now.
+        || of_each_text(statements).any(outlives)
+        || conn
+            .table_exists(Some("main"), "sqlite_stat1")
+            .map_err(crate::runtime::error::internal)?)
+}
+
+/// Reads the schema and the statistics anew, as after a restart. Virtual tables connect anew, so none may
+/// hold changes that it has not written yet: to be called right after a SAVEPOINT.
+///
+/// # Errors
+/// This node's own.
+pub(crate) fn reload(conn: &Connection) -> Result<()> {
+    read_statistics(conn)?;
+    internal::batch(conn, "PRAGMA writable_schema = RESET")?;
+    conn.flush_prepared_statement_cache();
+    // Not left to the next statement, whose bound for compiling it would count against.
+    compile::reload_schema(conn)
+}
+
+/// Whether there are statistics. Where SQLite cannot read them with the schema it goes on without, and plans otherwise
+/// than other nodes: once they were read here they are in its memory, or the error is seen.
+///
+/// # Errors
+/// This node's own.
+pub(crate) fn read_statistics(conn: &Connection) -> Result<bool> {
+    let exists = "SELECT 1 FROM sqlite_schema WHERE name = 'sqlite_stat1'";
+    if !internal::with(conn, exists, |statement| statement.exists([]))? {
+        return Ok(false);
+    }
+    // Not a count, for which SQLite would not look at what lies on pages of its own.
+    let all = "SELECT max(tbl), max(idx), max(stat) FROM sqlite_stat1";
+    internal::with(conn, all, |statement| statement.exists([]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_of_all_tables;
+
+    #[test]
+    fn analyze_of_all_tables_is_told_from_that_of_one() {
+        for sql in [
+            "analyze",
+            " /* a */ ANALYZE ;-- b",
+            "ANALYZE Main",
+            "ANALYZE/**/[main] ;",
+            "ANALYZE\n\"main\"",
+        ] {
+            assert!(is_of_all_tables(sql), "{sql}");
+        }
+        for sql in ["ANALYZE t", "ANALYZE main.t", "ANALYZE mainly", "SELECT 1", "", "ANALYZE temp"]
+        {
+            assert!(!is_of_all_tables(sql), "{sql}");
+        }
+    }
+}

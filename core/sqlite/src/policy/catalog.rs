@@ -1,0 +1,373 @@
+//! What a query sees of the schema: all but the tables of the state machine.
+//!
+//! Tools list tables, compare schemas and drop all that they find, by `sqlite_schema` (or
+//! `sqlite_master`) and by `table_list`. SQLite finds its own tables before any that we could put in
+//! their place, so a query that names them is compiled with the names of virtual tables of ours, as
+//! long as the real ones. They have the same columns and rowids, and leave the state machine's rows
+//! out. What a view of the user's own asks is not changed.
+
+use std::borrow::Cow;
+use std::ffi::{CStr, c_int};
+
+use rusqlite::types::Value;
+use rusqlite::vtab::{
+    Context, Filters, IndexConstraintOp, IndexInfo, Module, VTab, VTabConnection, VTabCursor,
+};
+use rusqlite::{Connection, Result, ffi};
+
+use crate::policy::authorizer::INTERNAL_PREFIX;
+use crate::runtime::memory;
+use crate::sql;
+use crate::sql::{after_blanks, first_keyword};
+
+/// The names of SQLite's own tables, and those that a query is compiled with.
+const NAMES: [(&str, &str); 2] =
+    [("sqlite_schema", "_quorumlite\u{a7}"), ("sqlite_master", "_quorumlite\u{b6}")];
+const SCHEMA_COLUMNS: &CStr =
+    c"CREATE TABLE x(type TEXT, name TEXT, tbl_name TEXT, rootpage INT, sql TEXT)";
+const LIST_COLUMNS: &CStr = c"CREATE TABLE x(schema, name, type, ncol, wr, strict, arg HIDDEN)";
+/// The place of `arg` among them.
+const LIST_ARGUMENT: c_int = 6;
+const DATABASE_COLUMNS: &CStr = c"CREATE TABLE x(seq, name, file)";
+const MODE_COLUMNS: &CStr = c"CREATE TABLE x(journal_mode, schema HIDDEN)";
+
+/// The pragmas that are answered by tables of ours.
+const PRAGMAS: [(&str, &str); 3] = [
+    ("table_list", "SELECT * FROM pragma_table_list"),
+    ("database_list", "SELECT * FROM pragma_database_list"),
+    ("journal_mode", "SELECT * FROM pragma_journal_mode"),
+];
+
+/// Gives a new connection the tables that stand in. `in_memory`: that is where the node is.
+pub fn install(conn: &Connection, in_memory: bool) -> Result<()> {
+    const MODULE: &Module<Catalog> = &Module::eponymous_only_module();
+    for (_, ours) in NAMES {
+        conn.create_module(ours, MODULE, Some(Kind::Schema))?;
+    }
+    conn.create_module(c"pragma_table_list", MODULE, Some(Kind::TableList))?;
+    conn.create_module(c"pragma_database_list", MODULE, Some(Kind::DatabaseList))?;
+    conn.create_module(c"pragma_journal_mode", MODULE, Some(Kind::JournalMode { in_memory }))
+}
+
+/// What SQLite calls the journal of a database on a disk, and of one in memory.
+pub fn journal_mode(in_memory: bool) -> &'static str {
+    if in_memory { "memory" } else { "wal" }
+}
+
+/// The text that a query runs in place of `sql`.
+pub fn shown(sql: &str) -> Cow<'_, str> {
+    let rest = after_blanks(sql);
+    let keyword = first_keyword(rest);
+    if keyword.eq_ignore_ascii_case("PRAGMA") {
+        return Cow::Borrowed(answered(&rest[keyword.len()..]).unwrap_or(sql));
+    }
+    if !may_name_schema(sql.as_bytes()) {
+        return Cow::Borrowed(sql);
+    }
+    let mut text = String::with_capacity(sql.len());
+    let mut copied = 0;
+    let mut before = ["", ""];
+    for token in sql::tokens(sql) {
+        let name = unquoted(token);
+        let found = NAMES.iter().find(|(theirs, _)| name.eq_ignore_ascii_case(theirs));
+        let of_temporary = before[1] == "." && unquoted(before[0]).eq_ignore_ascii_case("temp");
+        if let Some((_, ours)) = found
+            && !of_temporary
+        {
+            let at = name.as_ptr().addr() - sql.as_ptr().addr();
+            text += &sql[copied..at];
+            text += ours;
+            copied = at + name.len();
+        }
+        before = [before[1], token];
+    }
+    text += &sql[copied..];
+    Cow::Owned(text)
+}
+
+/// The text that a transaction runs in place of `sql`. It is compiled on connections that write, where no tables of ours
+/// may stand in: a query gets the state machine's rows taken out by an expression of its own. Where the tables lie in
+/// the file is another place on each node, and 0 here.
+pub(crate) fn shown_in_transaction(sql: &str) -> Cow<'_, str> {
+    let keyword = first_keyword(sql);
+    let begins_with = |word: &str| keyword.eq_ignore_ascii_case(word);
+    if !may_name_schema(sql.as_bytes()) || !(begins_with("SELECT") || begins_with("WITH")) {
+        return Cow::Borrowed(sql);
+    }
+    let mut text = String::with_capacity(sql.len());
+    let mut named = [false; 2];
+    let mut copied = 0;
+    let mut before = ["", ""];
+    for token in sql::tokens(sql) {
+        let name = unquoted(token);
+        let found = NAMES.iter().position(|(theirs, _)| name.eq_ignore_ascii_case(theirs));
+        let schema = if before[1] == "." { unquoted(before[0]) } else { "" };
+        if let Some(found) = found
+            && !schema.eq_ignore_ascii_case("temp")
+        {
+            named[found] = true;
+            // The name alone is that of the expression.
+            if schema.eq_ignore_ascii_case("main") {
+                text += &sql[copied..offset(sql, before[0])];
+                copied = offset(sql, token);
+            }
+        }
+        before = [before[1], token];
+    }
+    text += &sql[copied..];
+    // A name that only a table has.
+    let asks = |name: &str| sql::tokens(sql).any(|t| unquoted(t).eq_ignore_ascii_case(name));
+    let rowid = if ["rowid", "oid", "_rowid_"].into_iter().any(asks) { ", rowid" } else { "" };
+    let expressions: Vec<String> = (NAMES.iter().zip(named).filter(|(_, named)| *named))
+        .map(|((name, _), _)| {
+            format!(
+                "{name}(type, name, tbl_name, rootpage, sql{rowid}) AS (SELECT type, name, tbl_name, 0, sql{rowid} \
+                 FROM main.{name} WHERE tbl_name NOT GLOB '{INTERNAL_PREFIX}*')"
+            )
+        })
+        .collect();
+    let expressions = expressions.join(", ");
+    if expressions.is_empty() {
+        return Cow::Borrowed(sql);
+    }
+    if begins_with("SELECT") {
+        return Cow::Owned(format!("WITH {expressions} {text}"));
+    }
+    let with = text.len() - after_blanks(&text).len() + keyword.len();
+    let (with, rest) = text.split_at(with);
+    let recursive = first_keyword(rest);
+    if recursive.eq_ignore_ascii_case("RECURSIVE") {
+        let rest = &after_blanks(rest)[recursive.len()..];
+        return Cow::Owned(format!("{with} {recursive} {expressions}, {rest}"));
+    }
+    Cow::Owned(format!("{with} {expressions}, {rest}"))
+}
+
+fn offset(sql: &str, token: &str) -> usize {
+    token.as_ptr().addr() - sql.as_ptr().addr()
+}
+
+/// A name or a message with the names that were asked for.
+pub fn restored(text: &str) -> Option<String> {
+    // The first byte of what sets our names apart.
+    let may_be = memchr::memchr(0xc2, text.as_bytes()).is_some();
+    if !may_be || !NAMES.iter().any(|(_, ours)| text.contains(ours)) {
+        return None;
+    }
+    let restored = NAMES.iter().fold(text.to_string(), |t, (theirs, ours)| t.replace(ours, theirs));
+    Some(restored)
+}
+
+/// Whether one of the names is anywhere in the text, in any case.
+fn may_name_schema(sql: &[u8]) -> bool {
+    memchr::memchr_iter(b'_', sql).any(|at| {
+        let word = at.checked_sub("sqlite".len()).and_then(|begin| sql.get(begin..at + 7));
+        word.is_some_and(|word| {
+            NAMES.iter().any(|(theirs, _)| word.eq_ignore_ascii_case(theirs.as_bytes()))
+        })
+    })
+}
+
+/// The query in place of the pragma of which this is what comes after PRAGMA, if it is one of [`PRAGMAS`] and only asks.
+fn answered(rest: &str) -> Option<&'static str> {
+    let mut tokens = sql::tokens(rest).filter(|token| *token != ";");
+    let mut name = tokens.next()?;
+    if unquoted(name).eq_ignore_ascii_case("main") {
+        name = tokens.next().filter(|token| *token == ".").and_then(|_| tokens.next())?;
+    }
+    let (_, query) = PRAGMAS.iter().find(|(of, _)| unquoted(name).eq_ignore_ascii_case(of))?;
+    tokens.next().is_none().then_some(query)
+}
+
+/// A name without its quotes; no quote is doubled in those that matter here.
+fn unquoted(token: &str) -> &str {
+    match token.as_bytes() {
+        [b'"', .., b'"'] | [b'`', .., b'`'] | [b'[', .., b']'] => &token[1..token.len() - 1],
+        _ => token,
+    }
+}
+
+fn is_internal(name: &Value) -> bool {
+    let Value::Text(name) = name else { return false };
+    let start = name.as_bytes().get(..INTERNAL_PREFIX.len());
+    start.is_some_and(|start| start.eq_ignore_ascii_case(INTERNAL_PREFIX.as_bytes()))
+}
+
+/// The rows of `sql`, run on the connection that a virtual table belongs to.
+fn rows(db: *mut ffi::sqlite3, sql: &str, shown: fn(&[Value]) -> bool) -> Result<Vec<Vec<Value>>> {
+    // SAFETY: a connection outlives its virtual tables, whose methods run on its thread; this handle
+    // of it does not close it.
+    let conn = unsafe { Connection::from_handle(db) }?;
+    let mut statement = conn.prepare(sql)?;
+    let width = statement.column_count();
+    let mut found = statement.query([])?;
+    let mut rows = Vec::new();
+    while let Some(row) = found.next()? {
+        let row = (0..width).map(|i| row.get(i)).collect::<Result<Vec<Value>>>()?;
+        if shown(&row) {
+            rows.push(row);
+        }
+    }
+    Ok(rows)
+}
+
+/// Which of them a table is.
+#[derive(Clone, Copy)]
+enum Kind {
+    Schema,
+    TableList,
+    /// Without the path of the file, which is of no use to anybody: only the node may open it.
+    DatabaseList,
+    JournalMode {
+        in_memory: bool,
+    },
+}
+
+#[repr(C)]
+struct Catalog {
+    /// For SQLite alone, and first.
+    base: ffi::sqlite3_vtab,
+    db: *mut ffi::sqlite3,
+    kind: Kind,
+}
+
+// SAFETY: the pointers belong to the connection that owns this table, and move between threads with it.
+unsafe impl Send for Catalog {}
+
+// SAFETY: it begins with the base that SQLite needs.
+unsafe impl VTab for Catalog {
+    type Aux = Kind;
+    type Cursor<'a> = Listing;
+
+    fn connect(
+        db: &mut VTabConnection,
+        kind: Option<&Kind>,
+        _: &str,
+        _: &str,
+        _: &str,
+        _: &[&str],
+    ) -> Result<(Cow<'static, CStr>, Self)> {
+        let kind = kind.copied().unwrap_or(Kind::Schema);
+        let columns = match kind {
+            Kind::Schema => SCHEMA_COLUMNS,
+            Kind::TableList => LIST_COLUMNS,
+            Kind::DatabaseList => DATABASE_COLUMNS,
+            Kind::JournalMode { .. } => MODE_COLUMNS,
+        };
+        // SAFETY: used by the cursors of this table only, on the thread of the connection.
+        let db = unsafe { db.handle() };
+        let catalog = Catalog { base: ffi::sqlite3_vtab::default(), db, kind };
+        Ok((Cow::Borrowed(columns), catalog))
+    }
+
+    /// The argument of `table_list` is a value for its hidden column, to be there before the rows.
+    fn best_index(&self, info: &mut IndexInfo) -> Result<bool> {
+        let mut argument = None;
+        for (i, constraint) in info.constraints().enumerate() {
+            let is_argument = constraint.column() == LIST_ARGUMENT
+                && constraint.operator() == IndexConstraintOp::SQLITE_INDEX_CONSTRAINT_EQ;
+            if is_argument && !constraint.is_usable() {
+                return Ok(false);
+            }
+            if is_argument && argument.is_none() {
+                argument = Some(i);
+            }
+        }
+        if let Some(i) = argument {
+            let mut usage = info.constraint_usage(i);
+            usage.set_argv_index(1);
+            usage.set_omit(true);
+        }
+        info.set_estimated_cost(if argument.is_some() { 10.0 } else { 1000.0 });
+        Ok(true)
+    }
+
+    fn open(&self) -> Result<Listing> {
+        let base = ffi::sqlite3_vtab_cursor::default();
+        Ok(Listing { base, db: self.db, kind: self.kind, rows: Vec::new(), at: 0 })
+    }
+}
+
+/// The rows of one look.
+#[repr(C)]
+struct Listing {
+    /// For SQLite alone, and first.
+    base: ffi::sqlite3_vtab_cursor,
+    db: *mut ffi::sqlite3,
+    kind: Kind,
+    /// With the rowid behind the columns.
+    rows: Vec<Vec<Value>>,
+    at: usize,
+}
+
+impl Listing {
+    fn tables(&self, argument: Option<String>) -> Result<Vec<Vec<Value>>> {
+        let mut sql = "PRAGMA table_list".to_string();
+        if let Some(name) = &argument {
+            if name.contains('\0') {
+                // No text of SQL can name it, and no table has such a name.
+                return Ok(Vec::new());
+            }
+            sql += &format!("(\"{}\")", name.replace('"', "\"\""));
+        }
+        let mut rows = rows(self.db, &sql, |row| {
+            let ours = |name: &Value| NAMES.iter().any(|(_, n)| *name == Value::Text((*n).into()));
+            !ours(&row[1]) && !is_internal(&row[1])
+        })?;
+        for (i, row) in rows.iter_mut().enumerate() {
+            row.push(argument.clone().map_or(Value::Null, Value::Text));
+            row.push(Value::Integer(i as i64 + 1));
+        }
+        Ok(rows)
+    }
+}
+
+// SAFETY: it begins with the base that SQLite needs.
+unsafe impl VTabCursor for Listing {
+    fn filter(&mut self, _: c_int, _: Option<&CStr>, arguments: &Filters<'_>) -> Result<()> {
+        let main = || Value::Text("main".to_string());
+        self.at = 0;
+        self.rows = match self.kind {
+            Kind::Schema => rows(
+                self.db,
+                "SELECT type, name, tbl_name, rootpage, sql, rowid FROM sqlite_schema",
+                |row| !is_internal(&row[2]),
+            )?,
+            Kind::TableList => {
+                // rusqlite panics where SQLite has no room for the NUL after a text.
+                let argument = memory::granted(|| {
+                    arguments.iter().next().map(|value| value.as_str().unwrap_or("").to_string())
+                });
+                self.tables(argument)?
+            }
+            // With their rowids, as the others.
+            Kind::DatabaseList => vec![vec![0.into(), main(), String::new().into(), 1.into()]],
+            Kind::JournalMode { in_memory } => {
+                vec![vec![journal_mode(in_memory).to_string().into(), main(), 1.into()]]
+            }
+        };
+        Ok(())
+    }
+
+    fn next(&mut self) -> Result<()> {
+        self.at += 1;
+        Ok(())
+    }
+
+    fn eof(&self) -> bool {
+        self.at >= self.rows.len()
+    }
+
+    fn column(&self, context: &mut Context, i: c_int) -> Result<()> {
+        let row = self.rows.get(self.at);
+        let value = usize::try_from(i).ok().and_then(|i| row?.get(i));
+        context.set_result(value.unwrap_or(&Value::Null))
+    }
+
+    fn rowid(&self) -> Result<i64> {
+        match self.rows.get(self.at).and_then(|row| row.last()) {
+            Some(Value::Integer(rowid)) => Ok(*rowid),
+            _ => Ok(0),
+        }
+    }
+}

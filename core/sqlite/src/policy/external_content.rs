@@ -1,0 +1,173 @@
+//! Where a full-text index has its texts in another table or view (`content=`).
+//!
+//! FTS5 compiles the SELECT for them by itself, in the middle of a user's statement, and a connection keeps it. So what
+//! is checked, bounded and charged when a statement is compiled would not be the same on each node. Whatever would make
+//! a difference there is refused when the schema comes to it.
+
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use rusqlite::Connection;
+use rusqlite::config::DbConfig;
+
+use crate::exec::diagnostics::too_long;
+use crate::functions::full_text;
+use crate::policy::authorizer::UserStatement;
+use crate::policy::compile_cost::Questions;
+use crate::runtime::budget::Budget;
+use crate::runtime::error::{Failure, is_of_statement};
+use crate::runtime::memory::Allowance;
+use crate::runtime::{budget, error, internal};
+use crate::sql::{identifier, tokens};
+
+/// What compiling it may take, in bytes: less than a statement is charged for.
+const MOST_BYTES: i64 = 1 << 20;
+/// What it may ask for.
+const MOST_QUESTIONS: usize = 2000;
+
+/// An index, with what FTS5 reads from its content.
+struct Index {
+    name: String,
+    select: String,
+}
+
+/// What each question costs, in steps.
+const QUESTION: u64 = 250;
+
+/// To be called after the schema was changed.
+///
+/// # Errors
+/// `Sql` (`SQL_TOO_COMPLEX`) and `Forbidden`, the same on every node; this node's own.
+pub fn check(conn: &Connection) -> Result<(), Failure> {
+    let indexes = indexes(conn).map_err(Failure::Node)?;
+    if let [first, ..] = &indexes[..]
+        && !Budget::is_decisive()
+    {
+        // How much is asked depends on which virtual tables a connection knows already: one that remembers nothing decides.
+        budget::come_close();
+        return Err(Failure::Statement(too_complex(first)));
+    }
+    // Whatever that is set to, the view may be used some day when it is switched on.
+    let texts = DbConfig::SQLITE_DBCONFIG_DQS_DML;
+    let node = |error| Failure::Node(error::internal(error));
+    let are_on = conn.db_config(texts).map_err(node)?;
+    conn.set_db_config(texts, true).map_err(node)?;
+    let checked = indexes.iter().try_for_each(|index| check_one(conn, index));
+    conn.set_db_config(texts, are_on).map_err(node)?;
+    checked
+}
+
+fn check_one(conn: &Connection, index: &Index) -> Result<(), Failure> {
+    let user = UserStatement::begin("SELECT");
+    let (bytes, asked) = {
+        let (_free, allowance) = (Budget::free(), Allowance::compiling());
+        let questions = Questions::begin("");
+        // Where it does not compile, nobody can use it.
+        _ = conn.prepare(&index.select);
+        (allowance.most(), questions.asked())
+    };
+    if let Some(denial) = user.denial() {
+        return Err(Failure::Statement(denial.context(of(index))));
+    }
+    if !budget::charge(QUESTION * asked as u64) {
+        return Err(Failure::Statement(too_long()));
+    }
+    if bytes > MOST_BYTES || asked > MOST_QUESTIONS {
+        return Err(Failure::Statement(too_complex(index)));
+    }
+    if full_text::may_tell(conn, &user).map_err(Failure::Node)? {
+        return Err(Failure::Statement(Error::new(
+            ErrorKind::Forbidden,
+            "FORBIDDEN_STATEMENT",
+            format!(
+                "{} would be the column of another index that is called like it, which says what one node \
+                 has searched: name the columns with the texts",
+                of(index)
+            ),
+        )));
+    }
+    Ok(())
+}
+
+fn indexes(conn: &Connection) -> Result<Vec<Index>> {
+    let all = "SELECT name, sql FROM sqlite_schema WHERE type = 'table' AND rootpage = 0 \
+               AND sql LIKE '%fts5%=%' ORDER BY name";
+    let all: Vec<(String, String)> = internal::with(conn, all, |s| {
+        s.query_map([], |row| Ok((row.get(0)?, row.get(1)?)))?.collect()
+    })?;
+    let mut indexes = Vec::new();
+    for (name, sql) in all {
+        let Some((content, rowid)) = content(&sql) else { continue };
+        let columns = "SELECT name FROM pragma_table_xinfo(?1) WHERE hidden = 0 ORDER BY cid";
+        let columns: Vec<String> = match internal::with(conn, columns, |s| {
+            s.query_map([&name], |row| row.get(0))?.collect()
+        }) {
+            Ok(columns) => columns,
+            // Nobody can use this index either.
+            Err(error) if is_of_statement(&error) => continue,
+            Err(error) => return Err(error),
+        };
+        let quoted = |name: &str| format!("\"{}\"", name.replace('"', "\"\""));
+        let column = |name: &str| format!("T.{}", quoted(name));
+        let (columns, rowid): (Vec<_>, _) =
+            (columns.iter().map(|name| column(name)).collect(), column(&rowid));
+        let select = format!(
+            "SELECT {rowid}, {} FROM main.{} AS T WHERE {rowid} >= ?1 AND {rowid} <= ?2 ORDER BY {rowid}",
+            columns.join(", "),
+            quoted(&content),
+        );
+        indexes.push(Index { name, select });
+    }
+    Ok(indexes)
+}
+
+/// The table or view that has the texts, and its column with the numbers of the rows. FTS5 knows its options by their
+/// beginnings, too: <https://www.sqlite.org/fts5.html#external_content_tables>.
+fn content(sql: &str) -> Option<(String, String)> {
+    let tokens: Vec<&str> = tokens(sql).collect();
+    let option = |is_it: &dyn Fn(&str) -> bool| {
+        let found = tokens
+            .windows(3)
+            .find(|option| option[1] == "=" && is_it(&option[0].to_ascii_lowercase()))?;
+        Some(identifier(found[2]).unwrap_or_else(|| found[2].to_string()))
+    };
+    let content = option(&|name| "content".starts_with(name)).filter(|name| !name.is_empty())?;
+    let is_rowid = |name: &str| name.len() > "content".len() && "content_rowid".starts_with(name);
+    Some((content, option(&is_rowid).unwrap_or_else(|| "rowid".into())))
+}
+
+fn of(index: &Index) -> String {
+    format!("the content of the full-text index {}", index.name)
+}
+
+fn too_complex(index: &Index) -> Error {
+    Error::new(
+        ErrorKind::Sql,
+        "SQL_TOO_COMPLEX",
+        format!(
+            "{} takes too much to compile: let it be a table, or a view of few tables that names no large views",
+            of(index)
+        ),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::content;
+
+    #[test]
+    fn the_content_is_found_however_it_is_written() {
+        let of =
+            |options: &str| content(&format!("CREATE VIRTUAL TABLE f USING fts5(a, {options})"));
+        let some = |content: &str, rowid: &str| Some((content.to_string(), rowid.to_string()));
+        assert_eq!(of("content='a b'"), some("a b", "rowid"));
+        assert_eq!(of("CON = \"v\", content_rowid=id"), some("v", "id"));
+        assert_eq!(
+            of("prefix='1 2', content=[x], content_r='id', tokenize=porter"),
+            some("x", "id")
+        );
+        for none in
+            ["b", "content=''", "prefix=2", "columnsize=0", "contentless_delete=1, content=''"]
+        {
+            assert_eq!(of(none), None, "{none}");
+        }
+    }
+}

@@ -1,0 +1,20 @@
+//! The rules that keep replicas identical: the authorizer, checks on statements and on the schema,
+//! and query planner settings.
+
+pub(crate) mod alter_cost;
+pub(crate) mod analyze;
+pub(crate) mod authorizer;
+pub(crate) mod catalog;
+pub(crate) mod column_names;
+pub(crate) mod compile_cost;
+pub(crate) mod external_content;
+pub(crate) mod generated;
+pub(crate) mod joins;
+pub(crate) mod local_time;
+pub(crate) mod modules;
+pub(crate) mod observations;
+pub(crate) mod planner;
+pub(crate) mod pragmas;
+pub(crate) mod refusals;
+pub(crate) mod shadow;
+pub(crate) mod table_access;

@@ -1,0 +1,59 @@
+//! [`Seen`]: what a statement was seen to do while it was compiled.
+
+use std::collections::BTreeSet;
+
+use rusqlite::ffi;
+
+use crate::policy::authorizer::{Request, is_one_of};
+use crate::policy::pragmas;
+use crate::runtime::budget;
+
+/// What a write did that has to be looked at once it has run.
+#[derive(Default)]
+pub(crate) struct Seen {
+    /// The table that it creates, and whether from a SELECT.
+    pub(crate) created: Option<String>,
+    pub(crate) selects: bool,
+    /// The tables or views whose columns it asked for, in lower case. A write may ask for each of its rows.
+    pub(crate) asked: BTreeSet<String>,
+    /// The tables of which it reads a column that is called like them.
+    pub(crate) named_like_tables: BTreeSet<String>,
+}
+
+/// What it costs to ask for the columns, keys or indexes of a table, in steps: SQLite compiles a statement for it.
+const ASKED: u64 = 250;
+/// What a byte of a name costs that is kept for it.
+const KEPT: u64 = 4;
+
+impl Seen {
+    pub(crate) fn note(&mut self, request: &Request<'_>) {
+        match request.code {
+            ffi::SQLITE_CREATE_TABLE => {
+                self.created.get_or_insert_with(|| request.first.to_string());
+            }
+            ffi::SQLITE_SELECT => self.selects = true,
+            ffi::SQLITE_READ
+                if request
+                    .second
+                    .as_ref()
+                    .is_some_and(|c| c.eq_ignore_ascii_case(&request.first)) =>
+            {
+                self.named_like_tables.insert(request.first.to_string());
+            }
+            ffi::SQLITE_PRAGMA if pragmas::is_of_schema(&request.first) => {
+                // Where the budget ends, SQLite finds that soon enough.
+                budget::charge(ASKED);
+                // There is nothing in `temp`, whatever it is asked for.
+                if is_one_of(&request.first, pragmas::COLUMN_PRAGMAS)
+                    && request.database.as_deref() != Some("temp")
+                    && let Some(name) = request.second.as_deref().map(str::to_ascii_lowercase)
+                    && !self.asked.contains(&name)
+                {
+                    budget::charge(name.len() as u64 * KEPT);
+                    self.asked.insert(name);
+                }
+            }
+            _ => {}
+        }
+    }
+}

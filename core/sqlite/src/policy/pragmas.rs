@@ -1,0 +1,151 @@
+//! Which pragmas a statement may use, and what the refusal of the others advises.
+
+use super::authorizer::{Role, Stage, is_one_of};
+use super::refusals::Denial;
+
+/// About the schema: the same on each replica, with or without an argument.
+const SCHEMA_PRAGMAS: &[&str] =
+    &["table_info", "table_xinfo", "index_list", "index_info", "index_xinfo", "foreign_key_list"];
+
+/// Those of them that name columns.
+pub(crate) const COLUMN_PRAGMAS: &[&str] = &["table_info", "table_xinfo"];
+
+/// Settings that are part of the content: read or set by commands.
+const CONTENT_PRAGMAS: &[&str] = &["user_version", "application_id"];
+
+/// Long, or about this node: for reads, with or without an argument.
+const CHECK_PRAGMAS: &[&str] = &["integrity_check", "quick_check"];
+
+/// In an order that depends on how a connection came to know its tables, unless one is named.
+const UNORDERED_PRAGMAS: &[&str] = &["foreign_key_check", "table_list"];
+
+/// About this node or connection: for reads, and only to look.
+pub(crate) const LOCAL_PRAGMAS: &[&str] = &[
+    "application_id",
+    "auto_vacuum",
+    "collation_list",
+    "compile_options",
+    "data_version",
+    "database_list",
+    "encoding",
+    "foreign_keys",
+    "freelist_count",
+    "function_list",
+    "journal_mode",
+    "module_list",
+    "page_count",
+    "page_size",
+    "pragma_list",
+    "recursive_triggers",
+    "schema_version",
+    "user_version",
+];
+
+/// Whether the pragma `name` only tells what the schema has.
+pub(crate) fn is_of_schema(name: &str) -> bool {
+    is_one_of(name, SCHEMA_PRAGMAS)
+}
+
+/// Whether a statement of `role` may use the pragma `name`.
+pub(crate) fn allowed(role: Role, stage: Stage, name: &str, has_value: bool) -> bool {
+    if is_one_of(name, SCHEMA_PRAGMAS) {
+        return true;
+    }
+    match role {
+        Role::Reader => {
+            is_one_of(name, CHECK_PRAGMAS)
+                || is_one_of(name, UNORDERED_PRAGMAS)
+                || (!has_value && is_one_of(name, LOCAL_PRAGMAS))
+        }
+        Role::Writer => {
+            is_one_of(name, CONTENT_PRAGMAS)
+                || name.eq_ignore_ascii_case("defer_foreign_keys")
+                // FTS and R*Tree ask for the page size, the same everywhere; FTS5 asks for the data
+                // version while it runs, to know whether its cache is current.
+                || (!has_value && is_one_of(name, &["page_size", "encoding"]))
+                || (has_value && is_one_of(name, UNORDERED_PRAGMAS))
+                || (!has_value && stage == Stage::Step && name.eq_ignore_ascii_case("data_version"))
+        }
+    }
+}
+
+/// What tools set when they connect, and what holds here in its place, always.
+const FIXED_PRAGMAS: &[(&[&str], &str)] = &[
+    (
+        &["foreign_keys"],
+        "foreign keys are always on unless the database says otherwise, on every node: leave the \
+         statement out. PRAGMA defer_foreign_keys = ON as the first statement of a batch moves \
+         their check to its end; PRAGMA quorumlite_foreign_keys = OFF switches them off for all",
+    ),
+    (
+        &["journal_mode", "synchronous", "locking_mode", "fullfsync", "checkpoint_fullfsync"],
+        "always on: write-ahead logging, and a write is acknowledged when a majority has it on \
+         disk. Leave the statement out",
+    ),
+    (
+        &["wal_autocheckpoint", "wal_checkpoint", "journal_size_limit"],
+        "always on: the node moves SQLite's log into the database by itself. Leave the statement \
+         out",
+    ),
+    (
+        &["auto_vacuum", "incremental_vacuum", "page_size", "encoding"],
+        "the layout of the file is the same on every node, and set when the database is made. \
+         Leave the statement out",
+    ),
+    (
+        &["optimize", "analysis_limit"],
+        "it would look at what one node has read: run ANALYZE with execute(), which is replicated",
+    ),
+    (
+        &["query_only", "read_uncommitted"],
+        "query() only ever reads, from one committed state. Leave the statement out",
+    ),
+    (
+        &[
+            "busy_timeout",
+            "cache_size",
+            "cache_spill",
+            "mmap_size",
+            "temp_store",
+            "threads",
+            "soft_heap_limit",
+            "hard_heap_limit",
+            "shrink_memory",
+        ],
+        "memory and waiting are the node's own affair; how long a call may take is its timeout. \
+         Leave the statement out",
+    ),
+    (
+        &["recursive_triggers", "case_sensitive_like", "legacy_alter_table", "trusted_schema"],
+        "how SQL is read is the same on every node, and fixed. Leave the statement out",
+    ),
+    (
+        &["writable_schema"],
+        "the schema changes by CREATE, ALTER and DROP only, which every node checks",
+    ),
+];
+
+/// The refusal of the pragma `name`.
+pub(crate) fn refusal(role: Role, name: &str, has_value: bool) -> Denial {
+    let fixed = FIXED_PRAGMAS.iter().find(|(names, _)| is_one_of(name, names));
+    let can_be_asked = is_one_of(name, CHECK_PRAGMAS) || is_one_of(name, LOCAL_PRAGMAS);
+    let advice = match (role, fixed) {
+        (Role::Reader, _) if is_one_of(name, CONTENT_PRAGMAS) => {
+            "query() only reads: set it with execute()"
+        }
+        (Role::Writer, _) if is_one_of(name, UNORDERED_PRAGMAS) => {
+            "its rows come in an order that may differ on each node: ask with query(), or read \
+             sqlite_schema"
+        }
+        (Role::Writer, _) if !has_value && can_be_asked => "it is about one node: ask with query()",
+        (_, Some((_, advice))) => advice,
+        (Role::Writer, None) if is_one_of(name, CHECK_PRAGMAS) => {
+            "it is about one node: ask with query()"
+        }
+        (_, None) => {
+            "the settings of the database and its connections are the node's own, equal on every \
+             replica: leave the statement out"
+        }
+    };
+    Denial("FORBIDDEN_PRAGMA", format!("PRAGMA {name} is not available here: {advice}"))
+}

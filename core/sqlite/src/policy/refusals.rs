@@ -1,0 +1,111 @@
+//! What a statement is told that may not run.
+
+use quorumlite_base::error::{Error, ErrorKind};
+
+use crate::policy::authorizer::{INTERNAL_PREFIX, Role, Stage};
+use crate::policy::pragmas;
+
+/// A refusal before it becomes an error: code and advice.
+pub(crate) struct Denial(pub(crate) &'static str, pub(crate) String);
+
+impl Denial {
+    pub(crate) fn into_error(self) -> Error {
+        Error::new(ErrorKind::Forbidden, self.0, self.1)
+    }
+}
+
+/// The refusal of a write that was sent as a query.
+pub(crate) fn write_in_query() -> Error {
+    write_denial().into_error()
+}
+
+pub(crate) fn write_denial() -> Denial {
+    Denial(
+        "FORBIDDEN_WRITE_IN_QUERY",
+        "query() only reads, and this statement writes: send it with execute()".into(),
+    )
+}
+
+/// The refusal of VACUUM, of which the authorizer is not told.
+pub fn vacuum() -> Error {
+    Denial(
+        "FORBIDDEN_VACUUM",
+        "VACUUM cannot be replicated: it may renumber rowids, differently on each node; free pages \
+         are used again without it"
+            .into(),
+    )
+    .into_error()
+}
+
+/// The refusal of EXPLAIN in a write.
+pub(crate) fn explain_in_write() -> Error {
+    Denial(
+        "FORBIDDEN_STATEMENT",
+        "EXPLAIN only looks, and what it shows belongs to one node: send it with query()".into(),
+    )
+    .into_error()
+}
+
+/// The refusal of BEGIN and its like.
+pub(crate) fn transaction_control() -> Error {
+    transaction_control_denial().into_error()
+}
+
+pub(crate) fn transaction_control_denial() -> Denial {
+    Denial(
+        "FORBIDDEN_TRANSACTION_CONTROL",
+        "BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE are not for statements of their own: every \
+         write is a transaction, execute_batch() applies a list of statements as one, all or \
+         nothing, and transaction() reads and decides in between"
+            .into(),
+    )
+}
+
+/// The refusal of ATTACH and DETACH.
+pub fn attach() -> Error {
+    attach_denial().into_error()
+}
+
+pub(crate) fn attach_denial() -> Denial {
+    Denial(
+        "FORBIDDEN_ATTACH",
+        "ATTACH and DETACH would bring in files that are not replicated: open a second node for a \
+         second database"
+            .into(),
+    )
+}
+
+/// The refusal of temporary tables, views and triggers.
+pub fn temporary() -> Error {
+    temp().into_error()
+}
+
+/// The refusal of a pragma in a write, if it is refused.
+pub(crate) fn refused_pragma(name: &str, has_value: bool) -> Option<Error> {
+    let allowed = pragmas::allowed(Role::Writer, Stage::Prepare, name, has_value)
+        || name.eq_ignore_ascii_case("foreign_key_check");
+    (!allowed).then(|| pragmas::refusal(Role::Writer, name, has_value).into_error())
+}
+
+/// The refusal of names that belong to the state machine.
+pub(crate) fn internal_table() -> Error {
+    internal_table_denial().into_error()
+}
+
+pub(crate) fn internal_table_denial() -> Denial {
+    Denial(
+        "FORBIDDEN_INTERNAL_TABLE",
+        format!(
+            "names that begin with {INTERNAL_PREFIX} belong to the replicated state machine: choose another name"
+        ),
+    )
+}
+
+pub(crate) fn temp() -> Denial {
+    Denial(
+        "FORBIDDEN_TEMP",
+        "temporary tables, views and triggers are not replicated: create an ordinary one, or use \
+         WITH. Tables and views may be temporary in a session (node.session()), which they then belong to"
+            .into(),
+    )
+}

@@ -1,0 +1,86 @@
+//! Nothing of a user's may hang on the tables in which virtual tables keep their content.
+//!
+//! An index, a trigger or a foreign key there could fail while a full-text index writes what it held
+//! back, which happens at a savepoint or COMMIT, where an error is nobody's; and the statement journal
+//! that SQLite then opens is a savepoint itself, which begins the same again, without end.
+
+use memchr::memmem;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use rusqlite::{Connection, OptionalExtension};
+
+use crate::runtime::internal;
+use crate::sql::first_keyword;
+
+/// What the names of such tables end with (xShadowName of FTS5 and R*Tree).
+const ENDS: [&str; 8] =
+    ["_config", "_content", "_data", "_docsize", "_idx", "_node", "_parent", "_rowid"];
+const SHADOWS: &str = "WITH shadow(name) AS MATERIALIZED (
+    SELECT v.name || s.column1
+    FROM sqlite_schema AS v, (VALUES ('_config'), ('_content'), ('_data'), ('_docsize'), ('_idx'),
+                              ('_node'), ('_parent'), ('_rowid')) AS s
+    WHERE v.type = 'table' AND v.rootpage = 0)";
+
+/// With the ends above these become names that belong to the state machine, to SQLite or to its functions: nobody could
+/// read or write what such a virtual table keeps, nor take it away.
+const TAKEN: &str = "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage = 0
+    AND lower(name) IN ('_quorumlite', 'pragma', 'sqlite') LIMIT 1";
+
+/// Whether the schema is to be looked through after `sql`: where it may name such a table, or make or rename the
+/// one that has them. After each statement of a large schema it would take longer than the statements.
+pub(crate) fn may_concern(sql: &str) -> bool {
+    let keyword = first_keyword(sql);
+    let is = |word: &str| keyword.eq_ignore_ascii_case(word);
+    if !is("CREATE") && !is("ALTER") {
+        return false;
+    }
+    let sql = sql.to_ascii_lowercase();
+    let names = |word: &str| memmem::find(sql.as_bytes(), word.as_bytes()).is_some();
+    ENDS.into_iter().chain(["virtual", "rename"]).any(names)
+}
+
+/// Looks through the schema after it was changed.
+///
+/// # Errors
+/// Only this node's own trouble; the answer is the refusal.
+pub fn check(conn: &Connection) -> Result<Option<Error>> {
+    let virtual_tables = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND rootpage = 0";
+    if !internal::with(conn, virtual_tables, |s| s.exists([]))? {
+        return Ok(None);
+    }
+    let taken: Option<String> =
+        internal::with(conn, TAKEN, |s| s.query_row([], |row| row.get(0)).optional())?;
+    if let Some(name) = taken {
+        return Ok(Some(Error::new(
+            ErrorKind::Forbidden,
+            "FORBIDDEN_INTERNAL_TABLE",
+            format!(
+                "a virtual table cannot be called {name}: the tables in which it keeps its content would have \
+                 names that are reserved, such as {name}_data. Choose another name"
+            ),
+        )));
+    }
+    let sql = format!(
+        "{SHADOWS}
+         SELECT o.type || ' ' || o.name, s.name FROM sqlite_schema AS o, shadow AS s
+         WHERE o.type IN ('index', 'trigger') AND o.sql IS NOT NULL
+           AND o.tbl_name = s.name COLLATE NOCASE
+         UNION ALL
+         SELECT 'foreign key of ' || t.name, s.name
+         FROM sqlite_schema AS t, pragma_foreign_key_list(t.name) AS f, shadow AS s
+         WHERE t.type = 'table' AND t.rootpage > 0 AND t.sql LIKE '%references%' AND f.\"table\" = s.name COLLATE NOCASE
+         LIMIT 1"
+    );
+    let found: Option<(String, String)> = internal::with(conn, &sql, |s| {
+        s.query_row([], |row| Ok((row.get(0)?, row.get(1)?))).optional()
+    })?;
+    Ok(found.map(|(what, table)| {
+        Error::new(
+            ErrorKind::Forbidden,
+            "FORBIDDEN_SHADOW_TABLE",
+            format!(
+                "the {what} would hang on {table}, in which a virtual table keeps its content: put \
+                 it on a table of your own"
+            ),
+        )
+    }))
+}

@@ -1,0 +1,157 @@
+//! [`Quick`]: the texts whose last read ended at once. To hand such a read to another thread takes longer than the read, so
+//! it is begun where it is asked for, and handed over only if it does not end at once this time.
+
+use std::hash::BuildHasher;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use foldhash::fast::FixedState;
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env;
+use quorumlite_base::host::floats::StandardFloats;
+use quorumlite_base::statement::{Rows, Statement};
+
+use crate::exec::execute;
+use crate::read::permits::Place;
+use crate::read::pool::Reader;
+use crate::read::readers::Readers;
+use crate::runtime::budget::Budget;
+use crate::runtime::error::Failure;
+use crate::runtime::internal;
+
+/// A read that takes no longer has ended at once.
+const AT_ONCE: Duration = Duration::from_micros(200);
+/// One that was expected to is given up after this, or after so many steps within our functions and for large values.
+const PATIENCE: Duration = Duration::from_micros(500);
+const STEPS: u64 = 4000;
+/// What takes one instruction may take long with more bytes of text and parameters than these.
+pub(crate) const SMALL: usize = 4 << 10;
+
+/// A third of such a read is getting its page from the system. So a few connections keep up to 16 MiB of pages in place of
+/// SQLite's 2 MB, until the next write.
+const LARGE_CACHE: &str = "PRAGMA cache_size = -16384";
+pub(crate) const LARGE_CACHES: usize = 2;
+
+thread_local! {
+    /// Such a read is over too soon to be cancelled, and counting references to what all threads share would slow them down.
+    static NEVER: Cancel = Cancel::new();
+}
+
+/// See the module's documentation. A text has one place, from which it pushes out another one.
+pub(crate) struct Quick {
+    hashes: [AtomicU64; 512],
+    /// Not seeded by addresses: which texts meet in a place would differ between two runs of a simulation.
+    hasher: FixedState,
+}
+
+impl Quick {
+    pub(crate) fn new() -> Quick {
+        Quick { hashes: [const { AtomicU64::new(0) }; _], hasher: FixedState::default() }
+    }
+
+    fn place(&self, sql: &str) -> (&AtomicU64, u64) {
+        let hash = self.hasher.hash_one(sql);
+        (&self.hashes[hash as usize % self.hashes.len()], hash)
+    }
+
+    /// Takes note of how long a read has taken.
+    pub(crate) fn took(&self, statement: &Statement, time: Duration) {
+        let (place, hash) = self.place(&statement.sql);
+        place.store(if time <= AT_ONCE { hash } else { 0 }, Ordering::Relaxed);
+    }
+}
+
+impl Readers {
+    /// As [`Readers::read`], on a thread that must not wait. None where it would have to, and where the read fails.
+    pub fn read_quickly(
+        &self,
+        statement: &Statement,
+        timeout: Duration,
+        cancel: &Cancel,
+    ) -> Option<(Rows, u64)> {
+        let (known, hash) = self.0.quick.place(&statement.sql);
+        if known.load(Ordering::Relaxed) != hash || statement.size() > SMALL || timeout < PATIENCE {
+            return None;
+        }
+        let until = env::now() + PATIENCE;
+        // It overtakes nobody, and is over too soon to keep a place from anybody.
+        if !self.0.reads.has_room() || cancel.ended() {
+            return None;
+        }
+        let mut lease = NEVER.try_with(|never| self.try_lease(|_| true, until, never)).ok()??;
+        self.enlarge_cache(&mut lease.reader);
+        let _bounds = (StandardFloats::new(), Budget::begin(STEPS, true));
+        let applied = self.0.applied.load(Ordering::Acquire);
+        let rows = execute::read(&lease.reader.conn, statement);
+        if rows.is_err() || env::now() > until {
+            known.store(0, Ordering::Relaxed);
+        }
+        if !matches!(&rows, Err(Failure::Node(e)) if e.code() != "SQLITE_INTERRUPT") {
+            lease.give_back();
+        }
+        Some((rows.ok().filter(|_| !Budget::is_spent())?, applied))
+    }
+
+    fn enlarge_cache(&self, reader: &mut Reader) {
+        let free = &self.0.large_caches;
+        if reader.large_cache.is_none() && free.has_room() {
+            let enlarge = |_: &Place| internal::batch(&reader.conn, LARGE_CACHE).is_ok();
+            reader.large_cache = free.try_place().filter(enlarge);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::exec::connection::open_writer;
+    use crate::read::checkout::Lease;
+
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    /// With so many idle connections.
+    fn readers(dir: &tempfile::TempDir, idle: usize) -> (Readers, rusqlite::Connection) {
+        let path = dir.path().join("quick.replica");
+        let writer = open_writer(&path).unwrap();
+        writer.execute_batch("CREATE TABLE _quorumlite_meta(key, value)").unwrap();
+        let readers = Readers::new(&path, Arc::default());
+        let lease = |_| readers.lease(env::now() + HOUR, &Cancel::new()).unwrap().keep();
+        let all: Vec<_> = (0..idle).map(lease).collect();
+        all.into_iter().for_each(|reader| readers.let_go(Some(reader)));
+        (readers, writer)
+    }
+
+    fn take(readers: &Readers) -> Lease<'_> {
+        readers.try_lease(|_| true, env::now() + HOUR, &Cancel::new()).unwrap()
+    }
+
+    #[test]
+    fn only_a_few_connections_have_a_large_cache_and_one_that_is_closed_passes_it_on() {
+        let dir = tempfile::tempdir().unwrap();
+        let (readers, _writer) = readers(&dir, LARGE_CACHES + 1);
+        let enlarged = |reader: &mut Reader| {
+            readers.enlarge_cache(reader);
+            let size =
+                |s: &mut rusqlite::CachedStatement<'_>| s.query_row([], |r| r.get::<_, i64>(0));
+            internal::with(&reader.conn, "PRAGMA cache_size", size).unwrap() == -16384
+        };
+        let mut all: Vec<_> = (0..=LARGE_CACHES).map(|_| take(&readers).keep()).collect();
+        assert_eq!(all.iter_mut().map(enlarged).collect::<Vec<_>>(), [true, true, false]);
+        drop(all.remove(0));
+        assert_eq!(all.iter_mut().map(enlarged).collect::<Vec<_>>(), [true, true]);
+    }
+
+    #[test]
+    fn a_thread_gets_the_connection_that_it_had() {
+        let dir = tempfile::tempdir().unwrap();
+        let (readers, _writer) = readers(&dir, 2);
+        let mine = take(&readers).keep();
+        let handle = mine.handle.clone();
+        let other = std::thread::scope(|s| s.spawn(|| take(&readers).keep()).join().unwrap());
+        // The other one lies on top.
+        [mine, other].into_iter().for_each(|reader| readers.let_go(Some(reader)));
+        assert!(Arc::ptr_eq(&take(&readers).reader.handle, &handle));
+    }
+}

@@ -1,0 +1,312 @@
+//! [`TemporaryCall`]: statements about temporary objects, all or none of them.
+
+use std::collections::BTreeSet;
+use std::time::Instant;
+
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::{ExecuteResult, Statement};
+use rusqlite::config::DbConfig;
+use rusqlite::{Connection, TransactionState, ffi};
+
+use super::temporary::names::{Names, Scope};
+use super::temporary::reads::stand_ins;
+use super::temporary::tables::{Content, Pages, TemporaryTables};
+use super::temporary::{OwnConnection, after_replicated_write, in_replicated_write, too_large};
+use crate::exec::compile::with_deep_stack;
+use crate::exec::describe::{StatementInfo, describe};
+use crate::exec::execute;
+use crate::exec::lossy::Lossy;
+use crate::exec::with_callbacks::{Calling, Influence, Purpose};
+use crate::functions::counters::Counted;
+use crate::policy::analyze;
+use crate::policy::authorizer::Role;
+use crate::read::permits::Place;
+use crate::read::pool::timeout;
+use crate::read::readers::{Readers, interrupted};
+use crate::read::snapshot::Snapshot;
+use crate::runtime::active_read::Running;
+use crate::runtime::callbacks::Callbacks;
+use crate::runtime::error::Failure;
+use crate::runtime::internal::node_error;
+use crate::runtime::{error, internal};
+use crate::speculative::read_set::Footprint;
+use crate::sql::verb;
+use crate::vfs::disk_full;
+
+/// See the module's documentation.
+pub struct TemporaryCall {
+    pub statements: Vec<Statement>,
+    pub counted: Counted,
+    pub callbacks: Callbacks,
+    /// Where the session has said so.
+    pub foreign_keys: Option<bool>,
+    pub lossy: bool,
+    /// Within a transaction: how many savepoints that has.
+    pub depth: Option<usize>,
+    /// The transaction has changed the replicated schema.
+    pub changed_schema: bool,
+}
+
+/// What came of a [`TemporaryCall`].
+pub struct TemporaryOutcome {
+    /// After an error none of the statements has an effect.
+    pub results: Result<Vec<ExecuteResult>>,
+    /// The error is one that takes a transaction along, such as that of INSERT OR ROLLBACK.
+    pub ends_transaction: bool,
+    /// Queries of the replicated tables on which all this depends, for the transaction to record.
+    pub reads: BTreeSet<String>,
+}
+
+impl Readers {
+    /// Calls `work` on the state of now. Again where a gate has ended it, so it must have had no effect then.
+    ///
+    /// # Errors
+    /// As [`Readers::read`].
+    pub fn on_state<T>(
+        &self,
+        deadline: Instant,
+        cancel: &Cancel,
+        place: Place,
+        work: impl Fn(&Snapshot) -> Result<T>,
+    ) -> Result<T> {
+        let attempt = |place| work(&self.snapshot(false, deadline, cancel, place)?);
+        let is_gone = |error: &Error| error.code() == "CONFLICT_SNAPSHOT_GONE";
+        let result = match attempt(place) {
+            Err(error) if is_gone(&error) => {
+                self.0.snapshots.try_place().map_or(Err(error), attempt)
+            }
+            result => result,
+        };
+        result.map_err(|error| match error.code() {
+            "TIMEOUT" => timeout(),
+            _ if is_gone(&error) => interrupted(),
+            _ => error,
+        })
+    }
+}
+
+impl TemporaryTables {
+    /// Carries out `call`, with the replicated tables as `snapshot` has them. `written`: what its transaction has done to
+    /// them since.
+    ///
+    /// # Errors
+    /// What has ended the snapshot; none of the statements has an effect then.
+    pub fn run(
+        &self,
+        call: &TemporaryCall,
+        snapshot: &Snapshot,
+        written: &[Statement],
+        deadline: Instant,
+        cancel: &Cancel,
+    ) -> Result<TemporaryOutcome> {
+        self.connected(snapshot, deadline, cancel, |content, host| {
+            let mut run = Run { call, host, written, reads: BTreeSet::new(), was_undone: false };
+            let results = match with_deep_stack(|| run.all(content)).map_err(error::failure)? {
+                Ok(results) => Ok(results),
+                Err(Failure::Statement(error)) => Err(error),
+                Err(node) => return Err(node),
+            };
+            let is_constraint = results.as_ref().is_err_and(|e| e.kind() == ErrorKind::Constraint);
+            let ends_transaction = run.was_undone && is_constraint;
+            Ok(TemporaryOutcome { results, ends_transaction, reads: run.reads })
+        })
+    }
+
+    /// What a statement takes and gives. `changed_schema`: see [`TemporaryCall`].
+    ///
+    /// # Errors
+    /// As for running it.
+    pub fn describe(
+        &self,
+        sql: &str,
+        callbacks: &Callbacks,
+        changed_schema: bool,
+        snapshot: &Snapshot,
+        deadline: Instant,
+        cancel: &Cancel,
+    ) -> Result<StatementInfo> {
+        self.connected(snapshot, deadline, cancel, |content, _| {
+            check(content.names.scope(sql), sql, changed_schema)?;
+            describe(connection(&content.pages)?, sql, callbacks, Role::Reader)
+        })
+    }
+
+    fn connected<T>(
+        &self,
+        snapshot: &Snapshot,
+        deadline: Instant,
+        cancel: &Cancel,
+        work: impl FnOnce(&mut Content, &Connection) -> Result<T, Failure>,
+    ) -> Result<T> {
+        snapshot.host(deadline, cancel, |shared, host, state| {
+            let mut content = self.0.lock();
+            if matches!(content.pages, Pages::Closed(_)) {
+                shared.temporary.add(self);
+            }
+            content.connect(shared, host, state).map_err(Failure::Node)?;
+            let _own = OwnConnection::begin();
+            work(&mut content, &host.conn)
+        })
+    }
+}
+
+/// A call while it is carried out.
+struct Run<'a> {
+    call: &'a TemporaryCall,
+    /// A connection that knows no temporary names.
+    host: &'a Connection,
+    written: &'a [Statement],
+    reads: BTreeSet<String>,
+    /// SQLite has rolled back by itself.
+    was_undone: bool,
+}
+
+impl Run<'_> {
+    fn all(&mut self, content: &mut Content) -> Result<Vec<ExecuteResult>, Failure> {
+        let TemporaryCall { statements, depth, foreign_keys, .. } = self.call;
+        if let Some(depth) = depth
+            && !statements.iter().all(|statement| only_reads(&statement.sql))
+        {
+            content.mark(*depth).map_err(Failure::Statement)?;
+        }
+        let Pages::Open(own) = &content.pages else { return Err(Failure::Node(Error::closed())) };
+        let conn = &own.conn;
+        let keys = foreign_keys.unwrap_or(own.switches.foreign_keys());
+        conn.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY, keys).map_err(error::failure)?;
+        internal::batch(conn, "BEGIN").map_err(Failure::Node)?;
+        let mut names = None;
+        let results = self.each(conn, &content.names, &mut names).and_then(|results| {
+            // Nobody waits for it any more, and who did was told that it has failed.
+            if Running::has_ended() {
+                return Err(Failure::Node(node_error("SQLITE_INTERRUPT", "interrupted")));
+            }
+            if conn.transaction_state(Some("main")).map_err(error::failure)?
+                == TransactionState::Write
+            {
+                return Err(Failure::Statement(in_replicated_write()));
+            }
+            conn.execute_batch("COMMIT").map_err(error::failure)?;
+            Ok(results)
+        });
+        if results.is_ok() {
+            if let Some(names) = names {
+                content.names = names;
+            }
+        } else if conn.is_autocommit() {
+            self.was_undone = true;
+        } else if let Err(error) = internal::batch(conn, "ROLLBACK") {
+            content.lose(error);
+        }
+        results
+    }
+
+    /// `changed`: the names, once they are not those from `before` any more.
+    fn each(
+        &mut self,
+        conn: &Connection,
+        before: &Names,
+        changed: &mut Option<Names>,
+    ) -> Result<Vec<ExecuteResult>, Failure> {
+        let TemporaryCall { statements, lossy, counted, .. } = self.call;
+        let _lossy = lossy.then(Lossy::begin);
+        let (mut counted, mut results, mut admitted) = (*counted, Vec::new(), None);
+        for (i, statement) in statements.iter().enumerate() {
+            let sql = &*statement.sql;
+            let located = |failure| match failure {
+                Failure::Statement(error) if statements.len() > 1 => {
+                    Failure::Statement(error.context(format_args!("statement {}", i + 1)))
+                }
+                failure => failure,
+            };
+            if admitted.replace(sql) != Some(sql) {
+                let scope = changed.as_ref().unwrap_or(before).scope(sql);
+                self.admit(conn, scope, sql).map_err(located)?;
+            }
+            results.push(self.one(conn, statement, &mut counted).map_err(located)?);
+            if !only_reads(sql) && !changes_rows(sql) {
+                (*changed, admitted) = (Some(Names::of(conn).map_err(Failure::Node)?), None);
+            }
+        }
+        Ok(results)
+    }
+
+    /// Refuses what would be answered wrongly here, and notes what a transaction reads by it.
+    fn admit(&mut self, conn: &Connection, scope: Scope, sql: &str) -> Result<(), Failure> {
+        check(scope, sql, self.call.changed_schema)?;
+        if scope == Scope::Temporary || self.call.depth.is_none() {
+            return Ok(());
+        }
+        let found = stand_ins(conn, sql, &self.call.callbacks)?;
+        if !Footprint::are_apart(self.host, &found, self.written).map_err(Failure::Node)? {
+            return Err(Failure::Statement(after_replicated_write()));
+        }
+        self.reads.extend(found);
+        Ok(())
+    }
+
+    fn one(
+        &self,
+        conn: &Connection,
+        statement: &Statement,
+        counted: &mut Counted,
+    ) -> Result<ExecuteResult, Failure> {
+        // SAFETY: the handle is open.
+        unsafe { ffi::sqlite3_set_last_insert_rowid(conn.handle(), 0) };
+        disk_full::forget();
+        let _counting = counted.begin();
+        let run = || execute::read(conn, statement);
+        let (rows, influence) = Calling::run(conn, &self.call.callbacks, Purpose::Read, run);
+        let (changes, rowid) = (conn.changes(), conn.last_insert_rowid());
+        if influence == Influence::Masked {
+            analyze::reload(conn).map_err(Failure::Node)?;
+        }
+        let rows = rows.map_err(|failure| match failure {
+            Failure::Statement(error) if error.code() == "SQLITE_FULL" => Failure::Statement(too_large(
+                "the temporary tables of a session lie in memory, and may take 64 MiB: drop some, or use an ordinary table",
+            )),
+            failure => failure,
+        })?;
+        let mut result = ExecuteResult { rows, ..ExecuteResult::default() };
+        if changes_rows(&statement.sql) {
+            (result.rows_affected, result.last_insert_rowid) = (changes, rowid);
+            counted.changes = changes;
+            counted.total_changes += changes;
+            if rowid != 0 {
+                counted.last_insert_rowid = rowid;
+            }
+        }
+        Ok(result)
+    }
+}
+
+fn check(scope: Scope, sql: &str, changed_schema: bool) -> Result<(), Failure> {
+    let error = match scope {
+        Scope::Temporary => return Ok(()),
+        Scope::Refused => in_replicated_write(),
+        Scope::Replicated if !has_verb(sql, &["SELECT", "VALUES"]) => in_replicated_write(),
+        _ if changed_schema => after_replicated_write(),
+        _ => return Ok(()),
+    };
+    Err(Failure::Statement(error))
+}
+
+fn connection(pages: &Pages) -> Result<&Connection, Failure> {
+    match pages {
+        Pages::Open(own) => Ok(&own.conn),
+        _ => Err(Failure::Node(Error::closed())),
+    }
+}
+
+fn only_reads(sql: &str) -> bool {
+    has_verb(sql, &["SELECT", "VALUES", "EXPLAIN", "PRAGMA"])
+}
+
+fn changes_rows(sql: &str) -> bool {
+    has_verb(sql, &["INSERT", "REPLACE", "UPDATE", "DELETE"])
+}
+
+fn has_verb(sql: &str, verbs: &[&str]) -> bool {
+    let verb = verb(sql);
+    verbs.iter().any(|one| one.eq_ignore_ascii_case(verb))
+}

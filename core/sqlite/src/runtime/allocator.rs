@@ -1,0 +1,253 @@
+//! SQLite's allocator, put in place before its first use: each piece is taken from the account of the statement
+//! that asks for it ([`memory`]).
+//!
+//! It is the system's, as SQLite's own is, with the same eight bytes before each piece. SQLite's own asks some
+//! systems how large a piece has become, and decides by that when a value must move; here each piece is as large
+//! as was asked for, so all systems count alike.
+
+use std::alloc::{GlobalAlloc, Layout, System};
+use std::cell::Cell;
+use std::ffi::{c_int, c_uint, c_void};
+use std::sync::OnceLock;
+
+use quorumlite_base::host::fork;
+use rusqlite::ffi;
+
+use crate::runtime::memory;
+
+/// Precedes each piece.
+#[repr(C, align(8))]
+struct Header {
+    bytes: c_int,
+    /// The account that it was taken from.
+    account: u32,
+}
+
+type FetchPage =
+    unsafe extern "C" fn(*mut ffi::sqlite3_pcache, c_uint, c_int) -> *mut ffi::sqlite3_pcache_page;
+
+/// What the page cache had to get a page with; none where the allocator could not be put in place.
+static FETCH_PAGE: OnceLock<Option<FetchPage>> = OnceLock::new();
+
+thread_local! {
+    /// How many of SQLite's calls are under way on this thread that take memory for no statement: the page cache's,
+    /// and those that go on as well without, which are for tables over that.
+    static NOBODYS: Cell<u32> = const { Cell::new(0) };
+}
+
+/// Puts the allocator in place; to be called before every first use of SQLite, since SQLite takes one
+/// only until it is initialized. Where somebody else in this process has done that already,
+/// statements have no allowance.
+///
+/// SQLite's own statistics of memory are switched off: they take a lock of the whole process for
+/// each piece.
+pub(crate) fn install() {
+    fork::once(&FETCH_PAGE, || {
+        // SAFETY: all fields of both may be null.
+        let (mut methods, mut cache): (ffi::sqlite3_mem_methods, ffi::sqlite3_pcache_methods2) =
+            unsafe { (std::mem::zeroed(), std::mem::zeroed()) };
+        // SAFETY: both take the place for the methods.
+        let codes = unsafe {
+            [
+                ffi::sqlite3_config(ffi::SQLITE_CONFIG_GETMALLOC, &raw mut methods),
+                ffi::sqlite3_config(ffi::SQLITE_CONFIG_GETPCACHE2, &raw mut cache),
+            ]
+        };
+        if codes != [ffi::SQLITE_OK; 2] {
+            return None;
+        }
+        let original = cache.xFetch?;
+        cache.xFetch = Some(fetch_page);
+        methods.xMalloc = Some(allocate);
+        methods.xFree = Some(release);
+        methods.xRealloc = Some(resize);
+        methods.xSize = Some(size);
+        // SAFETY: MALLOC and PCACHE2 take methods, which SQLite copies; it refuses once it is initialized, and
+        // then never calls ours. MEMSTATUS takes an int, BENIGN_MALLOC_HOOKS two functions.
+        let codes = unsafe {
+            ffi::sqlite3_config(ffi::SQLITE_CONFIG_MEMSTATUS, 0 as c_int);
+            let (begin, end): (extern "C" fn(), extern "C" fn()) = (begin_nobodys, end_nobodys);
+            ffi::sqlite3_test_control(ffi::SQLITE_TESTCTRL_BENIGN_MALLOC_HOOKS, begin, end);
+            [
+                ffi::sqlite3_config(ffi::SQLITE_CONFIG_MALLOC, &raw mut methods),
+                ffi::sqlite3_config(ffi::SQLITE_CONFIG_PCACHE2, &raw mut cache),
+            ]
+        };
+        let is_installed = codes == [ffi::SQLITE_OK; 2];
+        if !is_installed {
+            tracing::warn!(
+                "this process has used SQLite before Quorumlite: what a statement takes of its memory is \
+                 not bounded. Open the node first"
+            );
+        }
+        is_installed.then_some(original)
+    });
+}
+
+/// Whether statements have an allowance in this process: one without it decides otherwise than its peers.
+pub(crate) fn is_bounded() -> bool {
+    install();
+    FETCH_PAGE.get().is_some_and(Option::is_some)
+}
+
+extern "C" fn begin_nobodys() {
+    NOBODYS.set(NOBODYS.get() + 1);
+}
+
+extern "C" fn end_nobodys() {
+    NOBODYS.set(NOBODYS.get().saturating_sub(1));
+}
+
+unsafe extern "C" fn fetch_page(
+    cache: *mut ffi::sqlite3_pcache,
+    key: c_uint,
+    create: c_int,
+) -> *mut ffi::sqlite3_pcache_page {
+    let Some(Some(original)) = FETCH_PAGE.get() else { return std::ptr::null_mut() };
+    NOBODYS.with(|calls| {
+        calls.set(calls.get() + 1);
+        // SAFETY: as SQLite calls us.
+        let page = unsafe { original(cache, key, create) };
+        calls.set(calls.get() - 1);
+        page
+    })
+}
+
+/// The account that `bytes` are taken from; none where it refuses them.
+fn take(bytes: c_int) -> Option<u32> {
+    if NOBODYS.get() > 0 { Some(memory::NOBODY) } else { memory::take(bytes) }
+}
+
+fn layout(bytes: c_int) -> Option<Layout> {
+    let bytes = usize::try_from(bytes).ok()?.checked_add(size_of::<Header>())?;
+    Layout::from_size_align(bytes, align_of::<Header>()).ok()
+}
+
+unsafe extern "C" fn allocate(bytes: c_int) -> *mut c_void {
+    let Some((account, layout)) = take(bytes).zip(layout(bytes)) else {
+        return std::ptr::null_mut();
+    };
+    // SAFETY: the layout is not empty, and has room for the header.
+    unsafe {
+        let header = System.alloc(layout).cast::<Header>();
+        if header.is_null() {
+            memory::lack();
+            memory::give(bytes, account);
+            return std::ptr::null_mut();
+        }
+        header.write(Header { bytes, account });
+        header.add(1).cast()
+    }
+}
+
+unsafe extern "C" fn release(piece: *mut c_void) {
+    if piece.is_null() {
+        return;
+    }
+    // SAFETY: the piece came from `allocate` or `resize`, which put the header before it.
+    unsafe {
+        let header = piece.cast::<Header>().sub(1);
+        let Header { bytes, account } = header.read();
+        memory::give(bytes, account);
+        if let Some(layout) = layout(bytes) {
+            System.dealloc(header.cast(), layout);
+        }
+    }
+}
+
+/// Counts both pieces while one may be copied into the other.
+unsafe extern "C" fn resize(piece: *mut c_void, bytes: c_int) -> *mut c_void {
+    if piece.is_null() {
+        // SAFETY: as SQLite calls us.
+        return unsafe { allocate(bytes) };
+    }
+    // SAFETY: as in `release`; a piece that cannot be resized stays as it is.
+    unsafe {
+        let header = piece.cast::<Header>().sub(1);
+        let before = header.read();
+        let (Some(old), Some(new)) = (layout(before.bytes), layout(bytes)) else {
+            return std::ptr::null_mut();
+        };
+        let Some(account) = take(bytes) else { return std::ptr::null_mut() };
+        let resized = System.realloc(header.cast(), old, new.size()).cast::<Header>();
+        if resized.is_null() {
+            memory::lack();
+            memory::give(bytes, account);
+            return std::ptr::null_mut();
+        }
+        memory::give(before.bytes, before.account);
+        resized.write(Header { bytes, account });
+        resized.add(1).cast()
+    }
+}
+
+unsafe extern "C" fn size(piece: *mut c_void) -> c_int {
+    if piece.is_null() {
+        return 0;
+    }
+    // SAFETY: as in `release`.
+    unsafe { (*piece.cast::<Header>().sub(1)).bytes }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use rusqlite::{Connection, ffi};
+
+    use crate::build;
+    use crate::runtime::memory::Allowance;
+    use crate::vfs::disk;
+
+    const FIRST: &str = "QUORUMLITE_TEST_FIRST_USE";
+
+    /// What a process may do first with SQLite.
+    fn first_uses() -> [(&'static str, fn()); 2] {
+        [("greet a peer", || _ = build::fingerprint()), ("open a database", || _ = disk::name())]
+    }
+
+    /// Is run by the next test, in processes that have not used SQLite yet.
+    #[test]
+    fn child_that_uses_sqlite_for_the_first_time() {
+        let Ok(first) = std::env::var(FIRST) else { return };
+        let uses = first_uses();
+        let (_, act) = uses.iter().find(|(name, _)| *name == first).unwrap();
+        act();
+        let conn = Connection::open_in_memory().unwrap();
+        let allowance = Allowance::running(false);
+        let much =
+            "SELECT json_array(hex(v), hex(v), hex(v)) FROM (SELECT zeroblob(50000000) AS v)";
+        assert!(conn.query_row(much, [], |row| row.get::<_, String>(0)).is_err());
+        assert!(allowance.was_refused());
+    }
+
+    #[test]
+    fn whatever_uses_sqlite_first_a_statement_has_an_allowance() {
+        for (first, _) in first_uses() {
+            let child = Command::new(std::env::current_exe().unwrap())
+                .args(["child_that_uses_sqlite_for_the_first_time", "--test-threads=1"])
+                .env(FIRST, first)
+                .output()
+                .unwrap();
+            let said = String::from_utf8_lossy(&child.stdout);
+            assert!(child.status.success() && said.contains("1 passed"), "{first}: {said}");
+        }
+    }
+
+    /// Else a value moves, and is refused, at another size on each system.
+    #[test]
+    fn a_piece_is_as_large_as_was_asked_for() {
+        super::install();
+        for bytes in [1, 100, 113, 5000, 1 << 20] {
+            // SAFETY: the pieces are used by nobody, and one that was resized is gone.
+            unsafe {
+                let piece = ffi::sqlite3_malloc(bytes);
+                assert_eq!(ffi::sqlite3_msize(piece), bytes as u64);
+                let rounded = bytes as u64 * 3 / 8 * 8 + 8;
+                let piece = ffi::sqlite3_realloc64(piece, rounded);
+                assert_eq!(ffi::sqlite3_msize(piece), rounded);
+                ffi::sqlite3_free(piece);
+            }
+        }
+    }
+}

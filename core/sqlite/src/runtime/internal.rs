@@ -1,0 +1,78 @@
+//! The SQL that the node itself runs on its own connections. Whatever goes wrong with it is the node's
+//! fault, so no bound on the command around it applies.
+
+use std::ffi::c_int;
+
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use rusqlite::{CachedStatement, Connection, ffi};
+
+use crate::exec::execute::INTERNAL_MARK;
+use crate::runtime::budget::Budget;
+use crate::runtime::error;
+use crate::runtime::memory::Allowance;
+
+/// Runs `f` on the cached statement `sql`, marked so that no text of a user's ever finds it in the
+/// statement cache.
+///
+/// # Errors
+/// Whatever SQLite says is this node's own trouble.
+pub(crate) fn with<T>(
+    conn: &Connection,
+    sql: &str,
+    f: impl FnOnce(&mut CachedStatement<'_>) -> rusqlite::Result<T>,
+) -> Result<T> {
+    let mut text = String::with_capacity(INTERNAL_MARK.len() + 1 + sql.len());
+    text.push_str(INTERNAL_MARK);
+    text.push(' ');
+    text.push_str(sql);
+    let _unbounded = (Budget::free(), Allowance::unbounded());
+    conn.prepare_cached(&text).and_then(|mut s| f(&mut s)).map_err(error::internal)
+}
+
+/// Runs one cached statement without parameters or rows.
+pub(crate) fn run(conn: &Connection, sql: &str) -> Result<()> {
+    with(conn, sql, |s| s.raw_execute().map(|_| ()))
+}
+
+/// Runs several statements.
+pub(crate) fn batch(conn: &Connection, sql: &str) -> Result<()> {
+    let _unbounded = (Budget::free(), Allowance::unbounded());
+    conn.execute_batch(sql).map_err(error::internal)
+}
+
+/// Compiles a statement and does not run it: of some pragmas the parser does all that is wanted.
+pub(crate) fn parse(conn: &Connection, sql: &str) -> Result<()> {
+    let _unbounded = (Budget::free(), Allowance::unbounded());
+    conn.prepare(sql).map(drop).map_err(error::internal)
+}
+
+/// Ends every statement that is under way. To be called before a ROLLBACK alone: virtual tables do not expect it of those
+/// that are theirs.
+pub(crate) fn reset_statements(conn: &Connection) {
+    // SAFETY: the handle is open, and this thread has it to itself; each statement is one of its own.
+    unsafe {
+        let mut next = ffi::sqlite3_next_stmt(conn.handle(), std::ptr::null_mut());
+        while !next.is_null() {
+            if ffi::sqlite3_stmt_busy(next) != 0 {
+                ffi::sqlite3_reset(next);
+            }
+            next = ffi::sqlite3_next_stmt(conn.handle(), next);
+        }
+    }
+}
+
+/// What SQLite tells of an open connection. `what` is one of `SQLITE_DBSTATUS_*`.
+pub(crate) fn status(conn: &Connection, what: c_int) -> Result<c_int> {
+    let (mut current, mut highest) = (0, 0);
+    // SAFETY: the handle is that of an open connection, which this thread has to itself.
+    let rc = unsafe { ffi::sqlite3_db_status(conn.handle(), what, &mut current, &mut highest, 0) };
+    match rc {
+        ffi::SQLITE_OK => Ok(current),
+        _ => Err(node_error("SQLITE_MISUSE", format!("SQLite does not tell its status {what}"))),
+    }
+}
+
+/// A failure of this node itself, never a result of a command.
+pub(crate) fn node_error(code: &'static str, message: impl Into<String>) -> Error {
+    Error::new(ErrorKind::Unavailable, code, message).with_retryable(false)
+}

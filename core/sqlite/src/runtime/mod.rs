@@ -1,0 +1,14 @@
+//! What every statement runs within: its context, step budget, memory limit, deadline and
+//! callbacks, and the conversion of SQLite errors.
+
+pub(crate) mod active_read;
+pub(crate) mod allocator;
+pub(crate) mod budget;
+pub mod callbacks;
+pub(crate) mod command_context;
+pub(crate) mod error;
+#[cfg(unix)]
+pub(crate) mod fork;
+pub(crate) mod internal;
+pub(crate) mod limits;
+pub(crate) mod memory;

@@ -1,0 +1,435 @@
+//! [`Trial`]: a connection on which transactions are tried, one after the other.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::Statement;
+use rusqlite::{Connection, ffi};
+
+use crate::apply::dispatch::is_damage;
+use crate::apply::replay::run_whole;
+use crate::exec::connection::{TRIAL_CACHE, TRIAL_PAGES};
+use crate::exec::directives::{Carried, carried};
+use crate::exec::execute::{CACHED_SQL, StatementOutcome};
+use crate::exec::program::Program;
+use crate::exec::recorded_calls::Answers;
+use crate::exec::stale_caches::Undone;
+use crate::exec::with_callbacks::{Calling, Influence, Purpose};
+use crate::exec::{compile, connection, execute};
+use crate::functions::full_text;
+use crate::policy::authorizer::{Role, UserStatement};
+use crate::policy::table_access::{Gathering, Tables};
+use crate::policy::{analyze, catalog, refusals};
+use crate::read::inline::SMALL;
+use crate::runtime::budget::Budget;
+use crate::runtime::callbacks::Callbacks;
+use crate::runtime::command_context::CommandContext;
+use crate::runtime::error::Failure;
+use crate::runtime::{command_context, error, internal};
+use crate::speculative::dirty_pages::Changed;
+use crate::speculative::recording;
+use crate::sql::{first_keyword, only_statement, trim, verb};
+use crate::state::settings;
+use crate::state::settings::{Request, Switches};
+use crate::storage::database;
+use crate::vfs::overlay;
+use crate::vfs::wal_index::LogState;
+
+/// Statements of which is remembered what they touch: few enough that all of them are still compiled.
+const REMEMBERED: usize = 128;
+/// A write that has changed more rows is not brief, whatever its program.
+const FEW: u64 = 100;
+/// Takes back the statement that is tried.
+const UNDO: &str = "ROLLBACK TO quorumlite_statement";
+
+/// What came of a statement.
+#[derive(Debug)]
+pub struct Tried {
+    /// Its own error is the same on every replica that is in this state; it has no effect then.
+    pub outcome: Result<StatementOutcome>,
+    /// Whether it may change something. Where it was only to read, it was not run then.
+    pub writes: bool,
+    /// What it reads and writes.
+    pub tables: Arc<Tables>,
+    /// Of a query, which leaves nothing behind: the steps that it took.
+    pub query_steps: Option<u64>,
+    /// What the session's callbacks had to do with it.
+    pub influence: Influence,
+    /// What the replicas need of them to do the same.
+    pub answers: Option<Arc<Answers>>,
+}
+
+impl Tried {
+    /// Of one that SQLite has not run.
+    fn not_run(outcome: Result<StatementOutcome>, writes: bool) -> Tried {
+        Tried {
+            outcome,
+            writes,
+            tables: Arc::default(),
+            query_steps: None,
+            influence: Influence::None,
+            answers: None,
+        }
+    }
+}
+
+/// What is known of a statement that was compiled. SQLite tells only then.
+struct Compiled {
+    tables: Arc<Tables>,
+    /// Looked at when it comes for the second time.
+    is_brief: Option<bool>,
+}
+
+/// See the module's documentation.
+pub struct Trial {
+    conn: Connection,
+    changed: Changed,
+    /// By the text of a statement that was compiled with this schema.
+    touched: foldhash::HashMap<String, Compiled>,
+    /// What the connection remembers: the version of the schema, the number of the planner's statistics, and how
+    /// SQL was read. None where it may remember what was rolled back.
+    schema: Option<(i64, u64, Switches)>,
+    /// The state on which that was found, and the steps that a command may use there.
+    state: Option<(LogState, u64)>,
+    /// Of the open transaction.
+    undone: Undone,
+    /// Foreign keys are checked or not as the transaction has it: what is compiled goes with that.
+    switched_keys: bool,
+    /// There may be virtual tables.
+    virtual_tables: bool,
+    /// What is left of the steps that the open transaction may use. It has half of those of a command, so that
+    /// replicas that need a few more come to its end as well.
+    steps: u64,
+}
+
+impl Trial {
+    /// Opens one for the database at `path`, on the state that `reader` holds. `must_end` ends its
+    /// statements, `changed` is how much memory it takes.
+    pub fn open(
+        path: &Path,
+        reader: &Connection,
+        changed: Changed,
+        must_end: impl FnMut() -> bool + Send + 'static,
+    ) -> Result<Trial> {
+        let prepare = |conn: &mut Connection| overlay::index_of(conn)?.copy(reader).map(drop);
+        let conn = connection::open_trial(path, prepare, must_end)?;
+        Ok(Trial {
+            conn,
+            changed,
+            touched: Default::default(),
+            schema: None,
+            state: None,
+            undone: Undone::default(),
+            switched_keys: false,
+            virtual_tables: true,
+            steps: 0,
+        })
+    }
+
+    /// Begins a transaction on the state that `reader` holds. `statistics` counts how often these were made anew,
+    /// up to that state or to one before it. Says which state it has begun on: that may be a little newer.
+    ///
+    /// # Errors
+    /// This node's own; the connection is of no use then.
+    pub fn begin(&mut self, reader: &Connection, statistics: u64) -> Result<LogState> {
+        let state = overlay::index_of(&mut self.conn)?.copy(reader)?;
+        internal::run(&self.conn, "BEGIN IMMEDIATE")?;
+        match (self.schema, &self.state) {
+            (Some((_, known, switches)), Some((before, _)))
+                if known == statistics && before.is_same(&state) =>
+            {
+                switches.put_into_force(&self.conn)?
+            }
+            _ => {
+                self.follow_schema(statistics)?;
+                self.state = Some((state, settings::write_steps(&self.conn)?));
+            }
+        }
+        self.undone = Undone::default();
+        if std::mem::take(&mut self.switched_keys) {
+            self.conn.flush_prepared_statement_cache();
+            self.touched.clear();
+        }
+        self.steps = self.state.map_or(0, |(_, steps)| steps / 2);
+        execute::reset_connection_state(&self.conn, true).map(|()| state)
+    }
+
+    /// Forgets what is not true of the open transaction any more.
+    fn follow_schema(&mut self, statistics: u64) -> Result<()> {
+        let version = internal::with(&self.conn, "PRAGMA schema_version", |s| {
+            s.query_row([], |row| row.get(0))
+        })?;
+        if self.schema.is_none_or(|(known, ..)| known != version) {
+            // SQLite compares versions only. That of a schema which was rolled back here may be another one's now, by
+            // which nothing may be read.
+            internal::batch(&self.conn, "PRAGMA writable_schema = RESET")?;
+        }
+        let switches = settings::switches(&self.conn)?;
+        switches.put_into_force(&self.conn)?;
+        let schema = Some((version, statistics, switches));
+        if std::mem::replace(&mut self.schema, schema) != schema {
+            // New statistics have no version.
+            analyze::reload(&self.conn)?;
+            self.touched.clear();
+            self.virtual_tables = database::has_virtual_tables(&self.conn)?;
+        }
+        Ok(())
+    }
+
+    /// Takes everything back.
+    ///
+    /// # Errors
+    /// As [`Trial::begin`].
+    pub fn roll_back(&mut self) -> Result<()> {
+        if !self.conn.is_autocommit() {
+            internal::run(&self.conn, "ROLLBACK")?;
+        }
+        self.changed.set(0);
+        Ok(())
+    }
+
+    /// Runs a statement, which may write unless `only_reads`.
+    ///
+    /// # Errors
+    /// [`Failure::Statement`]: the transaction is over, with this error, and the connection of no use.
+    /// [`Failure::Node`]: so, too, because of this node or because the statement was ended.
+    pub fn run(
+        &mut self,
+        statement: &Statement,
+        only_reads: bool,
+        callbacks: &Callbacks,
+        context: CommandContext,
+    ) -> Result<Tried, Failure> {
+        if let Some(rowid @ Carried::LastInsertRowid(_)) = carried(statement) {
+            rowid.apply(&self.conn).map_err(Failure::Node)?;
+            return Ok(Tried::not_run(Ok(StatementOutcome::default()), false));
+        }
+        let sql = &statement.sql;
+        let forgets = self.undone.is_due(statement);
+        if forgets {
+            self.touched.clear();
+        }
+        let is_compiled =
+            sql.len() <= CACHED_SQL && self.touched.contains_key(sql) && callbacks.is_empty();
+        let is_brief = self.is_brief(statement) && !callbacks.watches();
+        let run = || self.run_here(statement, only_reads, callbacks, forgets, context);
+        // The thread may be anybody's, and compiling takes much of its stack.
+        if is_compiled || is_brief {
+            execute::with_stack(run)
+        } else {
+            compile::with_deep_stack(run).map_err(error::failure)?
+        }
+    }
+
+    /// Whether it is known that `statement` ends at once.
+    pub fn is_brief(&self, statement: &Statement) -> bool {
+        let is_known = || {
+            self.touched.get(&statement.sql).is_some_and(|known| known.is_brief == Some(true))
+                || matches!(carried(statement), Some(Carried::LastInsertRowid(_)))
+        };
+        self.schema.is_some() && is_known() && statement.size() <= SMALL
+    }
+
+    fn run_here(
+        &mut self,
+        statement: &Statement,
+        only_reads: bool,
+        callbacks: &Callbacks,
+        forgets: bool,
+        context: CommandContext,
+    ) -> Result<Tried, Failure> {
+        overlay::was_refused();
+        let _context = command_context::enter(context);
+        let _budget = Budget::begin(self.steps, true);
+        if forgets {
+            compile::forget_all(&self.conn)?;
+        }
+        let gathering = Gathering::begin();
+        let is_query = is_query(&statement.sql);
+        let writes = !is_query && writes(&self.conn, statement);
+        if writes && only_reads {
+            return Ok(Tried::not_run(Err(refusals::write_in_query()), writes));
+        }
+        let may_leave_something = !is_query || self.virtual_tables;
+        if may_leave_something {
+            internal::run(&self.conn, "SAVEPOINT quorumlite_statement").map_err(Failure::Node)?;
+        }
+        let purpose = if is_query { Purpose::TryQuery } else { Purpose::TryOther };
+        let (conn, virtual_tables, mut answers) = (&self.conn, self.virtual_tables, None);
+        let run = || match is_query || only_reads {
+            true => run_whole(conn, statement, virtual_tables),
+            false => recording::run(conn, statement, virtual_tables, callbacks, UNDO, &mut answers),
+        };
+        let (outcome, influence) = Calling::run(conn, callbacks, purpose, run);
+        // Without the functions it did not compile.
+        let writes = writes || answers.is_some();
+        let query_steps = is_query.then(|| self.steps.saturating_sub(Budget::left()));
+        self.steps = Budget::left();
+        let outcome = match outcome {
+            Ok(outcome) => Ok(outcome),
+            Err(_) if overlay::was_refused() => return Err(Failure::Statement(too_large())),
+            Err(Failure::Node(error)) if is_damage(&error) => {
+                return Err(Failure::Node(damaged_index(error)));
+            }
+            Err(Failure::Node(error)) => return Err(Failure::Node(error)),
+            // It took the transaction with it; or only replicas can decide whether it is an error.
+            Err(Failure::Statement(error)) if self.conn.is_autocommit() || Budget::was_close() => {
+                return Err(Failure::Statement(error));
+            }
+            Err(Failure::Statement(error)) if !may_leave_something => Err(error),
+            Err(Failure::Statement(error)) => {
+                compile::roll_back_to(&self.conn, UNDO).map_err(Failure::Node)?;
+                Err(error)
+            }
+        };
+        if may_leave_something {
+            internal::run(&self.conn, "RELEASE quorumlite_statement").map_err(Failure::Node)?;
+        }
+        if writes {
+            let cached = internal::status(&self.conn, ffi::SQLITE_DBSTATUS_CACHE_USED);
+            let cached = usize::try_from(cached.map_err(Failure::Node)?).unwrap_or_default();
+            self.changed.set(cached.saturating_sub(TRIAL_CACHE << 10));
+        }
+        let changes = self.conn.changes();
+        let tables = self.tables(&statement.sql, gathering.end());
+        self.restore_changes(changes).map_err(Failure::Node)?;
+        if influence == Influence::Masked {
+            compile::forget_all(&self.conn)?;
+        }
+        if influence != Influence::None || callbacks.watches() || answers.is_some() {
+            self.touched.clear();
+        }
+        if switches_keys(statement) {
+            self.switched_keys = true;
+            self.touched.clear();
+        }
+        if analyze::changes(statement) {
+            self.touched.clear();
+            // It may have made the first one.
+            self.virtual_tables = true;
+            self.schema = None;
+        }
+        if full_text::may_set_options(&statement.sql) {
+            self.schema = None;
+        }
+        self.undone.ran(statement, outcome.is_err());
+        Ok(Tried { outcome, writes, tables, query_steps, influence, answers })
+    }
+
+    /// To compile something on it.
+    pub(crate) fn connection(&self) -> &Connection {
+        &self.conn
+    }
+
+    /// Marks a place to which [`Trial::return_to_savepoint`] leads back. They nest.
+    pub fn savepoint(&mut self) -> Result<()> {
+        self.undone.savepoint();
+        internal::run(&self.conn, SAVEPOINT)
+    }
+
+    /// Takes back what came after the last savepoint, which goes with it.
+    pub fn return_to_savepoint(&mut self) -> Result<(), Failure> {
+        compile::roll_back_to(&self.conn, RETURN_TO_SAVEPOINT).map_err(Failure::Node)?;
+        self.undone.returns();
+        internal::run(&self.conn, RELEASE_SAVEPOINT).map_err(Failure::Node)
+    }
+
+    /// Forgets the last savepoint.
+    pub fn release_savepoint(&mut self) -> Result<()> {
+        self.undone.release();
+        internal::run(&self.conn, RELEASE_SAVEPOINT)
+    }
+
+    /// Makes `changes()` say `changes` again, after the EXPLAIN of a write has set it to 0. There is no call for that;
+    /// the row that is written so often goes with the transaction, like everything on trial.
+    fn restore_changes(&self, changes: u64) -> Result<()> {
+        const COUNT: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ?) \
+                             REPLACE INTO _quorumlite_meta SELECT 'changes', i FROM n";
+        if self.conn.changes() == changes {
+            return Ok(());
+        }
+        internal::with(&self.conn, COUNT, |count| count.execute([changes.cast_signed()])).map(drop)
+    }
+
+    fn tables(&mut self, sql: &str, compiled: Option<Tables>) -> Arc<Tables> {
+        if let Some(tables) = compiled {
+            if self.touched.len() >= REMEMBERED {
+                self.touched.clear();
+            }
+            let tables = Arc::new(tables);
+            self.touched
+                .insert(sql.to_string(), Compiled { tables: tables.clone(), is_brief: None });
+            return tables;
+        }
+        let Some(known) = self.touched.get_mut(sql) else { return Arc::default() };
+        let is_brief = || {
+            sql.len() <= SMALL
+                && (self.conn.changes() <= FEW || is_query(sql))
+                && Program::of(&self.conn, sql).is_some_and(|program| program.is_brief)
+        };
+        known.is_brief.get_or_insert_with(is_brief);
+        known.tables.clone()
+    }
+}
+
+/// The same on trial and when a transaction is applied.
+pub const SAVEPOINT: &str = "SAVEPOINT quorumlite_nested";
+pub(crate) const RETURN_TO_SAVEPOINT: &str = "ROLLBACK TO quorumlite_nested";
+pub(crate) const RELEASE_SAVEPOINT: &str = "RELEASE quorumlite_nested";
+
+/// Whether what is compiled from here on may lack checks of foreign keys, or have more.
+fn switches_keys(statement: &Statement) -> bool {
+    matches!(carried(statement), Some(Carried::ForeignKeys(_)))
+        || (first_keyword(&statement.sql).eq_ignore_ascii_case("PRAGMA")
+            && statement.sql.to_ascii_lowercase().contains("defer_foreign_keys"))
+}
+
+/// Whether `sql` only reads rows, also where it does not compile.
+fn is_query(sql: &str) -> bool {
+    let verb = verb(sql);
+    ["SELECT", "VALUES"].iter().any(|word| verb.eq_ignore_ascii_case(word))
+}
+
+/// Whether a statement may write, as far as it compiles.
+fn writes(conn: &Connection, statement: &Statement) -> bool {
+    if let Some(Ok(Request::Set(..))) = settings::request(statement) {
+        return true;
+    }
+    let Ok(sql) = only_statement(trim(&statement.sql)) else { return false };
+    // It is compiled as no other.
+    if first_keyword(sql).eq_ignore_ascii_case("ANALYZE") {
+        return true;
+    }
+    // The text that is run.
+    let sql = &*catalog::shown_in_transaction(sql);
+    let user = UserStatement::begin(first_keyword(sql));
+    let Ok(prepared) = compile::compile(conn, sql, Role::Writer, &user) else { return false };
+    let writes = !prepared.readonly();
+    // It stays in the cache, where it is found again when it runs; but what has to be looked at after these is
+    // told when they are compiled.
+    if ["CREATE", "PRAGMA"].iter().any(|word| first_keyword(sql).eq_ignore_ascii_case(word)) {
+        prepared.discard();
+    }
+    writes
+}
+
+/// A write alone has its indexes made anew. Here SQLite takes no writes any more until its transaction ends.
+fn damaged_index(error: Error) -> Error {
+    let advice = "SQLite takes an index for one that does not match its table: make it anew with execute(\"REINDEX\"), then \
+                  run the transaction again, or send the statement with execute()";
+    let message = format!("{}: {advice}", error.message());
+    error.with_message(message)
+}
+
+fn too_large() -> Error {
+    Error::new(
+        ErrorKind::Busy,
+        "BUSY_TRANSACTION_TOO_LARGE",
+        format!(
+            "the transaction changes more than {TRIAL_PAGES} pages of the database, which it has to keep in \
+             memory: change less in one, or send the statements with execute_batch()"
+        ),
+    )
+    .with_retryable(false)
+}

@@ -1,0 +1,161 @@
+//! [`Footprint`]: the tables on which the reads of a transaction depend, and whether somebody has written one of them.
+//! What is not known counts as written.
+
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+use std::time::Instant;
+
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env::Mistake;
+use quorumlite_base::error::Result;
+use quorumlite_base::statement::Statement;
+use rusqlite::Connection;
+
+use crate::exec::compile::reload_schema;
+use crate::exec::directives::{Carried, carried};
+use crate::exec::program::Program;
+use crate::exec::with_callbacks::{Calling, Purpose};
+use crate::runtime::callbacks::Callbacks;
+use crate::runtime::{error, internal};
+use crate::storage::database::Database;
+
+/// See the module's documentation.
+pub struct Footprint {
+    /// The reads, and the writes before them, until they are compiled: there is no need while nobody else writes.
+    texts: Option<[BTreeSet<String>; 2]>,
+    callbacks: Callbacks,
+    /// The root pages of their tables, and of all indexes of these: another plan may take another one.
+    pages: BTreeSet<i64>,
+    /// One of them may belong to a virtual table.
+    has_shadow_table: bool,
+    /// Others' texts that write none of them.
+    harmless: HashSet<Arc<str>>,
+    index: u64,
+}
+
+impl Footprint {
+    /// That of `reads`, which ran after `writes` of their transaction on a state that includes the log index `index`.
+    pub fn of(
+        reads: Vec<&Statement>,
+        writes: Vec<&Statement>,
+        callbacks: Callbacks,
+        index: u64,
+    ) -> Footprint {
+        let texts = [reads, writes].map(|statements| {
+            let own = statements
+                .into_iter()
+                .filter(|s| carried(s).is_none_or(Carried::reaches_more_tables));
+            let texts: BTreeSet<&String> =
+                own.map(|s| &s.sql).filter(|sql| !sql.is_empty()).collect();
+            texts.into_iter().cloned().collect()
+        });
+        let (pages, harmless) = Default::default();
+        Footprint { texts: Some(texts), callbacks, pages, has_shadow_table: false, harmless, index }
+    }
+
+    /// Whether it is sure that none of `writes` changes what `reads` show.
+    pub(crate) fn are_apart(
+        conn: &Connection,
+        reads: &BTreeSet<String>,
+        writes: &[Statement],
+    ) -> Result<bool> {
+        let mut own = Footprint::of(Vec::new(), writes.iter().collect(), Callbacks::default(), 0);
+        let [_, writes] = own.texts.replace([reads.clone(), BTreeSet::new()]).unwrap_or_default();
+        Ok(reads.is_empty()
+            || writes.is_empty()
+            || own.find_pages(conn)? && writes.iter().all(|sql| own.is_spared_by(conn, sql)))
+    }
+
+    /// Up to this log index nobody has written one of its tables.
+    pub fn index(&self) -> u64 {
+        self.index
+    }
+
+    /// Goes on to what is applied by now; none where one of its tables may have been written. Blocks.
+    ///
+    /// # Errors
+    /// As a read.
+    pub fn advance(
+        mut self,
+        database: &Database,
+        deadline: Instant,
+        cancel: &Cancel,
+    ) -> Result<Option<Footprint>> {
+        // First: the texts are at least as new.
+        let applied = database.applied_index();
+        let Some(mut written) = database.shared.written.lock().since(self.index) else {
+            return Ok(None);
+        };
+        written.retain(|sql| !self.harmless.contains(sql) && !Mistake::SkipFootprint.is_made());
+        // Had the schema changed up to `applied`, one of the texts would say so. Where it has since, the answer is of no
+        // use to anybody: it is for a commit that comes right after `applied`.
+        let look = |conn: &Connection| {
+            reload_schema(conn)?;
+            Ok(self.find_pages(conn)? && written.iter().all(|sql| self.is_spared_by(conn, sql)))
+        };
+        if !written.is_empty() && !database.readers().with_connection(deadline, cancel, look)? {
+            return Ok(None);
+        }
+        self.harmless.extend(written);
+        self.index = applied;
+        Ok(Some(self))
+    }
+
+    /// False where they cannot be told.
+    fn find_pages(&mut self, conn: &Connection) -> Result<bool> {
+        let Some([reads, writes]) = self.texts.take() else { return Ok(true) };
+        let (Some(mut reached), Some(mut writes)) =
+            (self.compile(conn, &reads)?, self.compile(conn, &writes)?)
+        else {
+            return Ok(false);
+        };
+        // A read depends also on what those writes have read whose rows or counters it sees.
+        while let Some(program) = reached.pop() {
+            if program.reads_unseen {
+                return Ok(false);
+            }
+            program.opened.iter().try_for_each(|page| self.add_table_of(conn, *page))?;
+            reached
+                .extend(writes.extract_if(.., |write| {
+                    program.asks_for_counters || self.is_written_by(write)
+                }));
+        }
+        Ok(true)
+    }
+
+    fn compile(&self, conn: &Connection, texts: &BTreeSet<String>) -> Result<Option<Vec<Program>>> {
+        let program = |sql: &String| {
+            let compile = || Program::compile(conn, sql).map_err(error::failure);
+            match Calling::run(conn, &self.callbacks, Purpose::Compile, compile).0 {
+                Err(error::Failure::Node(error)) => Err(error),
+                compiled => Ok(compiled.ok().flatten()),
+            }
+        };
+        texts.iter().map(program).collect()
+    }
+
+    fn add_table_of(&mut self, conn: &Connection, page: i64) -> Result<()> {
+        const RELATED: &str = "SELECT rootpage, EXISTS (SELECT 1 FROM sqlite_schema AS v WHERE v.type = 'table' AND \
+             v.rootpage = 0 AND instr(lower(s.tbl_name), lower(v.name) || '_') = 1) FROM sqlite_schema AS s \
+             WHERE tbl_name COLLATE NOCASE = (SELECT tbl_name FROM sqlite_schema WHERE rootpage = ?1)";
+        if !self.pages.insert(page) {
+            return Ok(());
+        }
+        internal::with(conn, RELATED, |related| {
+            let mut rows = related.query([page])?;
+            while let Some(row) = rows.next()? {
+                self.pages.insert(row.get(0)?);
+                self.has_shadow_table |= row.get::<_, bool>(1)?;
+            }
+            Ok(())
+        })
+    }
+
+    fn is_written_by(&self, program: &Program) -> bool {
+        program.writes_unseen && self.has_shadow_table || !program.written.is_disjoint(&self.pages)
+    }
+
+    fn is_spared_by(&self, conn: &Connection, sql: &str) -> bool {
+        Program::of(conn, sql).is_some_and(|other| !self.is_written_by(&other))
+    }
+}

@@ -1,0 +1,129 @@
+//! A write on trial that calls functions of the application: they are asked, and their [`Answers`] are kept for the
+//! replicas.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::statement::Statement;
+use quorumlite_base::sync::Mutex;
+use quorumlite_base::value::Value;
+use rusqlite::Connection;
+use rusqlite::functions::Context;
+
+use crate::apply::replay::run_whole;
+use crate::exec::compile;
+use crate::exec::execute::StatementOutcome;
+use crate::exec::recorded_calls::{ANSWER_SIZE, Answers, Functions, Question, is_free};
+use crate::exec::with_callbacks::Calling;
+use crate::runtime::callbacks::Callbacks;
+use crate::runtime::error::Failure;
+use crate::sql::{identifier, tokens, verb};
+
+/// The most bytes of answers to one statement; a command has room for them and for the statement.
+const MOST_BYTES: usize = 15 << 20;
+
+#[derive(Default)]
+struct Kept {
+    given: BTreeMap<Question, Value>,
+    bytes: usize,
+}
+
+/// Runs a statement that is no query within [`Calling::run`], and within the savepoint to which `undo` returns. `answers`
+/// gets what it has needed, also where it fails.
+pub(crate) fn run(
+    conn: &Connection,
+    statement: &Statement,
+    virtual_tables: bool,
+    callbacks: &Callbacks,
+    undo: &str,
+    answers: &mut Option<Arc<Answers>>,
+) -> Result<StatementOutcome, Failure> {
+    let mut outcome = run_whole(conn, statement, virtual_tables);
+    let mut names = Vec::new();
+    let kept = Arc::new(Mutex::new(Kept::default()));
+    while let Err(Failure::Statement(error)) = &outcome
+        && !conn.is_autocommit()
+        && let Some(name) = callbacks.for_writes(error).filter(|name| !names.contains(name))
+        && is_free(conn, &name).map_err(Failure::Node)?
+    {
+        if puts_into_table(&statement.sql, &name) {
+            Calling::refuse(not_in_tables(&name));
+            break;
+        }
+        compile::roll_back_to(conn, undo).map_err(Failure::Node)?;
+        names.push(name);
+        let kept = kept.clone();
+        let answer =
+            move |name: &str, question, context: &Context<'_>| ask(&kept, name, question, context);
+        outcome = Functions(&names).run(conn, statement, virtual_tables, answer);
+    }
+    if !names.is_empty() {
+        let given = std::mem::take(&mut kept.lock().given).into_iter().collect();
+        *answers = Some(Arc::new(Answers { names, given }));
+    }
+    outcome
+}
+
+/// The first answer to a question holds for the whole statement, as it will on the replicas.
+fn ask(
+    kept: &Mutex<Kept>,
+    name: &str,
+    question: Question,
+    context: &Context<'_>,
+) -> rusqlite::Result<Value> {
+    if let Some(known) = kept.lock().given.get(&question) {
+        return Ok(known.clone());
+    }
+    Calling::compute(name, context, |value| {
+        let mut kept = kept.lock();
+        kept.bytes += ANSWER_SIZE + value.size();
+        kept.given.insert(question, value.clone());
+        if kept.bytes > MOST_BYTES { Err(too_many(name)) } else { Ok(()) }
+    })
+}
+
+/// Whether `sql` may make a column or a constraint of the function `name`. Each node has to work these out by itself, to
+/// read its rows and to check them.
+fn puts_into_table(sql: &str, name: &str) -> bool {
+    let tokens: Vec<&str> = tokens(sql).collect();
+    let is = |token: &str, word| token.eq_ignore_ascii_case(word);
+    let is_table = tokens.get(1).is_some_and(|token| is(token, "TABLE"));
+    let defines = is_table && (is(verb(sql), "CREATE") || is(verb(sql), "ALTER"));
+    let selects = tokens
+        .iter()
+        .find(|token| is(token, "AS") || **token == "(")
+        .is_some_and(|first| is(first, "AS") && is(verb(sql), "CREATE"));
+    // These are operators, too.
+    let is_operator = ["match", "regexp", "like", "glob"].contains(&name);
+    let calls = tokens.windows(2).any(|pair| {
+        (pair[1] == "(" || is_operator)
+            && identifier(pair[0]).is_some_and(|called| is(&called, name))
+    });
+    defines && !selects && calls
+}
+
+fn not_in_tables(name: &str) -> Error {
+    Error::new(
+        ErrorKind::Forbidden,
+        "FORBIDDEN_CALLBACK",
+        format!(
+            "the function {name}() is known to this connection only, and every node has to work out generated columns \
+             and CHECK constraints by itself: store what it gives in a plain column, or call it in a trigger or an index"
+        ),
+    )
+}
+
+fn too_many(name: &str) -> Error {
+    Error::new(
+        ErrorKind::Busy,
+        "BUSY_COMMAND_TOO_LARGE",
+        format!(
+            "what {name}() answers is sent to every node, and one statement may have {} MiB of that, {} bytes for each \
+             number: let it work on fewer rows at once",
+            MOST_BYTES >> 20,
+            ANSWER_SIZE + Value::Integer(0).size(),
+        ),
+    )
+    .with_retryable(false)
+}

@@ -1,0 +1,58 @@
+//! [`Written`]: the texts that were applied lately. Which tables they write is worked out by whoever wants to know
+//! (`overlay/footprint.rs`), so that applying pays nothing for it.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use foldhash::fast::FixedState;
+
+use crate::apply::command::Command;
+use crate::exec::directives::{Carried, carried};
+use crate::exec::execute::CACHED_SQL;
+
+/// When the texts have so many bytes, all are forgotten.
+const MOST_BYTES: usize = 128 << 10;
+
+/// See the module's documentation. It is this node's own, and in memory only.
+#[derive(Debug, Default)]
+pub struct Written {
+    /// With the last log index at which each was applied, or tried.
+    texts: HashMap<Arc<str>, u64, FixedState>,
+    bytes: usize,
+    /// Up to this log index anything may have been written.
+    unknown: u64,
+}
+
+impl Written {
+    /// Knows nothing of the log up to `index`.
+    pub fn after(index: u64) -> Written {
+        Written { unknown: index, ..Written::default() }
+    }
+
+    /// To be called before the entry at `index` is published as applied.
+    pub fn note(&mut self, index: u64, commands: &[Command]) {
+        let mut before = "";
+        for statement in commands.iter().flat_map(|command| command.statements.iter()) {
+            let sql = &*statement.sql;
+            if std::mem::replace(&mut before, sql) == sql || sql.is_empty() {
+                continue;
+            }
+            if let Some(last) = self.texts.get_mut(sql) {
+                *last = index.max(*last);
+            } else if carried(statement).is_none_or(Carried::reaches_more_tables) {
+                self.bytes += sql.len();
+                if sql.len() > CACHED_SQL || self.bytes > MOST_BYTES {
+                    *self = Written::after(index.max(self.unknown));
+                    return;
+                }
+                self.texts.insert(sql.into(), index);
+            }
+        }
+    }
+
+    /// Those that were applied after `index`; none where that is not known.
+    pub fn since(&self, index: u64) -> Option<Vec<Arc<str>>> {
+        let later = self.texts.iter().filter(|(_, last)| **last > index);
+        (self.unknown <= index).then(|| later.map(|(sql, _)| sql.clone()).collect())
+    }
+}

@@ -1,0 +1,112 @@
+//! [`Client`]: what is remembered of one client's commands.
+
+use std::collections::VecDeque;
+
+use crate::state::dedup::Place;
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Client {
+    /// The place of its first command since it became known; names the incarnation.
+    pub since: Place,
+    /// The place of its last command.
+    pub last: Place,
+    /// Where it waits to be dropped: the place of a command of its that was the last once.
+    pub queued: Place,
+    /// The highest `acked_below` seen.
+    pub floor: u64,
+    pub results: Results,
+}
+
+impl Client {
+    /// Whether its lowest result is not to be kept: it has seen the answer, or has more than `limit` of them.
+    pub(crate) fn has_too_many(&self, limit: usize) -> bool {
+        self.results.first().is_some_and(|(lowest, _)| lowest < self.floor)
+            || self.results.len() > limit
+    }
+}
+
+/// Where the kept results of a client are, by the sequence of the command. Most come in rising order, and go at the
+/// lower end.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct Results(VecDeque<(u64, Place)>);
+
+impl Results {
+    fn find(&self, sequence: u64) -> Result<usize, usize> {
+        match self.0.back() {
+            Some((highest, _)) if sequence <= *highest => {
+                self.0.binary_search_by_key(&sequence, |(sequence, _)| *sequence)
+            }
+            _ => Err(self.0.len()),
+        }
+    }
+
+    pub(crate) fn get(&self, sequence: u64) -> Option<Place> {
+        let at = self.find(sequence).ok()?;
+        self.0.get(at).map(|(_, place)| *place)
+    }
+
+    pub(crate) fn insert(&mut self, sequence: u64, place: Place) {
+        match self.find(sequence) {
+            Ok(at) => self.0[at].1 = place,
+            Err(at) => self.0.insert(at, (sequence, place)),
+        }
+    }
+
+    pub(crate) fn remove(&mut self, sequence: u64) {
+        if let Ok(at) = self.find(sequence) {
+            self.0.remove(at);
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// The lowest sequence, with its place.
+    pub(crate) fn first(&self) -> Option<(u64, Place)> {
+        self.0.front().copied()
+    }
+
+    /// Takes that away.
+    pub(crate) fn pop_first(&mut self) -> Option<(u64, Place)> {
+        self.0.pop_front()
+    }
+
+    /// In rising order of the sequences.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, Place)> + '_ {
+        self.0.iter().copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::{Place, Results};
+
+    proptest! {
+        #[test]
+        fn results_are_an_ordered_map(steps in vec((0u8..3, 0u64..12), 0..60)) {
+            let (mut results, mut expected) = (Results::default(), BTreeMap::new());
+            for (slot, (what, sequence)) in (0..).zip(steps) {
+                let place = Place { index: 1, slot };
+                match what {
+                    0 => {
+                        results.insert(sequence, place);
+                        expected.insert(sequence, place);
+                    }
+                    1 => {
+                        results.remove(sequence);
+                        expected.remove(&sequence);
+                    }
+                    _ => prop_assert_eq!(results.pop_first(), expected.pop_first()),
+                }
+                prop_assert_eq!(results.get(sequence), expected.get(&sequence).copied());
+                prop_assert!(results.iter().eq(expected.iter().map(|(s, p)| (*s, *p))));
+            }
+        }
+    }
+}

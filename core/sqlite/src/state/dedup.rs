@@ -1,0 +1,515 @@
+//! [`Recent`]: the identities of recent commands and what came of them, so that a command that is
+//! proposed again answers what it answered first and is never applied twice.
+//!
+//! The scheme is RIFL's (Lee et al., "Implementing Linearizability at Large Scale and Low Latency",
+//! SOSP 2015): a client numbers its commands and says with each below which number it has seen all
+//! answers; results below that are dropped. What is kept is a pure function of the log: it does not
+//! depend on how entries were put into transactions, on restarts or on snapshots. For that,
+//! everything in memory can be rebuilt from the table `_quorumlite_recent`:
+//!
+//! * The command that raised a client's floor has a sequence at or above that floor, so its record
+//!   is kept for as long as the floor stands.
+//! * A client's last command is kept for as long as the client is, so the order of use is known.
+//! * A client that was dropped and comes back starts a new incarnation, named by the place of its
+//!   first command; records of older incarnations may linger in shared rows and are ignored.
+//! * Rows of which nothing is kept any more linger for a while: what they hold is below a client's
+//!   floor, beyond its number of results, or of a client that is dropped again for being the oldest.
+
+use std::collections::hash_map::Entry as MapEntry;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use foldhash::fast::RandomState;
+use prost::Message;
+use quorumlite_base::env::Mistake;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use rusqlite::{Connection, OptionalExtension, params};
+
+use crate::apply::command::CommandResult;
+use crate::runtime::{error, internal};
+use crate::state::client::{Client, Results};
+use crate::state::keys::Room;
+use crate::state::meta::{Applied, Position, not_a_replica, to_integer};
+use crate::state::record::{RecordMessage, RowHeads, RowMessage};
+
+/// Rows without a kept result are deleted once there are so many, since they lie at one end of the
+/// table and new rows at the other: a page less for most transactions.
+const DEAD_ROWS: usize = 64;
+/// A row larger than this, in bytes, is deleted as soon as it has no kept result.
+const LARGE_ROW: usize = 16 << 10;
+
+/// How much is remembered. Part of what makes replicas equal: the same on every node, always.
+#[derive(Debug, Clone, Copy)]
+pub struct Limits {
+    /// Clients beyond this are dropped, the least recently used first.
+    pub clients: usize,
+    /// Results of one client beyond this are dropped, the lowest sequence first.
+    pub results_per_client: usize,
+    /// What is kept of idempotency keys.
+    pub keys: Room,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Limits { clients: 10_000, results_per_client: 16_384, keys: Room::default() }
+    }
+}
+
+/// Where in the log a command stands: the entry's index and the command's number in the entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Place {
+    pub index: u64,
+    pub slot: u32,
+}
+
+/// Who sent a command.
+#[derive(Debug, Clone, Copy)]
+pub struct Identity {
+    pub client: u128,
+    pub sequence: u64,
+    pub acked_below: u64,
+}
+
+/// What is known about an identity.
+#[derive(Debug, PartialEq)]
+pub enum Known {
+    /// Nothing: apply it.
+    New,
+    /// It was applied (or failed) there, and the result is kept.
+    Kept(Place),
+    /// The client said that it had seen the answer, or the result was dropped: do not apply it.
+    Expired,
+}
+
+/// How to take back one change of the open transaction.
+#[derive(Debug)]
+enum Undo {
+    Created(u128),
+    Dropped(u128, Box<Client>),
+    Recorded { client: u128, sequence: u64, last: Place, floor: u64 },
+    Removed { client: u128, sequence: u64, place: Place },
+}
+
+/// A row of the open transaction.
+#[derive(Debug, Default)]
+struct Pending {
+    /// Its records, as in a [`RowMessage`].
+    records: Vec<u8>,
+    /// The bytes that these take, without what stands between them.
+    size: usize,
+    /// How many they are.
+    slots: u32,
+    /// How many of them are kept.
+    live: u32,
+    /// Whose the last record is.
+    last_client: Option<u128>,
+}
+
+/// See the module's documentation. Changes belong to the writer's open transaction until
+/// [`Recent::committed`] or [`Recent::rolled_back`].
+#[derive(Debug)]
+pub struct Recent {
+    limits: Limits,
+    clients: HashMap<u128, Client, RandomState>,
+    /// Clients by [`Client::queued`]. Only who comes to be dropped is looked at more closely.
+    order: BTreeMap<Place, u128>,
+    /// How many kept results each row of the table holds; never 0.
+    rows: BTreeMap<u64, u32>,
+    /// Rows of the open transaction that are not in the table yet.
+    pending: BTreeMap<u64, Pending>,
+    /// Rows of the table that have no kept result left.
+    dead: BTreeSet<u64>,
+    /// Rows of the table that are larger than [`LARGE_ROW`].
+    large: BTreeSet<u64>,
+    /// The open transaction deletes what is dead.
+    sweeping: bool,
+    undo: Vec<Undo>,
+    /// The row that was read last: commands that are repeated come in groups.
+    looked_up: Option<(u64, RowMessage)>,
+}
+
+impl Recent {
+    /// Reads the table.
+    pub fn load(conn: &Connection, limits: Limits) -> Result<Recent> {
+        let mut records: HashMap<u128, Vec<(Identity, Place)>> = HashMap::new();
+        let mut since: HashMap<u128, Place> = HashMap::new();
+        let mut on_disk = BTreeSet::new();
+        let mut large = BTreeSet::new();
+        let sql = "SELECT log_index, results FROM _quorumlite_recent ORDER BY log_index";
+        let mut statement = conn.prepare(sql).map_err(error::internal)?;
+        let mut rows = statement.query([]).map_err(error::internal)?;
+        while let Some(row) = rows.next().map_err(error::internal)? {
+            let index: i64 = row.get(0).map_err(error::internal)?;
+            let index =
+                u64::try_from(index).map_err(|_| not_a_replica("a log index in it is negative"))?;
+            let bytes = row.get_ref(1).map_err(error::internal)?;
+            let bytes = bytes.as_blob().map_err(|_| damaged(index))?;
+            let heads = RowHeads::decode(bytes).map_err(|_| damaged(index))?;
+            on_disk.insert(index);
+            if bytes.len() > LARGE_ROW {
+                large.insert(index);
+            }
+            for (slot, (identity, born)) in (0..).zip(heads.identities()) {
+                // A later incarnation makes the earlier records of the client void.
+                let newest = since.entry(identity.client).or_insert(born);
+                if born > *newest {
+                    *newest = born;
+                    records.remove(&identity.client);
+                }
+                if born == *newest {
+                    let of_client = records.entry(identity.client).or_default();
+                    of_client.push((identity, Place { index, slot }));
+                }
+            }
+        }
+
+        let mut recent = Recent {
+            limits,
+            clients: HashMap::default(),
+            order: BTreeMap::new(),
+            rows: BTreeMap::new(),
+            pending: BTreeMap::new(),
+            dead: BTreeSet::new(),
+            large,
+            sweeping: false,
+            undo: Vec::new(),
+            looked_up: None,
+        };
+        records.retain(|_, _| !Mistake::IdentitiesInMemoryOnly.is_made());
+        for (id, records) in records {
+            let Some(&(_, first)) = records.first() else { continue };
+            let born = since.get(&id).copied().unwrap_or(first);
+            let (mut last, mut floor, mut results) = (first, 0, Results::default());
+            for (identity, place) in records {
+                last = last.max(place);
+                floor = floor.max(identity.acked_below);
+                results.insert(identity.sequence, place);
+            }
+            let mut client = Client { since: born, last, queued: last, floor, results };
+            while client.has_too_many(limits.results_per_client) {
+                client.results.pop_first();
+            }
+            recent.order.insert(client.queued, id);
+            recent.clients.insert(id, client);
+        }
+        while recent.clients.len() > limits.clients {
+            let Some((_, id)) = recent.order.pop_first() else { break };
+            recent.clients.remove(&id);
+        }
+        for client in recent.clients.values() {
+            for (_, place) in client.results.iter() {
+                *recent.rows.entry(place.index).or_default() += 1;
+            }
+        }
+        recent.dead = on_disk.into_iter().filter(|i| !recent.rows.contains_key(i)).collect();
+        Ok(recent)
+    }
+
+    pub(crate) fn limits(&self) -> Limits {
+        self.limits
+    }
+
+    /// What is known about a command.
+    pub fn known(&self, identity: &Identity) -> Known {
+        let Some(client) = self.clients.get(&identity.client) else { return Known::New };
+        if let Some(place) = client.results.get(identity.sequence) {
+            return Known::Kept(place);
+        }
+        let full = client.results.len() >= self.limits.results_per_client;
+        let lowest = client.results.first().map_or(0, |(sequence, _)| sequence);
+        if identity.sequence < client.floor || (full && identity.sequence < lowest) {
+            Known::Expired
+        } else {
+            Known::New
+        }
+    }
+
+    /// The result that was recorded at `place`.
+    pub(crate) fn result(&mut self, conn: &Connection, place: Place) -> Result<CommandResult> {
+        let slot = usize::try_from(place.slot).unwrap_or(usize::MAX);
+        let known = self.looked_up.take();
+        // That of the open transaction may have grown since.
+        let known = known.filter(|(index, row)| *index == place.index && slot < row.records.len());
+        let row = match (known, self.pending.get(&place.index)) {
+            (Some((_, row)), _) => row,
+            (None, Some(pending)) => {
+                RowMessage::decode(&pending.records[..]).map_err(|_| damaged(place.index))?
+            }
+            (None, None) => read_row(conn, place.index)?,
+        };
+        let (_, row) = self.looked_up.insert((place.index, row));
+        Ok(row.records.get(slot).ok_or_else(|| damaged(place.index))?.to_result(place.index))
+    }
+
+    /// Records a command that [`Recent::known`] called new, and drops what it acknowledges.
+    /// `index` is the entry's log index; entries come in rising order. `tried`: it was a transaction.
+    pub fn record(&mut self, index: u64, identity: &Identity, result: &CommandResult, tried: bool) {
+        let pending = self.pending.entry(index).or_default();
+        let place = Place { index, slot: pending.slots };
+        // An honest client never acknowledges a command that it is just sending.
+        let acked_below = identity.acked_below.min(identity.sequence);
+        let identity = Identity { acked_below, ..*identity };
+
+        let client = match self.clients.entry(identity.client) {
+            MapEntry::Vacant(e) => {
+                self.undo.push(Undo::Created(identity.client));
+                self.order.insert(place, identity.client);
+                let results = Results::default();
+                e.insert(Client { since: place, last: place, queued: place, floor: 0, results })
+            }
+            MapEntry::Occupied(e) => {
+                let client = e.into_mut();
+                self.undo.push(Undo::Recorded {
+                    client: identity.client,
+                    sequence: identity.sequence,
+                    last: client.last,
+                    floor: client.floor,
+                });
+                client
+            }
+        };
+        client.last = place;
+        client.floor = client.floor.max(acked_below);
+        client.results.insert(identity.sequence, place);
+
+        let same_client = pending.last_client.replace(identity.client) == Some(identity.client);
+        let since = (!same_client).then_some(client.since);
+        let record = RecordMessage::new(&identity, since, result, pending.size, tried);
+        pending.size += record.append_to(&mut pending.records);
+        pending.slots += 1;
+        pending.live += 1;
+        while client.has_too_many(self.limits.results_per_client)
+            && let Some((sequence, place)) = client.results.pop_first()
+        {
+            self.undo.push(Undo::Removed { client: identity.client, sequence, place });
+            drop_result(&mut self.pending, &mut self.rows, &mut self.dead, place.index);
+        }
+        if self.clients.len() > self.limits.clients {
+            self.drop_oldest();
+        }
+    }
+
+    fn drop_oldest(&mut self) {
+        while let Some((queued, id)) = self.order.pop_first() {
+            let Some(client) = self.clients.get_mut(&id) else { continue };
+            if client.last > queued {
+                client.queued = client.last;
+                self.order.insert(client.queued, id);
+                continue;
+            }
+            let Some(client) = self.clients.remove(&id) else { continue };
+            for (_, place) in client.results.iter() {
+                drop_result(&mut self.pending, &mut self.rows, &mut self.dead, place.index);
+            }
+            self.undo.push(Undo::Dropped(id, Box::new(client)));
+            break;
+        }
+    }
+
+    /// Writes the changes into the table, in the caller's transaction, which ends with `applied`.
+    /// Answers whether a row carries how far that is; else the caller must write it.
+    pub fn store(&mut self, conn: &Connection, applied: &Applied) -> Result<bool> {
+        if self.dead.len() >= DEAD_ROWS || self.large.iter().any(|i| self.dead.contains(i)) {
+            self.sweep(conn)?;
+        }
+        let mut carried = false;
+        for (index, pending) in &mut self.pending {
+            if pending.live == 0 {
+                continue;
+            }
+            let bytes = &mut pending.records;
+            if let Some(position) = applied.position
+                && position.index == *index
+            {
+                let timestamp_us = applied.timestamp_us;
+                let end = RowMessage { records: Vec::new(), term: position.term, timestamp_us };
+                bytes.extend(end.encode_to_vec());
+                carried = true;
+            }
+            let key = to_integer(*index)?;
+            if bytes.len() > LARGE_ROW {
+                self.large.insert(*index);
+            }
+            internal::with(conn, "INSERT INTO _quorumlite_recent VALUES (?1, ?2)", |s| {
+                s.execute(params![key, &bytes[..]])
+            })?;
+        }
+        Ok(carried)
+    }
+
+    /// Deletes the rows of which nothing is kept.
+    fn sweep(&mut self, conn: &Connection) -> Result<()> {
+        self.sweeping = true;
+        let mut dead = self.dead.iter().copied().peekable();
+        while let Some(first) = dead.next() {
+            // One DELETE for as many rows as lie together in the table.
+            let mut last = first;
+            while let Some(&next) = dead.peek()
+                && self.rows.range(first..=next).next().is_none()
+            {
+                last = next;
+                dead.next();
+            }
+            let (first, last) = (to_integer(first)?, to_integer(last)?);
+            internal::with(
+                conn,
+                "DELETE FROM _quorumlite_recent WHERE log_index BETWEEN ?1 AND ?2",
+                |s| s.execute([first, last]),
+            )?;
+        }
+        Ok(())
+    }
+
+    /// The transaction was committed: its changes stand.
+    pub fn committed(&mut self) {
+        let pending = std::mem::take(&mut self.pending);
+        let kept = pending.into_iter().map(|(index, pending)| (index, pending.live));
+        self.rows.extend(kept.filter(|(_, live)| *live > 0));
+        if std::mem::take(&mut self.sweeping) {
+            self.large.retain(|index| !self.dead.contains(index));
+            self.dead.clear();
+        }
+        self.looked_up = None;
+        self.undo.clear();
+    }
+
+    /// The transaction was rolled back: takes its changes back.
+    pub(crate) fn rolled_back(&mut self) {
+        let pending = std::mem::take(&mut self.pending);
+        for index in pending.keys() {
+            self.large.remove(index);
+        }
+        self.sweeping = false;
+        self.looked_up = None;
+        let mut keep = |place: Place| {
+            if !pending.contains_key(&place.index) {
+                self.dead.remove(&place.index);
+                *self.rows.entry(place.index).or_default() += 1;
+            }
+        };
+        while let Some(undo) = self.undo.pop() {
+            match undo {
+                Undo::Created(id) => {
+                    if let Some(client) = self.clients.remove(&id) {
+                        self.order.remove(&client.queued);
+                    }
+                }
+                Undo::Dropped(id, client) => {
+                    client.results.iter().for_each(|(_, place)| keep(place));
+                    self.order.insert(client.queued, id);
+                    self.clients.insert(id, *client);
+                }
+                Undo::Recorded { client: id, sequence, last, floor } => {
+                    let Some(client) = self.clients.get_mut(&id) else { continue };
+                    client.results.remove(sequence);
+                    (client.last, client.floor) = (last, floor);
+                    if client.queued > last {
+                        self.order.remove(&client.queued);
+                        client.queued = last;
+                        self.order.insert(last, id);
+                    }
+                }
+                Undo::Removed { client, sequence, place } => {
+                    keep(place);
+                    if let Some(client) = self.clients.get_mut(&client) {
+                        client.results.insert(sequence, place);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Every kept result, with whose it is and where; for tests that compare replicas.
+    #[cfg(test)]
+    pub(crate) fn kept(&mut self, conn: &Connection) -> Vec<String> {
+        let mut clients: Vec<_> = self.clients.clone().into_iter().collect();
+        clients.sort_by_key(|(id, _)| *id);
+        let mut all = Vec::new();
+        for (id, client) in clients {
+            for (sequence, place) in client.results.iter() {
+                let result = self.result(conn, place).unwrap();
+                all.push(format!("{id} {sequence} {place:?} {result:?}"));
+            }
+        }
+        all
+    }
+
+    /// Whether both remember the same; for tests that compare a rebuilt state with a grown one.
+    #[cfg(test)]
+    pub(crate) fn same_as(&self, other: &Recent) -> bool {
+        // A floor below the lowest kept result of a full client has no effect, see `known`.
+        let view = |r: &Recent| {
+            let mut clients: Vec<_> = r
+                .clients
+                .iter()
+                .map(|(id, c)| {
+                    let mut c = c.clone();
+                    if c.results.len() >= r.limits.results_per_client {
+                        let lowest = c.results.first().map_or(0, |(sequence, _)| sequence);
+                        c.floor = c.floor.max(lowest);
+                    }
+                    assert!(r.order.get(&c.queued) == Some(id) && c.queued <= c.last);
+                    c.queued = c.last;
+                    (*id, c)
+                })
+                .collect();
+            clients.sort_by_key(|(id, _)| *id);
+            clients
+        };
+        view(self) == view(other)
+            && self.order.len() == other.order.len()
+            && self.rows == other.rows
+    }
+}
+
+/// One result less is kept of the row `index`.
+fn drop_result(
+    pending: &mut BTreeMap<u64, Pending>,
+    rows: &mut BTreeMap<u64, u32>,
+    dead: &mut BTreeSet<u64>,
+    index: u64,
+) {
+    if let Some(pending) = pending.get_mut(&index) {
+        pending.live -= 1;
+    } else if let Some(live) = rows.get_mut(&index) {
+        *live -= 1;
+        if *live == 0 {
+            rows.remove(&index);
+            dead.insert(index);
+        }
+    }
+}
+
+/// The answer to a command whose result is no longer known.
+pub(crate) fn expired() -> Error {
+    Error::new(
+        ErrorKind::Timeout,
+        "EXPIRED_IDENTITY",
+        "the write came again after its result was dropped: it was applied earlier or never will \
+         be; read the data to find out",
+    )
+}
+
+/// How far the database has come by what the last row says, and the time then; none where the last
+/// entries had no row.
+pub fn carried(conn: &Connection) -> Result<Option<(Position, i64)>> {
+    let sql = "SELECT log_index, results FROM _quorumlite_recent ORDER BY log_index DESC LIMIT 1";
+    let row: Option<(i64, Vec<u8>)> =
+        internal::with(conn, sql, |s| s.query_row([], |r| Ok((r.get(0)?, r.get(1)?))).optional())?;
+    let Some((index, bytes)) = row else { return Ok(None) };
+    let index = u64::try_from(index).map_err(|_| not_a_replica("a log index in it is negative"))?;
+    let heads = RowHeads::decode(&bytes[..]).map_err(|_| damaged(index))?;
+    let position = Position { term: heads.term, index };
+    Ok((heads.term > 0).then_some((position, heads.timestamp_us)))
+}
+
+fn read_row(conn: &Connection, index: u64) -> Result<RowMessage> {
+    let key = to_integer(index)?;
+    let sql = "SELECT results FROM _quorumlite_recent WHERE log_index = ?1";
+    let bytes: Option<Vec<u8>> =
+        internal::with(conn, sql, |s| s.query_row([key], |r| r.get(0)).optional())?;
+    RowMessage::decode(&bytes.ok_or_else(|| damaged(index))?[..]).map_err(|_| damaged(index))
+}
+
+fn damaged(index: u64) -> Error {
+    not_a_replica(&format!("the record of recent commands of entry {index} is damaged"))
+}

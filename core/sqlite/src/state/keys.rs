@@ -1,0 +1,305 @@
+//! Idempotency keys: what came of the writes that carried one, so that a client that was restarted can ask
+//! again. Part of the replicated format.
+//!
+//! All of it is in two tables, made by the first command with a key, and changed in the transaction of the
+//! command; nothing is remembered beside them. Keys go in the order in which they came, so what is kept is a
+//! function of the log alone: `_quorumlite_key_order` numbers them without gaps, and sums their sizes up.
+
+use prost::Message;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::{Params, Statement};
+use rusqlite::{Connection, OptionalExtension, params};
+use sha2::{Digest, Sha256};
+
+use crate::apply::command::CommandResult;
+use crate::apply::step;
+use crate::runtime::internal;
+use crate::state::dedup::Identity;
+use crate::state::meta::{not_a_replica, to_integer};
+use crate::state::record::RecordMessage;
+
+/// How long a key is kept, in microseconds of the log's time.
+const KEPT_US: i64 = 24 * 3600 * 1_000_000;
+/// It is kept for so long even where there are too many; new ones are refused instead.
+const KEPT_IN_ANY_CASE_US: i64 = 600 * 1_000_000;
+/// Old keys that one command removes, where there are not too many: no command takes much longer for them.
+const REMOVED_AT_ONCE: u32 = 4;
+/// What a key takes beside its result, in bytes.
+const KEY_SIZE: usize = 128;
+/// The longest key, in bytes.
+const LONGEST: usize = 255;
+
+/// How much is kept: the same on every node, always.
+#[derive(Debug, Clone, Copy)]
+pub struct Room {
+    pub keys: i64,
+    pub bytes: i64,
+}
+
+impl Default for Room {
+    fn default() -> Self {
+        Room { keys: 1_000_000, bytes: 256 << 20 }
+    }
+}
+
+/// An idempotency key with what it was used for, both as 128 bits that stand for them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Key {
+    /// The text that the caller chose.
+    pub name: [u8; 16],
+    /// The statements and their parameters; zeros for a transaction, which may do something else when it runs
+    /// again.
+    pub request: [u8; 16],
+}
+
+/// Makes the tables of keys where they are not there yet; says whether that was so.
+///
+/// # Errors
+/// This node's own.
+pub(crate) fn prepare(conn: &Connection) -> Result<bool> {
+    let exists = "SELECT 1 FROM sqlite_schema WHERE name = '_quorumlite_key_order'";
+    if internal::with(conn, exists, |statement| statement.exists([]))? {
+        return Ok(false);
+    }
+    internal::run(
+        conn,
+        "CREATE TABLE IF NOT EXISTS _quorumlite_keys(name BLOB PRIMARY KEY, number INTEGER NOT NULL, \
+         timestamp_us INTEGER NOT NULL, log_index INTEGER NOT NULL, request BLOB NOT NULL, result BLOB NOT NULL) WITHOUT ROWID",
+    )?;
+    internal::run(
+        conn,
+        "CREATE TABLE IF NOT EXISTS _quorumlite_key_order(number INTEGER PRIMARY KEY, name BLOB NOT NULL, \
+         timestamp_us INTEGER NOT NULL, total INTEGER NOT NULL)",
+    )?;
+    Ok(true)
+}
+
+impl Key {
+    /// Of a write with these statements.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_KEY`): it is empty or too long.
+    pub fn of_write(key: &str, statements: &[Statement]) -> Result<Key> {
+        let mut hash = Sha256::new();
+        for Statement { sql, params } in statements {
+            step::update(&mut hash, step::TEXT, sql.as_bytes());
+            match params {
+                Params::Positional(values) => hash.update(step::hash_row(values)),
+                // As none at all.
+                Params::Named(values) if values.is_empty() => hash.update(step::hash_row(&[])),
+                Params::Named(values) => {
+                    // Some languages give them in an order of chance, with or without their prefix.
+                    let name = |name: &str| name.trim_start_matches([':', '@', '$']).to_owned();
+                    let mut named: Vec<_> =
+                        values.iter().map(|(n, value)| (name(n), value)).collect();
+                    named.sort_by(|(a, _), (b, _)| a.cmp(b));
+                    for (name, value) in named {
+                        step::update(&mut hash, step::TEXT, name.as_bytes());
+                        hash.update(step::hash_row(std::slice::from_ref(value)));
+                    }
+                }
+            }
+        }
+        Ok(Key { request: step::half(hash), ..Key::of_transaction(key)? })
+    }
+
+    /// Of a transaction.
+    ///
+    /// # Errors
+    /// As [`Key::of_write`].
+    pub fn of_transaction(key: &str) -> Result<Key> {
+        if !(1..=LONGEST).contains(&key.len()) {
+            return Err(Error::config(
+                "CONFIG_KEY",
+                format!("an idempotency key has 1 to {LONGEST} bytes, this one {}", key.len()),
+            ));
+        }
+        let name = step::half(Sha256::new_with_prefix(key.as_bytes()));
+        Ok(Key { name, request: [0; 16] })
+    }
+
+    fn is_of_transaction(&self) -> bool {
+        self.request == [0; 16]
+    }
+
+    /// What a command with this key answers without being run; none where it is to be run. In the transaction
+    /// of the command, whose time is `now`.
+    ///
+    /// # Errors
+    /// This node's own.
+    pub fn answer(&self, conn: &Connection, room: Room, now: i64) -> Result<Option<CommandResult>> {
+        if let Some(first) = self.find(conn, now)? {
+            return Ok(Some(first));
+        }
+        let kept = Kept::load(conn)?;
+        Ok((kept.exceeds(room, 1) && kept.is_young(now)).then(|| Err(no_room())))
+    }
+
+    /// What came of the first use of the key, as `conn` sees it.
+    fn find(&self, conn: &Connection, now: i64) -> Result<Option<CommandResult>> {
+        let sql = "SELECT log_index, request, result FROM _quorumlite_keys \
+                   WHERE name = ?1 AND timestamp_us > ?2";
+        let found: Option<(i64, Vec<u8>, Vec<u8>)> = internal::with(conn, sql, |s| {
+            s.query_row(params![self.name, now.saturating_sub(KEPT_US)], |r| {
+                Ok((r.get(0)?, r.get(1)?, r.get(2)?))
+            })
+            .optional()
+        })?;
+        let Some((index, request, result)) = found else { return Ok(None) };
+        let index = u64::try_from(index).map_err(|_| damaged())?;
+        if request != self.request {
+            return Ok(Some(Err(used_otherwise(index).with_index(index))));
+        }
+        if self.is_of_transaction() {
+            return Ok(Some(Err(committed(index).with_index(index))));
+        }
+        let result = RecordMessage::decode(&result[..]).map_err(|_| damaged())?;
+        Ok(Some(result.to_result(index)))
+    }
+
+    /// Why a transaction with this key need not begin, as `conn` sees it.
+    ///
+    /// # Errors
+    /// This node's own.
+    pub fn settled(&self, conn: &Connection, now: i64) -> Result<Option<Error>> {
+        let exists = "SELECT 1 FROM sqlite_schema WHERE name = '_quorumlite_keys'";
+        if !internal::with(conn, exists, |s| s.exists([]))? {
+            return Ok(None);
+        }
+        Ok(self.find(conn, now)?.and_then(Result::err))
+    }
+
+    /// Keeps what came of a command that succeeded at `index`, for which [`Key::answer`] had nothing; drops
+    /// what is old. In the transaction of the command.
+    ///
+    /// # Errors
+    /// This node's own.
+    pub fn keep(
+        &self,
+        conn: &Connection,
+        room: Room,
+        (index, now): (u64, i64),
+        result: &CommandResult,
+    ) -> Result<()> {
+        let bytes = match self.is_of_transaction() {
+            true => Vec::new(),
+            false => {
+                let nobody = Identity { client: 0, sequence: 0, acked_below: 0 };
+                RecordMessage::new(&nobody, None, result, 0, false).encode_to_vec()
+            }
+        };
+        let before = Kept::load(conn)?;
+        let size = i64::try_from(KEY_SIZE + bytes.len()).unwrap_or(i64::MAX);
+        let (number, total) = (before.last + 1, before.total + size);
+        let index = to_integer(index)?;
+        internal::with(
+            conn,
+            "REPLACE INTO _quorumlite_keys VALUES (?1, ?2, ?3, ?4, ?5, ?6)",
+            |s| s.execute(params![self.name, number, now, index, self.request, bytes]),
+        )?;
+        internal::with(conn, "INSERT INTO _quorumlite_key_order VALUES (?1, ?2, ?3, ?4)", |s| {
+            s.execute(params![number, self.name, now, total])
+        })?;
+        for removed in 0.. {
+            let kept = Kept::load(conn)?;
+            let expired = removed < REMOVED_AT_ONCE && kept.age(now) >= KEPT_US;
+            let too_many = kept.exceeds(room, 0) && !kept.is_young(now);
+            if kept.first == number || !(expired || too_many) {
+                break;
+            }
+            kept.remove_oldest(conn)?;
+        }
+        Ok(())
+    }
+}
+
+/// What `_quorumlite_key_order` says. The numbers are 0 where it is empty.
+#[derive(Default)]
+struct Kept {
+    first: i64,
+    last: i64,
+    oldest_us: i64,
+    /// The sizes of the oldest key and of all that came before it.
+    total_before: i64,
+    /// The sizes of all until now.
+    total: i64,
+}
+
+impl Kept {
+    fn load(conn: &Connection) -> Result<Kept> {
+        let row = |order: &str| -> Result<Option<(i64, i64, i64)>> {
+            let sql = format!(
+                "SELECT number, timestamp_us, total FROM _quorumlite_key_order ORDER BY number {order} LIMIT 1"
+            );
+            internal::with(conn, &sql, |s| {
+                s.query_row([], |r| Ok((r.get(0)?, r.get(1)?, r.get(2)?))).optional()
+            })
+        };
+        let (Some((first, oldest_us, total_before)), Some((last, _, total))) =
+            (row("ASC")?, row("DESC")?)
+        else {
+            return Ok(Kept::default());
+        };
+        Ok(Kept { first, last, oldest_us, total_before, total })
+    }
+
+    /// Whether so many `more` would be too many.
+    fn exceeds(&self, room: Room, more: i64) -> bool {
+        let keys = if self.last == 0 { 0 } else { self.last - self.first + 1 };
+        keys + more > room.keys || self.total - self.total_before > room.bytes
+    }
+
+    /// How old the oldest key is; less than nothing where the clock was set back since.
+    fn age(&self, now: i64) -> i64 {
+        now.saturating_sub(self.oldest_us)
+    }
+
+    /// Whether the oldest key must be kept in any case. Not one from before the clock was set back: that could be for
+    /// years.
+    fn is_young(&self, now: i64) -> bool {
+        (0..KEPT_IN_ANY_CASE_US).contains(&self.age(now))
+    }
+
+    fn remove_oldest(&self, conn: &Connection) -> Result<()> {
+        // Used again since, it has another number.
+        let sql = "DELETE FROM _quorumlite_keys WHERE number = ?1 AND name = \
+                   (SELECT name FROM _quorumlite_key_order WHERE number = ?1)";
+        internal::with(conn, sql, |s| s.execute([self.first]))?;
+        let sql = "DELETE FROM _quorumlite_key_order WHERE number = ?1";
+        internal::with(conn, sql, |s| s.execute([self.first]))?;
+        Ok(())
+    }
+}
+
+fn used_otherwise(index: u64) -> Error {
+    Error::config(
+        "CONFIG_KEY_REUSED",
+        format!(
+            "the idempotency key was used before, at log index {index}, for a write with another text or other \
+             parameters, which was applied; this one was not: a key is for one write and its repetitions"
+        ),
+    )
+}
+
+fn committed(index: u64) -> Error {
+    Error::config(
+        "CONFIG_KEY_COMMITTED",
+        format!(
+            "the transaction with this idempotency key has committed already, at log index {index}: nothing \
+             was done now"
+        ),
+    )
+}
+
+fn no_room() -> Error {
+    Error::new(
+        ErrorKind::Busy,
+        "BUSY_KEYS",
+        "the cluster keeps as many idempotency keys as it may, and none is older than 10 minutes: write with \
+         fewer of them, or later",
+    )
+}
+
+fn damaged() -> Error {
+    not_a_replica("what it keeps of an idempotency key is damaged")
+}

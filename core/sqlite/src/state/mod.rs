@@ -1,0 +1,9 @@
+//! The state machine's internal tables: the applied position, replicated settings, the
+//! deduplication table and idempotency keys.
+
+pub(crate) mod client;
+pub(crate) mod dedup;
+pub(crate) mod keys;
+pub(crate) mod meta;
+pub(crate) mod record;
+pub(crate) mod settings;

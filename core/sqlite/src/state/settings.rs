@@ -1,0 +1,278 @@
+//! The settings of the content, by `PRAGMA quorumlite_...`: the [`Budget`](crate::runtime::budget) of a command, and some of
+//! SQLite's switches. Every replica must compute by the same ones, so they are replicated, and in force for the
+//! commands after the one that sets them.
+
+use std::ops::RangeInclusive;
+
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::{Params, Rows, Statement};
+use quorumlite_base::value::Value;
+use rusqlite::Connection;
+use rusqlite::config::DbConfig;
+
+use crate::runtime::budget::DEFAULT_STEPS;
+use crate::runtime::error;
+use crate::sql::{after_blanks, first_keyword, only_statement, trim};
+use crate::state::meta;
+
+/// What the names of all begin with, in lower case.
+const PREFIX: &str = "quorumlite_";
+
+/// Less would refuse honest writes; more is a day.
+const STEPS: RangeInclusive<i64> = 1_000_000..=10_000_000_000_000;
+
+/// One of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Setting {
+    WriteSteps,
+    /// By its number in [`SWITCHES`].
+    Switch(usize),
+}
+
+/// Name (`foreign_keys` first), what it is to SQLite, and whether it is on where nobody has set it.
+const SWITCHES: [(&str, DbConfig, bool); 3] = [
+    ("foreign_keys", DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY, true),
+    ("dqs_dml", DbConfig::SQLITE_DBCONFIG_DQS_DML, false),
+    ("dqs_ddl", DbConfig::SQLITE_DBCONFIG_DQS_DDL, false),
+];
+
+/// Where all switches are kept in the meta table.
+const SWITCHES_KEY: &str = "switches";
+
+/// How [`SWITCHES`] are set: a bit for each that is not as it is by default.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Switches(pub u8);
+
+impl Switches {
+    fn is_on(self, switch: usize) -> bool {
+        SWITCHES[switch].2 != (self.0 >> switch & 1 == 1)
+    }
+
+    /// Whether they are checked.
+    pub fn foreign_keys(self) -> bool {
+        self.is_on(0)
+    }
+
+    fn set(&mut self, switch: usize, on: bool) {
+        self.0 &= !(1 << switch);
+        self.0 |= u8::from(on != SWITCHES[switch].2) << switch;
+    }
+
+    /// Has them hold on `conn`, between two commands: no foreign key may be violated there.
+    ///
+    /// # Errors
+    /// This node's own.
+    pub(crate) fn put_into_force(self, conn: &Connection) -> Result<()> {
+        for (switch, (_, config, _)) in SWITCHES.iter().enumerate() {
+            // Where it changes, SQLite compiles all statements anew.
+            conn.set_db_config(*config, self.is_on(switch)).map_err(error::internal)?;
+        }
+        Ok(())
+    }
+}
+
+/// What a statement wants of a setting.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Request {
+    Look(Setting),
+    Set(Setting, i64),
+}
+
+/// What `statement` wants of a setting, if that is what it is about.
+///
+/// # Errors
+/// `Sql`: not a value that it may have.
+pub fn request(statement: &Statement) -> Option<Result<Request>> {
+    let (setting, value) = after_name(&statement.sql)?;
+    let without_parameters = match &statement.params {
+        Params::Positional(values) => values.is_empty(),
+        Params::Named(values) => values.is_empty(),
+    };
+    let set = |text: &str| {
+        let value = setting.parse(text.trim()).filter(|_| without_parameters);
+        value.map(|value| Request::Set(setting, value)).ok_or_else(|| setting.wrong_value())
+    };
+    let value = after_blanks(value).trim_end();
+    Some(match value.strip_prefix('=') {
+        Some(text) => set(text.trim_end_matches([';', ' '])),
+        None if value.is_empty() && without_parameters => Ok(Request::Look(setting)),
+        None => {
+            let value = value.trim_end_matches([';', ' ']);
+            let inner = value.strip_prefix('(').and_then(|v| v.strip_suffix(')'));
+            inner.ok_or_else(|| setting.wrong_value()).and_then(set)
+        }
+    })
+}
+
+/// Whether `statement` may change a setting.
+pub(crate) fn is_about(statement: &Statement) -> bool {
+    after_name(&statement.sql).is_some()
+}
+
+/// The setting that a pragma names, and what comes after its name.
+fn after_name(sql: &str) -> Option<(Setting, &str)> {
+    let keyword = first_keyword(sql);
+    if !keyword.eq_ignore_ascii_case("PRAGMA") {
+        return None;
+    }
+    let sql = only_statement(trim(sql)).ok()?;
+    let rest = after_blanks(after_blanks(sql).get(keyword.len()..)?);
+    let (prefix, rest) = rest.split_at_checked(PREFIX.len())?;
+    let end = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(rest.len());
+    let (name, value) = rest.split_at(end);
+    let setting = Setting::named(name).filter(|_| prefix.eq_ignore_ascii_case(PREFIX))?;
+    Some((setting, value))
+}
+
+impl Setting {
+    fn named(name: &str) -> Option<Setting> {
+        if name.eq_ignore_ascii_case("write_steps") {
+            return Some(Setting::WriteSteps);
+        }
+        let switch = SWITCHES.iter().position(|(switch, ..)| name.eq_ignore_ascii_case(switch));
+        switch.map(Setting::Switch)
+    }
+
+    fn name(self) -> String {
+        let name = match self {
+            Setting::WriteSteps => "write_steps",
+            Setting::Switch(switch) => SWITCHES[switch].0,
+        };
+        format!("{PREFIX}{name}")
+    }
+
+    fn parse(self, text: &str) -> Option<i64> {
+        let is = |words: [&str; 4]| words.iter().any(|word| text.eq_ignore_ascii_case(word));
+        match self {
+            Setting::WriteSteps => text.parse().ok().filter(|n| STEPS.contains(n)),
+            Setting::Switch(_) if is(["on", "1", "true", "yes"]) => Some(1),
+            Setting::Switch(_) if is(["off", "0", "false", "no"]) => Some(0),
+            Setting::Switch(_) => None,
+        }
+    }
+
+    fn wrong_value(self) -> Error {
+        let name = self.name();
+        match self {
+            Setting::WriteSteps => Error::new(
+                ErrorKind::Sql,
+                "SQL_WRITE_STEPS",
+                format!(
+                    "PRAGMA {name} takes a number of steps from {} to {}, written into the text: a million of \
+                     them take some milliseconds",
+                    STEPS.start(),
+                    STEPS.end()
+                ),
+            ),
+            Setting::Switch(_) => Error::new(
+                ErrorKind::Sql,
+                "SQL_SWITCH",
+                format!("PRAGMA {name} is ON or OFF, written into the text"),
+            ),
+        }
+    }
+}
+
+/// What a command may use, in steps, as the open transaction of `conn` sees it.
+///
+/// # Errors
+/// This node's own.
+pub(crate) fn write_steps(conn: &Connection) -> Result<u64> {
+    let steps = meta::integer(conn, "write_steps")?.and_then(|steps| u64::try_from(steps).ok());
+    Ok(steps.unwrap_or(DEFAULT_STEPS))
+}
+
+/// The switches, as the open transaction of `conn` sees them.
+///
+/// # Errors
+/// This node's own.
+pub(crate) fn switches(conn: &Connection) -> Result<Switches> {
+    let switches = meta::integer(conn, SWITCHES_KEY)?.and_then(|bits| u8::try_from(bits).ok());
+    Ok(Switches(switches.unwrap_or_default()))
+}
+
+/// Does what was asked for, within a transaction of `conn` if it is to be set. The commands after this
+/// one have what is set.
+///
+/// # Errors
+/// This node's own.
+pub fn run(conn: &Connection, request: Request) -> Result<Rows> {
+    let (setting, value) = match request {
+        Request::Set(Setting::WriteSteps, steps) => {
+            return meta::put(conn, "write_steps", steps).map(|()| Rows::default());
+        }
+        Request::Set(Setting::Switch(switch), on) => {
+            let mut switches = switches(conn)?;
+            switches.set(switch, on == 1);
+            return meta::put(conn, SWITCHES_KEY, switches.0).map(|()| Rows::default());
+        }
+        Request::Look(setting @ Setting::WriteSteps) => {
+            (setting, i64::try_from(write_steps(conn)?).unwrap_or(i64::MAX))
+        }
+        Request::Look(setting @ Setting::Switch(switch)) => {
+            (setting, i64::from(switches(conn)?.is_on(switch)))
+        }
+    };
+    Ok(Rows::new(vec![setting.name()], vec![vec![Value::Integer(value)]]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_setting_is_told_from_other_pragmas() {
+        let ask = |sql: &str| request(&sql.into()).map(|r| r.map_err(|e| e.code().to_string()));
+        for sql in ["pragma quorumlite_write_steps", " /**/ PRAGMA\nQuorumlite_Write_Steps ; -- x"]
+        {
+            assert_eq!(ask(sql), Some(Ok(Request::Look(Setting::WriteSteps))), "{sql}");
+        }
+        for sql in [
+            "PRAGMA quorumlite_write_steps = 5000000",
+            "PRAGMA quorumlite_write_steps=5000000;",
+            "PRAGMA quorumlite_write_steps(5000000)",
+            "PRAGMA quorumlite_write_steps ( 5000000 ) ;",
+        ] {
+            assert_eq!(ask(sql), Some(Ok(Request::Set(Setting::WriteSteps, 5_000_000))), "{sql}");
+        }
+        for value in
+            ["= 1", "= -5000000", "= 1e7", "= 'x'", "=", "()", "(5000000", "= 99999999999999", "x"]
+        {
+            let sql = format!("PRAGMA quorumlite_write_steps {value}");
+            assert_eq!(ask(&sql), Some(Err("SQL_WRITE_STEPS".to_string())), "{sql}");
+        }
+        let given =
+            Statement::new("PRAGMA quorumlite_write_steps = ?", [Value::Integer(5_000_000)]);
+        assert!(request(&given).unwrap().is_err());
+        for sql in [
+            "PRAGMA user_version",
+            "PRAGMA quorumlite_write_steps_more",
+            "SELECT 'PRAGMA quorumlite_write_steps'",
+            "PRAGMA quorumlite_write_steps; SELECT 1",
+            "",
+        ] {
+            assert_eq!(ask(sql), None, "{sql}");
+        }
+    }
+
+    #[test]
+    fn switches_take_the_words_that_sqlite_takes() {
+        let ask = |sql: &str| request(&sql.into()).map(|r| r.map_err(|e| e.code().to_string()));
+        for (value, on) in [("= ON", 1), ("=off", 0), ("(1)", 1), ("= false;", 0), ("= Yes", 1)] {
+            let sql = format!("PRAGMA quorumlite_dqs_dml {value}");
+            assert_eq!(ask(&sql), Some(Ok(Request::Set(Setting::Switch(1), on))), "{sql}");
+        }
+        for value in ["= 2", "= 'x'", "=", "()"] {
+            let sql = format!("PRAGMA quorumlite_foreign_keys {value}");
+            assert_eq!(ask(&sql), Some(Err("SQL_SWITCH".to_string())), "{sql}");
+        }
+        let mut switches = Switches::default();
+        assert_eq!([0, 1, 2].map(|switch| switches.is_on(switch)), [true, false, false]);
+        switches.set(0, false);
+        switches.set(2, true);
+        assert_eq!([0, 1, 2].map(|switch| switches.is_on(switch)), [false, false, true]);
+        switches.set(0, true);
+        switches.set(2, false);
+        assert_eq!(switches, Switches::default());
+    }
+}

@@ -1,0 +1,602 @@
+//! [`Database`]: the replica's SQLite database, as everybody but the writer sees it.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::disk::Cause;
+use quorumlite_base::host::memory_folder::MemoryFolder;
+use quorumlite_base::host::{disk, files, system};
+use quorumlite_base::status::Halted;
+use quorumlite_base::sync::Mutex;
+use rusqlite::Connection;
+
+use crate::apply::writer::Writer;
+use crate::exec::connection;
+use crate::exec::preflight::Preflight;
+use crate::levels::Levels;
+use crate::policy::analyze;
+use crate::read::readers;
+use crate::read::readers::Readers;
+use crate::runtime::internal::node_error;
+use crate::runtime::{budget, internal};
+use crate::speculative::write_history::Written;
+use crate::state::dedup::{Limits, Recent};
+use crate::state::meta;
+use crate::state::meta::{Applied, Position};
+use crate::state::settings::Switches;
+use crate::storage::checkpoint::Checkpointer;
+use crate::storage::content_hash;
+use crate::storage::copy::{LEFT, beside};
+use crate::storage::image::ImageFile;
+use crate::storage::integrity::KnownSound;
+use crate::vfs::file_lock::FileLock;
+use crate::vfs::file_names::FileNames;
+use crate::watchdog::commit_guard::{Brake, Hold};
+use crate::watchdog::crash_marker::{ApplyMark, ApplyPace};
+
+/// The folder of the database within a node's directory.
+const FOLDER: &str = "state";
+/// Not called `.db`: other SQLite libraries cannot open it while the node is open, and shall not be
+/// tempted.
+const FILE: &str = "quorumlite.replica";
+/// A page image that is being received.
+const INCOMING: &str = "incoming.image";
+
+/// The longest that hashing the content may take.
+const HASH_TIME: Duration = Duration::from_secs(3600);
+/// How often it is begun where checkpoints interrupt it.
+const HASH_ATTEMPTS: u32 = 5;
+
+/// The replica's database. Cheap to clone; all clones are one.
+#[derive(Clone)]
+pub struct Database {
+    pub(crate) shared: Arc<Shared>,
+}
+
+/// What the writer, the readers and maintenance share.
+///
+/// Locks are taken in this order: `checkpointer`, the readers' gate, `write_lock`, the others.
+pub(crate) struct Shared {
+    pub files: Files,
+    pub names: Arc<FileNames>,
+    pub readers: Readers,
+    applied_index: Arc<AtomicU64>,
+    /// That of the last transaction whose `COMMIT` has begun.
+    committing_index: AtomicU64,
+    /// The highest that is applied or committed; 0 while the database has seen no log.
+    level: Arc<AtomicU32>,
+    applied: Mutex<Applied>,
+    durable: Mutex<Option<Position>>,
+    /// Held while a write transaction is open, and by those who need that there is none.
+    pub write_lock: Mutex<()>,
+    pub checkpointer: Mutex<Checkpointer>,
+    /// The page image that is being read; the main file must not change meanwhile. Set only by who holds `checkpointer`.
+    pub image: Mutex<Weak<ImageFile>>,
+    /// The local failure that stopped this node, if there was one.
+    failed: Mutex<Option<Error>>,
+    has_failed: AtomicBool,
+    /// What is not applied any more, and its index beside it, 0 where there is none.
+    halted: Mutex<Option<Halted>>,
+    halted_index: AtomicU64,
+    /// Entries of which another node says that they were voided.
+    void_hints: Mutex<Vec<u64>>,
+    pub pace: Weak<ApplyPace>,
+    pub brake: Brake,
+    pub preflight: Preflight,
+    pub written: Mutex<Written>,
+    /// None once the node is closed.
+    pub lock: Mutex<Option<Arc<FileLock>>>,
+}
+
+impl Database {
+    /// Whether there is a database in `dir`, a node's directory.
+    pub fn exists(dir: &Path) -> bool {
+        files::exists(&Files::in_directory(dir).main)
+    }
+
+    /// Opens the database in `dir`, a node's directory, and creates it if there is none. The caller
+    /// holds the directory's lock: a database must be open only once.
+    ///
+    /// # Errors
+    /// `Corruption` where the file is damaged or not ours, `Unavailable` where the disk refuses.
+    pub fn open(dir: &Path) -> Result<(Database, Writer)> {
+        Database::open_with(dir, Limits::default())
+    }
+
+    pub(crate) fn open_with(dir: &Path, limits: Limits) -> Result<(Database, Writer)> {
+        let files = Files::prepare(dir)?;
+        let lock = Arc::new(FileLock::take(&files.main)?);
+        files.forget_index()?;
+        let (conn, applied, recent) = open_writer(&files, limits)?;
+        let owner = meta::load_owner(&conn)?;
+        let virtual_tables = has_virtual_tables(&conn)?;
+        let references = has_references(&conn)?;
+        let uses_changes = uses_changes(&conn)?;
+        let stale_statistics = analyze::read_statistics(&conn)?;
+        let checkpointer = Checkpointer::open(&files.main)?;
+        files.sync_dir()?;
+        let names = Arc::new(FileNames::of(&files.main, &files.wal)?);
+        let mark = ApplyMark::open(dir, applied.index());
+        let preflight = Preflight::new(&files.main);
+        let applied_index = Arc::new(AtomicU64::new(applied.index()));
+        let shared = Arc::new(Shared {
+            readers: Readers::new(&files.main, applied_index.clone()),
+            files,
+            names,
+            applied_index,
+            committing_index: AtomicU64::new(0),
+            level: Arc::new(applied.position.map_or(0, |_| applied.level()).into()),
+            applied: Mutex::new(applied.clone()),
+            durable: Mutex::new(None),
+            write_lock: Mutex::new(()),
+            checkpointer: Mutex::new(checkpointer),
+            image: Mutex::default(),
+            failed: Mutex::new(None),
+            has_failed: AtomicBool::new(false),
+            halted: Mutex::new(None),
+            halted_index: AtomicU64::new(0),
+            void_hints: Mutex::default(),
+            pace: Arc::downgrade(&mark.pace()),
+            brake: Brake::default(),
+            preflight,
+            written: Mutex::new(Written::after(applied.index())),
+            lock: Mutex::new(Some(lock.clone())),
+        });
+        shared.readers.insist_on(shared.names.clone());
+        let mut writer = Writer {
+            shared: shared.clone(),
+            conn: Some(conn),
+            recent,
+            applied,
+            stale_statistics,
+            new_statistics: false,
+            virtual_tables,
+            references,
+            uses_changes,
+            careful: 0,
+            budget: budget::DEFAULT_STEPS,
+            stale_settings: true,
+            switches: Switches::default(),
+            mark,
+            voids: BTreeSet::new(),
+            owner,
+            levels: Levels::default(),
+            lock,
+            known_sound: KnownSound::default(),
+        };
+        writer.publish_halted();
+        writer.publish_settings()?;
+        Ok((Database { shared }, writer))
+    }
+
+    /// Whether nothing of it need survive.
+    pub fn is_in_memory(&self) -> bool {
+        MemoryFolder::holds(&self.shared.files.main)
+    }
+
+    /// The pool of read connections.
+    pub fn readers(&self) -> &Readers {
+        &self.shared.readers
+    }
+
+    /// The applied index, published after each commit.
+    pub fn applied_index(&self) -> u64 {
+        self.shared.applied_index.load(Ordering::Acquire)
+    }
+
+    /// A committed index beyond which no read that has ended, or has its state, saw anything. SQLite shows a transaction to
+    /// readers a moment before [`Database::applied_index`] covers it.
+    pub fn visible_index(&self) -> u64 {
+        self.shared.committing_index.load(Ordering::SeqCst).max(self.applied_index())
+    }
+
+    /// The term of the last entry that is applied.
+    pub fn applied_term(&self) -> Option<u64> {
+        self.shared.applied.lock().position.map(|position| position.term)
+    }
+
+    /// How far the database has come, published after each commit.
+    pub fn applied(&self) -> Applied {
+        self.shared.applied.lock().clone()
+    }
+
+    /// The apply level at the end of what is committed, for those who follow it; 0 while the database has seen no log.
+    pub fn level(&self) -> Arc<AtomicU32> {
+        self.shared.level.clone()
+    }
+
+    /// An entry that raises the apply level is committed: it counts for who may take part, whenever it is applied.
+    pub fn will_be_raised(&self, level: u32) {
+        self.shared.level.fetch_max(level, Ordering::AcqRel);
+    }
+
+    /// The last entry that may be of another apply level than the one in force; 0 where none is.
+    pub fn last_of_other_levels(&self) -> u64 {
+        self.shared.applied.lock().raised.map_or(0, |raised| raised.after)
+    }
+
+    /// As [`Database::last_of_other_levels`], for the level at the end of what is committed.
+    pub fn last_of_earlier_levels(&self) -> u64 {
+        let level = self.shared.level.load(Ordering::Acquire);
+        let applied = self.shared.applied.lock();
+        match applied.raised {
+            // What raises it is not applied yet, and stands somewhere after what is.
+            _ if applied.level() < level => u64::MAX,
+            raised => raised.map_or(0, |raised| raised.after),
+        }
+    }
+
+    /// Up to where the database survives a power cut: what a completed checkpoint, a barrier or an
+    /// installed image covers. None after opening, until there was one of these.
+    pub fn durable(&self) -> Option<Position> {
+        *self.shared.durable.lock()
+    }
+
+    /// Why nothing may be written to the database any more, if that is so.
+    pub fn failure(&self) -> Option<Error> {
+        self.shared.has_failed.load(Ordering::Acquire).then(|| self.shared.failed.lock().clone())?
+    }
+
+    /// How many bytes its disk has room for, where that is known.
+    pub fn free_bytes(&self) -> Option<u64> {
+        disk::free_bytes(&system::open_dir(&self.shared.files.folder).ok()?, LEFT)
+    }
+
+    /// What this node does not apply, and nothing after it, because applying it ended the process or
+    /// stopped the node before.
+    pub fn halted(&self) -> Option<Halted> {
+        if self.shared.halted_index.load(Ordering::Acquire) == 0 {
+            return None;
+        }
+        self.shared.halted.lock().clone()
+    }
+
+    /// A node that knows it says that these entries were voided.
+    pub fn hint_voided(&self, indexes: impl IntoIterator<Item = u64>) {
+        self.shared.void_hints.lock().extend(indexes);
+    }
+
+    /// What was hinted since the last call.
+    pub fn take_void_hints(&self) -> Vec<u64> {
+        std::mem::take(&mut self.shared.void_hints.lock())
+    }
+
+    /// Which of the entries that are applied were voided.
+    pub fn voided(&self) -> Vec<u64> {
+        self.shared.applied.lock().voided.clone()
+    }
+
+    /// How applying goes on, for the one who watches it.
+    pub fn pace(&self) -> Weak<ApplyPace> {
+        self.shared.pace.clone()
+    }
+
+    /// What lets the cluster take back a command that holds it up.
+    pub fn brake(&self) -> &Brake {
+        &self.shared.brake
+    }
+
+    /// See [`Brake`]. False where the entry is applied, or may be.
+    pub fn hold(&self, hold: Hold) -> bool {
+        self.shared.brake.hold(hold) && self.applied_index() < hold.index
+    }
+
+    /// The size of the file of SQLite's write-ahead log, in bytes.
+    pub fn wal_bytes(&self) -> u64 {
+        files::len(&self.shared.files.wal).unwrap_or(0)
+    }
+
+    /// # Errors
+    /// `STORAGE_REPLACED` where somebody has removed, moved or replaced the files: this node must stop.
+    pub fn check_files(&self) -> Result<()> {
+        // Held while an installation puts another file in the place of this one.
+        let Some(checkpointer) = self.shared.checkpointer.try_lock() else { return Ok(()) };
+        if checkpointer.check_open().is_err() {
+            return Ok(());
+        }
+        let lock = self.shared.lock.lock().clone();
+        let locked = lock.map_or(Ok(()), |lock| lock.check(&self.shared.files.main));
+        locked.and_then(|()| self.shared.names.check()).map_err(|e| self.shared.fail(e))
+    }
+
+    /// The size of the main database file, in bytes.
+    #[cfg(test)]
+    pub(crate) fn file_bytes(&self) -> u64 {
+        files::len(&self.shared.files.main).unwrap_or(0)
+    }
+
+    /// Holds up the writer, as a slow disk would, until what is returned is dropped.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn hold_up_applying(&self) -> std::sync::mpsc::Sender<()> {
+        let (held, holds) = std::sync::mpsc::channel();
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        let shared = self.shared.clone();
+        std::thread::spawn(move || {
+            let _write = shared.write_lock.lock();
+            let _ = held.send(());
+            let _ = released.recv();
+        });
+        let _ = holds.recv();
+        release
+    }
+
+    /// Has nothing be applied from `index` on, as after deaths at that entry, until it is tried again.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn halt(&self, index: u64) {
+        let reason = "a test wants it".to_owned();
+        self.shared.publish_halted(Some(Halted { index, attempts: 2, reason }));
+    }
+
+    /// Whether somebody makes a checkpoint or installs an image.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn checkpointer_is_taken(&self) -> bool {
+        self.shared.checkpointer.try_lock().is_none()
+    }
+
+    /// Where a test puts a page image for [`Writer::install`]. Removed when the database is opened.
+    #[cfg(test)]
+    pub(crate) fn incoming_path(&self) -> PathBuf {
+        self.shared.files.incoming.clone()
+    }
+
+    /// What the image contains that is being read, if there is one. The log after that is needed to go on from it.
+    pub fn applied_of_image(&self) -> Option<Applied> {
+        Some(self.shared.image()?.applied().clone())
+    }
+
+    /// A hash of the logical content (SHA-256, hexadecimal) and the applied index it belongs to. It
+    /// gives way to checkpoints that cannot wait any longer, and begins again then.
+    ///
+    /// # Errors
+    /// Those of reading, and what `cancel` says; `Busy` where it had to give way several times.
+    pub fn content_hash_unless(&self, cancel: &Cancel) -> Result<(String, u64)> {
+        for _ in 0..HASH_ATTEMPTS {
+            let deadline = env::now() + HASH_TIME;
+            let readers = &self.shared.readers;
+            match readers.with_connection(deadline, cancel, content_hash::content_hash) {
+                Err(e) if e.code() == "SQLITE_INTERRUPT" => {}
+                result => return result,
+            }
+        }
+        Err(readers::interrupted())
+    }
+
+    /// As [`Database::content_hash_unless`] nothing.
+    #[cfg(test)]
+    pub(crate) fn content_hash(&self) -> Result<(String, u64)> {
+        self.content_hash_unless(&Cancel::new())
+    }
+
+    /// As [`Database::content_hash_unless`], but what it gives way to ends it. Calls `begun` once what will
+    /// be hashed is fixed.
+    ///
+    /// # Errors
+    /// Those of reading; `SQLITE_INTERRUPT` where it gave way.
+    pub fn content_hash_from(&self, begun: impl FnOnce()) -> Result<(String, u64)> {
+        let (deadline, cancel) = (env::now() + HASH_TIME, Cancel::new());
+        self.shared
+            .readers
+            .with_connection(deadline, &cancel, |conn| content_hash::content_hash_from(conn, begun))
+    }
+
+    /// Closes what is not the writer's; the writer closes when dropped. Ends the reads that are
+    /// running, and waits for them and for a checkpoint. Later calls fail with `Closed`.
+    pub fn close(&self) {
+        self.shared.readers.close();
+        drop(self.shared.preflight.close());
+        self.shared.checkpointer.lock().close();
+        *self.shared.lock.lock() = None;
+    }
+}
+
+impl Shared {
+    /// The page image that is being read, if there is one.
+    pub(crate) fn image(&self) -> Option<Arc<ImageFile>> {
+        self.image.lock().upgrade()
+    }
+
+    /// # Errors
+    /// The failure that stopped this node.
+    pub(crate) fn check(&self) -> Result<()> {
+        if !self.has_failed.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        match &*self.failed.lock() {
+            Some(e) => Err(e.clone().context("this node stopped writing after a failure")),
+            None => Ok(()),
+        }
+    }
+
+    /// Remembers that this node's own failure forbids to go on; the first one counts.
+    pub(crate) fn fail(&self, error: Error) -> Error {
+        self.failed.lock().get_or_insert_with(|| error.clone());
+        self.has_failed.store(true, Ordering::Release);
+        error
+    }
+
+    /// As [`Shared::fail`], for an error of the files: where somebody has replaced them, that is the cause.
+    pub(crate) fn fail_in_files(&self, error: Error) -> Error {
+        let replaced = self.names.check().err().filter(|e| e.code() == "STORAGE_REPLACED");
+        self.fail(replaced.unwrap_or(error))
+    }
+
+    pub(crate) fn publish_halted(&self, halted: Option<Halted>) {
+        let index = halted.as_ref().map_or(0, |h| h.index);
+        let mut current = self.halted.lock();
+        *current = halted;
+        self.halted_index.store(index, Ordering::Release);
+    }
+
+    pub(crate) fn publish_committing(&self, applied: &Applied) {
+        self.committing_index.store(applied.index(), Ordering::SeqCst);
+    }
+
+    pub(crate) fn publish_applied(&self, applied: &Applied) {
+        self.applied.lock().clone_from(applied);
+        self.level.fetch_max(applied.level(), Ordering::AcqRel);
+        self.applied_index.store(applied.index(), Ordering::Release);
+    }
+
+    pub(crate) fn applied_position(&self) -> Option<Position> {
+        self.applied.lock().position
+    }
+
+    /// What was synced is in the files up to `position`, and these still have their names: only then it is
+    /// found again.
+    pub(crate) fn publish_synced(&self, position: Option<Position>) -> Result<()> {
+        self.names.check().map_err(|e| self.fail(e))?;
+        self.publish_durable(position);
+        Ok(())
+    }
+
+    pub(crate) fn publish_durable(&self, position: Option<Position>) {
+        let mut durable = self.durable.lock();
+        // Commits, barriers and checkpoints overlap: what is durable stays so.
+        if position.map(|p| p.index) > durable.map(|p| p.index) {
+            *durable = position;
+        }
+    }
+}
+
+/// Opens the write connection and reads what the node keeps in the database.
+pub(crate) fn open_writer(files: &Files, limits: Limits) -> Result<(Connection, Applied, Recent)> {
+    let conn = connection::open_writer(&files.main)?;
+    if !Applied::exists(&conn)? {
+        internal::run(&conn, "BEGIN IMMEDIATE")?;
+        Applied::create(&conn)?;
+        internal::run(&conn, "COMMIT")?;
+    }
+    let applied = Applied::load(&conn)?;
+    let recent = Recent::load(&conn, limits)?;
+    Ok((conn, applied, recent))
+}
+
+/// Whether there are virtual tables, other than those that SQLite makes up.
+pub(crate) fn has_virtual_tables(conn: &Connection) -> Result<bool> {
+    let sql = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND rootpage = 0";
+    internal::with(conn, sql, |s| s.exists([]))
+}
+
+/// Whether there may be foreign keys.
+pub(crate) fn has_references(conn: &Connection) -> Result<bool> {
+    let sql = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND sql LIKE '%references%'";
+    internal::with(conn, sql, |s| s.exists([]))
+}
+
+/// Whether a trigger, a view or another part of the schema may ask for `changes()`.
+pub(crate) fn uses_changes(conn: &Connection) -> Result<bool> {
+    let sql = "SELECT 1 FROM sqlite_schema WHERE sql LIKE '%changes%'";
+    internal::with(conn, sql, |s| s.exists([]))
+}
+
+/// The paths of the database.
+#[derive(Debug, Clone)]
+pub(crate) struct Files {
+    folder: PathBuf,
+    pub main: PathBuf,
+    pub wal: PathBuf,
+    shm: PathBuf,
+    /// Where an image is put together, or received.
+    pub incoming: PathBuf,
+}
+
+impl Files {
+    /// Makes the folder and removes what an interrupted transfer left.
+    pub(crate) fn prepare(dir: &Path) -> Result<Files> {
+        let files = Files::in_directory(dir);
+        if !files.folder.is_dir() {
+            files::create_dir_all(&files.folder)
+                .map_err(|e| disk_error("create", &files.folder, e))?;
+            sync_dir(dir)?;
+        }
+        remove_with_journals(&files.incoming)?;
+        files.make_main()?;
+        Ok(files)
+    }
+
+    /// Makes the database's file where it is missing, empty: SQLite would let others read it, and
+    /// gives the files beside it the permissions of this one. Nobody can have it open yet.
+    fn make_main(&self) -> Result<()> {
+        match files::create_new(&self.main) {
+            Ok(true) => self.sync_dir(),
+            Ok(false) => Ok(()),
+            Err(e) => Err(disk_error("create", &self.main, e)),
+        }
+    }
+
+    /// Where the files are within `dir`, a node's directory.
+    pub(crate) fn in_directory(dir: &Path) -> Files {
+        let folder = dir.join(FOLDER);
+        Files {
+            main: folder.join(FILE),
+            wal: folder.join(format!("{FILE}-wal")),
+            shm: folder.join(format!("{FILE}-shm")),
+            incoming: folder.join(INCOMING),
+            folder,
+        }
+    }
+
+    /// Removes the index of the write-ahead log that an older version, or another user of SQLite, left:
+    /// ours is in memory.
+    fn forget_index(&self) -> Result<()> {
+        if cfg!(unix) { remove(&self.shm) } else { Ok(()) }
+    }
+
+    pub(crate) fn sync_dir(&self) -> Result<()> {
+        sync_dir(&self.folder)
+    }
+
+    /// Puts `image` in the place of the database, which nobody has open and whose write-ahead log
+    /// holds nothing that the main file lacks.
+    ///
+    /// The old log goes, durably, before the new file comes: after a crash there is the old
+    /// database or the new one, never the new one with the old log.
+    pub(crate) fn replace_main(&self, image: &Path) -> Result<()> {
+        remove(&self.wal)?;
+        remove(&self.shm)?;
+        self.sync_dir()?;
+        files::rename(image, &self.main).map_err(|e| disk_error("rename", image, e))?;
+        self.sync_dir()
+    }
+}
+
+fn remove(path: &Path) -> Result<()> {
+    match files::remove_file(path) {
+        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(disk_error("remove", path, e)),
+        _ => Ok(()),
+    }
+}
+
+/// Removes a database that nobody has open, and all that SQLite would put over the next one of that name.
+pub(crate) fn remove_with_journals(path: &Path) -> Result<()> {
+    for ending in ["-journal", "-wal", "-shm"] {
+        remove(&beside(path, ending))?;
+    }
+    remove(path)
+}
+
+/// Makes the names in a folder durable.
+pub(crate) fn sync_dir(path: &Path) -> Result<()> {
+    files::sync_dir(path).map_err(|e| disk_error("sync", path, e))
+}
+
+pub(crate) fn disk_error(verb: &str, path: &Path, e: io::Error) -> Error {
+    let text = format!("cannot {verb} {}: {e}", path.display());
+    let cause = Cause::of(&e);
+    let advised = format!("{text}; {}", cause.advice());
+    match cause {
+        Cause::TooManyFiles => disk::too_many_files(text),
+        Cause::Permission | Cause::NoDirectory => {
+            Error::new(ErrorKind::Config, "DATA_DIRECTORY", advised)
+        }
+        _ => node_error("DISK_ERROR", advised),
+    }
+    .with_source(e)
+}

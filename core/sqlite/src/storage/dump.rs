@@ -1,0 +1,321 @@
+//! The database as a text of statements, of which SQLite's shell and `execute_script_file` make it anew.
+//!
+//! It is as the shell's `.dump` writes it (<https://www.sqlite.org/cli.html>), and also keeps what that leaves out: rowids
+//! that applications may have remembered, `user_version` and `application_id`. A full-text table goes with its index, for
+//! which there is no other way where it has no content of its own; an R*Tree is filled again.
+
+use std::collections::HashSet;
+use std::io::Write;
+use std::path::Path;
+
+use quorumlite_base::cancel::Cancel;
+use quorumlite_base::error::Result;
+use quorumlite_base::host::disk::backup_failed;
+use rusqlite::types::ValueRef;
+use rusqlite::{Connection, OptionalExtension, Row};
+
+use crate::functions;
+use crate::policy::modules;
+use crate::runtime::internal;
+use crate::sql::{identifier, tokens};
+use crate::storage::content_hash::{quote, rowid_name};
+use crate::storage::copy::{go_on, on_copy};
+
+/// Writes what is in `copy`, which nobody has open, to `out`; `to` is its name in errors. Where there are patterns in
+/// `only`, just the tables that are `LIKE` one, with what belongs to them.
+///
+/// # Errors
+/// `BACKUP_FAILED`; what `cancel` says.
+pub fn dump(
+    copy: &Path,
+    only: &[String],
+    out: impl Write,
+    to: &Path,
+    cancel: &Cancel,
+) -> Result<()> {
+    let prepare = |conn: &Connection| {
+        functions::install(conn)?;
+        modules::install(conn)
+    };
+    on_copy(copy, cancel, prepare, |conn| Dump { conn, out, to, cancel }.run(only))
+}
+
+struct Dump<'a, W> {
+    conn: &'a Connection,
+    out: W,
+    to: &'a Path,
+    cancel: &'a Cancel,
+}
+
+/// What the schema says of a table, an index, a view or a trigger.
+struct Object {
+    kind: String,
+    name: String,
+    sql: String,
+    /// That of a virtual table.
+    module: Option<String>,
+}
+
+impl Object {
+    fn of(row: &Row<'_>) -> rusqlite::Result<Object> {
+        let sql: String = row.get(2)?;
+        let module = match row.get::<_, i64>(3)? {
+            0 => tokens(&sql).skip_while(|t| !t.eq_ignore_ascii_case("USING")).nth(1),
+            _ => None,
+        };
+        let module = module.and_then(identifier).map(|name| name.to_ascii_lowercase());
+        Ok(Object { kind: row.get(0)?, name: row.get(1)?, sql, module })
+    }
+}
+
+impl<W: Write> Dump<'_, W> {
+    fn run(&mut self, only: &[String]) -> Result<()> {
+        self.write("PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;\n")?;
+        for name in ["user_version", "application_id"] {
+            let pragma = format!("PRAGMA {name}");
+            let number: i64 =
+                internal::with(self.conn, &pragma, |s| s.query_row([], |row| row.get(0)))?;
+            if number != 0 && only.is_empty() {
+                self.write(&format!("{pragma}={number};\n"))?;
+            }
+        }
+        // Virtual tables come before those in which they keep their content, also where VACUUM has put them last. Views
+        // and triggers have no page, either.
+        let schema = "SELECT type, name, sql, iif(type = 'table', rootpage, 1) AS page FROM sqlite_schema \
+                      WHERE sql NOT NULL ORDER BY type <> 'table', page > 0, rowid";
+        let mut schema: Vec<Object> =
+            internal::with(self.conn, schema, |s| s.query_map([], Object::of)?.collect())?;
+        let counts = schema.iter().any(|object| object.name == "sqlite_sequence");
+        if !only.is_empty() {
+            let chosen = self.chosen(only)?;
+            schema.retain(|object| chosen.contains(&object.name));
+        }
+        let is_filled_again = |name: &str| {
+            schema.iter().filter(|o| o.module.as_deref().is_some_and(is_tree)).any(|tree| {
+                let shadow = name.strip_prefix(&*tree.name);
+                shadow.is_some_and(|end| ["_node", "_parent", "_rowid"].contains(&end))
+            })
+        };
+        let mut writes_schema = false;
+        for object in &schema {
+            let Object { kind, name, sql, module } = object;
+            match module.as_deref() {
+                Some("fts5") => {
+                    if !writes_schema {
+                        self.write("PRAGMA writable_schema=ON;\n")?;
+                        writes_schema = true;
+                    }
+                    // Between its arguments it is a blank.
+                    let (name, sql) = (text(name), text(&sql.replace('\r', " ")));
+                    self.write(&format!(
+                        "INSERT INTO sqlite_master(type,name,tbl_name,rootpage,sql)\
+                         VALUES('table',{name},{name},0,{sql});\n"
+                    ))?;
+                }
+                Some(module) => {
+                    self.create(sql)?;
+                    if is_tree(module) {
+                        self.rows(name, None)?;
+                    }
+                }
+                None if name.starts_with("sqlite_") || is_filled_again(name) => {}
+                None => {
+                    self.create(sql)?;
+                    if kind == "table" {
+                        let rowid = self.rowid(name)?;
+                        self.rows(name, rowid)?;
+                    }
+                }
+            }
+        }
+        if writes_schema {
+            self.write("PRAGMA writable_schema=OFF;\n")?;
+        }
+        let has = |name: &str| schema.iter().any(|object| object.name == name);
+        if has("sqlite_stat1") {
+            self.write("ANALYZE sqlite_master;\n")?;
+            self.rows("sqlite_stat1", None)?;
+        }
+        // It is there as long as a table has AUTOINCREMENT; where none has, it stays, and is empty.
+        if has("sqlite_sequence") && self.has_rows("sqlite_sequence")? {
+            self.write("DELETE FROM sqlite_sequence;\n")?;
+            self.rows("sqlite_sequence", None)?;
+        }
+        if counts && !has("sqlite_sequence") {
+            schema.iter().try_for_each(|object| self.counter(&object.name))?;
+        }
+        self.write("COMMIT;\n")?;
+        self.out.flush().map_err(|e| backup_failed("write", self.to, e))
+    }
+
+    /// The names of the tables that are `LIKE` one of `patterns`, and of what belongs to them.
+    fn chosen(&self, patterns: &[String]) -> Result<HashSet<String>> {
+        // A shadow table is called like its virtual table, and then a word without `_`.
+        let like = "SELECT s.name FROM sqlite_schema AS s WHERE s.name NOT GLOB 'sqlite_*' AND (s.tbl_name LIKE ?1 OR EXISTS (\
+                    SELECT 1 FROM pragma_table_list AS own, pragma_table_list AS whole \
+                    WHERE own.name = s.name AND own.type = 'shadow' AND whole.type = 'virtual' AND whole.name LIKE ?1 \
+                    AND whole.name || '_' = rtrim(s.name, 'abcdefghijklmnopqrstuvwxyz')))";
+        let mut chosen = HashSet::new();
+        for pattern in patterns {
+            let names: Vec<String> = internal::with(self.conn, like, |s| {
+                s.query_map([pattern], |row| row.get(0))?.collect()
+            })?;
+            chosen.extend(names);
+        }
+        Ok(chosen)
+    }
+
+    /// Writes where the AUTOINCREMENT of `table` stands, if it has one, and leaves those of others alone.
+    fn counter(&mut self, table: &str) -> Result<()> {
+        let find =
+            "SELECT CAST(seq AS INTEGER) FROM sqlite_sequence WHERE name = ?1 AND seq NOT NULL";
+        let found = internal::with(self.conn, find, |s| {
+            s.query_row([table], |row| row.get::<_, i64>(0)).optional()
+        })?;
+        let (Some(last), table) = (found, text(table)) else { return Ok(()) };
+        self.write(&format!(
+            "DELETE FROM sqlite_sequence WHERE name={table};\nINSERT INTO sqlite_sequence VALUES({table},{last});\n"
+        ))
+    }
+
+    fn write(&mut self, text: &str) -> Result<()> {
+        self.out.write_all(text.as_bytes()).map_err(|e| backup_failed("write", self.to, e))
+    }
+
+    /// Writes a statement of the schema. It may end in a comment that hides what follows.
+    fn create(&mut self, sql: &str) -> Result<()> {
+        let end = match (sql.rfind("--"), sql.rfind("/*")) {
+            (None, None) => ";\n",
+            _ if tokens(&format!("{sql};")).last() == Some(";") => ";\n",
+            _ if tokens(&format!("{sql}\n;")).last() == Some(";") => "\n;\n",
+            _ => "*/;\n",
+        };
+        self.write(sql)?;
+        self.write(end)
+    }
+
+    fn has_rows(&self, table: &str) -> Result<bool> {
+        internal::with(self.conn, &format!("SELECT 1 FROM {}", quote(table)), |s| s.exists([]))
+    }
+
+    /// The names of its columns, but for those that are computed from the others.
+    fn columns(&self, table: &str) -> Result<Vec<String>> {
+        let columns = "SELECT name FROM pragma_table_xinfo(?1) WHERE hidden = 0 ORDER BY cid";
+        internal::with(self.conn, columns, |s| s.query_map([table], |row| row.get(0))?.collect())
+    }
+
+    /// Writes an INSERT for each row, with its `rowid` where that is named.
+    fn rows(&mut self, table: &str, rowid: Option<&str>) -> Result<()> {
+        let columns = self.columns(table)?;
+        let columns = columns.iter().map(|column| quote(column));
+        let all: Vec<String> = rowid.map(str::to_string).into_iter().chain(columns).collect();
+        let (table, all) = (quote(table), all.join(","));
+        let named = if rowid.is_some() { format!("({all})") } else { String::new() };
+        let insert = format!("INSERT INTO {table}{named} VALUES(");
+        let select = format!("SELECT {all} FROM {table} NOT INDEXED");
+        let mut text = String::new();
+        let conn = self.conn;
+        // An error in writing the text is another one than SQLite's.
+        let mut written = Ok(());
+        internal::with(conn, &select, |s| {
+            let count = s.column_count();
+            let mut rows = s.raw_query();
+            while let Some(row) = rows.next()? {
+                text.clear();
+                text += &insert;
+                for column in 0..count {
+                    if column > 0 {
+                        text.push(',');
+                    }
+                    literal(conn, row.get_ref(column)?, &mut text)?;
+                }
+                text += ");\n";
+                written = go_on(self.cancel).and_then(|()| self.write(&text));
+                if written.is_err() {
+                    break;
+                }
+            }
+            Ok(())
+        })?;
+        written
+    }
+
+    /// The name of the rowid, where the rows would get other ones.
+    fn rowid(&self, table: &str) -> Result<Option<&'static str>> {
+        // A column stands for it: then no index keeps the primary key.
+        let is_column = "SELECT EXISTS (SELECT 1 FROM pragma_table_xinfo(?1) WHERE pk > 0) \
+                         AND NOT EXISTS (SELECT 1 FROM pragma_index_list(?1) WHERE origin = 'pk')";
+        if internal::with(self.conn, is_column, |s| s.query_row([table], |row| row.get(0)))? {
+            return Ok(None);
+        }
+        let columns = self.columns(table)?;
+        let Some(rowid) = rowid_name(self.conn, table, columns.iter().map(|name| &**name)) else {
+            return Ok(None);
+        };
+        let table = quote(table);
+        let others = format!(
+            "SELECT 1 FROM (SELECT count(*) AS n, min({rowid}) AS first, max({rowid}) AS last FROM {table}) \
+             WHERE n > 0 AND (first <> 1 OR last <> n)"
+        );
+        let others = internal::with(self.conn, &others, |s| {
+            s.query_row([], |row| row.get::<_, i64>(0)).optional()
+        })?;
+        Ok(others.map(|_| rowid))
+    }
+}
+
+fn is_tree(module: &str) -> bool {
+    ["rtree", "rtree_i32"].contains(&module)
+}
+
+/// Puts a value behind `to`, so that SQLite reads the same again.
+fn literal(conn: &Connection, value: ValueRef<'_>, to: &mut String) -> rusqlite::Result<()> {
+    match value {
+        ValueRef::Null => *to += "NULL",
+        ValueRef::Integer(number) => *to += &number.to_string(),
+        ValueRef::Real(number) if number.is_infinite() => {
+            *to += if number > 0.0 { "1e999" } else { "-1e999" };
+        }
+        // SQLite writes it without its sign, and reads it with it.
+        ValueRef::Real(number) if number == 0.0 && number.is_sign_negative() => *to += "-0.0",
+        // In as many digits as SQLite's own reading of them needs.
+        ValueRef::Real(number) => {
+            let mut quote = conn.prepare_cached("SELECT quote(?1)")?;
+            *to += &quote.query_row([number], |row| row.get::<_, String>(0))?;
+        }
+        ValueRef::Blob(bytes) => hexadecimal(bytes, to),
+        ValueRef::Text(bytes) => match std::str::from_utf8(bytes) {
+            Ok(found) if !found.contains('\0') => *to += &text(found),
+            // Only so does all of it come through.
+            _ => {
+                *to += "CAST(";
+                hexadecimal(bytes, to);
+                *to += " AS TEXT)";
+            }
+        },
+    }
+    Ok(())
+}
+
+/// A text as SQL has it. The shell takes a carriage return before the end of a line away, also within a text.
+fn text(value: &str) -> String {
+    let quoted = format!("'{}'", value.replace('\'', "''"));
+    if !value.contains('\r') {
+        return quoted;
+    }
+    let mut stands_for = "\\r".to_string();
+    while value.contains(&stands_for) {
+        stands_for.push('r');
+    }
+    format!("replace({},'{stands_for}',char(13))", quoted.replace('\r', &stands_for))
+}
+
+fn hexadecimal(bytes: &[u8], to: &mut String) {
+    const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
+    *to += "X'";
+    for byte in bytes {
+        to.push(char::from(DIGITS[usize::from(byte >> 4)]));
+        to.push(char::from(DIGITS[usize::from(byte & 15)]));
+    }
+    to.push('\'');
+}

@@ -1,0 +1,31 @@
+//! Indexes on functions of the application, in a file that is worked on without these: they are copied as they are.
+
+use quorumlite_base::error::Result;
+use rusqlite::Connection;
+use rusqlite::functions::{Context, FunctionFlags};
+
+use crate::runtime::callbacks::missed_function;
+use crate::runtime::error;
+
+/// Calls `work` until it does not fail for want of a function. Each is there by its name from then on, and fails where it is
+/// called.
+pub(crate) fn with_stand_ins<T>(
+    conn: &Connection,
+    mut work: impl FnMut() -> Result<T>,
+) -> Result<T> {
+    let mut defined = Vec::new();
+    loop {
+        let result = work();
+        let missed = result.as_ref().err().and_then(missed_function).map(str::to_owned);
+        let Some(name) = missed.filter(|name| !defined.contains(name)) else { return result };
+        let flags = FunctionFlags::SQLITE_UTF8
+            | FunctionFlags::SQLITE_DETERMINISTIC
+            | FunctionFlags::SQLITE_INNOCUOUS;
+        let message = format!("only the application knows the function {name}()");
+        let fails = move |_: &mut Context<'_>| -> rusqlite::Result<i64> {
+            Err(rusqlite::Error::UserFunctionError(message.clone().into()))
+        };
+        conn.create_scalar_function(&*name, -1, flags, fails).map_err(error::internal)?;
+        defined.push(name);
+    }
+}

@@ -1,0 +1,252 @@
+//! [`FileLock`]: keeps every other user of SQLite away from the database file, also those in this very
+//! process.
+//!
+//! Another SQLite library that opens the file sees none of our locks where they are POSIX locks: those
+//! belong to the process, do not conflict within it, and all go when anybody in it closes the file. It
+//! takes itself for the last user then, and removes the write-ahead log that we go on writing to. A lock
+//! of an open file description belongs to its descriptor alone
+//! (<https://man7.org/linux/man-pages/man2/F_GETLK.2const.html>): stock SQLite finds "database is
+//! locked", whoever asks, and leaves the files alone.
+//!
+//! What lies under it are the bytes of SQLite's own locks
+//! (<https://www.sqlite.org/lockingv3.html>, `PENDING_BYTE` in `os.h`). Whoever wants to read takes the
+//! first one for a moment, so holding that one is enough; the others are looked at once, for a
+//! connection that was there before us, and left to our own SQLite.
+//!
+//! On Windows a lock belongs to its handle anyway, and keeps all others from reading these bytes, too: they
+//! lie in a page that SQLite never uses. Elsewhere there may be no such locks, on some file
+//! systems neither: then other users are not kept away, which the log says.
+
+use std::fs::File;
+use std::io;
+use std::path::Path;
+
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::host::descriptors::open_above;
+use quorumlite_base::host::folder::{FileId, taken};
+use quorumlite_base::host::fork::{Own, Whole};
+use quorumlite_base::host::memory_folder::MemoryFolder;
+use quorumlite_base::sync::Mutex;
+
+use crate::storage::database::disk_error;
+
+/// Held as long as it lives.
+#[derive(Debug)]
+pub struct FileLock {
+    /// The lock goes with it. None for a file in memory, which nobody else can open.
+    file: Option<(Own<File>, FileId)>,
+    /// The one that has taken it: a child must not end it.
+    #[cfg_attr(
+        not(any(target_os = "linux", target_os = "android", target_vendor = "apple")),
+        expect(dead_code)
+    )]
+    process: u32,
+}
+
+/// Files that were found in use. To close one would take the locks of whoever uses it in this process, and nobody
+/// would find it in use any more.
+static FOUND_IN_USE: Mutex<Vec<Found>> = Mutex::new(Vec::new());
+
+#[derive(Debug)]
+struct Found {
+    id: FileId,
+    /// A child has nothing of its parent's but the number.
+    process: u32,
+    file: Own<File>,
+}
+
+impl FileLock {
+    /// Locks the database file at `path`, which nobody has open.
+    ///
+    /// # Errors
+    /// `CONFIG_DATABASE_IN_USE` where somebody has; otherwise the file cannot be opened.
+    pub fn take(path: &Path) -> Result<FileLock> {
+        let process = std::process::id();
+        if MemoryFolder::holds(path) {
+            return Ok(FileLock { file: None, process });
+        }
+        // A child that was forked in between would keep the lock, or wait for ever for the list.
+        let _whole = Whole::new();
+        let open = || {
+            let file = open_above(|| File::options().read(true).write(true).open(path))?;
+            let file = Own::new(file)?;
+            Ok(Found { id: FileId::of(&file)?, process, file })
+        };
+        let mut in_use_before = FOUND_IN_USE.lock();
+        let at = FileId::at(path).ok();
+        let is_at = |found: &Found| Some(found.id) == at && found.process == process;
+        let found = match in_use_before.iter().position(is_at) {
+            Some(found) => in_use_before.swap_remove(found),
+            None => open().map_err(|e| disk_error("open", path, e))?,
+        };
+        match lock(&found.file) {
+            Ok(()) => {}
+            Err(e) if is_conflict(&e) => {
+                if cfg!(unix) {
+                    in_use_before.push(found);
+                }
+                return Err(in_use(path));
+            }
+            Err(e) => tracing::warn!(
+                path = %path.display(), error = %e,
+                "the file system has no locks that keep other users of SQLite away: let nobody open \
+                 this file while the node is open"
+            ),
+        }
+        Ok(FileLock { file: Some((found.file, found.id)), process })
+    }
+
+    /// # Errors
+    /// Where its descriptor was closed by somebody else: others may come to the file now.
+    pub fn check(&self, path: &Path) -> Result<()> {
+        match &self.file {
+            Some((file, id)) if !id.is_of(file) => Err(taken(path)),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Drop for FileLock {
+    fn drop(&mut self) {
+        // As in `take`.
+        let _whole = Whole::new();
+        // A child that was just forked has the descriptor until it first runs, and with that the lock.
+        #[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
+        if let Some((file, id)) = &self.file
+            && self.process == std::process::id()
+            && id.is_of(file)
+        {
+            _ = set(file, libc::F_UNLCK as _, 0, 0);
+        }
+        self.file.take();
+    }
+}
+
+fn is_conflict(e: &io::Error) -> bool {
+    matches!(e.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::PermissionDenied)
+}
+
+fn in_use(path: &Path) -> Error {
+    Error::config(
+        "CONFIG_DATABASE_IN_USE",
+        format!(
+            "another user of SQLite, in this process or another one, has the file {} open: close that \
+             connection first. While a node is open, its data is read through the node",
+            path.display()
+        ),
+    )
+}
+
+#[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
+fn lock(file: &File) -> io::Result<()> {
+    /// `PENDING_BYTE`, with `RESERVED_BYTE` after it.
+    const FIRST: libc::off_t = 0x4000_0000;
+    const HELD: libc::off_t = 2;
+    /// With the bytes that readers keep locked.
+    const ALL: libc::off_t = 512;
+
+    set(file, libc::F_WRLCK as _, FIRST, ALL)?;
+    set(file, libc::F_UNLCK as _, FIRST + HELD, ALL - HELD)
+}
+
+#[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
+fn set(file: &File, kind: libc::c_int, start: libc::off_t, len: libc::off_t) -> io::Result<()> {
+    use std::os::fd::AsRawFd;
+
+    // SAFETY: all fields of this structure may be 0; `l_pid` must be.
+    let mut range: libc::flock = unsafe { std::mem::zeroed() };
+    range.l_type = kind as libc::c_short;
+    range.l_whence = libc::SEEK_SET as libc::c_short;
+    range.l_start = start;
+    range.l_len = len;
+    // SAFETY: the descriptor is open, and the call reads a `struct flock`.
+    let code = unsafe { libc::fcntl(file.as_raw_fd(), libc::F_OFD_SETLK, &raw const range) };
+    if code == -1 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}
+
+/// `PENDING_BYTE`, which only the lock's own handle can read.
+#[cfg(windows)]
+pub(crate) const LOCKED_BYTE: u64 = 0x4000_0000;
+
+#[cfg(windows)]
+fn lock(file: &File) -> io::Result<()> {
+    use quorumlite_base::host::system::{lock_bytes, unlock_bytes};
+
+    /// `RESERVED_BYTE`, and the bytes that readers keep locked.
+    const OTHERS: u32 = 511;
+
+    lock_bytes(file, LOCKED_BYTE, 1)?;
+    lock_bytes(file, LOCKED_BYTE + 1, OTHERS)?;
+    unlock_bytes(file, LOCKED_BYTE + 1, OTHERS)
+}
+
+#[cfg(not(any(windows, target_os = "linux", target_os = "android", target_vendor = "apple")))]
+fn lock(_: &File) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::os::fd::AsRawFd;
+
+    use super::*;
+
+    /// A lock for reading as stock SQLite takes it, a POSIX lock of the whole process.
+    fn read_lock(file: &File, start: libc::off_t, len: libc::off_t) -> io::Result<()> {
+        // SAFETY: as in `set`.
+        let mut range: libc::flock = unsafe { std::mem::zeroed() };
+        range.l_type = libc::F_RDLCK as libc::c_short;
+        (range.l_start, range.l_len) = (start, len);
+        // SAFETY: as in `set`.
+        let code = unsafe { libc::fcntl(file.as_raw_fd(), libc::F_SETLK, &raw const range) };
+        if code == -1 { Err(io::Error::last_os_error()) } else { Ok(()) }
+    }
+
+    fn open(path: &Path) -> File {
+        File::options().read(true).write(true).open(path).unwrap()
+    }
+
+    #[test]
+    fn nobody_in_this_process_comes_past_the_lock_also_after_a_descriptor_was_closed() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("database");
+        std::fs::write(&path, "").unwrap();
+        let lock = FileLock::take(&path).unwrap();
+        for _ in 0..2 {
+            let other = open(&path);
+            let error = read_lock(&other, 0x4000_0000, 1).unwrap_err();
+            assert!(is_conflict(&error), "{error}");
+            // Closing drops all POSIX locks that this process has on the file.
+            drop(other);
+        }
+        assert_eq!(FileLock::take(&path).unwrap_err().code(), "CONFIG_DATABASE_IN_USE");
+        drop(lock);
+        read_lock(&open(&path), 0x4000_0000, 1).unwrap();
+        FileLock::take(&path).unwrap();
+    }
+
+    #[test]
+    fn the_lock_ends_though_a_copy_of_its_descriptor_is_left_as_in_a_new_child() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("database");
+        std::fs::write(&path, "").unwrap();
+        let lock = FileLock::take(&path).unwrap();
+        let _copy = lock.file.as_ref().unwrap().0.try_clone().unwrap();
+        drop(lock);
+        FileLock::take(&path).unwrap();
+    }
+
+    #[test]
+    fn a_reader_that_was_there_before_is_found() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("database");
+        std::fs::write(&path, "").unwrap();
+        let other = open(&path);
+        read_lock(&other, 0x4000_0002, 510).unwrap();
+        for _ in 0..3 {
+            assert_eq!(FileLock::take(&path).unwrap_err().code(), "CONFIG_DATABASE_IN_USE");
+        }
+        drop(other);
+        FileLock::take(&path).unwrap();
+    }
+}

@@ -1,0 +1,18 @@
+//! The database's files and the three VFSs through which SQLite uses them: [`disk`], [`memory`] and
+//! the read-only [`overlay`].
+
+pub(crate) mod background;
+pub(crate) mod connection_locks;
+#[cfg(unix)]
+pub(crate) mod descriptors;
+pub(crate) mod disk;
+pub(crate) mod disk_full;
+pub(crate) mod file_lock;
+pub(crate) mod file_names;
+pub(crate) mod memory;
+pub(crate) mod new_files;
+pub(crate) mod open_files;
+pub(crate) mod overlay;
+pub(crate) mod temporary;
+pub(crate) mod wal_index;
+pub(crate) mod wal_writes;

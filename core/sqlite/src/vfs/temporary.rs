@@ -1,0 +1,116 @@
+//! Temporary files lie beside the database: the system's folder may be small, or not writable.
+//!
+//! SQLite opens them without a name. They are unlinked as soon as they are open, so one name for each
+//! folder is enough; it is kept for ever, as the file object points to it.
+
+use std::cell::Cell;
+use std::collections::HashMap;
+use std::ffi::CStr;
+#[cfg(unix)]
+use std::ffi::CString;
+use std::path::{Path, PathBuf};
+
+#[cfg(unix)]
+use quorumlite_base::host::fork::Whole;
+use quorumlite_base::sync::Mutex;
+use rusqlite::{Connection, ffi};
+
+use crate::vfs::new_files;
+
+const NAME: &str = "temporary";
+
+thread_local! {
+    /// The connection that runs a statement on this thread.
+    static RUNNING: Cell<*mut ffi::sqlite3> = const { Cell::new(std::ptr::null_mut()) };
+}
+
+#[cfg(unix)]
+static NAMES: Mutex<Option<HashMap<PathBuf, &'static CStr>>> = Mutex::new(None);
+#[cfg(windows)]
+static NAMES: Mutex<Option<HashMap<PathBuf, &'static [u8]>>> = Mutex::new(None);
+
+/// While it lives, what this thread opens without a name belongs to one connection.
+pub struct TemporaryFiles {
+    previous: *mut ffi::sqlite3,
+}
+
+impl TemporaryFiles {
+    pub fn of(conn: &Connection) -> Self {
+        // SAFETY: the handle is only compared and asked for its file's name while it is open.
+        TemporaryFiles { previous: RUNNING.replace(unsafe { conn.handle() }) }
+    }
+
+    /// Whether one lives on this thread.
+    pub(crate) fn are_of_a_statement() -> bool {
+        !RUNNING.get().is_null()
+    }
+}
+
+impl Drop for TemporaryFiles {
+    fn drop(&mut self) {
+        RUNNING.set(self.previous);
+    }
+}
+
+/// Opens a temporary file with `open`, which takes its name, or null where no connection is known.
+#[cfg(unix)]
+pub fn open(open: impl FnOnce(ffi::sqlite3_filename) -> i32) -> i32 {
+    let Some(folder) = folder() else { return open(std::ptr::null()) };
+    // Held until the file has no name any more.
+    let _whole = Whole::new();
+    let mut names = NAMES.lock();
+    let names = names.get_or_insert_with(HashMap::new);
+    let name = match names.get(&folder) {
+        Some(name) => *name,
+        None => {
+            let path = folder.join(NAME);
+            let mut bytes = path.as_os_str().as_encoded_bytes().to_vec();
+            bytes.retain(|byte| *byte != 0);
+            let Ok(name) = CString::new(bytes) else { return open(std::ptr::null()) };
+            let name: &'static CStr = Box::leak(name.into_boxed_c_str());
+            names.insert(folder.clone(), name);
+            name
+        }
+    };
+    // What a process left that ended between opening and unlinking.
+    let _ = std::fs::remove_file(folder.join(NAME));
+    open(name.as_ptr())
+}
+
+/// On Windows a file keeps its name until it is closed, so there are as many names as there were files at one time.
+#[cfg(windows)]
+pub fn open(open: impl FnOnce(ffi::sqlite3_filename) -> i32) -> i32 {
+    /// Beyond these the folder is taken to be of no use.
+    const MOST: u32 = 10_000;
+    /// SQLite looks for parameters after every name, and for so many zeros before it.
+    const AROUND: [u8; 4] = [0; 4];
+
+    let Some(folder) = folder() else { return open(std::ptr::null()) };
+    let mut names = NAMES.lock();
+    // One that is open cannot be removed; another one was left by a power cut.
+    let is_free = |path: &PathBuf| {
+        std::fs::remove_file(path).err().is_none_or(|e| e.kind() == std::io::ErrorKind::NotFound)
+    };
+    let free = (0..MOST).map(|number| folder.join(format!("{NAME}-{number}"))).find(is_free);
+    let Some(path) = free else { return open(std::ptr::null()) };
+    let name = names.get_or_insert_with(HashMap::new).entry(path).or_insert_with_key(|path| {
+        [&AROUND, path.as_os_str().as_encoded_bytes(), &AROUND].concat().leak()
+    });
+    open(name.as_ptr().wrapping_add(AROUND.len()).cast())
+}
+
+fn folder() -> Option<PathBuf> {
+    let conn = RUNNING.get();
+    if conn.is_null() {
+        return None;
+    }
+    // SAFETY: a connection that runs a statement is open; the name is null or terminated.
+    let name = unsafe {
+        let name = ffi::sqlite3_db_filename(conn, c"main".as_ptr());
+        if name.is_null() {
+            return None;
+        }
+        CStr::from_ptr(name)
+    };
+    new_files::path(name)?.parent().map(Path::to_owned)
+}

@@ -1,0 +1,260 @@
+//! [`WalIndex`]: a copy of the index of SQLite's write-ahead log, as it is while a reader holds its state.
+//!
+//! The format is part of SQLite's own promises (<https://www.sqlite.org/walformat.html>, section 2): a
+//! header, twice; how far the log was moved into the main file; and for each 4096 frames (pages) their
+//! numbers with a hash table.
+//!
+//! Why a copy of the newest header goes with an older reader. That reader's lock keeps the log from being
+//! filled from its beginning again, and the main file from being changed beyond what the reader sees. So all
+//! frames up to the copied header stay where they are, and with them and the main file the state of that
+//! header can be read for as long as the reader lives. There is one exception: where everything was in the
+//! main file already, the log may begin anew. Then the copy says so too, and SQLite reads the main file alone.
+//!
+//! For the same reasons a header that was noted when the reader took its state ([`LogState`]) stays good: who reads by it
+//! sees that state. SQLite passes over what the index has of later frames.
+
+use std::ffi::{c_int, c_void};
+use std::sync::atomic::{AtomicU32, Ordering, fence};
+use std::time::Duration;
+
+use quorumlite_base::env;
+use quorumlite_base::error::Result;
+use rusqlite::{Connection, ffi};
+
+use crate::runtime::error::code_name;
+use crate::runtime::internal::node_error;
+
+/// Of one region, in bytes and in words.
+pub(crate) const REGION: usize = 32 << 10;
+const WORDS: usize = REGION / 4;
+
+/// Of one copy of the header, in words.
+const HEADER: usize = 12;
+/// What comes after the second copy of it, up to the first page number: how far the log is moved, and the
+/// marks and locks of readers.
+const CHECKPOINT: std::ops::Range<usize> = 2 * HEADER..34;
+/// Words of the header: the last frame, and the two that are new whenever the log begins anew.
+const LAST_FRAME: usize = 4;
+const SALTS: [usize; 2] = [8, 9];
+/// Frames of a region; the first one has so many fewer as the headers take.
+const FRAMES: u32 = 4096;
+const FEWER: u32 = CHECKPOINT.end as u32;
+
+/// How often the header is read while somebody writes it, which takes no time; after that its writer has lost the
+/// processor in the middle, and gets so many breaks to go on.
+const ATTEMPTS: u32 = 100;
+const BREAKS: u32 = 50_000;
+const BREAK: Duration = Duration::from_micros(100);
+
+/// A state of the log: its header, and how far it is moved into the main file.
+#[derive(Clone, Copy)]
+pub struct LogState {
+    header: [u32; HEADER],
+    checkpoint: [u32; CHECKPOINT.end - CHECKPOINT.start],
+}
+
+impl LogState {
+    /// That of now, of the database that `conn` has read before.
+    ///
+    /// # Errors
+    /// This node's own.
+    pub fn of(conn: &Connection) -> Result<LogState> {
+        let (header, checkpoint) = read_header(Shared::of(conn)?.region(0)?)?;
+        Ok(LogState { header, checkpoint })
+    }
+
+    /// Whether nobody has committed from one to the other.
+    pub(crate) fn is_same(&self, other: &LogState) -> bool {
+        self.header == other.header
+    }
+}
+
+/// A region; words that the writer may be writing are read as SQLite reads them, one by one.
+type Region = Vec<AtomicU32>;
+
+/// See the module's documentation.
+#[derive(Default)]
+pub struct WalIndex {
+    /// SQLite keeps pointers into them until the file is closed: none ever grows.
+    regions: Vec<Region>,
+    /// Of which log the frames were copied, and up to which one: these never change.
+    copied: Option<([u32; 2], u32)>,
+}
+
+impl WalIndex {
+    /// The region `i`, empty where it was not copied.
+    pub(crate) fn region(&mut self, i: usize) -> *mut c_void {
+        while self.regions.len() <= i {
+            self.regions.push((0..WORDS).map(|_| AtomicU32::new(0)).collect());
+        }
+        self.regions[i].as_ptr().cast_mut().cast()
+    }
+
+    /// Copies the index that `reader` uses, which holds a read transaction since before this call. Nothing
+    /// may be read through this copy meanwhile. Says which state that is.
+    ///
+    /// # Errors
+    /// This node's own.
+    pub(crate) fn copy(&mut self, reader: &Connection) -> Result<LogState> {
+        let state = LogState::of(reader)?;
+        self.copy_state(reader, &state).map(|()| state)
+    }
+
+    /// As [`WalIndex::copy`], of a `state` in which the log was since `reader` holds its transaction.
+    ///
+    /// # Errors
+    /// This node's own.
+    pub(crate) fn copy_state(&mut self, reader: &Connection, state: &LogState) -> Result<()> {
+        let shared = Shared::of(reader)?;
+        let LogState { header, checkpoint } = state;
+        self.region(0);
+        let own = &self.regions[0];
+        for (i, word) in header.iter().chain(header).chain(checkpoint).enumerate() {
+            own[i].store(*word, Ordering::Relaxed);
+        }
+        let last = header[LAST_FRAME];
+        let is_moved = checkpoint[0] == last;
+        if last == 0 || is_moved {
+            return Ok(());
+        }
+        let log = SALTS.map(|i| header[i]);
+        let known = match self.copied {
+            Some((same, frame)) if same == log && frame == last => return Ok(()),
+            Some((same, frame)) if same == log && frame < last => frame,
+            _ => 0,
+        };
+        for i in region_of(known + 1)..=region_of(last) {
+            let source = shared.region(i)?;
+            self.region(i);
+            // The numbers of the new frames, and all of the hash table.
+            let word_after =
+                |frame: u32| (frame + FEWER).saturating_sub(i as u32 * FRAMES).min(FRAMES) as usize;
+            for words in [word_after(known)..word_after(last), FRAMES as usize..WORDS] {
+                for (own, word) in self.regions[i][words.clone()].iter().zip(&source[words]) {
+                    own.store(word.load(Ordering::Relaxed), Ordering::Relaxed);
+                }
+            }
+        }
+        self.copied = Some((log, last));
+        Ok(())
+    }
+}
+
+/// In which region `frame`, counted from 1, has its place.
+fn region_of(frame: u32) -> usize {
+    ((frame - 1 + FEWER) / FRAMES) as usize
+}
+
+/// The header, and what belongs to it: read between two looks at the header, which is written first when
+/// the log begins anew.
+fn read_header(
+    region: &[AtomicU32],
+) -> Result<([u32; HEADER], [u32; CHECKPOINT.end - CHECKPOINT.start])> {
+    let copy = |from: usize| -> [u32; HEADER] {
+        std::array::from_fn(|i| region[from + i].load(Ordering::Relaxed))
+    };
+    // In the order that is the opposite of the writer's.
+    let look = || {
+        let first = copy(0);
+        fence(Ordering::SeqCst);
+        (first == copy(HEADER)).then_some(first)
+    };
+    for attempt in 0..ATTEMPTS + BREAKS {
+        if let Some(before) = look() {
+            fence(Ordering::SeqCst);
+            let checkpoint =
+                std::array::from_fn(|i| region[CHECKPOINT.start + i].load(Ordering::Relaxed));
+            fence(Ordering::SeqCst);
+            if look() == Some(before) {
+                return Ok((before, checkpoint));
+            }
+        }
+        match attempt < ATTEMPTS {
+            true => std::hint::spin_loop(),
+            false => env::block_for(BREAK),
+        }
+    }
+    Err(node_error(
+        "SQLITE_PROTOCOL",
+        "the index of SQLite's write-ahead log does not come to rest",
+    ))
+}
+
+/// The index that all connections to the database share.
+struct Shared<'a> {
+    file: *mut ffi::sqlite3_file,
+    _conn: &'a Connection,
+}
+
+impl<'a> Shared<'a> {
+    fn of(conn: &'a Connection) -> Result<Shared<'a>> {
+        Ok(Shared { file: main_file(conn)?, _conn: conn })
+    }
+
+    fn region(&self, i: usize) -> Result<&'a [AtomicU32]> {
+        let mut place: *mut c_void = std::ptr::null_mut();
+        let number = c_int::try_from(i).unwrap_or(c_int::MAX);
+        // SAFETY: the file belongs to a connection that is open and that this thread has to itself; the
+        // arguments are those of SQLite's own calls, and nothing is extended.
+        let code = unsafe {
+            match (*self.file).pMethods.as_ref().and_then(|methods| methods.xShmMap) {
+                Some(map) => map(self.file, number, REGION as c_int, 0, &mut place),
+                None => ffi::SQLITE_IOERR_SHMMAP,
+            }
+        };
+        if code != ffi::SQLITE_OK || place.is_null() {
+            let message =
+                format!("the index of SQLite's write-ahead log lacks a part: {}", code_name(code));
+            return Err(node_error("SQLITE_IOERR_SHMMAP", message));
+        }
+        // SAFETY: a region has this size, is aligned to its words, and stays where it is while a
+        // connection to the database is open. Others write to it meanwhile: hence atomics.
+        Ok(unsafe { std::slice::from_raw_parts(place.cast::<AtomicU32>(), WORDS) })
+    }
+}
+
+/// The file object of the main database.
+pub(crate) fn main_file(conn: &Connection) -> Result<*mut ffi::sqlite3_file> {
+    let mut file: *mut ffi::sqlite3_file = std::ptr::null_mut();
+    // SAFETY: the handle is that of an open connection, which this thread has to itself. The operation stores
+    // a `sqlite3_file*` through its argument; the file stays open as long as the connection.
+    let code = unsafe {
+        ffi::sqlite3_file_control(
+            conn.handle(),
+            c"main".as_ptr(),
+            ffi::SQLITE_FCNTL_FILE_POINTER,
+            (&raw mut file).cast(),
+        )
+    };
+    if code != ffi::SQLITE_OK || file.is_null() {
+        return Err(node_error("SQLITE_MISUSE", "SQLite does not give the file of a connection"));
+    }
+    Ok(file)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    use super::{HEADER, WORDS, read_header, region_of};
+
+    /// As where the machine has more to do than it can.
+    #[test]
+    fn a_writer_that_loses_the_processor_within_the_header_is_waited_for() {
+        let region: Vec<AtomicU32> = (0..WORDS).map(|_| AtomicU32::new(0)).collect();
+        region[0].store(7, Ordering::SeqCst);
+        std::thread::scope(|scope| {
+            let reads = scope.spawn(|| read_header(&region));
+            std::thread::sleep(std::time::Duration::from_millis(50));
+            region[HEADER].store(7, Ordering::SeqCst);
+            let (header, _) = reads.join().unwrap().unwrap();
+            assert_eq!(header[0], 7);
+        });
+    }
+
+    #[test]
+    fn the_first_region_has_fewer_frames() {
+        let places = [1, 4062, 4063, 4062 + 4096, 4062 + 4097].map(region_of);
+        assert_eq!(places, [0, 0, 1, 1, 2]);
+    }
+}
