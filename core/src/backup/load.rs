@@ -17,7 +17,7 @@ use quorumlite_base::host::files::File;
 use quorumlite_cluster::ClusterCore;
 use quorumlite_cluster::backup_file::gzip::with_unpacked;
 use quorumlite_cluster::consensus::agreement::random_u64;
-use quorumlite_sqlite::{LOAD_PIECE, LoadAct, LoadStep, content};
+use quorumlite_sqlite::{LOAD_CHUNK, LoadAction, LoadStep, content};
 
 use super::make::BackupSummary;
 use super::scratch::Folder;
@@ -108,22 +108,22 @@ struct Load {
 }
 
 impl Load {
-    async fn step(&self, act: LoadAct, deadline: Instant) -> Result<u64> {
+    async fn step(&self, act: LoadAction, deadline: Instant) -> Result<u64> {
         self.core.load_on_leader(&LoadStep { load: self.name, act }, deadline).await
     }
 
     /// Sends all pieces, each until its deadline, and says what comes after them.
-    async fn send(&self, prepared: &Prepared, deadline: impl Fn() -> Instant) -> Result<LoadAct> {
+    async fn send(&self, prepared: &Prepared, deadline: impl Fn() -> Instant) -> Result<LoadAction> {
         let mut number = 0;
         let mut on_the_way = FuturesUnordered::new();
         loop {
             let file = prepared.file.clone();
             let read = blocking::run(move || {
-                let mut piece = Vec::with_capacity(LOAD_PIECE);
-                (&*file).take(LOAD_PIECE as u64).read_to_end(&mut piece)?;
+                let mut piece = Vec::with_capacity(LOAD_CHUNK);
+                (&*file).take(LOAD_CHUNK as u64).read_to_end(&mut piece)?;
                 let bytes = lz4_flex::block::compress_prepend_size(&piece).into();
                 let (crc, is_over) = (crc32c::crc32c(&piece), piece.is_empty());
-                Ok((LoadAct::Keep { number, crc, bytes }, is_over))
+                Ok((LoadAction::Keep { number, crc, bytes }, is_over))
             });
             let read = read.await.map_err(|e| Error::closed().with_source(e))?;
             let (piece, is_over) =
@@ -148,7 +148,7 @@ impl Load {
         while let Some(sent) = on_the_way.next().await {
             sent?;
         }
-        Ok(LoadAct::Install { pieces: number })
+        Ok(LoadAction::Install { chunks: number })
     }
 }
 
@@ -159,7 +159,7 @@ impl Drop for Load {
         }
         let (core, load) = (self.core.clone(), self.name);
         self.runtime.spawn(async move {
-            let abandoned = LoadStep { load, act: LoadAct::Abandon };
+            let abandoned = LoadStep { load, act: LoadAction::Abandon };
             if let Err(e) = core.load_on_leader(&abandoned, env::now() + ABANDON).await {
                 tracing::warn!(error = %e, "what was sent of a file stays until the next one is loaded");
             }

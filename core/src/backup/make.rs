@@ -170,7 +170,7 @@ pub(super) fn produce(
         files::remove_file(&before).map_err(|e| backup_failed("remove", &before, e))
     };
     let mut file = folder.join("copy");
-    let index = database.copy_telling(&file, cancel, &telling("copy"))?;
+    let index = database.copy_with_progress(&file, cancel, &telling("copy"))?;
     if options.vacuum && options.format == BackupFormat::Sqlite {
         let compact = folder.join("compact");
         at_once("vacuum", &file, &|| vacuum_copy(&file, &compact, cancel))?;

@@ -14,7 +14,7 @@ use quorumlite_base::host::floats::StandardFloats;
 use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_cluster::ClusterCore;
 use quorumlite_sqlite::callbacks::Callbacks;
-use quorumlite_sqlite::{Counted, Lossy, Pace, StatementInfo};
+use quorumlite_sqlite::{ChangeCounters, Lossy, StreamTimeouts, StatementInfo};
 
 use super::{LocalNode, ReadOptions};
 use crate::row_stream::RowStream;
@@ -75,7 +75,7 @@ impl LocalNode {
             let kept = self.handle.reads.token();
             let readers = core.consensus.database().readers();
             let idle = options.idle_timeout.unwrap_or(STREAM_IDLE);
-            let pace = Pace { batch: read.timeout, idle };
+            let pace = StreamTimeouts { batch: read.timeout, idle };
             let work = async {
                 self.reach(core, &read, &options).await?;
                 readers.stream(statement, None, pace, read.deadline, &read.cancel, kept).await
@@ -199,12 +199,12 @@ impl LocalNode {
         }
         let readers = core.consensus.database().readers();
         let cancel = options.cancel.as_ref().unwrap_or(&self.handle.closing);
-        let answer = match readers.read_quickly(statement, self.timeout(options.timeout), cancel) {
+        let answer = match readers.try_read_inline(statement, self.timeout(options.timeout), cancel) {
             Some(answer) => Ok(answer),
             None if !may_take_long => return Ok(None),
             None => {
                 let _kept = self.handle.reads.token();
-                let Some(place) = readers.try_place() else { return Ok(None) };
+                let Some(place) = readers.try_permit() else { return Ok(None) };
                 let (read, _standard) = (self.begin_read(options), StandardFloats::new());
                 readers.read(statement, read.deadline, &read.cancel, place)
             }
@@ -219,7 +219,7 @@ impl LocalNode {
     pub(crate) async fn query_for_session(
         &self,
         statement: Statement,
-        counted: Counted,
+        counted: ChangeCounters,
         callbacks: Callbacks,
         lossy: bool,
         options: ReadOptions,
@@ -228,7 +228,7 @@ impl LocalNode {
         let read = self.begin_read(&options);
         let (deadline, kept) = (read.deadline, self.reads().token());
         let statement = Arc::new(statement);
-        let calling = core.consensus.database().readers().calling_place(deadline);
+        let calling = core.consensus.database().readers().callbacks_permit(deadline);
         let _calling = match callbacks.is_empty() {
             true => None,
             false => Some(read.cancel.unless(calling).await?),

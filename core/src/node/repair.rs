@@ -85,7 +85,7 @@ impl Node {
             let cancel = Cancel::child([self.local.closing()]);
             let kept = self.local.reads().token();
             let work = async {
-                let place = database.readers().hash_place().await;
+                let place = database.readers().hash_permit().await;
                 let (_on_drop, cancel) = (cancel.on_drop(), cancel.clone());
                 let hash = blocking::run(move || {
                     let hash = database.content_hash_unless(&cancel);

@@ -4,7 +4,7 @@
 //! at here before somebody asks for it.
 
 use quorumlite_base::statement::Statement;
-use quorumlite_sqlite::{Counted, identifier, mentions, tokens};
+use quorumlite_sqlite::{ChangeCounters, identifier, mentions, tokens};
 
 use crate::transaction::TransactionResult;
 
@@ -12,7 +12,7 @@ use crate::transaction::TransactionResult;
 #[derive(Debug, Default)]
 pub(super) struct Counters {
     /// What is known of all before `open`.
-    settled: Counted,
+    settled: ChangeCounters,
     /// The writes of the open transaction.
     open: Vec<TransactionResult>,
 }
@@ -32,8 +32,8 @@ impl Counters {
     }
 
     /// All of them.
-    pub(super) fn now(&self) -> Counted {
-        Counted {
+    pub(super) fn now(&self) -> ChangeCounters {
+        ChangeCounters {
             last_insert_rowid: self.last_insert_rowid(),
             changes: self.changes(),
             total_changes: self.total_changes(),
@@ -80,8 +80,8 @@ impl Counters {
     }
 
     /// Those that `sql` names; the others are 0.
-    pub(super) fn named_in(&self, sql: &str) -> Counted {
-        let mut counted = Counted::default();
+    pub(super) fn named_in(&self, sql: &str) -> ChangeCounters {
+        let mut counted = ChangeCounters::default();
         if !mentions(sql, "changes") && !mentions(sql, "last_insert_rowid") {
             return counted;
         }

@@ -13,7 +13,7 @@ use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_base::sync::Mutex;
 use quorumlite_sqlite::callbacks::{Callbacks, not_in_writes};
 use quorumlite_sqlite::{
-    Counted, DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, StatementInfo, first_statement,
+    ChangeCounters, DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, StatementInfo, first_statement,
     last_insert_rowid_is, mentions,
 };
 
@@ -202,7 +202,7 @@ impl Session {
             && state.open.is_none()
             && !state.closed
             && state.temporary.is_apart_from(sql)
-            && self.inner.counters.lock().named_in(sql) == Counted::default()
+            && self.inner.counters.lock().named_in(sql) == ChangeCounters::default()
     }
 
     /// Whether the read that has failed so is one for [`SessionOptions::lossy_text`].
@@ -478,7 +478,7 @@ impl Session {
         let counted = counters.lock().named_in(&statement.sql);
         let read = self.read_options(closing.clone());
         let callbacks = self.callbacks();
-        if counted == Counted::default() && callbacks.is_empty() {
+        if counted == ChangeCounters::default() && callbacks.is_empty() {
             match node.query_with(statement.clone(), read.clone()).await {
                 Err(error) if self.is_for_lossy(&error) => {}
                 rows => return rows,

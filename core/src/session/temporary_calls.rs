@@ -8,7 +8,7 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{ErrorKind, Result};
 use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_sqlite::{
-    Counted, Scope, Snapshot, StatementInfo, TemporaryCall, TemporaryOutcome, TemporaryTables,
+    ChangeCounters, Scope, Snapshot, StatementInfo, TemporaryCall, TemporaryOutcome, TemporaryTables,
 };
 
 use super::control::Control;
@@ -85,7 +85,7 @@ impl Session {
             let sql = self.unlimited(state, &sql, false).await?.unwrap_or(sql);
             let changed_schema = state.open.as_ref().is_some_and(|open| open.changed_schema);
             let (in_use, callbacks) = (state.temporary.take().await, self.callbacks());
-            self.on_state(reads_replicated, move |snapshot, deadline, cancel| {
+            self.with_snapshot(reads_replicated, move |snapshot, deadline, cancel| {
                 in_use.tables().describe(
                     &sql,
                     &callbacks,
@@ -148,7 +148,7 @@ impl Session {
                 open.transaction.own(open.transaction.beside(run)).await?
             }
             _ => {
-                let outcome = self.on_state(reads_replicated, move |snapshot, deadline, cancel| {
+                let outcome = self.with_snapshot(reads_replicated, move |snapshot, deadline, cancel| {
                     run(snapshot, &[], deadline, cancel)
                 });
                 match open {
@@ -165,10 +165,10 @@ impl Session {
     }
 
     /// The counters that the first of `statements` begins with, where one of them asks.
-    fn counted_for(&self, statements: &[Statement]) -> Counted {
+    fn counted_for(&self, statements: &[Statement]) -> ChangeCounters {
         let counters = self.inner.counters.lock();
         let named = statements.iter().map(|statement| counters.named_in(&statement.sql));
-        named.fold(Counted::default(), |all, one| Counted {
+        named.fold(ChangeCounters::default(), |all, one| ChangeCounters {
             last_insert_rowid: all.last_insert_rowid | one.last_insert_rowid,
             changes: all.changes | one.changes,
             total_changes: all.total_changes | one.total_changes,
@@ -176,7 +176,7 @@ impl Session {
     }
 
     /// Calls `work` with a state of this node's copy. `is_read`: that has to be as new as the session's reads are.
-    async fn on_state<T: Send + 'static>(
+    async fn with_snapshot<T: Send + 'static>(
         &self,
         is_read: bool,
         work: impl Fn(&Snapshot, Instant, &Cancel) -> Result<T> + Send + 'static,
@@ -193,11 +193,11 @@ impl Session {
             }
             let _calling = match self.callbacks().is_empty() {
                 true => None,
-                false => Some(core.consensus.database().readers().calling_place(deadline).await?),
+                false => Some(core.consensus.database().readers().callbacks_permit(deadline).await?),
             };
             let kept = node.reads().token();
             core.on_reader(deadline, &read.cancel, kept, move |readers, cancel, place| {
-                readers.on_state(deadline, cancel, place, |snapshot| {
+                readers.with_snapshot(deadline, cancel, place, |snapshot| {
                     Ok((work(snapshot, deadline, cancel)?, snapshot.index()))
                 })
             })

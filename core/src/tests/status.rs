@@ -33,7 +33,7 @@ async fn status_does_not_wait_for_a_disk_and_says_what_does() {
         s.waiting_entries > 0 && s.waiting_proposals > 0
     };
     eventually("writes that wait", &node, behind).await;
-    let mut places: Vec<_> = std::iter::from_fn(|| readers.try_place()).collect();
+    let mut places: Vec<_> = std::iter::from_fn(|| readers.try_permit()).collect();
     let reading = node.clone();
     let read = tokio::spawn(async move { reading.query("SELECT 1", ()).await.map(drop) });
     let status = eventually("a read that waits", &node, |s| s.waiting_reads == 1).await;

@@ -6,7 +6,7 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_sqlite::callbacks::Callbacks;
-use quorumlite_sqlite::{Act, Influence, Snapshot, StatementOutcome};
+use quorumlite_sqlite::{StepKind, CallbackEffect, Snapshot, StatementOutcome};
 
 use super::record::{Recorded, TransactionResult};
 
@@ -19,7 +19,7 @@ pub(super) enum Kind {
     Batch,
     /// A savepoint, or what is done with it; there are no statements. It has a number where only who knows it may end
     /// it, and 0 otherwise.
-    Act(Act, u64),
+    Act(StepKind, u64),
 }
 
 /// What came of the statements of one call.
@@ -83,10 +83,10 @@ impl Attempt<'_> {
         let mut done = Done::default();
         if let Kind::Act(act, _) = kind {
             match act {
-                Act::Run => Ok(()),
-                Act::Savepoint => snapshot.savepoint(deadline, cancel),
-                Act::Return => snapshot.return_to_savepoint(deadline, cancel),
-                Act::Release => snapshot.release_savepoint(deadline, cancel),
+                StepKind::Run => Ok(()),
+                StepKind::Savepoint => snapshot.savepoint(deadline, cancel),
+                StepKind::Return => snapshot.return_to_savepoint(deadline, cancel),
+                StepKind::Release => snapshot.release_savepoint(deadline, cancel),
             }
             .map_err(broken)?;
             done.recorded.push(Recorded::act(act));
@@ -95,7 +95,7 @@ impl Attempt<'_> {
         let several = kind == Kind::Batch && statements.len() > 1;
         if several {
             snapshot.savepoint(deadline, cancel).map_err(broken)?;
-            done.recorded.push(Recorded::act(Act::Savepoint));
+            done.recorded.push(Recorded::act(StepKind::Savepoint));
         }
         for (i, (statement, seed)) in statements.into_iter().zip(seeds).enumerate() {
             let at = (now(), seed);
@@ -106,13 +106,13 @@ impl Attempt<'_> {
             match outcome {
                 Err(error) => {
                     // What was refused before it ran says nothing of the data.
-                    if !(reads && tried.writes || tried.influence == Influence::Stopped) {
+                    if !(reads && tried.writes || tried.callback_effect == CallbackEffect::Stopped) {
                         tried.outcome = Err(error.clone());
                         done.recorded.push(Recorded::read(statement, &tried, at));
                     }
                     if several {
                         snapshot.return_to_savepoint(deadline, cancel).map_err(broken)?;
-                        done.recorded.push(Recorded::act(Act::Return));
+                        done.recorded.push(Recorded::act(StepKind::Return));
                     }
                     done.error = Some(match several {
                         true => error.context(format_args!("statement {}", i + 1)),
@@ -134,7 +134,7 @@ impl Attempt<'_> {
         }
         if several {
             snapshot.release_savepoint(deadline, cancel).map_err(broken)?;
-            done.recorded.push(Recorded::act(Act::Release));
+            done.recorded.push(Recorded::act(StepKind::Release));
         }
         Ok(done)
     }

@@ -13,7 +13,7 @@ use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::ExecuteResult;
 use quorumlite_cluster::{ClusterCore, Turn};
-use quorumlite_sqlite::Footprint;
+use quorumlite_sqlite::ReadSet;
 
 use super::handle::{Inner, Progress, Transaction};
 use super::record::Recorded;
@@ -99,8 +99,8 @@ impl Inner {
         let is_chosen = |r: &Recorded| r.query_steps.is_some() && r.is_local == is_local;
         let mut unwritten = read;
         if is_local || time.checked_sub(TURN_COSTS).is_some_and(is_long) {
-            let footprint = self.footprint(&progress.recorded, is_chosen, read);
-            match Box::pin(self.keep_unwritten(core, &mut progress, footprint, deadline)).await {
+            let read_set = self.read_set(&progress.recorded, is_chosen, read);
+            match Box::pin(self.keep_unwritten(core, &mut progress, read_set, deadline)).await {
                 Ok(Some(index)) => unwritten = index,
                 Ok(None) if is_local => return Err(not_comparable()),
                 Err(error) if is_local => return Err(error),
@@ -125,16 +125,16 @@ impl Inner {
         result
     }
 
-    fn footprint(
+    fn read_set(
         &self,
         recorded: &[Recorded],
         is_chosen: impl Fn(&Recorded) -> bool,
         read: u64,
-    ) -> Footprint {
+    ) -> ReadSet {
         let reads = recorded.iter().filter(|r| is_chosen(r)).map(|r| &r.statement);
         let before = recorded.iter().rev().skip_while(|r| !is_chosen(r));
         let writes = before.filter(|r| r.query_steps.is_none()).map(|r| &r.statement);
-        Footprint::of(reads.collect(), writes.collect(), self.callbacks.lock().clone(), read)
+        ReadSet::of(reads.collect(), writes.collect(), self.callbacks.lock().clone(), read)
     }
 
     /// Where nobody has written these tables: takes a turn, and says up to which log index that is so.
@@ -142,26 +142,26 @@ impl Inner {
         &self,
         core: &Arc<ClusterCore>,
         progress: &mut Progress,
-        footprint: Footprint,
+        read_set: ReadSet,
         deadline: Instant,
     ) -> Result<Option<u64>> {
-        let advance = async |footprint: Footprint| {
+        let advance = async |read_set: ReadSet| {
             let (database, cancel) = (core.consensus.database().clone(), self.cancel.clone());
             let kept = self.node.reads().token();
             let work = blocking::run(move || {
                 let _kept = kept;
-                footprint.advance(&database, deadline, &cancel)
+                read_set.advance(&database, deadline, &cancel)
             });
             work.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))
         };
         // Most of the work, while nobody waits.
-        let Some(footprint) = advance(footprint).await? else { return Ok(None) };
+        let Some(read_set) = advance(read_set).await? else { return Ok(None) };
         if !progress.turn.as_ref().is_some_and(Turn::has_time_left) {
             progress.turn = None;
             progress.turn = core.take_turn(self.patience, deadline).await?;
         }
         core.wait_applied(progress.turn.as_ref().map_or(0, |turn| turn.index), deadline).await?;
-        Ok(advance(footprint).await?.map(|footprint| footprint.index()))
+        Ok(advance(read_set).await?.map(|read_set| read_set.index()))
     }
 }
 

@@ -15,7 +15,7 @@ use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::{ClusterCore, Turn, check_size};
 use quorumlite_sqlite::callbacks::Callbacks;
-use quorumlite_sqlite::{Act, Guest, Key, Snapshot, StatementInfo, refuse_early};
+use quorumlite_sqlite::{StepKind, SnapshotReader, Key, Snapshot, StatementInfo, refuse_early};
 
 use super::call::{Attempt, Broken, Kind};
 use super::clock::Clock;
@@ -84,7 +84,7 @@ impl Progress {
     /// Takes the state out, and ends the streams that read it.
     fn take_snapshot(&mut self) -> Option<Arc<Snapshot>> {
         let snapshot = self.snapshot.take()?;
-        snapshot.end_guests(over());
+        snapshot.cancel_readers(over());
         Some(snapshot)
     }
 
@@ -247,13 +247,13 @@ impl Transaction {
     }
 
     /// Somebody who reads its state beside its statements.
-    pub(super) async fn guest(&self) -> Result<Guest> {
+    pub(super) async fn snapshot_reader(&self) -> Result<SnapshotReader> {
         if self.inner.progress.lock().await.snapshot.is_none() {
             self.run(Vec::new(), Kind::Read).await?;
         }
         let progress = self.inner.progress.lock().await;
         self.inner.check()?;
-        progress.snapshot.as_ref().ok_or_else(over)?.guest()
+        progress.snapshot.as_ref().ok_or_else(over)?.snapshot_reader()
     }
 
     /// Where in the log it met a conflict, if it did.
@@ -285,7 +285,7 @@ impl Transaction {
     ) -> Result<(Vec<Rows>, Vec<TransactionResult>)> {
         let inner = &*self.inner;
         inner.check()?;
-        if let Kind::Act(Act::Return | Act::Release, number) = kind {
+        if let Kind::Act(StepKind::Return | StepKind::Release, number) = kind {
             match progress.savepoints.last() {
                 None => return Err(no_savepoint()),
                 Some(last) if number != 0 && *last != number => return Err(savepoints_overlap()),
@@ -340,7 +340,7 @@ impl Transaction {
                     lone.filter(|_| inner.key.is_none()).and_then(at_once).map(Arc::new);
                 match progress.snapshot {
                     Some(_) => None,
-                    None => Some(readers.snapshot_place(deadline).await?),
+                    None => Some(readers.snapshot_permit(deadline).await?),
                 }
             }
         };
@@ -400,8 +400,8 @@ impl Transaction {
         progress.bytes += done.recorded.iter().map(Recorded::size).sum::<usize>();
         progress.recorded.append(&mut done.recorded);
         match kind {
-            Kind::Act(Act::Savepoint, number) => progress.savepoints.push(number),
-            Kind::Act(Act::Return | Act::Release, _) => _ = progress.savepoints.pop(),
+            Kind::Act(StepKind::Savepoint, number) => progress.savepoints.push(number),
+            Kind::Act(StepKind::Return | StepKind::Release, _) => _ = progress.savepoints.pop(),
             _ => {}
         }
         match done.error {

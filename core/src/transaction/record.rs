@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use quorumlite_base::statement::{ExecuteResult, Rows, Statement};
 use quorumlite_sqlite::{
-    Act, Influence, Seen, StatementOutcome, Step, Tried, digest, digest_error,
+    StepKind, CallbackEffect, Observed, StatementOutcome, Step, SpeculativeOutcome, digest, digest_error,
 };
 
 /// What one write of a transaction did.
@@ -135,7 +135,7 @@ pub(super) struct Recorded {
 
 impl Recorded {
     /// A savepoint, or what is done with it.
-    pub(super) fn act(act: Act) -> Recorded {
+    pub(super) fn act(act: StepKind) -> Recorded {
         let step = Step { act, ..Step::default() };
         Recorded {
             statement: Statement::from(""),
@@ -148,12 +148,12 @@ impl Recorded {
     }
 
     /// A statement whose rows the caller gets as they are.
-    pub(super) fn read(statement: Statement, tried: &Tried, at: (i64, u64)) -> Recorded {
+    pub(super) fn read(statement: Statement, tried: &SpeculativeOutcome, at: (i64, u64)) -> Recorded {
         let seen = match &tried.outcome {
             Ok(outcome) => {
-                Seen { rows: Some(digest(&statement, &outcome.rows)), ..Seen::default() }
+                Observed { rows: Some(digest(&statement, &outcome.rows)), ..Observed::default() }
             }
-            Err(error) => Seen { error: Some(digest_error(error)), ..Seen::default() },
+            Err(error) => Observed { error: Some(digest_error(error)), ..Observed::default() },
         };
         Recorded::new(statement, tried, at, seen, None)
     }
@@ -161,12 +161,12 @@ impl Recorded {
     /// A statement that wrote, and what the caller gets of it.
     pub(super) fn write(
         statement: Statement,
-        tried: &Tried,
+        tried: &SpeculativeOutcome,
         outcome: StatementOutcome,
         at: (i64, u64),
     ) -> (Recorded, TransactionResult) {
         let has_rows = !outcome.rows.columns().is_empty();
-        let seen = Seen {
+        let seen = Observed {
             error: None,
             rows: has_rows.then(|| digest(&statement, &outcome.rows)),
             rows_affected: Some(outcome.rows_affected),
@@ -179,18 +179,18 @@ impl Recorded {
 
     fn new(
         statement: Statement,
-        tried: &Tried,
+        tried: &SpeculativeOutcome,
         (timestamp_us, seed): (i64, u64),
-        seen: Seen,
+        seen: Observed,
         numbers: Option<Arc<Numbers>>,
     ) -> Recorded {
         let tables = tried.tables.read.union(&tried.tables.written).cloned().collect();
-        let is_local = tried.influence != Influence::None;
+        let is_local = tried.callback_effect != CallbackEffect::None;
         // Where the replicas do run it, nothing that they find is equal to that.
-        let seen = if is_local { Seen { rows: Some([0; 16]), ..Seen::default() } } else { seen };
+        let seen = if is_local { Observed { rows: Some([0; 16]), ..Observed::default() } } else { seen };
         let answers = tried.answers.clone();
         let step = Step { timestamp_us, seed, seen, tables, answers, ..Step::default() };
-        let Tried { writes, query_steps, .. } = *tried;
+        let SpeculativeOutcome { writes, query_steps, .. } = *tried;
         Recorded { statement, writes, query_steps, is_local, step, numbers }
     }
 

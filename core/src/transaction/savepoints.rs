@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorumlite_base::error::Result;
-use quorumlite_sqlite::Act;
+use quorumlite_sqlite::StepKind;
 
 use super::call::Kind;
 use super::handle::{NO_SAVEPOINT, Transaction};
@@ -14,7 +14,7 @@ impl Transaction {
     /// # Errors
     /// As [`Transaction::query`].
     pub async fn savepoint(&self) -> Result<()> {
-        self.run(Vec::new(), Kind::Act(Act::Savepoint, 0)).await.map(drop)
+        self.run(Vec::new(), Kind::Act(StepKind::Savepoint, 0)).await.map(drop)
     }
 
     /// Takes back what was written since the last savepoint, which goes with it.
@@ -23,7 +23,7 @@ impl Transaction {
     /// `Config` (`CONFIG_SAVEPOINT`) where there is none; else as [`Transaction::query`], and then the transaction
     /// cannot be committed any more.
     pub async fn return_to_savepoint(&self) -> Result<()> {
-        let result = self.run(Vec::new(), Kind::Act(Act::Return, 0)).await.map(drop);
+        let result = self.run(Vec::new(), Kind::Act(StepKind::Return, 0)).await.map(drop);
         // What was to be taken back must not be committed.
         result.inspect_err(|error| {
             if error.code() != NO_SAVEPOINT {
@@ -37,7 +37,7 @@ impl Transaction {
     /// # Errors
     /// As [`Transaction::return_to_savepoint`].
     pub async fn release_savepoint(&self) -> Result<()> {
-        self.run(Vec::new(), Kind::Act(Act::Release, 0)).await.map(drop)
+        self.run(Vec::new(), Kind::Act(StepKind::Release, 0)).await.map(drop)
     }
 
     /// Begins a block of calls that [`Transaction::end_savepoint`] ends, and returns its number. The bindings make
@@ -48,7 +48,7 @@ impl Transaction {
     pub async fn begin_savepoint(&self) -> Result<u64> {
         static NEXT: AtomicU64 = AtomicU64::new(1);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        self.run(Vec::new(), Kind::Act(Act::Savepoint, number)).await?;
+        self.run(Vec::new(), Kind::Act(StepKind::Savepoint, number)).await?;
         Ok(number)
     }
 
@@ -58,7 +58,7 @@ impl Transaction {
     /// `Config` (`CONFIG_SAVEPOINT`) where a block that began later has not ended; else as [`Transaction::query`].
     /// After any error the transaction cannot be committed: it would hold what a block did that has failed.
     pub async fn end_savepoint(&self, number: u64, keep: bool) -> Result<()> {
-        let act = if keep { Act::Release } else { Act::Return };
+        let act = if keep { StepKind::Release } else { StepKind::Return };
         let ended = self.run(Vec::new(), Kind::Act(act, number)).await.map(drop);
         ended.inspect_err(|error| self.fail(error))
     }

@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::{Params, Statement};
-use quorumlite_sqlite::Pace;
+use quorumlite_sqlite::StreamTimeouts;
 
 use super::handle::{Inner, Transaction};
 use crate::row_stream::RowStream;
@@ -33,16 +33,16 @@ impl Transaction {
             return Err(streams_only_read());
         }
         let core = inner.node.core()?;
-        let guest = self.guest().await?;
+        let snapshot_reader = self.snapshot_reader().await?;
         core.check_running()?;
         inner.begins(false, &self.inner);
         let kept = (Streaming(Arc::downgrade(&self.inner)), inner.node.reads().token());
         let deadline = inner.deadline();
         let batch = inner.node.timeout(inner.options.timeout);
-        let pace = Pace { batch, idle: inner.options.idle_timeout };
+        let pace = StreamTimeouts { batch, idle: inner.options.idle_timeout };
         let statement = Statement::new(sql, params);
         let readers = core.consensus.database().readers();
-        let opened = readers.stream(statement, Some(guest), pace, deadline, &inner.cancel, kept);
+        let opened = readers.stream(statement, Some(snapshot_reader), pace, deadline, &inner.cancel, kept);
         let rows = inner.cancel.unless(opened).await;
         core.counters.read(&rows);
         rows.map(RowStream::new)

@@ -10,7 +10,7 @@ use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::floats::StandardFloats;
 use quorumlite_base::statement::Statement;
 use quorumlite_sqlite::{
-    FOREIGN_KEYS_ON, Influence, Snapshot, StatementOutcome, TemporaryOutcome, Tried,
+    FOREIGN_KEYS_ON, CallbackEffect, Snapshot, StatementOutcome, TemporaryOutcome, SpeculativeOutcome,
 };
 
 use super::call::{Kind, is_gone};
@@ -64,12 +64,12 @@ impl Transaction {
         })?;
         let known = texts(|r| r.is_local && r.query_steps.is_some());
         outcome.reads.retain(|sql| !known.contains(&**sql));
-        let tried = Tried {
+        let tried = SpeculativeOutcome {
             outcome: Ok(StatementOutcome::default()),
             writes: false,
             tables: Default::default(),
             query_steps: Some(0),
-            influence: Influence::Computed,
+            callback_effect: CallbackEffect::Computed,
             answers: None,
         };
         for sql in &outcome.reads {

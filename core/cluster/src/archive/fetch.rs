@@ -13,7 +13,7 @@ use quorumlite_base::env::threads;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files::File;
-use quorumlite_sqlite::{DEEP_STACK, Database, Writer, leave_room, verify_image};
+use quorumlite_sqlite::{DEEP_STACK, Database, Writer, check_free_space, verify_image};
 use tokio::sync::{mpsc, oneshot};
 
 use super::catalog::{Catalog, FAMILY, Goal, Object, StoredBackup};
@@ -190,11 +190,11 @@ struct Replay {
 impl Replay {
     fn run(mut self, plan: &[Object], dir: &Path) -> Result<Restored> {
         let Some((base, segments)) = plan.split_first() else { return Err(Error::closed()) };
-        let path = Database::place_in(dir)?;
+        let path = Database::prepare_path(dir)?;
         let failed = |e| backup_failed("write", &path, e);
         let mut file = File::create(&path).map_err(failed)?;
         self.open(base, |bytes| {
-            leave_room(&file, bytes.len() as u64)
+            check_free_space(&file, bytes.len() as u64)
                 .and_then(|()| file.write_all(bytes))
                 .map_err(failed)
         })?;

@@ -14,7 +14,7 @@ use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::fork::Own;
 use quorumlite_base::host::write_back::WriteBack;
 use quorumlite_base::host::{files, private, system};
-use quorumlite_sqlite::leave_room;
+use quorumlite_sqlite::check_free_space;
 
 use crate::is_data_directory;
 
@@ -135,7 +135,7 @@ impl SparingFile {
 
 impl Write for SparingFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        leave_room(&self.0, bytes.len() as u64)?;
+        check_free_space(&self.0, bytes.len() as u64)?;
         let written = self.0.write(bytes)?;
         self.1.wrote(&self.0, written, true).map(|()| written)
     }

@@ -56,7 +56,7 @@ impl ApplyLoop {
                 Work::Install(image, reply) => {
                     let log = self.held_back.log().clone();
                     let result = self.guarded(|writer| {
-                        let applied = writer.install_patiently(image.path())?;
+                        let applied = writer.install_with_retries(image.path())?;
                         agreement::close_gap(&log, &applied)?;
                         Ok(applied)
                     });

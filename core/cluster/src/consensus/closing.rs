@@ -50,7 +50,7 @@ impl Patience {
         Patience(env::spawn(async move {
             env::sleep(LAST).await;
             loop {
-                database.brake().abandon();
+                database.watchdog().abandon();
                 env::sleep(SHORT).await;
             }
         }))

@@ -10,7 +10,7 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::role::Role;
 use quorumlite_base::statement::{DeclaredTypes, ExecuteResult, Params, Rows, Statement};
 use quorumlite_base::value::Value;
-use quorumlite_sqlite::{Act, Answers, Command, Key, LoadAct, LoadStep, Seen, Step};
+use quorumlite_sqlite::{StepKind, RecordedCalls, Command, Key, LoadAction, LoadStep, Observed, Step};
 
 use super::member::{self, MemberEntry, MemberInfo};
 use super::membership;
@@ -266,11 +266,11 @@ pub(crate) fn load_to_entry(step: &proto::LoadEntry) -> EntryData {
 pub(crate) fn load_step_to_proto(step: &LoadStep) -> proto::LoadEntry {
     use proto::load_entry::Act;
     let act = match &step.act {
-        LoadAct::Keep { number, crc, bytes } => {
+        LoadAction::Keep { number, crc, bytes } => {
             Act::Keep(proto::LoadPiece { number: *number, crc: *crc, bytes: bytes.clone() })
         }
-        LoadAct::Install { pieces } => Act::Install(proto::LoadEnd { pieces: *pieces }),
-        LoadAct::Abandon => Act::Abandon(proto::LoadAbandoned {}),
+        LoadAction::Install { chunks: pieces } => Act::Install(proto::LoadEnd { pieces: *pieces }),
+        LoadAction::Abandon => Act::Abandon(proto::LoadAbandoned {}),
     };
     proto::LoadEntry { load: step.load, act: Some(act), timestamp_us: 0 }
 }
@@ -286,13 +286,13 @@ pub(crate) fn load_step_from_proto(step: proto::LoadEntry) -> Result<LoadStep> {
             if size > LARGEST_PIECE || piece.number >= MOST_PIECES {
                 return Err(wrong());
             }
-            LoadAct::Keep { number: piece.number, crc: piece.crc, bytes: piece.bytes }
+            LoadAction::Keep { number: piece.number, crc: piece.crc, bytes: piece.bytes }
         }
         Act::Install(end) if (1..=MOST_PIECES).contains(&end.pieces) => {
-            LoadAct::Install { pieces: end.pieces }
+            LoadAction::Install { chunks: end.pieces }
         }
         Act::Install(_) => return Err(wrong()),
-        Act::Abandon(_) => LoadAct::Abandon,
+        Act::Abandon(_) => LoadAction::Abandon,
     };
     Ok(LoadStep { load: step.load, act })
 }
@@ -419,7 +419,7 @@ fn key_from_proto(key: &proto::Key) -> Result<Key> {
     }
 }
 
-const ACTS: [Act; 4] = [Act::Run, Act::Savepoint, Act::Return, Act::Release];
+const ACTS: [StepKind; 4] = [StepKind::Run, StepKind::Savepoint, StepKind::Return, StepKind::Release];
 
 pub(crate) fn step_to_proto(step: &Step) -> proto::Step {
     let act = ACTS.iter().position(|act| *act == step.act).unwrap_or_default();
@@ -451,9 +451,9 @@ fn steps_from_proto(steps: &[proto::Step], statements: usize) -> Result<Vec<Step
     let from_proto = |step: &proto::Step| {
         let act = ACTS.get(step.act as usize).copied().ok_or_else(wrong)?;
         open = match act {
-            Act::Run => open,
-            Act::Savepoint => open + 1,
-            Act::Return | Act::Release => open.checked_sub(1).ok_or_else(wrong)?,
+            StepKind::Run => open,
+            StepKind::Savepoint => open + 1,
+            StepKind::Return | StepKind::Release => open.checked_sub(1).ok_or_else(wrong)?,
         };
         let digest = |bytes: &[u8]| match bytes {
             [] => Ok(None),
@@ -466,14 +466,14 @@ fn steps_from_proto(steps: &[proto::Step], statements: usize) -> Result<Vec<Step
         let answers = || {
             let values = step.answers.iter().cloned().map(value_from_proto);
             let given = questions.iter().copied().zip(values).collect();
-            Arc::new(Answers { names: step.functions.clone(), given })
+            Arc::new(RecordedCalls { names: step.functions.clone(), given })
         };
         Ok(Step {
             answers: (!step.functions.is_empty()).then(answers),
             act,
             timestamp_us: step.timestamp_us,
             seed: step.seed,
-            seen: Seen {
+            seen: Observed {
                 error: digest(&step.error)?,
                 rows: digest(&step.rows)?,
                 rows_affected: step.rows_affected,

@@ -183,7 +183,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         // Not when the entries are applied: one of these may be what holds that up.
         let upto = Position { term: types::term_of(&committed), index: committed.index };
         observe(|| Observed::Committed { index: upto.index, term: upto.term });
-        let mut news = self.database.brake().commit(upto);
+        let mut news = self.database.watchdog().commit(upto);
         while !news.is_empty() {
             let entries = self.read(news.clone(), MAX_REPLICATION_BYTES)?;
             let Some(last) = entries.last() else { break };
@@ -191,7 +191,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             for entry in &entries {
                 let id = &entry.log_id;
                 let at = Position { term: types::term_of(id), index: id.index };
-                self.database.brake().hear(at, voided_by(entry));
+                self.database.watchdog().observe(at, voided_by(entry));
             }
         }
         let bytes = codec::log_id_to_proto(&committed).encode_to_vec().into();

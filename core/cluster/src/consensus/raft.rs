@@ -17,7 +17,7 @@ use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_base::events::Events;
 use quorumlite_base::sync::Mutex;
 use quorumlite_log::{Log, LogOptions};
-use quorumlite_sqlite::{ApplyPace, CommandResult, Database};
+use quorumlite_sqlite::{ApplyMonitor, CommandResult, Database};
 use quorumlite_transport::Client;
 use tokio::sync::watch;
 use tracing::Instrument;
@@ -127,7 +127,7 @@ impl Consensus {
         let own_batches = machine.own_batches();
         let apply_queue = machine.queue();
         let kept_log = machine.kept_log();
-        env::spawn(watch_pace(database.pace(), machine.handed_over(), machine.applied()));
+        env::spawn(watch_pace(database.monitor(), machine.handed_over(), machine.applied()));
         let handed_over = machine.handed_over();
 
         let node_id = NodeId::from(node_id);
@@ -424,7 +424,7 @@ impl Consensus {
 
     /// Stops Raft, lets what is committed be applied, and releases all files.
     pub async fn shutdown(&self) {
-        self.database.brake().close();
+        self.database.watchdog().close();
         let _patience = Patience::begin(self.database.clone());
         self.maintenance.stop().await;
         self.failure.close();
@@ -440,7 +440,7 @@ impl Consensus {
 const PACE: Duration = Duration::from_millis(500);
 
 async fn watch_pace(
-    pace: std::sync::Weak<ApplyPace>,
+    pace: std::sync::Weak<ApplyMonitor>,
     mut handed_over: watch::Receiver<u64>,
     applied: watch::Receiver<u64>,
 ) {

@@ -123,9 +123,9 @@ impl StateMachine {
     ) -> Result<(StateMachine, ApplyThread)> {
         let (voided, committed) = held_back::look_ahead(log, writer.applied().index())?;
         voided.into_iter().for_each(|index| writer.void(index));
-        database.brake().replaced(committed);
-        if database.pace().upgrade().is_some_and(|pace| pace.is_after_reboot()) {
-            database.brake().distrust(log.state().last.map_or(0, |last| last.index));
+        database.watchdog().replaced(committed);
+        if database.monitor().upgrade().is_some_and(|pace| pace.is_after_reboot()) {
+            database.watchdog().assume_applied(log.state().last.map_or(0, |last| last.index));
         }
         let (work, queue) = mpsc::channel(QUEUE_CHUNKS);
         let index = writer.applied().position.map_or(0, |p| p.index);
@@ -375,7 +375,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     ) -> Result<(), io::Error> {
         let image = snapshot.into_file(&self.incoming).await.map_err(storage_error)?;
         let upto = |id: &LogId| Position { term: types::term_of(id), index: id.index };
-        self.database.brake().replaced(meta.last_log_id.as_ref().map(upto));
+        self.database.watchdog().replaced(meta.last_log_id.as_ref().map(upto));
         observe(|| Observed::Installing { index: meta.last_log_id.map_or(0, |id| id.index) });
         let applied = self.ask(|tx| Work::Install(image, tx)).await.map_err(storage_error)?;
         if log_id(applied.position) != meta.last_log_id {

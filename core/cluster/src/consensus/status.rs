@@ -101,11 +101,11 @@ impl Consensus {
 
     /// Whether the apply thread works on a transaction.
     pub(crate) fn is_applying(&self) -> bool {
-        self.database.pace().upgrade().is_some_and(|pace| pace.is_busy())
+        self.database.monitor().upgrade().is_some_and(|pace| pace.is_busy())
     }
 
     /// The entry whose command is being applied.
     pub fn applying(&self) -> Option<u64> {
-        self.database.pace().upgrade()?.applying()
+        self.database.monitor().upgrade()?.applying()
     }
 }

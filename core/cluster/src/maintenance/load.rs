@@ -25,7 +25,7 @@ impl ClusterCore {
     /// `Busy` (`BUSY_DISK`) where this node, which leads, has no room for what comes of the step: others may have less, but
     /// they were asked before.
     pub(crate) async fn carry_out_load(&self, step: &LoadStep) -> Result<u64> {
-        check(self.node_id(), self.consensus.database().free_bytes(), step.room())?;
+        check(self.node_id(), self.consensus.database().free_bytes(), step.disk_bytes())?;
         self.consensus.load(step).await
     }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use quorumlite_base::env;
-use quorumlite_sqlite::Longest;
+use quorumlite_sqlite::CommandTimer;
 use quorumlite_transport::Lane;
 use tracing::Instrument;
 
@@ -112,11 +112,11 @@ pub fn start(core: &Arc<ClusterCore>, bound: Option<Duration>) {
     let weak: Weak<ClusterCore> = Arc::downgrade(core);
     let mut handed_over = core.consensus.handed_over();
     let task = async move {
-        let (mut seen, mut attempts) = (Longest::default(), Attempts::default());
+        let (mut seen, mut attempts) = (CommandTimer::default(), Attempts::default());
         while let Some(core) = weak.upgrade().filter(|core| core.stopped().is_none()) {
             let database = core.consensus.database();
-            database.brake().insist();
-            let pace = database.pace().upgrade();
+            database.watchdog().repeat_interrupt();
+            let pace = database.monitor().upgrade();
             if let Some(index) = pace.and_then(|pace| pace.runaway(&mut seen, bound)) {
                 core.try_to_take_back(index, &mut attempts).await;
             }

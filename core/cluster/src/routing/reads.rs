@@ -11,7 +11,7 @@ use quorumlite_base::env;
 use quorumlite_base::env::{Mistake, blocking};
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_base::statement::{Rows, Statement};
-use quorumlite_sqlite::{Place, Readers};
+use quorumlite_sqlite::{Permit, Readers};
 
 use super::leader::{Request, remaining_ms};
 use crate::ClusterCore;
@@ -77,7 +77,7 @@ impl ClusterCore {
         tokio::task::coop::consume_budget().await;
         let readers = self.consensus.database().readers();
         let left = deadline.saturating_duration_since(env::now());
-        if let Some(answer) = readers.read_quickly(&statement, left, cancel) {
+        if let Some(answer) = readers.try_read_inline(&statement, left, cancel) {
             return Ok(answer);
         }
         let work = move |readers: &Readers, cancel: &Cancel, place| {
@@ -93,7 +93,7 @@ impl ClusterCore {
         deadline: Instant,
         cancel: &Cancel,
         kept: impl Send + 'static,
-        work: impl FnOnce(&Readers, &Cancel, Place) -> Result<T> + Send + 'static,
+        work: impl FnOnce(&Readers, &Cancel, Permit) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let readers = self.consensus.database().readers().clone();
         let cancel = Cancel::child([cancel]);
@@ -101,7 +101,7 @@ impl ClusterCore {
             .clone()
             .unless(async move {
                 // No thread waits for its turn.
-                let place = readers.place(deadline).await?;
+                let place = readers.permit(deadline).await?;
                 let _on_drop = cancel.on_drop();
                 let read = blocking::run(move || {
                     let result = work(&readers, &cancel, place);

@@ -11,7 +11,7 @@ use rusqlite::{Connection, ffi};
 use crate::apply::repair::Repairs;
 use crate::apply::step::Step;
 use crate::exec::execute::reset_connection_state;
-use crate::exec::plain_dml::is_ordinary;
+use crate::exec::plain_dml::is_plain_dml;
 use crate::exec::{compile, directives, execute, leases};
 use crate::policy::analyze;
 use crate::runtime::budget::Budget;
@@ -20,7 +20,7 @@ use crate::runtime::error::Failure;
 use crate::runtime::internal::node_error;
 use crate::runtime::{command_context, internal};
 use crate::sql;
-use crate::sql::of_each_text;
+use crate::sql::distinct_texts;
 use crate::state::keys::Key;
 
 /// Statements that are applied all or not at all, exactly once.
@@ -45,7 +45,7 @@ pub struct Command {
 impl Command {
     /// Whether the text of a statement contains `word`, given in lower case, in upper or lower case.
     pub(crate) fn mentions(&self, word: &str) -> bool {
-        sql::of_each_text(&self.statements).any(|s| sql::mentions(&s.sql, word))
+        sql::distinct_texts(&self.statements).any(|s| sql::mentions(&s.sql, word))
     }
 }
 
@@ -61,7 +61,7 @@ pub enum Outcome {
     /// It failed without a savepoint, and nobody knows what it left behind; `close`: it came near to a
     /// bound.
     Unprotected {
-        close: bool,
+        near_limit: bool,
     },
 }
 
@@ -71,27 +71,27 @@ pub enum Verdict {
     /// It fails so, and is not run again.
     Fails(Error),
     /// It came near to a bound: a connection that remembers nothing must decide.
-    Close,
+    NearLimit,
     /// It found an index damaged. `close`: it came near to a bound as well.
-    Damage { repairs: Repairs, close: bool },
+    Damage { repairs: Repairs, near_limit: bool },
 }
 
 impl Verdict {
     /// With what was known before of the same command.
     pub fn after(self, before: Option<Verdict>) -> Verdict {
         match (self, before) {
-            (Verdict::Close, Some(Verdict::Damage { repairs, .. }))
+            (Verdict::NearLimit, Some(Verdict::Damage { repairs, .. }))
             | (
                 Verdict::Damage { repairs, .. },
-                Some(Verdict::Close | Verdict::Damage { close: true, .. }),
-            ) => Verdict::Damage { repairs, close: true },
+                Some(Verdict::NearLimit | Verdict::Damage { near_limit: true, .. }),
+            ) => Verdict::Damage { repairs, near_limit: true },
             (verdict, _) => verdict,
         }
     }
 }
 
 /// A command at its place in the log, about to be run in the open transaction of `conn`.
-pub struct Running<'a> {
+pub struct CommandRun<'a> {
     pub conn: &'a Connection,
     pub index: u64,
     /// Its place within that entry, from 0.
@@ -111,22 +111,26 @@ pub struct Running<'a> {
     /// See [`Verdict::Damage`].
     pub repairs: Option<&'a Repairs>,
     /// The place of the statement that runs.
-    pub place: Cell<usize>,
+    pub position: Cell<usize>,
 }
 
-impl Running<'_> {
+impl CommandRun<'_> {
     /// Runs a command in a savepoint. Where it comes near to a bound, or is known to (`close`), the
     /// run of a connection that remembers nothing counts.
-    pub(crate) fn protected(&self, stale_statistics: &mut bool, close: bool) -> Result<Outcome> {
-        let Running { conn, command, .. } = self;
-        let mut afresh = close;
+    pub(crate) fn protected(
+        &self,
+        stale_statistics: &mut bool,
+        near_limit: bool,
+    ) -> Result<Outcome> {
+        let CommandRun { conn, command, .. } = self;
+        let mut cold = near_limit;
         let result = loop {
             internal::run(conn, "SAVEPOINT quorumlite_command")?;
             // After the savepoint, at which a full-text index writes what earlier commands left to it.
-            if std::mem::take(stale_statistics) || afresh {
+            if std::mem::take(stale_statistics) || cold {
                 analyze::reload(conn)?;
             }
-            let ran = self.run(afresh);
+            let ran = self.run(cold);
             if command.mentions("defer_foreign_keys") {
                 // The flag outlives the command otherwise; it is set when the text is parsed, so a
                 // cached statement would not do. What was compiled with it lacks checks, also where SQLite has
@@ -135,15 +139,15 @@ impl Running<'_> {
                 conn.flush_prepared_statement_cache();
             }
             // Only now: a damaged index has the command run again.
-            let (result, close) = ran?;
+            let (result, near_limit) = ran?;
             if conn.is_autocommit() {
                 return match result {
-                    Err(_) if close && !afresh => Ok(Outcome::RolledBack(Verdict::Close)),
+                    Err(_) if near_limit && !cold => Ok(Outcome::RolledBack(Verdict::NearLimit)),
                     Err(error) => Ok(Outcome::RolledBack(Verdict::Fails(error))),
                     Ok(_) => Err(transaction_lost()),
                 };
             }
-            let again = close && !afresh;
+            let again = near_limit && !cold;
             let undone = result.is_err() || again;
             if undone && !Mistake::KeepHalfBatch.is_made() {
                 compile::roll_back_to(conn, "ROLLBACK TO quorumlite_command")?;
@@ -154,39 +158,39 @@ impl Running<'_> {
             // after a change of the schema SQLite disconnects virtual tables whenever something is rolled back, until the
             // transaction ends: how soon it does is another thing on each node.
             let releases =
-                self.virtual_tables && of_each_text(&command.statements).any(analyze::changes);
+                self.virtual_tables && distinct_texts(&command.statements).any(analyze::changes);
             *stale_statistics =
                 analyze::may_have_changed(conn, &command.statements, undone)? || releases;
             if !again {
                 break result;
             }
-            afresh = true;
+            cold = true;
         };
         Ok(Outcome::Done(result))
     }
 
     /// Runs a command of one statement as it is.
     pub(crate) fn unprotected(&self) -> Result<Outcome> {
-        let (result, close) = self.run(false)?;
+        let (result, near_limit) = self.run(false)?;
         match (self.conn.is_autocommit(), result) {
-            (true, Err(_)) if close => Ok(Outcome::RolledBack(Verdict::Close)),
+            (true, Err(_)) if near_limit => Ok(Outcome::RolledBack(Verdict::NearLimit)),
             (true, Err(error)) => Ok(Outcome::RolledBack(Verdict::Fails(error))),
             (true, Ok(_)) => Err(transaction_lost()),
-            (false, Ok(results)) if !close => Ok(Outcome::Done(Ok(results))),
-            (false, _) => Ok(Outcome::Unprotected { close }),
+            (false, Ok(results)) if !near_limit => Ok(Outcome::Done(Ok(results))),
+            (false, _) => Ok(Outcome::Unprotected { near_limit }),
         }
     }
 
     /// Runs the statements of a command up to the first that fails; also says whether that came to the
-    /// end of half of its budget, or near to another bound. `afresh`: on a connection that remembered nothing
+    /// end of half of its budget, or near to another bound. `cold`: on a connection that remembered nothing
     /// when the command began, with all of the budget.
-    fn run(&self, afresh: bool) -> Result<(CommandResult, bool)> {
-        let _budget = Budget::begin(if afresh { self.budget } else { self.budget / 2 }, afresh);
+    fn run(&self, cold: bool) -> Result<(CommandResult, bool)> {
+        let _budget = Budget::begin(if cold { self.budget } else { self.budget / 2 }, cold);
         directives::begin();
         let result = self.run_statements();
         directives::end(self.conn, self.foreign_keys)?;
         let result = result?;
-        Ok((result, Budget::was_close()))
+        Ok((result, Budget::was_near_limit()))
     }
 
     fn run_statements(&self) -> Result<CommandResult> {
@@ -218,16 +222,16 @@ impl Running<'_> {
     }
 
     /// To be called before each statement.
-    pub(crate) fn come_to(&self, place: usize) -> Result<()> {
-        self.place.set(place);
+    pub(crate) fn before_statement(&self, position: usize) -> Result<()> {
+        self.position.set(position);
         match self.repairs {
-            Some(repairs) => repairs.before(self.conn, &self.command.statements, place),
+            Some(repairs) => repairs.before(self.conn, &self.command.statements, position),
             None => Ok(()),
         }
     }
 
     fn run_each(&self) -> Result<CommandResult> {
-        let Running { conn, index, timestamp_us, command, .. } = *self;
+        let CommandRun { conn, index, timestamp_us, command, .. } = *self;
         let mut results = Vec::with_capacity(command.statements.len());
         let mut result_left = execute::COMMAND_RESULT_LIMIT;
         let _context = command_context::enter(CommandContext { timestamp_us, seed: command.seed });
@@ -239,10 +243,10 @@ impl Running<'_> {
             if repeated.is_none() || self.repairs.is_some() {
                 held = None;
             }
-            self.come_to(i)?;
+            self.before_statement(i)?;
             let outlives = match repeated {
                 Some((_, known)) => known,
-                None => !is_ordinary(&statement.sql) && analyze::outlives(statement),
+                None => !is_plain_dml(&statement.sql) && analyze::outlives(statement),
             };
             let last = last.replace((&statement.sql, outlives));
             if !all_blank && sql::is_blank(statement) {

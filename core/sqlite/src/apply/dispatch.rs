@@ -8,18 +8,18 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::Statement;
 use rusqlite::{Connection, ffi};
 
-use crate::apply::command::{Command, Outcome, Running, Verdict};
+use crate::apply::command::{Command, CommandRun, Outcome, Verdict};
 use crate::apply::repair::Repairs;
 use crate::apply::step::Step;
 use crate::apply::writer::{Writer, connection};
 use crate::exec::compile;
-use crate::exec::directives::{Carried, carried};
-use crate::exec::plain_dml::is_ordinary;
+use crate::exec::directives::{Directive, directive};
+use crate::exec::plain_dml::is_plain_dml;
 use crate::policy::analyze;
 use crate::policy::modules::makes_virtual_table;
 use crate::runtime::internal;
-use crate::sql::{first_keyword, of_each_text};
-use crate::state::dedup::{Identity, Known};
+use crate::sql::{distinct_texts, first_keyword};
+use crate::state::dedup::{Known, RequestId};
 use crate::state::{dedup, keys, settings};
 
 impl Writer {
@@ -35,25 +35,25 @@ impl Writer {
         if self.stale_settings {
             self.load_settings()?;
         }
-        let is_ordinary = matches!(&command.statements[..], [s] if is_ordinary(&s.sql));
-        let needs_savepoint = self.needs_savepoint(command, is_ordinary);
-        if !is_ordinary {
+        let is_plain_dml = matches!(&command.statements[..], [s] if is_plain_dml(&s.sql));
+        let needs_savepoint = self.needs_savepoint(command, is_plain_dml);
+        if !is_plain_dml {
             self.uses_changes = self.uses_changes || command.mentions("changes");
-            self.stale_settings |= of_each_text(&command.statements).any(settings::is_about);
+            self.stale_settings |= distinct_texts(&command.statements).any(settings::is_about);
         }
         let uses_changes = self.uses_changes;
         let conn = connection(&self.conn)?;
         self.mark.allow(self.budget);
-        let identity = Identity {
+        let request_id = RequestId {
             client: command.client,
             sequence: command.sequence,
             acked_below: command.acked_below,
         };
-        match self.recent.known(&identity) {
+        match self.dedup.known(&request_id) {
             Known::New => {}
             _ if Mistake::DropIdentities.is_made() => {}
-            Known::Kept(place) => {
-                return Ok(Outcome::Done(self.recent.result(conn, place)?));
+            Known::Stored(position) => {
+                return Ok(Outcome::Done(self.dedup.result(conn, position)?));
             }
             Known::Expired => return Ok(Outcome::Done(Err(dedup::expired()))),
         }
@@ -62,17 +62,17 @@ impl Writer {
             self.stale_statistics = true;
         }
         let needs_savepoint = needs_savepoint || self.stale_statistics;
-        let room = self.recent.limits().keys;
+        let key_limits = self.dedup.limits().keys;
         if let Some(key) = &command.key
-            && let Some(answer) = key.answer(conn, room, timestamp_us)?
+            && let Some(answer) = key.answer(conn, key_limits, timestamp_us)?
         {
             // Whoever asks once more finds the same here, but for room: a late copy must not be applied then.
             if answer.as_ref().is_err_and(|e| e.index().is_none()) {
-                self.recent.record(index, &identity, &answer, false);
+                self.dedup.record(index, &request_id, &answer, false);
             }
             return Ok(Outcome::Done(answer));
         }
-        let running = Running {
+        let running = CommandRun {
             conn,
             index,
             slot,
@@ -86,12 +86,12 @@ impl Writer {
                 Some(Verdict::Damage { repairs, .. }) => Some(repairs),
                 _ => None,
             },
-            place: Cell::new(0),
+            position: Cell::new(0),
             budget: self.budget,
         };
         let outcome = match verdict {
             Some(Verdict::Fails(error)) => Ok(Outcome::Done(Err(error.clone()))),
-            Some(Verdict::Close | Verdict::Damage { close: true, .. }) => {
+            Some(Verdict::NearLimit | Verdict::Damage { near_limit: true, .. }) => {
                 running.protected(&mut self.stale_statistics, true)
             }
             None if !needs_savepoint => running.unprotected(),
@@ -101,10 +101,12 @@ impl Writer {
             Err(e) if is_damage(&e) => {
                 let repairs = match running.repairs {
                     None => Some(Repairs::default()),
-                    Some(repairs) => repairs.with(running.place.get()),
+                    Some(repairs) => repairs.with(running.position.get()),
                 };
                 match repairs {
-                    Some(repairs) => Outcome::RolledBack(Verdict::Damage { repairs, close: false }),
+                    Some(repairs) => {
+                        Outcome::RolledBack(Verdict::Damage { repairs, near_limit: false })
+                    }
                     // The command itself has done it, and would on every node.
                     None if e.code() == "SQLITE_CORRUPT_INDEX" => {
                         Outcome::RolledBack(Verdict::Fails(damages_an_index()))
@@ -115,12 +117,12 @@ impl Writer {
                             internal::run(conn, "ROLLBACK")?;
                         }
                         // The whole file: a statement may have met any page, free ones too.
-                        let failed = command.statements.get(running.place.get());
+                        let failed = command.statements.get(running.position.get());
                         let failed = failed.map_or("", |statement| &statement.sql);
-                        if !self.known_sound.despite(conn, failed)? {
+                        if !self.integrity_cache.is_intact(conn, failed)? {
                             return Err(e);
                         }
-                        Outcome::RolledBack(Verdict::Fails(loses_its_way()))
+                        Outcome::RolledBack(Verdict::Fails(spurious_corruption()))
                     }
                 }
             }
@@ -132,12 +134,12 @@ impl Writer {
             if undone && self.virtual_tables && !self.stale_statistics {
                 self.stale_statistics = may_touch_virtual_table(conn, &command.statements)?;
             }
-            self.recent.record(index, &identity, result, !command.steps.is_empty());
+            self.dedup.record(index, &request_id, result, !command.steps.is_empty());
             // What failed has no effect, and leaves its key free.
             if let (Some(key), Ok(_)) = (&command.key, result)
                 && !Mistake::ForgetKeys.is_made()
             {
-                key.keep(conn, room, (index, timestamp_us), result)?;
+                key.keep(conn, key_limits, (index, timestamp_us), result)?;
             }
         }
         Ok(outcome)
@@ -146,20 +148,20 @@ impl Writer {
     /// A lone INSERT, UPDATE, DELETE or SELECT that succeeds needs none: SQLite undoes what it
     /// must by itself. If it fails, the transaction is begun again with savepoints, so no result
     /// depends on this.
-    fn needs_savepoint(&mut self, command: &Command, is_ordinary: bool) -> bool {
-        let lone = is_ordinary || self.look_through(command);
+    fn needs_savepoint(&mut self, command: &Command, is_plain_dml: bool) -> bool {
+        let lone = is_plain_dml || self.note_side_effects(command);
         // Those that were tried fail often.
         !lone
             || !command.steps.is_empty()
             || self.virtual_tables
             || self.stale_statistics
-            || self.careful > 0
+            || self.savepoint_countdown > 0
     }
 
     /// Takes note of what a command may change beside rows. Whether it is one statement that changes nothing else.
-    fn look_through(&mut self, command: &Command) -> bool {
+    fn note_side_effects(&mut self, command: &Command) -> bool {
         let creates_virtual = |s: &Statement| makes_virtual_table(&s.sql);
-        self.virtual_tables |= of_each_text(&command.statements).any(creates_virtual);
+        self.virtual_tables |= distinct_texts(&command.statements).any(creates_virtual);
         let simple = |word: &str| {
             ["INSERT", "UPDATE", "DELETE", "REPLACE", "WITH", "SELECT"]
                 .iter()
@@ -169,9 +171,9 @@ impl Writer {
         let is_simple = |s: &Statement| {
             s.sql.is_empty()
                 || simple(first_keyword(&s.sql))
-                || matches!(carried(s), Some(Carried::LastInsertRowid(_)))
+                || matches!(directive(s), Some(Directive::LastInsertRowid(_)))
         };
-        if !of_each_text(&command.statements).all(is_simple) {
+        if !distinct_texts(&command.statements).all(is_simple) {
             self.shared.preflight.forget();
             self.references |= command.mentions("references");
             self.new_statistics |= command.statements.iter().any(analyze::is_about_statistics);
@@ -184,7 +186,7 @@ impl Writer {
 /// what it saves.
 fn may_touch_virtual_table(conn: &Connection, statements: &[Statement]) -> Result<bool> {
     const MANY: usize = 16;
-    let mut texts = of_each_text(statements);
+    let mut texts = distinct_texts(statements);
     for statement in texts.by_ref().take(MANY) {
         if compile::may_touch_virtual_table(conn, &statement.sql)? {
             return Ok(true);
@@ -211,7 +213,7 @@ fn damages_an_index() -> Error {
 
 /// `OP_IdxDelete` leaves the entry of an index on an expression where it is if the row that takes the place of the old one
 /// has the same, and SQLite then follows it for a foreign key to a row that is not there yet.
-fn loses_its_way() -> Error {
+fn spurious_corruption() -> Error {
     Error::new(
         ErrorKind::Sql,
         "SQLITE_CORRUPT",

@@ -20,18 +20,20 @@ use crate::apply::step::Step;
 use crate::apply::writer::{Entry, EntryKind};
 use crate::exec::compile::{reload_schema, with_deep_stack};
 use crate::exec::connection;
-use crate::exec::recorded_calls::Answers;
+use crate::exec::recorded_calls::RecordedCalls;
 use crate::functions;
 use crate::policy::analyze::read_statistics;
 use crate::policy::authorizer::INTERNAL_PREFIX;
 use crate::policy::modules;
-use crate::runtime::callbacks::missed_function;
+use crate::runtime::callbacks::missing_function;
 use crate::runtime::limits::LONGEST_VALUE;
 use crate::runtime::{error, internal};
 use crate::sql::{identifier, tokens};
 use crate::state::meta::{Applied, Position};
 use crate::storage::content_hash::{quote, rowid_name};
-use crate::storage::copy::{INSTRUCTIONS, beside, keep_journal, leave_room, on_copy, vacuum_into};
+use crate::storage::copy::{
+    INSTRUCTIONS, beside, check_free_space, keep_journal, on_copy, vacuum_into,
+};
 use crate::storage::database::{Database, Files, disk_error};
 use crate::storage::image::{open_immutable, open_immutable_for, open_to_read, prepare_to_check};
 
@@ -80,8 +82,8 @@ pub fn content(dir: &Path, file: &Path, main: &Path, cancel: &Cancel) -> Result<
             .map_err(error::internal)?;
         let objects = objects(&source, file, refused)?;
         // First: what is refused here would hold up or end what follows.
-        try_out(&dir.join("trial"), objects).map_err(|e| e.context(file.display()))?;
-        write_anew(&source, file, main, refused)?;
+        validate_schema(&dir.join("trial"), objects).map_err(|e| e.context(file.display()))?;
+        rewrite(&source, file, main, refused)?;
         drop(source);
         open_as_nodes_do(main).map_err(refused)?;
         on_copy(main, cancel, modules::install, |conn| check_rows(conn, file))?;
@@ -155,7 +157,7 @@ fn open_as_nodes_do(main: &Path) -> Result<()> {
 }
 
 /// Writes what is in `file`, which `conn` has open, into `main`, which is empty.
-fn write_anew(
+fn rewrite(
     conn: &Connection,
     file: &Path,
     main: &Path,
@@ -166,7 +168,7 @@ fn write_anew(
         internal::with(conn, size, |s| s.query_row([], |row| row.get(0))).map_err(&refused)?;
     // SQLite takes an empty file, and leaves it its permissions.
     File::create(main)
-        .and_then(|main| leave_room(&main, size.cast_unsigned()))
+        .and_then(|main| check_free_space(&main, size.cast_unsigned()))
         .map_err(|e| disk_error("write", main, e))?;
     // What a statement may use is counted in pages of this size.
     internal::batch(conn, "PRAGMA page_size = 4096; PRAGMA auto_vacuum = NONE")
@@ -241,7 +243,8 @@ fn open(file: &Path, main: &Path) -> Result<Connection> {
 /// Other versions of SQLite write some numbers with other digits, and indexes on expressions keep them. One on a function of
 /// the application stays as it is.
 fn reindex(conn: &Connection) -> Result<()> {
-    let is_missed = |result: &Result<()>| result.as_ref().err().and_then(missed_function).is_some();
+    let is_missed =
+        |result: &Result<()>| result.as_ref().err().and_then(missing_function).is_some();
     let all = internal::batch(conn, "REINDEX");
     if !is_missed(&all) {
         return all;
@@ -258,7 +261,7 @@ fn check(conn: &Connection, file: &Path) -> Result<()> {
     let ask = |sql| internal::with(conn, sql, |s| s.query_row([], |row| row.get::<_, String>(0)));
     let problem = match ask("PRAGMA integrity_check(1)") {
         // The other indexes were just made from their tables.
-        Err(e) if missed_function(&e).is_some() => ask("PRAGMA quick_check(1)")?,
+        Err(e) if missing_function(&e).is_some() => ask("PRAGMA quick_check(1)")?,
         problem => problem?,
     };
     if problem != "ok" {
@@ -290,7 +293,7 @@ fn check_rows(conn: &Connection, file: &Path) -> Result<()> {
 }
 
 /// Makes all that the schema has in an empty database.
-fn try_out(dir: &Path, objects: Vec<(String, String, String)>) -> Result<()> {
+fn validate_schema(dir: &Path, objects: Vec<(String, String, String)>) -> Result<()> {
     files::create_dir_all(dir).map_err(|e| disk_error("create", dir, e))?;
     let (database, mut writer) = Database::open(dir)?;
     let mut index = 0;
@@ -320,20 +323,21 @@ fn try_out(dir: &Path, objects: Vec<(String, String, String)>) -> Result<()> {
             name.replace('\'', "''")
         );
         let there = run(exists, Vec::new())?;
-        let mut tried = Ok(Vec::new());
+        let mut outcome = Ok(Vec::new());
         if there.first().is_none_or(|found| found.rows.is_empty()) {
-            tried = run(sql.clone(), Vec::new());
+            outcome = run(sql.clone(), Vec::new());
         }
-        if kind == "index" && tried.as_ref().err().and_then(missed_function).is_some() {
+        if kind == "index" && outcome.as_ref().err().and_then(missing_function).is_some() {
             // Its table is empty: nothing is asked of them.
-            let answers = Some(Arc::new(Answers { names: called_in(&sql), given: Vec::new() }));
-            tried = run(sql, vec![Step { answers, ..Step::default() }]).or(tried);
+            let answers =
+                Some(Arc::new(RecordedCalls { names: called_in(&sql), given: Vec::new() }));
+            outcome = run(sql, vec![Step { answers, ..Step::default() }]).or(outcome);
         }
         // SQLite compiles that when it copies the table, without asking whether it takes too much.
-        if tried.is_ok() && kind == "table" {
-            tried = run(format!("SELECT * FROM {} LIMIT 0", quote(&name)), Vec::new());
+        if outcome.is_ok() && kind == "table" {
+            outcome = run(format!("SELECT * FROM {} LIMIT 0", quote(&name)), Vec::new());
         }
-        if let Err(e) = tried {
+        if let Err(e) = outcome {
             made = Err(e.context(format_args!("{kind} {name}")));
             break;
         }

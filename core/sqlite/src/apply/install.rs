@@ -11,7 +11,7 @@ use quorumlite_base::host::memory_folder::MemoryFolder;
 
 use crate::apply::writer::Writer;
 use crate::policy::analyze;
-use crate::speculative::write_history::Written;
+use crate::speculative::write_history::WriteHistory;
 use crate::state::meta::Applied;
 use crate::state::settings::Switches;
 use crate::storage::checkpoint::Checkpointer;
@@ -34,12 +34,12 @@ impl Writer {
     /// `Corruption` where the image is damaged, `Conflict` where it is older than the database:
     /// the old database goes on then. After other errors [`Writer::applied`] tells; where the
     /// database could not be opened again, this node must stop.
-    pub fn install_patiently(&mut self, image_file: &Path) -> Result<Applied> {
+    pub fn install_with_retries(&mut self, image_file: &Path) -> Result<Applied> {
         let lock = self.check_image(image_file)?;
-        self.swap_patiently(image_file, &lock)
+        self.swap_with_retries(image_file, &lock)
     }
 
-    /// As [`Writer::install_patiently`], but with one try.
+    /// As [`Writer::install_with_retries`], but with one try.
     #[cfg(any(test, feature = "testing"))]
     pub fn install(&mut self, image_file: &Path) -> Result<Applied> {
         let lock = self.check_image(image_file)?;
@@ -47,7 +47,7 @@ impl Writer {
     }
 
     /// As [`Writer::swap`], several times: a node that cannot install must stop.
-    pub(crate) fn swap_patiently(
+    pub(crate) fn swap_with_retries(
         &mut self,
         image_file: &Path,
         lock: &Arc<FileLock>,
@@ -63,7 +63,7 @@ impl Writer {
         self.swap(image_file, lock)
     }
 
-    /// The first half of [`Writer::install_patiently`]: all that takes long, while everybody reads and writes.
+    /// The first half of [`Writer::install_with_retries`]: all that takes long, while everybody reads and writes.
     pub(crate) fn check_image(&self, image_file: &Path) -> Result<Arc<FileLock>> {
         let shared = self.shared.clone();
         shared.check()?;
@@ -149,7 +149,7 @@ impl Writer {
 
     fn reopen(&mut self, checkpointer: &mut Checkpointer) -> Result<()> {
         let shared = self.shared.clone();
-        let (conn, applied, recent) = database::open_writer(&shared.files, self.recent.limits())?;
+        let (conn, applied, dedup) = database::open_writer(&shared.files, self.dedup.limits())?;
         *checkpointer = Checkpointer::open(&shared.files.main)?;
         shared.files.sync_dir()?;
         shared.names.renew(&shared.files.main, &shared.files.wal)?;
@@ -157,10 +157,10 @@ impl Writer {
         self.virtual_tables = database::has_virtual_tables(&conn)?;
         self.references = database::has_references(&conn)?;
         self.stale_statistics = analyze::read_statistics(&conn)?;
-        (self.conn, self.applied, self.recent) = (Some(conn), applied, recent);
+        (self.conn, self.applied, self.dedup) = (Some(conn), applied, dedup);
         self.switches = Switches::default();
         self.publish_settings()?;
-        *shared.written.lock() = Written::after(self.applied.index());
+        *shared.written.lock() = WriteHistory::after(self.applied.index());
         shared.publish_applied(&self.applied);
         self.publish_halted();
         Ok(())

@@ -24,7 +24,7 @@ use crate::runtime::internal;
 use crate::runtime::internal::node_error;
 use crate::state::meta;
 use crate::state::meta::{Applied, Position};
-use crate::storage::copy::{go_on, keep_journal, with_copy};
+use crate::storage::copy::{check_cancelled, keep_journal, with_copy};
 use crate::storage::database::{disk_error, remove_with_journals};
 use crate::storage::image::prepare_to_check;
 use crate::storage::integrity;
@@ -39,7 +39,7 @@ const UNDER_WAY: &str = "load";
 const LOADED: &str = "loaded";
 
 /// Bytes of a piece before it is compressed. Each is an entry of the log.
-pub const PIECE: usize = 256 << 10;
+pub const CHUNK: usize = 256 << 10;
 
 /// One step of a load.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,12 +47,12 @@ pub struct LoadStep {
     /// Names the load; drawn by whoever began it.
     pub load: u64,
     /// What is done.
-    pub act: LoadAct,
+    pub act: LoadAction,
 }
 
 /// What a [`LoadStep`] does.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum LoadAct {
+pub enum LoadAction {
     /// Keeps a piece of the file. The first one, number 0, ends all other loads.
     Keep {
         /// Its place among the pieces.
@@ -65,7 +65,7 @@ pub enum LoadAct {
     /// Lets the file take the place of the content.
     Install {
         /// How many pieces it has.
-        pieces: u64,
+        chunks: u64,
     },
     /// Forgets the pieces.
     Abandon,
@@ -74,18 +74,18 @@ pub enum LoadAct {
 impl Entry {
     /// Whether it replaces the database's file, which no other entry has a part in.
     fn installs(&self) -> bool {
-        matches!(&self.kind, EntryKind::Load(LoadStep { act: LoadAct::Install { .. }, .. }))
+        matches!(&self.kind, EntryKind::Load(LoadStep { act: LoadAction::Install { .. }, .. }))
     }
 }
 
 impl LoadStep {
     /// What it, and what comes of it, needs on the disk of a node, in bytes.
-    pub fn room(&self) -> u64 {
+    pub fn disk_bytes(&self) -> u64 {
         match &self.act {
             // In the log, in SQLite's own log, in the database, and in the new one.
-            LoadAct::Keep { bytes, .. } => 4 * bytes.len() as u64,
-            LoadAct::Install { pieces } => pieces * PIECE as u64,
-            LoadAct::Abandon => 0,
+            LoadAction::Keep { bytes, .. } => 4 * bytes.len() as u64,
+            LoadAction::Install { chunks } => chunks * CHUNK as u64,
+            LoadAction::Abandon => 0,
         }
     }
 
@@ -101,7 +101,7 @@ impl LoadStep {
         match &self.act {
             // Asked for once more, after a lost answer.
             _ if meta::integer(conn, LOADED)? == Some(name) => Ok((done, false)),
-            LoadAct::Keep { number, crc, bytes } => {
+            LoadAction::Keep { number, crc, bytes } => {
                 let begins = *number == 0 && !is_under_way;
                 if !is_under_way && !begins {
                     return Ok((Err(superseded()), false));
@@ -122,9 +122,9 @@ impl LoadStep {
                 internal::with(conn, sql, |s| s.execute(params![number, crc, &bytes[..]]))?;
                 Ok((done, begins))
             }
-            LoadAct::Abandon if is_under_way => forget(conn).map(|()| (done, true)),
-            LoadAct::Abandon => Ok((done, false)),
-            LoadAct::Install { .. } => {
+            LoadAction::Abandon if is_under_way => forget(conn).map(|()| (done, true)),
+            LoadAction::Abandon => Ok((done, false)),
+            LoadAction::Install { .. } => {
                 Err(node_error("APPLY_OUT_OF_ORDER", "a load is no part of a transaction"))
             }
         }
@@ -133,8 +133,8 @@ impl LoadStep {
 
 /// The bytes of a piece, if they are what they were.
 fn unpack(bytes: &[u8], crc: u32) -> Option<Vec<u8>> {
-    let piece = lz4_flex::block::decompress_size_prepended(bytes).ok()?;
-    (crc32c::crc32c(&piece) == crc).then_some(piece)
+    let chunk = lz4_flex::block::decompress_size_prepended(bytes).ok()?;
+    (crc32c::crc32c(&chunk) == crc).then_some(chunk)
 }
 
 /// Takes away what another load has left.
@@ -168,19 +168,19 @@ impl Writer {
     /// Puts what was loaded in the place of the content, and answers what every replica does.
     fn load(&mut self, entry: &Entry) -> Result<CommandResult> {
         let (at, kind) = (entry.position, &entry.kind);
-        let EntryKind::Load(LoadStep { load, act: LoadAct::Install { pieces } }) = kind else {
+        let EntryKind::Load(LoadStep { load, act: LoadAction::Install { chunks } }) = kind else {
             return Err(node_error("APPLY_OUT_OF_ORDER", "this entry installs nothing"));
         };
         let answer = if self.voids.contains(&at.index) {
             Err(voided())
-        } else if let Some(answer) = self.is_complete(*load, *pieces)? {
+        } else if let Some(answer) = self.is_complete(*load, *chunks)? {
             answer
         } else {
             self.mark.begin(at.index, at.index);
             // As long as it takes: how long that is depends on the disk.
             self.mark.allow(u64::MAX);
             self.mark.command(Some(at.index));
-            let replaced = self.replace(at, *load, *pieces);
+            let replaced = self.replace(at, *load, *chunks);
             self.mark.command(None);
             match replaced? {
                 Ok(()) => return Ok(Ok(Vec::new())),
@@ -188,46 +188,46 @@ impl Writer {
             }
         };
         // The same step may stand in the log once more.
-        let step = LoadStep { load: *load, act: LoadAct::Abandon };
+        let step = LoadStep { load: *load, act: LoadAction::Abandon };
         self.apply_entries(&[Entry { position: at, kind: EntryKind::Load(step) }])?;
         Ok(answer.map_err(|e| e.with_index(at.index)))
     }
 
-    fn replace(&mut self, at: Position, load: u64, pieces: u64) -> Result<Result<()>> {
+    fn replace(&mut self, at: Position, load: u64, chunks: u64) -> Result<Result<()>> {
         let (shared, cancel) = (self.shared.clone(), Cancel::new());
         let image = shared.files.incoming.clone();
         let index = at.index;
-        self.voids.extend(shared.brake.begin(connection(&self.conn)?, index..=index));
-        shared.brake.replaces(Some(cancel.clone()));
-        let made = self.make_ready(&image, at, load, pieces, &cancel);
-        shared.brake.replaces(None);
+        self.voids.extend(shared.watchdog.begin(connection(&self.conn)?, index..=index));
+        shared.watchdog.replaces(Some(cancel.clone()));
+        let made = self.build_image(&image, at, load, chunks, &cancel);
+        shared.watchdog.replaces(None);
         let lock = match made {
-            Ok(Ok(lock)) if shared.brake.may_commit()? => lock,
+            Ok(Ok(lock)) if shared.watchdog.may_commit()? => lock,
             Ok(Err(refusal)) => {
-                shared.brake.rolled_back();
+                shared.watchdog.rolled_back();
                 return remove_with_journals(&image).map(|()| Err(refusal));
             }
-            other => match shared.brake.rolled_back() {
-                RolledBack::TakenBack => {
+            other => match shared.watchdog.rolled_back() {
+                RolledBack::Voided => {
                     return remove_with_journals(&image).map(|()| Err(voided()));
                 }
                 _ => return Err(other.err().unwrap_or_else(Error::closed)),
             },
         };
-        self.swap_patiently(&image, &lock).map(|_| Ok(()))
+        self.swap_with_retries(&image, &lock).map(|_| Ok(()))
     }
 
     /// Makes the file that will be the database, or says why no replica does.
-    fn make_ready(
+    fn build_image(
         &self,
         image: &Path,
         at: Position,
         load: u64,
-        pieces: u64,
+        chunks: u64,
         cancel: &Cancel,
     ) -> Result<Result<Arc<FileLock>>> {
         let conn = connection(&self.conn)?;
-        assemble(conn, image, pieces, cancel)?;
+        assemble(conn, image, chunks, cancel)?;
         let problems = with_copy(image, cancel, prepare_to_check, integrity::problems);
         let problem = match problems {
             Err(e) if e.kind() == ErrorKind::Corruption => Some(e.message().to_owned()),
@@ -235,7 +235,7 @@ impl Writer {
         };
         if let Some(problem) = problem {
             // Of the file that all replicas have got, or of this one's disk.
-            is_as_loaded(conn, image, pieces)?;
+            is_as_loaded(conn, image, chunks)?;
             return Ok(Err(damaged(&problem)));
         }
         let applied = Applied { position: Some(at), ..self.applied.clone() };
@@ -244,7 +244,7 @@ impl Writer {
     }
 
     /// None where all pieces of `load` are there, and nothing was made of them yet; otherwise the answer.
-    fn is_complete(&self, load: u64, pieces: u64) -> Result<Option<CommandResult>> {
+    fn is_complete(&self, load: u64, chunks: u64) -> Result<Option<CommandResult>> {
         let (conn, name) = (connection(&self.conn)?, load.cast_signed());
         if meta::integer(conn, LOADED)? == Some(name) {
             return Ok(Some(Ok(Vec::new())));
@@ -256,42 +256,42 @@ impl Writer {
         let sql = "SELECT count(*), max(number) FROM _quorumlite_load";
         let found: (i64, Option<i64>) =
             internal::with(conn, sql, |s| s.query_row([], |row| Ok((row.get(0)?, row.get(1)?))))?;
-        let pieces = meta::to_integer(pieces)?;
-        Ok((found != (pieces, Some(pieces - 1))).then(|| Err(superseded())))
+        let chunks = meta::to_integer(chunks)?;
+        Ok((found != (chunks, Some(chunks - 1))).then(|| Err(superseded())))
     }
 }
 
 /// Writes the file that the pieces make.
-fn assemble(conn: &Connection, path: &Path, pieces: u64, cancel: &Cancel) -> Result<()> {
+fn assemble(conn: &Connection, path: &Path, chunks: u64, cancel: &Cancel) -> Result<()> {
     remove_with_journals(path)?;
     let failed = |e| disk_error("write", path, e);
     let mut file = File::create(path).map_err(failed)?;
     // Writes wait until it is synced: the disk begins at once.
     let mut disk = WriteBack::default();
-    each_piece(conn, pieces, |piece| {
-        go_on(cancel)?;
-        file.write_all(piece).and_then(|()| disk.wrote(&file, piece.len(), false)).map_err(failed)
+    each_chunk(conn, chunks, |chunk| {
+        check_cancelled(cancel)?;
+        file.write_all(chunk).and_then(|()| disk.wrote(&file, chunk.len(), false)).map_err(failed)
     })
 }
 
 /// # Errors
 /// `Corruption` where the file is not what [`assemble`] has written: this node's disk has changed it.
-fn is_as_loaded(conn: &Connection, path: &Path, pieces: u64) -> Result<()> {
+fn is_as_loaded(conn: &Connection, path: &Path, chunks: u64) -> Result<()> {
     let failed = |e| disk_error("read", path, e);
     let mut file = File::open(path).map_err(failed)?;
-    each_piece(conn, pieces, |piece| {
-        let mut found = vec![0; piece.len()];
+    each_chunk(conn, chunks, |chunk| {
+        let mut found = vec![0; chunk.len()];
         file.read_exact(&mut found).map_err(failed)?;
-        if found == piece { Ok(()) } else { Err(changed_by_disk()) }
+        if found == chunk { Ok(()) } else { Err(changed_by_disk()) }
     })
 }
 
-fn each_piece(
+fn each_chunk(
     conn: &Connection,
-    pieces: u64,
+    chunks: u64,
     mut each: impl FnMut(&[u8]) -> Result<()>,
 ) -> Result<()> {
-    for number in 0..meta::to_integer(pieces)? {
+    for number in 0..meta::to_integer(chunks)? {
         let sql = "SELECT crc, bytes FROM _quorumlite_load WHERE number = ?1";
         let (crc, bytes): (u32, Vec<u8>) = internal::with(conn, sql, |s| {
             s.query_row([number], |row| Ok((row.get(0)?, row.get(1)?)))

@@ -16,24 +16,24 @@ use rusqlite::Connection;
 
 use crate::exec::compile;
 use crate::runtime::internal;
-use crate::sql::of_each_text;
+use crate::sql::distinct_texts;
 
 /// In so many places one command may damage an index that it needs later. Each time it is run anew.
-const MOST: usize = 4;
+const MAX_REPAIRS: usize = 4;
 
 /// Before which statements of a command indexes are made anew, beside the first one.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Repairs(Vec<usize>);
 
 impl Repairs {
-    /// With those that the statement at `place` needs, where it has found one damaged. None where that is no help: the
+    /// With those that the statement at `position` needs, where it has found one damaged. None where that is no help: the
     /// statement itself has damaged it, or there were too many.
-    pub(crate) fn with(&self, place: usize) -> Option<Repairs> {
-        let is_new = place > 0 && !self.0.contains(&place) && self.0.len() < MOST;
-        is_new.then(|| Repairs(self.0.iter().copied().chain([place]).collect()))
+    pub(crate) fn with(&self, position: usize) -> Option<Repairs> {
+        let is_new = position > 0 && !self.0.contains(&position) && self.0.len() < MAX_REPAIRS;
+        is_new.then(|| Repairs(self.0.iter().copied().chain([position]).collect()))
     }
 
-    /// To be called before the statement at `place` runs.
+    /// To be called before the statement at `position` runs.
     ///
     /// # Errors
     /// A table is damaged too, which is this node's own trouble: then nothing says that the others fail as well.
@@ -41,11 +41,11 @@ impl Repairs {
         &self,
         conn: &Connection,
         statements: &[Statement],
-        place: usize,
+        position: usize,
     ) -> Result<()> {
-        match statements.get(place..=place) {
-            _ if place == 0 => repair(conn, statements),
-            Some(statement) if self.0.contains(&place) => repair(conn, statement),
+        match statements.get(position..=position) {
+            _ if position == 0 => repair(conn, statements),
+            Some(statement) if self.0.contains(&position) => repair(conn, statement),
             _ => Ok(()),
         }
     }
@@ -74,7 +74,7 @@ fn repair(conn: &Connection, statements: &[Statement]) -> Result<()> {
 /// In the order of their names. What does not compile yet, since the command makes its table first, has no index that was
 /// damaged before.
 fn touched(conn: &Connection, statements: &[Statement]) -> BTreeSet<String> {
-    of_each_text(statements)
+    distinct_texts(statements)
         .filter_map(|statement| compile::tables_of(conn, &statement.sql))
         .flat_map(|tables| tables.read.into_iter().chain(tables.written))
         .collect()

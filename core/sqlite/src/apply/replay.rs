@@ -10,11 +10,11 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use rusqlite::Connection;
 
-use crate::apply::command::{CommandResult, Running, transaction_lost};
-use crate::apply::step::{Act, Step};
-use crate::exec::directives::carried;
+use crate::apply::command::{CommandResult, CommandRun, transaction_lost};
+use crate::apply::step::{Step, StepKind};
+use crate::exec::directives::directive;
 use crate::exec::execute::{COMMAND_RESULT_LIMIT, StatementOutcome};
-use crate::exec::stale_caches::Undone;
+use crate::exec::stale_caches::StaleCaches;
 use crate::exec::{compile, execute};
 use crate::policy::authorizer::InTransaction;
 use crate::runtime::command_context::CommandContext;
@@ -24,7 +24,7 @@ use crate::speculative::executor::{RELEASE_SAVEPOINT, RETURN_TO_SAVEPOINT, SAVEP
 
 /// Runs one statement of a transaction, on trial and when it is applied. Virtual tables write what they hold back:
 /// otherwise that would count as what a later statement did, or fail at a savepoint.
-pub(crate) fn run_whole(
+pub(crate) fn run_in_transaction(
     conn: &Connection,
     statement: &Statement,
     virtual_tables: bool,
@@ -38,31 +38,31 @@ pub(crate) fn run_whole(
     Ok(outcome)
 }
 
-impl Running<'_> {
+impl CommandRun<'_> {
     /// Runs the steps of a transaction up to the first that differs. The results are without rows, which the caller
     /// has seen.
     pub(crate) fn replay(&self) -> Result<CommandResult> {
-        let Running { conn, command, index, .. } = *self;
+        let CommandRun { conn, command, index, .. } = *self;
         let nothing = ExecuteResult { index, ..ExecuteResult::default() };
         let mut results = Vec::with_capacity(command.statements.len());
-        let mut undone = Undone::default();
+        let mut undone = StaleCaches::default();
         let mut number = 0;
         for (i, (statement, step)) in command.statements.iter().zip(&command.steps).enumerate() {
-            self.come_to(i)?;
+            self.before_statement(i)?;
             results.push(nothing.clone());
             match step.act {
-                Act::Run => {}
-                Act::Savepoint => {
+                StepKind::Run => {}
+                StepKind::Savepoint => {
                     internal::run(conn, SAVEPOINT)?;
                     undone.savepoint();
                     continue;
                 }
-                Act::Release => {
+                StepKind::Release => {
                     internal::run(conn, RELEASE_SAVEPOINT)?;
                     undone.release();
                     continue;
                 }
-                Act::Return => {
+                StepKind::Return => {
                     compile::roll_back_to(conn, RETURN_TO_SAVEPOINT)?;
                     internal::run(conn, RELEASE_SAVEPOINT)?;
                     undone.returns();
@@ -74,7 +74,7 @@ impl Running<'_> {
             {
                 return Ok(Err(error));
             }
-            number += usize::from(carried(statement).is_none());
+            number += usize::from(directive(statement).is_none());
             if self.slot == 0 && step.holds_after.is_some_and(|last| last == index - 1) {
                 continue;
             }
@@ -87,7 +87,7 @@ impl Running<'_> {
             let context = command_context::enter(context);
             let now = known(match &step.answers {
                 Some(answers) => answers.replay(conn, statement, self.virtual_tables),
-                None => run_whole(conn, statement, self.virtual_tables),
+                None => run_in_transaction(conn, statement, self.virtual_tables),
             })?;
             drop(context);
             if conn.is_autocommit() {

@@ -9,12 +9,12 @@ use quorumlite_base::value::Value;
 use sha2::{Digest, Sha256};
 
 use crate::exec::execute::StatementOutcome;
-use crate::exec::recorded_calls::Answers;
+use crate::exec::recorded_calls::RecordedCalls;
 use crate::sql::tokens;
 
 /// What a step does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Act {
+pub enum StepKind {
     /// It runs its statement.
     #[default]
     Run,
@@ -29,21 +29,21 @@ pub enum Act {
 /// See the module's documentation.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Step {
-    /// What it does; all but [`Act::Run`] have an empty statement and saw nothing.
-    pub act: Act,
+    /// What it does; all but [`StepKind::Run`] have an empty statement and saw nothing.
+    pub act: StepKind,
     /// What `'now'` was, in microseconds since 1970.
     pub timestamp_us: i64,
     /// Where `random()` started.
     pub seed: u64,
     /// What its caller saw.
-    pub seen: Seen,
+    pub seen: Observed,
     /// The tables that it reads and writes, for messages.
     pub tables: Vec<String>,
     /// Of a statement that only reads: a log index up to which nobody has written what it depends on. Where the transaction is the
     /// very next command, it does not run again.
     pub holds_after: Option<u64>,
     /// Of a write that calls functions of the application.
-    pub answers: Option<Arc<Answers>>,
+    pub answers: Option<Arc<RecordedCalls>>,
 }
 
 impl Step {
@@ -55,13 +55,13 @@ impl Step {
 
     /// Whether something is taken back within the transaction.
     pub(crate) fn is_undone(&self) -> bool {
-        self.act == Act::Return || self.seen.error.is_some()
+        self.act == StepKind::Return || self.seen.error.is_some()
     }
 }
 
 /// What the caller looked at: it must be the same when the transaction is applied.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Seen {
+pub struct Observed {
     /// Its error, by [`digest_error`]; none where it succeeded, which every caller sees.
     pub error: Option<[u8; 16]>,
     /// Its rows, by [`digest`].
@@ -72,7 +72,7 @@ pub struct Seen {
     pub last_insert_rowid: Option<i64>,
 }
 
-impl Seen {
+impl Observed {
     /// What would be another now than it was, if anything. `now` is what came of `statement`.
     pub(crate) fn difference(
         &self,
@@ -81,7 +81,7 @@ impl Seen {
     ) -> Option<&'static str> {
         let now = match (now, self.error) {
             (Err(error), Some(seen)) if digest_error(error) == seen => return None,
-            (Err(error), _) if Answers::were_lacking(error) => {
+            (Err(error), _) if RecordedCalls::is_missing_call(error) => {
                 return Some("call a function of the application with other values");
             }
             (Err(_), Some(_)) => return Some("fail for another reason"),

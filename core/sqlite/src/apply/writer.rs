@@ -15,16 +15,16 @@ use crate::levels::Levels;
 use crate::policy::analyze;
 use crate::runtime::internal;
 use crate::runtime::internal::node_error;
-use crate::state::dedup::Recent;
+use crate::state::dedup::DedupTable;
 use crate::state::meta::{Applied, Owner, Position, Raised};
 use crate::state::record::{result_dropped, size_of_rows};
 use crate::state::settings::Switches;
 use crate::state::{meta, settings};
 use crate::storage::database::Shared;
-use crate::storage::integrity::KnownSound;
+use crate::storage::integrity::IntegrityCache;
 use crate::vfs::file_lock::FileLock;
 use crate::watchdog::commit_guard::RolledBack;
-use crate::watchdog::crash_marker::ApplyMark;
+use crate::watchdog::crash_marker::CrashMarker;
 
 /// A committed entry of the log.
 #[derive(Debug, Clone)]
@@ -82,7 +82,7 @@ pub struct Writer {
     pub(crate) shared: Arc<Shared>,
     /// None only when reopening after an install failed.
     pub(crate) conn: Option<Connection>,
-    pub(crate) recent: Recent,
+    pub(crate) dedup: DedupTable,
     pub applied: Applied,
     /// The planner's statistics in memory, or the options of a full-text index, may not be those of
     /// the file: the next command begins with reading the schema anew.
@@ -98,20 +98,20 @@ pub struct Writer {
     pub(crate) uses_changes: bool,
     /// How many transactions are to come in which each command gets a savepoint: after a failure
     /// another one is likely.
-    pub(crate) careful: u32,
+    pub(crate) savepoint_countdown: u32,
     /// What one command may use, in steps: part of the content, or of a content that was rolled back
     /// where the settings are stale. The switches are in force on the connection.
     pub(crate) budget: u64,
     pub(crate) stale_settings: bool,
     pub(crate) switches: Switches,
-    pub mark: ApplyMark,
+    pub mark: CrashMarker,
     /// Entries that are not applied yet, and that a committed entry after them takes back.
     pub voids: BTreeSet<u64>,
     /// Whose database it is, where it says.
     pub owner: Option<Owner>,
     /// What this build can apply.
     pub levels: Levels,
-    pub(crate) known_sound: KnownSound,
+    pub(crate) integrity_cache: IntegrityCache,
     /// Goes after the connection.
     pub lock: Arc<FileLock>,
 }
@@ -120,8 +120,8 @@ pub struct Writer {
 /// return 16 MiB. Those beyond are told that they were applied, and to ask again for their rows.
 const MOST_HELD: usize = if cfg!(test) { 40 << 20 } else { 256 << 20 };
 
-/// The [`Writer::careful`] after a failure. Few in tests, which are full of failures.
-const CAREFUL_TRANSACTIONS: u32 = if cfg!(test) { 1 } else { 16 };
+/// The [`Writer::savepoint_countdown`] after a failure. Few in tests, which are full of failures.
+const SAVEPOINT_TRANSACTIONS: u32 = if cfg!(test) { 1 } else { 16 };
 
 /// How one try at a transaction ended.
 enum Attempt {
@@ -136,7 +136,7 @@ enum Attempt {
     /// is still open.
     Unprotected,
     /// One of its entries was voided meanwhile.
-    TakenBack,
+    Voided,
     /// It was applied ahead of the log, which has not committed it; the transaction is still open.
     Uncommitted,
 }
@@ -145,7 +145,7 @@ enum Attempt {
 pub type IsCommitted<'a> = &'a mut dyn FnMut() -> bool;
 
 /// Commands that are known to take the transaction with them, by entry and slot.
-type Doomed = HashMap<(usize, usize), Verdict>;
+type Verdicts = HashMap<(usize, usize), Verdict>;
 
 impl Writer {
     /// How far the database has come.
@@ -287,7 +287,7 @@ impl Writer {
         let conn = connection(&self.conn)?;
         self.budget = settings::write_steps(conn)?;
         let switches = settings::switches(conn)?;
-        switches.put_into_force(conn)?;
+        switches.apply_to(conn)?;
         // SQLite remembers what the columns of a view are, which it worked out by the old ones.
         self.stale_statistics |= std::mem::replace(&mut self.switches, switches) != switches;
         Ok(())
@@ -306,17 +306,17 @@ impl Writer {
         let shared = self.shared.clone();
         let _write = shared.write_lock.lock();
         let mut results = Vec::with_capacity(entries.len());
-        let mut doomed = Doomed::new();
+        let mut verdicts = Verdicts::new();
         let mut range = 0..entries.len();
         while !range.is_empty() {
             if entries.get(range.start).is_some_and(|e| self.mark.is_suspect(e.position.index)) {
                 range.end = range.start + 1;
             }
-            let attempt = match self.transaction(entries, range.clone(), &doomed, is_committed) {
+            let attempt = match self.transaction(entries, range.clone(), &verdicts, is_committed) {
                 Ok(committed @ Attempt::Committed(_)) => Ok(committed),
-                other => match self.shared.brake.rolled_back() {
+                other => match self.shared.watchdog.rolled_back() {
                     RolledBack::ByItself => other,
-                    RolledBack::TakenBack => Ok(Attempt::TakenBack),
+                    RolledBack::Voided => Ok(Attempt::Voided),
                     RolledBack::Abandoned => Err(Error::closed()),
                 },
             };
@@ -327,34 +327,34 @@ impl Writer {
                 }
                 Ok(Attempt::RolledBack { entry, slot, verdict }) => {
                     // With a savepoint of its own the next one may not take along what was done before it.
-                    self.careful = CAREFUL_TRANSACTIONS;
+                    self.savepoint_countdown = SAVEPOINT_TRANSACTIONS;
                     // The command as a whole has no effect and its error is known, so in the next
                     // attempt it is not run, or it is run in a way that does not depend on what came
                     // before: no replica can tell how many attempts there were. An
                     // entry stays in one transaction; those before it go first, to be done once.
-                    self.recent.rolled_back();
-                    let before = doomed.remove(&(entry, slot));
-                    doomed.insert((entry, slot), verdict.after(before));
+                    self.dedup.rolled_back();
+                    let before = verdicts.remove(&(entry, slot));
+                    verdicts.insert((entry, slot), verdict.after(before));
                     self.check_statistics(entries.get(range.clone()).unwrap_or_default())?;
                     if entry > range.start {
                         range.end = entry;
                     }
                 }
-                Ok(Attempt::TakenBack) => self.take_back()?,
+                Ok(Attempt::Voided) => self.roll_back()?,
                 Ok(Attempt::Uncommitted) => {
-                    self.take_back()?;
+                    self.roll_back()?;
                     self.mark.ended(self.applied.index());
                     self.mark.clear();
                     break;
                 }
                 Ok(Attempt::Unprotected) => {
-                    self.recent.rolled_back();
+                    self.dedup.rolled_back();
                     internal::run(connection(&self.conn)?, "ROLLBACK")?;
-                    self.careful = CAREFUL_TRANSACTIONS;
+                    self.savepoint_countdown = SAVEPOINT_TRANSACTIONS;
                     self.check_statistics(entries.get(range.clone()).unwrap_or_default())?;
                 }
                 Err(error) => {
-                    self.recent.rolled_back();
+                    self.dedup.rolled_back();
                     let conn = connection(&self.conn)?;
                     if !conn.is_autocommit()
                         && let Err(e) = internal::run(conn, "ROLLBACK")
@@ -369,8 +369,8 @@ impl Writer {
     }
 
     /// Rolls the open transaction back, and trusts nothing that the connection remembers of it.
-    fn take_back(&mut self) -> Result<()> {
-        self.recent.rolled_back();
+    fn roll_back(&mut self) -> Result<()> {
+        self.dedup.rolled_back();
         let conn = connection(&self.conn)?;
         if !conn.is_autocommit() {
             // An R*Tree keeps one of its own under way, and with it the interrupt.
@@ -396,7 +396,7 @@ impl Writer {
         &mut self,
         entries: &[Entry],
         range: std::ops::Range<usize>,
-        doomed: &Doomed,
+        verdicts: &Verdicts,
         is_committed: IsCommitted<'_>,
     ) -> Result<Attempt> {
         let mut applied = self.applied.clone();
@@ -405,7 +405,7 @@ impl Writer {
         if let Some([first, .., last] | [first @ last]) = entries.get(range.clone()) {
             let (first, last) = (first.position.index, last.position.index);
             self.mark.begin(first, last);
-            self.voids.extend(self.shared.brake.begin(connection(&self.conn)?, first..=last));
+            self.voids.extend(self.shared.watchdog.begin(connection(&self.conn)?, first..=last));
         }
         internal::run(connection(&self.conn)?, "BEGIN IMMEDIATE")?;
         if std::mem::take(&mut self.stale_settings) {
@@ -435,7 +435,7 @@ impl Writer {
                     answers.reserve(commands.len());
                     self.shared.written.lock().note(at.index, commands);
                     for (slot, command) in commands.iter().enumerate() {
-                        let verdict = voided.as_ref().or_else(|| doomed.get(&(i, slot)));
+                        let verdict = voided.as_ref().or_else(|| verdicts.get(&(i, slot)));
                         let now = levels::time_at(applied.level(), applied.timestamp_us);
                         self.mark.command(Some(at.index));
                         if let Some(simulator) = simulator() {
@@ -469,12 +469,12 @@ impl Writer {
                                 }
                                 return Ok(Attempt::RolledBack { entry: i, slot, verdict });
                             }
-                            Outcome::Unprotected { close: false } => {
+                            Outcome::Unprotected { near_limit: false } => {
                                 return Ok(Attempt::Unprotected);
                             }
-                            Outcome::Unprotected { close: true } => {
+                            Outcome::Unprotected { near_limit: true } => {
                                 internal::run(connection(&self.conn)?, "ROLLBACK")?;
-                                let verdict = Verdict::Close;
+                                let verdict = Verdict::NearLimit;
                                 return Ok(Attempt::RolledBack { entry: i, slot, verdict });
                             }
                         }
@@ -504,22 +504,22 @@ impl Writer {
             results.push(answers);
         }
         let conn = connection(&self.conn)?;
-        let carried = self.recent.store(conn, &applied)?;
+        let carried = self.dedup.store(conn, &applied)?;
         applied.store(&self.applied, carried, conn)?;
         // First: what is committed meanwhile may take it back.
         if !is_committed() {
             return Ok(Attempt::Uncommitted);
         }
-        if !self.shared.brake.may_commit()? {
-            return Ok(Attempt::TakenBack);
+        if !self.shared.watchdog.may_commit()? {
+            return Ok(Attempt::Voided);
         }
         self.shared.publish_committing(&applied);
         internal::run(conn, "COMMIT")?;
-        self.recent.committed();
+        self.dedup.committed();
         if std::mem::take(&mut self.new_statistics) {
             self.shared.readers.has_new_statistics();
         }
-        self.careful = self.careful.saturating_sub(1);
+        self.savepoint_countdown = self.savepoint_countdown.saturating_sub(1);
         self.applied = applied;
         if !self.voids.is_empty() {
             self.voids = self.voids.split_off(&(self.applied.index() + 1));

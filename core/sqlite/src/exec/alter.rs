@@ -14,7 +14,7 @@ use crate::exec::compile::compile;
 use crate::policy::alter_cost::Cost;
 use crate::policy::authorizer;
 use crate::policy::authorizer::{Role, UserStatement};
-use crate::runtime::callbacks::missed_function;
+use crate::runtime::callbacks::missing_function;
 use crate::runtime::error::{Failure, is_of_statement};
 use crate::runtime::{budget, internal};
 use crate::sql::{identifier, tokens};
@@ -76,7 +76,7 @@ pub(crate) fn check_added(
     let query = format!("SELECT {} FROM {}", quote(&column), quote(&table));
     match compile(conn, &query, Role::Writer, user) {
         Ok(compiled) => compiled.discard(),
-        Err(Failure::Statement(error)) if missed_function(&error).is_none() => {}
+        Err(Failure::Statement(error)) if missing_function(&error).is_none() => {}
         Err(failure) => return Err(failure),
     }
     Ok(())

@@ -70,17 +70,17 @@ fn bind_positional(
         return Ok(());
     };
     // `$1` and the like are names to SQLite, and places to users of other databases.
-    let places = names.iter().map(|name| place(*name)).collect::<Option<Vec<usize>>>();
-    let Some(places) = places else {
+    let positions = names.iter().map(|name| position(*name)).collect::<Option<Vec<usize>>>();
+    let Some(positions) = positions else {
         let error = format!("the statement names its parameters (:{name}): give them by name");
         return Err(error.into());
     };
-    let last = places.iter().copied().max().unwrap_or(0);
+    let last = positions.iter().copied().max().unwrap_or(0);
     if values.len() != last {
         return Err(wrong_number(last).into());
     }
-    for (i, place) in places.into_iter().enumerate() {
-        let value = values.get(place - 1).ok_or_else(|| wrong_number(last))?;
+    for (i, position) in positions.into_iter().enumerate() {
+        let value = values.get(position - 1).ok_or_else(|| wrong_number(last))?;
         prepared.raw_bind_parameter(i + 1, Bound(value))?;
     }
     Ok(())
@@ -97,7 +97,7 @@ fn bind_named(
         given.entry(name.as_str()).or_insert((at, 0)).1 += 1;
     }
     let mut used = vec![false; values.len()];
-    let mut places = Vec::with_capacity(expected);
+    let mut positions = Vec::with_capacity(expected);
     for (i, full) in names(prepared, expected)?.into_iter().enumerate() {
         let Some(name) = bare(full) else {
             return Err(format!(
@@ -108,14 +108,15 @@ fn bind_named(
             .into());
         };
         let found = [Some(name), full].into_iter().flatten().filter_map(|name| given.get(name));
-        let (place, times) = found.fold((0, 0), |(_, before), (at, times)| (*at, before + times));
+        let (position, times) =
+            found.fold((0, 0), |(_, before), (at, times)| (*at, before + times));
         match times {
             0 => return Err(format!("the statement's parameter {name} was not given").into()),
             1 => {}
             _ => return Err(format!("parameter {name} was given twice").into()),
         }
-        used[place] = true;
-        places.push(place);
+        used[position] = true;
+        positions.push(position);
     }
     if let Some(unknown) = used.iter().position(|used| !used) {
         let name = &values[unknown].0;
@@ -123,8 +124,8 @@ fn bind_named(
             format!("parameter {name} was given, but the statement has none of that name").into()
         );
     }
-    for (i, place) in places.into_iter().enumerate() {
-        prepared.raw_bind_parameter(i + 1, Bound(&values[place].1))?;
+    for (i, position) in positions.into_iter().enumerate() {
+        prepared.raw_bind_parameter(i + 1, Bound(&values[position].1))?;
     }
     Ok(())
 }
@@ -149,7 +150,7 @@ fn bare(name: Option<&str>) -> Option<&str> {
 }
 
 /// The place, from 1, that a name says, as `$2` does.
-fn place(name: Option<&str>) -> Option<usize> {
+fn position(name: Option<&str>) -> Option<usize> {
     let name = bare(name)?;
     let digits = name.bytes().all(|b| b.is_ascii_digit()) && !name.starts_with('0');
     name.parse().ok().filter(|_| digits)

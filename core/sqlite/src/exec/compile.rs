@@ -7,11 +7,11 @@ use rusqlite::{CachedStatement, Connection};
 use crate::exec::diagnostics::{check_memory, explain};
 use crate::policy::analyze;
 use crate::policy::authorizer::{Role, UserStatement};
-use crate::policy::compile_cost::Questions;
-use crate::policy::table_access::{Gathering, Tables};
+use crate::policy::compile_cost::CompileCost;
+use crate::policy::table_access::{TableRecorder, Tables};
 use crate::runtime::budget::Budget;
 use crate::runtime::error::Failure;
-use crate::runtime::memory::Allowance;
+use crate::runtime::memory::MemoryLimit;
 use crate::runtime::{budget, error, internal};
 use crate::sql;
 use crate::sql::{first_keyword, only_statement, trim};
@@ -32,22 +32,22 @@ pub fn compile<'conn>(
     let sql = ended.as_deref().unwrap_or(sql);
     let attempt = || {
         let _free = Budget::free();
-        let allowance = Allowance::compiling();
-        let questions = Questions::begin(sql);
+        let memory_limit = MemoryLimit::compiling();
+        let compile_cost = CompileCost::begin(sql);
         let result = conn.prepare_cached(sql).map_err(|error| {
-            if allowance.was_refused() || questions.were_too_many() {
+            if memory_limit.was_refused() || compile_cost.is_exceeded() {
                 return Failure::Statement(too_complex());
             }
             explain(user, error)
         });
-        (result, allowance.was_close() || questions.were_many())
+        (result, memory_limit.was_near_limit() || compile_cost.is_near_limit())
     };
-    let (result, close) = attempt();
+    let (result, near_limit) = attempt();
     match role {
         Role::Reader => match result {
             // SQLite compiles with the schema that this connection read last, and of some errors it
             // does not ask whether that is still the one in the file.
-            Err(_) if !close => {
+            Err(_) if !near_limit => {
                 drop(user.denial());
                 user.pause();
                 reload_schema(conn).map_err(Failure::Node)?;
@@ -56,11 +56,11 @@ pub fn compile<'conn>(
             }
             result => result,
         },
-        Role::Writer if close && !Budget::is_decisive() => {
+        Role::Writer if near_limit && !Budget::is_decisive() => {
             if let Ok(prepared) = result {
                 prepared.discard();
             }
-            budget::come_close();
+            budget::mark_near_limit();
             Err(Failure::Statement(too_complex()))
         }
         Role::Writer => result,
@@ -120,7 +120,7 @@ pub(crate) fn flush_virtual_tables(conn: &Connection) -> Result<(), Failure> {
     let mut statement = conn
         .prepare_cached("/* quorumlite */ SAVEPOINT quorumlite_flush")
         .map_err(|error| Failure::Node(error::internal(error)))?;
-    let _allowance = Allowance::running(true);
+    let _memory_limit = MemoryLimit::running(true);
     statement.raw_execute().map_err(|error| explain(&user, error))?;
     check_memory()?;
     // FTS5 goes on counting rows that had no words, until something is rolled back. All is written.
@@ -156,13 +156,13 @@ pub(crate) fn tables_of(conn: &Connection, sql: &str) -> Option<Tables> {
     if keyword.is_empty() || keyword.eq_ignore_ascii_case("PRAGMA") {
         return None;
     }
-    let gathering = Gathering::begin();
+    let recorder = TableRecorder::begin();
     let _user = UserStatement::begin(keyword);
-    let (_free, _allowance) = (Budget::free(), Allowance::compiling());
-    let _questions = Questions::begin(sql);
+    let (_free, _memory_limit) = (Budget::free(), MemoryLimit::compiling());
+    let _compile_cost = CompileCost::begin(sql);
     // Not from the cache: SQLite does not say again of what it has compiled.
     let compiled = conn.prepare(sql).is_ok();
-    gathering.end().filter(|_| compiled)
+    recorder.end().filter(|_| compiled)
 }
 
 /// Whether `sql` may touch a virtual table, which may remember it.

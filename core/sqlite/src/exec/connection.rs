@@ -17,15 +17,15 @@ use crate::runtime::limits::LIMITS;
 use crate::runtime::{budget, error};
 use crate::storage::image::prepare_to_check;
 use crate::vfs::{disk, memory};
-use crate::{build, functions, overlay};
+use crate::{build, functions};
 
 /// Statements that each connection keeps compiled.
 const STATEMENT_CACHE: usize = 256;
 
 /// The most pages that a transaction on trial may have changed: they stay in memory.
-pub(crate) const TRIAL_PAGES: u32 = 16 << 10;
+pub(crate) const SPECULATIVE_PAGES: u32 = 16 << 10;
 /// What such a connection may keep in memory of what is not changed, in KiB.
-pub(crate) const TRIAL_CACHE: usize = 4096;
+pub(crate) const SPECULATIVE_CACHE: usize = 4096;
 
 /// SQLite's `MAX_PATHNAME`, less what it adds for the names of other files.
 const LONGEST_PATH: usize = 512 - 8;
@@ -134,7 +134,7 @@ fn bind_to_rules(
 ///
 /// # Errors
 /// As [`open_writer`].
-pub(crate) fn open_trial(
+pub(crate) fn open_speculative(
     path: &Path,
     prepare: impl FnOnce(&mut Connection) -> quorumlite_base::error::Result<()>,
     must_end: impl FnMut() -> bool + Send + 'static,
@@ -146,8 +146,8 @@ pub(crate) fn open_trial(
     prepare(&mut conn)?;
     touch(&conn, path)?;
     conn.execute_batch(&format!(
-        "PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = 0; PRAGMA cache_size = -{TRIAL_CACHE}; \
-         PRAGMA cache_spill = {TRIAL_PAGES}"
+        "PRAGMA synchronous = NORMAL; PRAGMA wal_autocheckpoint = 0; PRAGMA cache_size = -{SPECULATIVE_CACHE}; \
+         PRAGMA cache_spill = {SPECULATIVE_PAGES}"
     ))
     .map_err(error::internal)?;
     bind_to_rules(&mut conn, must_end)?;
@@ -202,7 +202,7 @@ pub(crate) fn open_reader(path: &Path) -> quorumlite_base::error::Result<Connect
 ///
 /// # Errors
 /// As [`open_writer`].
-pub(crate) fn open_guest(
+pub(crate) fn open_snapshot_reader(
     path: &Path,
     prepare: impl FnOnce(&mut Connection) -> quorumlite_base::error::Result<()>,
 ) -> quorumlite_base::error::Result<Connection> {

@@ -7,14 +7,14 @@ use rusqlite::Connection;
 use crate::exec::compile::{reload_schema, with_deep_stack};
 use crate::exec::diagnostics::explain;
 use crate::exec::foreign_keys;
-use crate::exec::with_callbacks::{Calling, Purpose};
+use crate::exec::with_callbacks::{CallbackScope, Purpose};
 use crate::policy::authorizer::{Role, UserStatement};
 use crate::policy::catalog;
 use crate::runtime::budget::Budget;
 use crate::runtime::callbacks::Callbacks;
 use crate::runtime::error;
 use crate::runtime::error::Failure;
-use crate::runtime::memory::Allowance;
+use crate::runtime::memory::MemoryLimit;
 use crate::sql::{after_blanks, first_keyword, split_first};
 
 /// What a statement takes and gives: `Session::describe`.
@@ -75,7 +75,7 @@ pub fn describe(
     callbacks: &Callbacks,
     role: Role,
 ) -> Result<StatementInfo, Failure> {
-    Calling::run(conn, callbacks, Purpose::Compile, || compile(conn, sql, role)).0
+    CallbackScope::run(conn, callbacks, Purpose::Compile, || compile(conn, sql, role)).0
 }
 
 fn compile(conn: &Connection, sql: &str, role: Role) -> Result<StatementInfo, Failure> {
@@ -88,8 +88,8 @@ fn compile(conn: &Connection, sql: &str, role: Role) -> Result<StatementInfo, Fa
         return Ok(StatementInfo::of_rows(&rows, tail));
     }
     let shown = match role {
-        Role::Reader => catalog::shown(first),
-        Role::Writer => catalog::shown_in_transaction(first),
+        Role::Reader => catalog::rewrite(first),
+        Role::Writer => catalog::rewrite_in_transaction(first),
     };
     reload_schema(conn).map_err(Failure::Node)?;
     let user = UserStatement::begin(match role {
@@ -97,7 +97,7 @@ fn compile(conn: &Connection, sql: &str, role: Role) -> Result<StatementInfo, Fa
         Role::Reader => "EXPLAIN",
         Role::Writer => first_keyword(first),
     });
-    let _bounds = (Budget::free(), Allowance::compiling());
+    let _bounds = (Budget::free(), MemoryLimit::compiling());
     with_deep_stack(|| {
         let prepared = conn.prepare(&shown).map_err(|error| explain(&user, error))?;
         let restored = |name: &str| catalog::restored(name).unwrap_or_else(|| name.to_string());

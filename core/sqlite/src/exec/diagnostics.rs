@@ -6,7 +6,7 @@ use rusqlite::ffi;
 use crate::exec::execute::{COMMAND_RESULT_LIMIT, RESULT_LIMIT};
 use crate::policy::authorizer::{Role, UserStatement};
 use crate::policy::{catalog, local_time};
-use crate::runtime::active_read::Running;
+use crate::runtime::active_read::ActiveRead;
 use crate::runtime::budget::Budget;
 use crate::runtime::error::Failure;
 use crate::runtime::{allocator, command_context, error, limits, memory};
@@ -17,7 +17,7 @@ pub fn explain(user: &UserStatement, error: rusqlite::Error) -> Failure {
     if let Some(denial) = user.denial() {
         return Failure::Statement(denial);
     }
-    if let Err(ended) = check_whole() {
+    if let Err(ended) = check_not_aborted() {
         return ended;
     }
     match error::failure(error) {
@@ -32,7 +32,9 @@ pub fn explain(user: &UserStatement, error: rusqlite::Error) -> Failure {
         }
         // SQLite has not asked for it.
         Failure::Node(e)
-            if e.code() == "SQLITE_NOMEM" && !memory::was_lacking() && allocator::is_bounded() =>
+            if e.code() == "SQLITE_NOMEM"
+                && !memory::was_exhausted()
+                && allocator::is_bounded() =>
         {
             Failure::Statement(too_much_memory())
         }
@@ -62,7 +64,7 @@ pub fn explain(user: &UserStatement, error: rusqlite::Error) -> Failure {
 
 /// Fails a statement that was refused memory, though SQLite says nothing of it: it may have left something out.
 pub(crate) fn check_memory() -> Result<(), Failure> {
-    check_whole()?;
+    check_not_aborted()?;
     match memory::was_refused() {
         true if Budget::is_spent() => Err(Failure::Statement(too_long())),
         true => Err(Failure::Statement(too_much_memory())),
@@ -71,8 +73,8 @@ pub(crate) fn check_memory() -> Result<(), Failure> {
 }
 
 /// Fails a statement whose read was cut short, whatever SQLite says of it.
-pub(crate) fn check_whole() -> Result<(), Failure> {
-    if !Running::was_cut_short() {
+pub(crate) fn check_not_aborted() -> Result<(), Failure> {
+    if !ActiveRead::was_aborted() {
         return Ok(());
     }
     let interrupt = ffi::Error::new(ffi::SQLITE_INTERRUPT);

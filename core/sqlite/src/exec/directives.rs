@@ -33,29 +33,30 @@ pub fn last_insert_rowid_is(rowid: i64) -> String {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Carried {
+pub enum Directive {
     ForeignKeys(bool),
     DeferForeignKeys,
     LastInsertRowid(i64),
 }
 
 /// What `statement` brings along, if it is one of these.
-pub fn carried(statement: &Statement) -> Option<Carried> {
+pub fn directive(statement: &Statement) -> Option<Directive> {
     let sql = &*statement.sql;
     if !statement.params.is_empty() || !sql.starts_with("PRAGMA quorumlite_command_") {
         return None;
     }
     match sql {
-        FOREIGN_KEYS_OFF => Some(Carried::ForeignKeys(false)),
-        FOREIGN_KEYS_ON => Some(Carried::ForeignKeys(true)),
-        DEFER_FOREIGN_KEYS => Some(Carried::DeferForeignKeys),
-        _ => sql.strip_prefix(LAST_INSERT_ROWID)?.parse().ok().map(Carried::LastInsertRowid),
+        FOREIGN_KEYS_OFF => Some(Directive::ForeignKeys(false)),
+        FOREIGN_KEYS_ON => Some(Directive::ForeignKeys(true)),
+        DEFER_FOREIGN_KEYS => Some(Directive::DeferForeignKeys),
+        _ => sql.strip_prefix(LAST_INSERT_ROWID)?.parse().ok().map(Directive::LastInsertRowid),
     }
 }
 
 /// Says in `error` which of several statements it is about: `at`, counted without what was brought along.
 pub(crate) fn located(statements: &[Statement], at: usize, error: Error) -> Error {
-    let own = |statements: &[Statement]| statements.iter().filter(|s| carried(s).is_none()).count();
+    let own =
+        |statements: &[Statement]| statements.iter().filter(|s| directive(s).is_none()).count();
     if own(statements) > 1 {
         return error.context(format_args!("statement {}", own(&statements[..=at])));
     }
@@ -69,10 +70,10 @@ pub fn location(error: &Error) -> Option<(usize, &str)> {
     Some((number.parse().ok()?, message))
 }
 
-impl Carried {
+impl Directive {
     /// Whether the statements after it may read or write tables that they would leave alone without it.
     pub(crate) fn reaches_more_tables(self) -> bool {
-        self == Carried::ForeignKeys(true)
+        self == Directive::ForeignKeys(true)
     }
 
     /// Lets it hold from here on, until the command ends.
@@ -81,12 +82,12 @@ impl Carried {
     /// This node's own.
     pub fn apply(self, conn: &Connection) -> Result<()> {
         match self {
-            Carried::ForeignKeys(on) => {
+            Directive::ForeignKeys(on) => {
                 SWITCHED.set(true);
                 switch(conn, on)
             }
-            Carried::DeferForeignKeys => internal::batch(conn, "PRAGMA defer_foreign_keys = ON"),
-            Carried::LastInsertRowid(rowid) => {
+            Directive::DeferForeignKeys => internal::batch(conn, "PRAGMA defer_foreign_keys = ON"),
+            Directive::LastInsertRowid(rowid) => {
                 // SAFETY: the handle is open.
                 unsafe { ffi::sqlite3_set_last_insert_rowid(conn.handle(), rowid) };
                 Ok(())
@@ -121,9 +122,9 @@ mod tests {
 
     #[test]
     fn only_what_a_session_sends_is_taken() {
-        let of = |sql: &str| carried(&sql.into());
-        assert_eq!(of(FOREIGN_KEYS_OFF), Some(Carried::ForeignKeys(false)));
-        assert_eq!(of(&last_insert_rowid_is(-7)), Some(Carried::LastInsertRowid(-7)));
+        let of = |sql: &str| directive(&sql.into());
+        assert_eq!(of(FOREIGN_KEYS_OFF), Some(Directive::ForeignKeys(false)));
+        assert_eq!(of(&last_insert_rowid_is(-7)), Some(Directive::LastInsertRowid(-7)));
         for sql in [
             "PRAGMA quorumlite_foreign_keys = ON",
             "PRAGMA quorumlite_command_last_insert_rowid = x",

@@ -12,10 +12,10 @@ use rusqlite::{CachedStatement, Connection, ffi};
 use crate::exec::bind::{BindError, bind};
 use crate::exec::compile::{compile, reload_schema, with_deep_stack};
 use crate::exec::diagnostics::{
-    check_memory, check_whole, explain, result_too_large, rowid_exhausted,
+    check_memory, check_not_aborted, explain, result_too_large, rowid_exhausted,
 };
 use crate::exec::lossy::Lossy;
-use crate::exec::plain_dml::is_ordinary;
+use crate::exec::plain_dml::is_plain_dml;
 use crate::exec::rowids::RowidWatch;
 use crate::exec::{alter, compile, directives, foreign_keys};
 use crate::functions::full_text;
@@ -25,10 +25,10 @@ use crate::policy::{
     analyze, authorizer, catalog, column_names, external_content, generated, joins, local_time,
     modules, refusals, shadow,
 };
-use crate::read::temporary::OwnConnection;
+use crate::read::temporary::SessionConnection;
 use crate::runtime::budget::Budget;
 pub use crate::runtime::error::Failure;
-use crate::runtime::memory::Allowance;
+use crate::runtime::memory::MemoryLimit;
 use crate::runtime::{budget, error, internal, memory};
 use crate::sql::{after_blanks, first_keyword, only_statement, tokens, trim};
 use crate::state::settings;
@@ -109,8 +109,8 @@ pub(crate) fn run_holding<'conn>(
     result_limit: usize,
     held: &mut Held<'conn>,
 ) -> Result<StatementOutcome, Failure> {
-    let is_ordinary = is_ordinary(&statement.sql);
-    if !is_ordinary && let Some(outcome) = run_own(conn, statement, result_limit) {
+    let is_plain_dml = is_plain_dml(&statement.sql);
+    if !is_plain_dml && let Some(outcome) = run_own(conn, statement, result_limit) {
         return outcome;
     }
     let total_before = conn.total_changes();
@@ -118,7 +118,7 @@ pub(crate) fn run_holding<'conn>(
     let watch = RowidWatch::begin(rowid_before);
     disk_full::forget();
     let result = step_all(conn, statement, Role::Writer, result_limit, held);
-    if !is_ordinary {
+    if !is_plain_dml {
         analyze::forget_compiled(conn, statement);
     }
     // Once a rowid is at the maximum SQLite picks further ones at random, so whatever happened
@@ -127,7 +127,7 @@ pub(crate) fn run_holding<'conn>(
         return Err(Failure::Statement(rowid_exhausted()));
     }
     let (rows, result_bytes) = result?;
-    if !is_ordinary && modules::makes_virtual_table(&statement.sql) {
+    if !is_plain_dml && modules::makes_virtual_table(&statement.sql) {
         // A new one takes part in the savepoints from the next one on. What it held back until then would outlive a
         // rollback of those that there are.
         compile::flush_virtual_tables(conn)?;
@@ -154,8 +154,8 @@ fn run_own(
     statement: &Statement,
     result_limit: usize,
 ) -> Option<Result<StatementOutcome, Failure>> {
-    if let Some(carried) = directives::carried(statement) {
-        let done = carried.apply(conn).map_err(Failure::Node);
+    if let Some(directive) = directives::directive(statement) {
+        let done = directive.apply(conn).map_err(Failure::Node);
         return Some(done.map(|()| StatementOutcome::default()));
     }
     if let Some(request) = settings::request(statement) {
@@ -268,9 +268,9 @@ fn step_all<'conn>(
 }
 
 /// Keeps nothing compiled: SQLite asks about a statement only when it is compiled.
-struct Forgetting<'conn>(&'conn Connection);
+struct FlushCacheOnDrop<'conn>(&'conn Connection);
 
-impl Drop for Forgetting<'_> {
+impl Drop for FlushCacheOnDrop<'_> {
     fn drop(&mut self) {
         self.0.flush_prepared_statement_cache();
     }
@@ -291,8 +291,8 @@ fn step_each<'conn>(
     let sql =
         if is_checked { sql } else { check(sql, keyword, role).map_err(Failure::Statement)? };
     let shown = match role {
-        Role::Reader => catalog::shown(sql),
-        Role::Writer if InTransaction::is_active() => catalog::shown_in_transaction(sql),
+        Role::Reader => catalog::rewrite(sql),
+        Role::Writer if InTransaction::is_active() => catalog::rewrite_in_transaction(sql),
         Role::Writer => Cow::Borrowed(sql),
     };
     let sql = &*shown;
@@ -327,19 +327,25 @@ fn step_each<'conn>(
         Some(prepared) => prepared,
         None => compile(conn, sql, role, &user)?,
     };
-    if role == Role::Writer && full_text::may_tell(conn, &user).map_err(Failure::Node)? {
+    if role == Role::Writer
+        && full_text::exposes_connection_state(conn, &user).map_err(Failure::Node)?
+    {
         if !Budget::is_decisive() {
             // The whole command runs again, on a connection that remembers nothing.
             prepared.discard();
-            budget::come_close();
+            budget::mark_near_limit();
             return Err(Failure::Statement(compile::too_complex()));
         }
-        forgetting = Some(Forgetting(conn));
+        forgetting = Some(FlushCacheOnDrop(conn));
     }
     // EXPLAIN only shows the program. Of the pragmas the authorizer lets through those that look;
     // SQLite says of some of them that they could write.
     let only_looks = prepared.is_explain() != 0 || looks("PRAGMA");
-    if role == Role::Reader && !only_looks && !prepared.readonly() && !OwnConnection::is_active() {
+    if role == Role::Reader
+        && !only_looks
+        && !prepared.readonly()
+        && !SessionConnection::is_active()
+    {
         return Err(Failure::Statement(refusals::write_in_query()));
     }
     match bind(&mut prepared, &statement.params) {
@@ -354,7 +360,7 @@ fn step_each<'conn>(
         }
         Err(BindError::Sqlite(error)) => return Err(fail(error)),
     }
-    let _allowance = Allowance::running(role == Role::Writer);
+    let _memory_limit = MemoryLimit::running(role == Role::Writer);
     let _temporary = TemporaryFiles::of(conn);
     if analyzes && analyze::is_of_all_tables(sql) {
         user.pause();
@@ -374,7 +380,7 @@ fn step_each<'conn>(
 
     let mut cursor = prepared.raw_query();
     while let Some(row) = cursor.next().map_err(fail)? {
-        check_whole()?;
+        check_not_aborted()?;
         // Stepping may have compiled the statement again, with other columns: count them now.
         let columns = row.as_ref().column_count();
         let mut line = Vec::with_capacity(columns);
@@ -396,7 +402,7 @@ fn step_each<'conn>(
     // A pragma in the cache would not ask the authorizer again.
     if sql.len() > CACHED_SQL || keyword.eq_ignore_ascii_case("PRAGMA") {
         prepared.discard();
-    } else if role == Role::Writer && forgetting.is_none() && is_ordinary(&statement.sql) {
+    } else if role == Role::Writer && forgetting.is_none() && is_plain_dml(&statement.sql) {
         *held = Some(prepared);
     }
     if role == Role::Writer {

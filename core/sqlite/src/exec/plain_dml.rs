@@ -15,14 +15,14 @@ thread_local! {
 }
 
 /// Whether `sql` only reads or writes rows, and names neither `changes()` nor the planner's statistics.
-pub(crate) fn is_ordinary(sql: &str) -> bool {
-    LAST.with_borrow_mut(|(last, is_ordinary)| {
+pub(crate) fn is_plain_dml(sql: &str) -> bool {
+    LAST.with_borrow_mut(|(last, is_plain_dml)| {
         if last != sql {
-            *is_ordinary = look(sql);
+            *is_plain_dml = look(sql);
             last.clear();
             last.push_str(if sql.len() <= CACHED_SQL { sql } else { "" });
         }
-        *is_ordinary
+        *is_plain_dml
     })
 }
 
@@ -36,7 +36,7 @@ fn look(sql: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{CACHED_SQL, is_ordinary};
+    use super::{CACHED_SQL, is_plain_dml};
 
     #[test]
     fn what_asks_for_more_than_rows_is_not_ordinary() {
@@ -53,7 +53,7 @@ mod tests {
             ("PRAGMA user_version = 1", false),
             ("DROP TABLE t", false),
         ] {
-            assert_eq!(is_ordinary(sql), expected, "{sql:.60}");
+            assert_eq!(is_plain_dml(sql), expected, "{sql:.60}");
         }
     }
 }

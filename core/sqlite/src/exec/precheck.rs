@@ -42,7 +42,7 @@ fn refusal(statement: &Statement) -> Option<Error> {
     if is_about_rows(sql) {
         return only_statement(sql).err();
     }
-    if directives::carried(statement).is_some() {
+    if directives::directive(statement).is_some() {
         return None;
     }
     if leases::is_about_locks(statement) || sql == foreign_keys::FOREIGN_KEYS_HOLD {

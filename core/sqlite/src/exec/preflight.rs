@@ -22,9 +22,9 @@ use crate::exec::execute::CACHED_SQL;
 use crate::exec::{compile, connection};
 use crate::policy::analyze;
 use crate::policy::authorizer::UserStatement;
-use crate::policy::compile_cost::Questions;
+use crate::policy::compile_cost::CompileCost;
 use crate::runtime::error;
-use crate::runtime::memory::Allowance;
+use crate::runtime::memory::MemoryLimit;
 use crate::sql::first_keyword;
 use crate::storage::database::Database;
 
@@ -40,28 +40,28 @@ const KNOWN: usize = 8192;
 /// Compilations at once.
 const CONNECTIONS: usize = 2;
 /// How long one waits for one of them before it looks at the next.
-const TURN: Duration = Duration::from_millis(20);
+const LOCK_WAIT: Duration = Duration::from_millis(20);
 /// Statements that begin so cost something to compile. Of the others some act while they are
 /// compiled.
 const COMPILED: [&str; 8] =
     ["INSERT", "REPLACE", "UPDATE", "DELETE", "WITH", "SELECT", "VALUES", "CREATE"];
 
 thread_local! {
-    static BOUND: Cell<Option<Bound>> = const { Cell::new(None) };
+    static BOUND: Cell<Option<CompileDeadline>> = const { Cell::new(None) };
 }
 
 /// When a compilation has taken its time.
 #[derive(Clone, Copy)]
-struct Bound {
+struct CompileDeadline {
     /// Not before: this clock is the cheap one.
     earliest: Instant,
     processor: Duration,
 }
 
-impl Bound {
+impl CompileDeadline {
     /// For this thread, which had used the processor for so long when it began.
-    fn after(begun: Duration) -> Bound {
-        Bound { earliest: env::now() + COMPILE_TIME, processor: begun + COMPILE_TIME }
+    fn after(begun: Duration) -> CompileDeadline {
+        CompileDeadline { earliest: env::now() + COMPILE_TIME, processor: begun + COMPILE_TIME }
     }
 
     fn is_reached(self) -> bool {
@@ -160,17 +160,17 @@ impl Preflight {
 
     /// Whichever is free first; none once `deadline` has passed.
     fn connection(&self, deadline: Instant) -> Option<MutexGuard<'_, Option<Connection>>> {
-        let mut place = 0;
+        let mut slot = 0;
         let mut wait = Duration::ZERO;
         loop {
-            let next = &self.connections[place % CONNECTIONS];
+            let next = &self.connections[slot % CONNECTIONS];
             if let Some(connection) = next.try_lock_for(wait) {
                 return Some(connection);
             }
-            place += 1;
-            if place >= CONNECTIONS {
+            slot += 1;
+            if slot >= CONNECTIONS {
                 let left = deadline.checked_duration_since(env::now())?;
-                wait = TURN.min(left);
+                wait = LOCK_WAIT.min(left);
             }
         }
     }
@@ -245,7 +245,7 @@ impl Database {
             }
             let (code, took) = compile::with_deep_stack(|| {
                 let begun = threads::processor_time();
-                let code = compile(connection, sql, Bound::after(begun));
+                let code = compile(connection, sql, CompileDeadline::after(begun));
                 (code, threads::processor_time().saturating_sub(begun))
             })
             .map_err(error::internal)?;
@@ -271,19 +271,19 @@ fn not_compiled() -> Error {
 
 fn open(path: &Path) -> Result<Connection> {
     let mut conn = connection::open_compiler(path)?;
-    let must_end = || BOUND.get().is_some_and(Bound::is_reached);
+    let must_end = || BOUND.get().is_some_and(CompileDeadline::is_reached);
     conn.progress_handler(STEPS, Some(must_end)).map_err(error::internal)?;
     Ok(conn)
 }
 
 /// Compiles the first statement of `sql` and answers SQLite's primary result code; none where it is
 /// beyond the bound that applying it has.
-fn compile(conn: &Connection, sql: &str, bound: Bound) -> Option<i32> {
+fn compile(conn: &Connection, sql: &str, bound: CompileDeadline) -> Option<i32> {
     let Ok(length) = i32::try_from(sql.len()) else { return Some(ffi::SQLITE_TOOBIG) };
     let user = UserStatement::begin(first_keyword(sql));
-    let questions = Questions::begin(sql);
+    let compile_cost = CompileCost::begin(sql);
     // While it puts views in their places SQLite asks nobody, neither for the time.
-    let allowance = Allowance::compiling();
+    let memory_limit = MemoryLimit::compiling();
     BOUND.set(Some(bound));
     let mut statement = ptr::null_mut();
     // SAFETY: the handle is open and this thread has it to itself; the text has `length` bytes; a
@@ -302,7 +302,7 @@ fn compile(conn: &Connection, sql: &str, bound: Bound) -> Option<i32> {
     };
     BOUND.set(None);
     drop(user.denial());
-    let is_beyond = questions.were_too_many() || allowance.was_refused();
+    let is_beyond = compile_cost.is_exceeded() || memory_limit.was_refused();
     if is_beyond { None } else { Some(code & 0xff) }
 }
 
@@ -314,7 +314,7 @@ mod tests {
     #[test]
     fn only_work_brings_a_compilation_to_its_bound() {
         let processor = threads::processor_time() + Duration::from_millis(50);
-        let bound = Bound { earliest: Instant::now(), processor };
+        let bound = CompileDeadline { earliest: Instant::now(), processor };
         std::thread::sleep(Duration::from_millis(100));
         assert!(!bound.is_reached());
         while threads::processor_time() < processor {}

@@ -10,7 +10,7 @@ use rusqlite::Connection;
 
 use crate::exec::compile::with_deep_stack;
 use crate::runtime::budget::Budget;
-use crate::runtime::memory::Allowance;
+use crate::runtime::memory::MemoryLimit;
 use crate::sql::{first_keyword, only_statement, trim};
 
 /// Statements that begin otherwise change more than rows, or act while they are compiled.
@@ -52,7 +52,7 @@ impl Program {
         if !OF_ROWS.iter().any(|word| keyword.eq_ignore_ascii_case(word)) {
             return Ok(None);
         }
-        let _bounds = (Budget::free(), Allowance::compiling());
+        let _bounds = (Budget::free(), MemoryLimit::compiling());
         let mut explained = with_deep_stack(|| conn.prepare(&format!("EXPLAIN {sql}")))??;
         let mut instructions = explained.raw_query();
         let mut program = Program { is_brief: true, ..Program::default() };

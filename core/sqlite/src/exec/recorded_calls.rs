@@ -1,4 +1,4 @@
-//! [`Answers`]: what functions of the application said to one statement while it was tried. They travel with the
+//! [`RecordedCalls`]: what functions of the application said to one statement while it was tried. They travel with the
 //! transaction, and stand in for the functions when it is applied: no replica needs the application's code, now or at a
 //! restart, and none can compute something else. A question that was not asked on trial fails the statement, which makes
 //! the commit a conflict.
@@ -16,7 +16,7 @@ use rusqlite::types::ValueRef;
 use rusqlite::{Connection, ffi};
 use sha2::{Digest, Sha256};
 
-use crate::apply::replay::run_whole;
+use crate::apply::replay::run_in_transaction;
 use crate::apply::step::{BLOB, INTEGER, NULL, REAL, TEXT, half, update};
 use crate::exec::compile;
 use crate::exec::execute::StatementOutcome;
@@ -27,7 +27,7 @@ use crate::runtime::limits::MOST_ARGUMENTS;
 use crate::runtime::{budget, error, internal, memory};
 
 /// 128 bits that stand for the name of a function and its arguments. Part of the replicated format.
-pub type Question = [u8; 16];
+pub type CallKey = [u8; 16];
 
 /// What an answer takes in a message beside its value, at most.
 pub(crate) const ANSWER_SIZE: usize = 25;
@@ -36,25 +36,25 @@ pub(crate) const ANSWER_SIZE: usize = 25;
 const CALL_STEPS: u64 = 40;
 const BYTES_PER_STEP: usize = 2;
 
-const NOT_ASKED: &str = "a function of the application was not asked this on trial";
+const NOT_RECORDED: &str = "a function of the application was not asked this on trial";
 
 /// See the module's documentation.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Answers {
+pub struct RecordedCalls {
     /// The functions, in lower case; also those that were only compiled.
     pub names: Vec<String>,
     /// In the order of the questions.
-    pub given: Vec<(Question, Value)>,
+    pub given: Vec<(CallKey, Value)>,
 }
 
-impl Answers {
+impl RecordedCalls {
     /// The size that counts towards limits, in bytes: no less than it takes in a message.
     pub fn size(&self) -> usize {
         let names: usize = self.names.iter().map(|name| name.len() + 4).sum();
         names + self.given.iter().map(|(_, value)| ANSWER_SIZE + value.size()).sum::<usize>()
     }
 
-    /// Runs `statement` as [`run_whole`] does, with these in the place of the functions.
+    /// Runs `statement` as [`run_in_transaction`] does, with these in the place of the functions.
     pub(crate) fn replay(
         self: &Arc<Self>,
         conn: &Connection,
@@ -62,17 +62,17 @@ impl Answers {
         virtual_tables: bool,
     ) -> Result<StatementOutcome, Failure> {
         let answers = self.clone();
-        let answer = move |_: &str, question: Question, _: &Context<'_>| {
-            let at = answers.given.binary_search_by_key(&question, |(asked, _)| *asked);
+        let answer = move |_: &str, call_key: CallKey, _: &Context<'_>| {
+            let at = answers.given.binary_search_by_key(&call_key, |(asked, _)| *asked);
             at.map(|at| answers.given[at].1.clone())
-                .map_err(|_| failed(ffi::SQLITE_ERROR, NOT_ASKED))
+                .map_err(|_| failed(ffi::SQLITE_ERROR, NOT_RECORDED))
         };
         Functions(&self.names).run(conn, statement, virtual_tables, answer)
     }
 
     /// Whether a statement has failed because it had no answer.
-    pub(crate) fn were_lacking(error: &Error) -> bool {
-        error.message() == NOT_ASKED
+    pub(crate) fn is_missing_call(error: &Error) -> bool {
+        error.message() == NOT_RECORDED
     }
 }
 
@@ -80,16 +80,13 @@ impl Answers {
 pub struct Functions<'a>(pub &'a [String]);
 
 impl Functions<'_> {
-    /// Runs `statement` as [`run_whole`] does, while `answer` says what the functions give. Where it fails it has no effect.
+    /// Runs `statement` as [`run_in_transaction`] does, while `answer` says what the functions give. Where it fails it has no effect.
     pub fn run(
         &self,
         conn: &Connection,
         statement: &Statement,
         virtual_tables: bool,
-        answer: impl Fn(&str, Question, &Context<'_>) -> rusqlite::Result<Value>
-        + Clone
-        + Send
-        + 'static,
+        answer: impl Fn(&str, CallKey, &Context<'_>) -> rusqlite::Result<Value> + Clone + Send + 'static,
     ) -> Result<StatementOutcome, Failure> {
         // SQLite changes no function while a statement is under way, and virtual tables keep theirs so until a savepoint.
         internal::run(conn, "SAVEPOINT quorumlite_answers").map_err(Failure::Node)?;
@@ -108,13 +105,13 @@ impl Functions<'_> {
         conn.flush_prepared_statement_cache();
         let outcome = each()
             .try_for_each(|(name, arity)| define(conn, name, arity, answer.clone()))
-            .map_err(trouble)
-            .and_then(|()| run_whole(conn, statement, virtual_tables));
+            .map_err(node_failure)
+            .and_then(|()| run_in_transaction(conn, statement, virtual_tables));
         let ended = end_savepoint(conn, outcome.is_err());
         conn.flush_prepared_statement_cache();
         each()
             .try_for_each(|(name, arity)| conn.remove_function(&**name, arity))
-            .map_err(trouble)?;
+            .map_err(node_failure)?;
         if matches!(outcome, Err(Failure::Node(_))) || conn.is_autocommit() {
             // The transaction is lost; where it had changed the schema, SQLite reads that anew.
             internal::batch(conn, "PRAGMA writable_schema = RESET").map_err(Failure::Node)?;
@@ -179,16 +176,16 @@ fn define(
     conn: &Connection,
     name: &str,
     arity: i32,
-    answer: impl Fn(&str, Question, &Context<'_>) -> rusqlite::Result<Value> + Send + 'static,
+    answer: impl Fn(&str, CallKey, &Context<'_>) -> rusqlite::Result<Value> + Send + 'static,
 ) -> rusqlite::Result<()> {
     let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DETERMINISTIC;
     let own = name.to_owned();
     conn.create_scalar_function(name, arity, flags, move |context| {
-        answer(&own, question(&own, context)?, context).map(to_sql)
+        answer(&own, call_key(&own, context)?, context).map(to_sql)
     })
 }
 
-fn question(name: &str, context: &Context<'_>) -> rusqlite::Result<Question> {
+fn call_key(name: &str, context: &Context<'_>) -> rusqlite::Result<CallKey> {
     let mut hash = Sha256::new();
     let mut size = 0;
     let mut add = |tag, bytes: &[u8]| {
@@ -215,7 +212,7 @@ fn failed(code: i32, message: &str) -> rusqlite::Error {
     rusqlite::Error::SqliteFailure(ffi::Error::new(code), Some(message.to_owned()))
 }
 
-fn trouble(error: rusqlite::Error) -> Failure {
+fn node_failure(error: rusqlite::Error) -> Failure {
     let error = error::internal(error);
     Failure::Node(internal::node_error(
         "SQLITE_MISUSE",

@@ -1,4 +1,4 @@
-//! [`Undone`]: what a transaction takes back of itself, and a connection remembers all the same.
+//! [`StaleCaches`]: what a transaction takes back of itself, and a connection remembers all the same.
 //!
 //! The planner keeps statistics and full-text indexes keep options in memory, where no rollback reaches them. So the
 //! connection has to forget everything before the next statement that may ask for it. That takes as long as reading
@@ -14,14 +14,14 @@ use crate::sql::{first_keyword, tokens};
 
 /// See the module's documentation.
 #[derive(Debug, Default)]
-pub struct Undone {
+pub struct StaleCaches {
     /// There is something to forget.
     due: bool,
     /// For each savepoint that is open, whether something is once it is taken back.
     savepoints: Vec<bool>,
 }
 
-impl Undone {
+impl StaleCaches {
     /// A savepoint begins.
     pub fn savepoint(&mut self) {
         self.savepoints.push(false);
@@ -69,13 +69,13 @@ fn asks_nothing(sql: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn is_due(undone: &mut Undone) -> bool {
+    fn is_due(undone: &mut StaleCaches) -> bool {
         undone.is_due(&"SELECT 1".into())
     }
 
     #[test]
     fn only_what_outlives_a_rollback_is_to_be_forgotten() {
-        let mut undone = Undone::default();
+        let mut undone = StaleCaches::default();
         for (sql, when_it_works, when_it_fails) in [
             ("INSERT INTO t VALUES (1)", false, false),
             ("CREATE TABLE t(a)", true, true),
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn a_savepoint_answers_for_those_within_it() {
-        let mut undone = Undone::default();
+        let mut undone = StaleCaches::default();
         undone.savepoint();
         undone.savepoint();
         undone.ran(&"ANALYZE".into(), false);
@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn a_migration_forgets_once() {
-        let mut undone = Undone::default();
+        let mut undone = StaleCaches::default();
         for (sql, expected) in [
             ("CREATE TABLE t(a)", false),
             ("CREATE INDEX i ON t(a)", false),

@@ -1,4 +1,4 @@
-//! [`Calling`]: the callbacks of a session, on a connection that serves everybody, for the time of one statement.
+//! [`CallbackScope`]: the callbacks of a session, on a connection that serves everybody, for the time of one statement.
 //!
 //! A function or collation is defined when SQLite says that it lacks it, and removed afterwards. So none takes the place of one
 //! that SQL has, and those that nobody calls cost nothing. Never on the writer's connection: a write
@@ -19,10 +19,10 @@ use rusqlite::{Connection, ffi};
 
 use crate::policy::authorizer;
 use crate::policy::authorizer::Role;
-use crate::runtime::active_read::{PROGRESS_INSTRUCTIONS, Running};
+use crate::runtime::active_read::{ActiveRead, PROGRESS_INSTRUCTIONS};
 use crate::runtime::budget::INSTRUCTIONS_PER_TICK;
 use crate::runtime::callbacks::{
-    Action, Aggregate, Authorization, Begin, Body, Callbacks, Function, Missed, Registered,
+    Action, Aggregate, Authorization, Begin, Body, CallbackRegistry, Callbacks, Function, Missing,
     not_deterministic, not_in_writes,
 };
 use crate::runtime::error::Failure;
@@ -30,7 +30,7 @@ use crate::runtime::limits::MOST_ARGUMENTS;
 use crate::runtime::{error, memory};
 
 thread_local! {
-    static CALLING: RefCell<Option<Rc<Calling>>> = const { RefCell::new(None) };
+    static CALLING: RefCell<Option<Rc<CallbackScope>>> = const { RefCell::new(None) };
 }
 
 /// What is done with the statement.
@@ -39,14 +39,14 @@ pub enum Purpose {
     /// It does not run: only names matter.
     Compile,
     Read,
-    TryQuery,
+    SpeculativeQuery,
     /// Every replica has to do the same with it.
-    TryOther,
+    SpeculativeWrite,
 }
 
 /// How callbacks have made a statement do what it would not do without them; the last one that applies.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Influence {
+pub enum CallbackEffect {
     #[default]
     None,
     /// It was refused or interrupted, and has shown nothing.
@@ -58,8 +58,8 @@ pub enum Influence {
 }
 
 /// See the module's documentation.
-pub struct Calling {
-    all: Arc<Registered>,
+pub struct CallbackScope {
+    all: Arc<CallbackRegistry>,
     purpose: Purpose,
     /// The first error of a callback; SQLite would keep only its text.
     failure: RefCell<Option<Error>>,
@@ -78,7 +78,7 @@ impl Drop for Entered {
     }
 }
 
-impl Calling {
+impl CallbackScope {
     /// Calls `statement`, which compiles and runs one on `conn`, until that does not fail for want of one of `callbacks`.
     ///
     /// After a [`Failure::Node`] they may be left on the connection.
@@ -87,9 +87,9 @@ impl Calling {
         callbacks: &Callbacks,
         purpose: Purpose,
         mut statement: impl FnMut() -> Result<T, Failure>,
-    ) -> (Result<T, Failure>, Influence) {
-        let Some(all) = callbacks.0.clone() else { return (statement(), Influence::None) };
-        let calling = Rc::new(Calling {
+    ) -> (Result<T, Failure>, CallbackEffect) {
+        let Some(all) = callbacks.0.clone() else { return (statement(), CallbackEffect::None) };
+        let calling = Rc::new(CallbackScope {
             all,
             purpose,
             failure: RefCell::default(),
@@ -104,19 +104,19 @@ impl Calling {
             conn.flush_prepared_statement_cache();
             let role = if purpose == Purpose::Read { Role::Reader } else { Role::Writer };
             if let Err(error) = authorizer::install(conn, role) {
-                return (Err(Failure::Node(error)), Influence::None);
+                return (Err(Failure::Node(error)), CallbackEffect::None);
             }
         }
         let mut defined = Vec::new();
-        let mut result = match Calling::interrupts() {
+        let mut result = match CallbackScope::interrupts() {
             true => Err(Failure::Statement(interrupted())),
             false => statement(),
         };
-        while purpose != Purpose::TryOther
+        while purpose != Purpose::SpeculativeWrite
             && let Err(Failure::Statement(error)) = &result
             && let Some(missed) = callbacks.missed_by(error).filter(|m| !defined.contains(m))
         {
-            result = calling.define(conn, &missed).map_err(trouble).and_then(|()| statement());
+            result = calling.define(conn, &missed).map_err(node_failure).and_then(|()| statement());
             defined.push(missed);
         }
         drop(entered);
@@ -124,25 +124,25 @@ impl Calling {
             conn.flush_prepared_statement_cache();
         }
         let removed = defined.iter().try_for_each(|name| calling.remove(conn, name));
-        let influence = match () {
-            () if calling.masked.get() => Influence::Masked,
-            () if !defined.is_empty() => Influence::Computed,
-            () if calling.stopped.get() => Influence::Stopped,
-            () => Influence::None,
+        let callback_effect = match () {
+            () if calling.masked.get() => CallbackEffect::Masked,
+            () if !defined.is_empty() => CallbackEffect::Computed,
+            () if calling.stopped.get() => CallbackEffect::Stopped,
+            () => CallbackEffect::None,
         };
         // What a callback answers that has given up waiting means nothing.
-        if influence != Influence::None && Running::has_ended() {
-            return (Err(Failure::Node(interrupted())), influence);
+        if callback_effect != CallbackEffect::None && ActiveRead::has_ended() {
+            return (Err(Failure::Node(interrupted())), callback_effect);
         }
         let result = match (result, calling.failure.take()) {
             (Err(Failure::Node(e)), _) if e.code() != "SQLITE_INTERRUPT" => Err(Failure::Node(e)),
             (_, Some(error)) => Err(Failure::Statement(error)),
             (result, None) => result,
         };
-        (removed.map_err(trouble).and(result), influence)
+        (removed.map_err(node_failure).and(result), callback_effect)
     }
 
-    fn current() -> Option<Rc<Calling>> {
+    fn current() -> Option<Rc<CallbackScope>> {
         CALLING.with_borrow(Clone::clone)
     }
 
@@ -153,11 +153,11 @@ impl Calling {
 
     /// The answer to SQLite's question about something that the node allows.
     pub fn authorize(action: &Action<'_>) -> c_int {
-        let Some(calling) = Calling::current() else { return ffi::SQLITE_OK };
+        let Some(calling) = CallbackScope::current() else { return ffi::SQLITE_OK };
         let Some(authorize) = &calling.all.authorizer else { return ffi::SQLITE_OK };
-        match called(|| Ok(authorize(action))).unwrap_or(Authorization::Deny) {
+        match invoke(|| Ok(authorize(action))).unwrap_or(Authorization::Deny) {
             Authorization::Allow => return ffi::SQLITE_OK,
-            Authorization::Ignore if calling.purpose != Purpose::TryOther => {
+            Authorization::Ignore if calling.purpose != Purpose::SpeculativeWrite => {
                 calling.masked.set(true);
                 return ffi::SQLITE_IGNORE;
             }
@@ -169,8 +169,8 @@ impl Calling {
 
     /// To be called whenever SQLite asks whether to go on: whether the progress handler says no.
     pub(crate) fn interrupts() -> bool {
-        let Some(calling) = Calling::current() else { return false };
-        let Some((every, goes_on)) = &calling.all.progress else { return false };
+        let Some(calling) = CallbackScope::current() else { return false };
+        let Some((every, should_continue)) = &calling.all.progress else { return false };
         let tick = match calling.purpose {
             Purpose::Read => PROGRESS_INSTRUCTIONS,
             _ => INSTRUCTIONS_PER_TICK,
@@ -180,7 +180,7 @@ impl Calling {
             calling.instructions.set(instructions);
             return false;
         }
-        called(|| if goes_on() { Ok(()) } else { Err(interrupted()) }).is_err()
+        invoke(|| if should_continue() { Ok(()) } else { Err(interrupted()) }).is_err()
     }
 
     /// Calls the deterministic function `name` for a write, and hands its result to `keep`.
@@ -189,8 +189,8 @@ impl Calling {
         context: &Context<'_>,
         keep: impl FnOnce(&Value) -> Result<()>,
     ) -> rusqlite::Result<Value> {
-        let all = Calling::current().map(|calling| calling.all.clone()).unwrap_or_default();
-        called(|| match u8::try_from(context.len()).ok().and_then(|n| all.function(name, n)) {
+        let all = CallbackScope::current().map(|calling| calling.all.clone()).unwrap_or_default();
+        invoke(|| match u8::try_from(context.len()).ok().and_then(|n| all.function(name, n)) {
             Some(Function { body: Body::Scalar { compute, deterministic: true }, .. }) => {
                 let value = compute(arguments(context)?)?;
                 keep(&value).map(|()| value)
@@ -204,7 +204,7 @@ impl Calling {
 
     /// Lets the statement fail with `error`, for a reason that only this node has.
     pub fn refuse(error: Error) {
-        if let Some(calling) = Calling::current() {
+        if let Some(calling) = CallbackScope::current() {
             calling.fail(error);
         }
     }
@@ -220,27 +220,27 @@ impl Calling {
         (0..=MOST_ARGUMENTS).filter_map(move |n| Some((self.all.function(name, n)?, n.into())))
     }
 
-    fn define(&self, conn: &Connection, missed: &Missed) -> rusqlite::Result<()> {
+    fn define(&self, conn: &Connection, missed: &Missing) -> rusqlite::Result<()> {
         match missed {
-            Missed::Function(name) => {
+            Missing::Function(name) => {
                 self.functions(name).try_for_each(|(function, arity)| define(conn, function, arity))
             }
-            Missed::Collation(name) => {
+            Missing::Collation(name) => {
                 let last = self.all.collations.iter().rfind(|(n, _)| n.eq_ignore_ascii_case(name));
                 let Some((_, compare)) = last.cloned() else { return Ok(()) };
                 conn.create_collation(&**name, move |a, b| {
-                    called(|| compare(a, b)).unwrap_or(Ordering::Equal)
+                    invoke(|| compare(a, b)).unwrap_or(Ordering::Equal)
                 })
             }
         }
     }
 
-    fn remove(&self, conn: &Connection, missed: &Missed) -> rusqlite::Result<()> {
+    fn remove(&self, conn: &Connection, missed: &Missing) -> rusqlite::Result<()> {
         match missed {
-            Missed::Function(name) => {
+            Missing::Function(name) => {
                 self.functions(name).try_for_each(|(_, arity)| conn.remove_function(&**name, arity))
             }
-            Missed::Collation(name) => conn.remove_collation(&**name),
+            Missing::Collation(name) => conn.remove_collation(&**name),
         }
     }
 }
@@ -251,7 +251,7 @@ fn define(conn: &Connection, function: &Function, arity: c_int) -> rusqlite::Res
         Body::Scalar { compute, deterministic } => {
             flags.set(FunctionFlags::SQLITE_DETERMINISTIC, deterministic);
             conn.create_scalar_function(name, arity, flags, move |context| {
-                called(|| compute(arguments(context)?)).map(to_sql)
+                invoke(|| compute(arguments(context)?)).map(to_sql)
             })
         }
         Body::Aggregate { begin, window: false, also_empty } => {
@@ -269,17 +269,17 @@ type Group = AssertUnwindSafe<Box<dyn Aggregate>>;
 
 impl functions::Aggregate<Group, SqlValue> for Groups {
     fn init(&self, _: &mut Context<'_>) -> rusqlite::Result<Group> {
-        called(&*self.0).map(AssertUnwindSafe)
+        invoke(&*self.0).map(AssertUnwindSafe)
     }
 
     fn step(&self, context: &mut Context<'_>, group: &mut Group) -> rusqlite::Result<()> {
-        called(|| group.step(arguments(context)?))
+        invoke(|| group.step(arguments(context)?))
     }
 
     fn finalize(&self, _: &mut Context<'_>, group: Option<Group>) -> rusqlite::Result<SqlValue> {
         match group {
-            Some(mut group) => called(|| group.finalize()),
-            None if self.1 => called(|| self.0()?.finalize()),
+            Some(mut group) => invoke(|| group.finalize()),
+            None if self.1 => invoke(|| self.0()?.finalize()),
             None => Ok(Value::Null),
         }
         .map(to_sql)
@@ -289,18 +289,19 @@ impl functions::Aggregate<Group, SqlValue> for Groups {
 impl functions::WindowAggregate<Group, SqlValue> for Groups {
     fn value(&self, group: Option<&mut Group>) -> rusqlite::Result<SqlValue> {
         // The first frames may be empty.
-        called(|| group.map_or_else(|| self.0()?.value(), |group| group.value())).map(to_sql)
+        invoke(|| group.map_or_else(|| self.0()?.value(), |group| group.value())).map(to_sql)
     }
 
     fn inverse(&self, context: &mut Context<'_>, group: &mut Group) -> rusqlite::Result<()> {
-        called(|| group.inverse(arguments(context)?))
+        invoke(|| group.inverse(arguments(context)?))
     }
 }
 
 /// Calls the application, unless that has failed already in this statement.
-fn called<T>(callback: impl FnOnce() -> Result<T>) -> rusqlite::Result<T> {
+fn invoke<T>(callback: impl FnOnce() -> Result<T>) -> rusqlite::Result<T> {
     let failed = || rusqlite::Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_ERROR), None);
-    let calling = Calling::current().filter(|c| c.failure.borrow().is_none()).ok_or_else(failed)?;
+    let calling =
+        CallbackScope::current().filter(|c| c.failure.borrow().is_none()).ok_or_else(failed)?;
     let panicked = |_| Err(Callbacks::failure("a callback of the application has panicked"));
     catch_unwind(AssertUnwindSafe(callback)).unwrap_or_else(panicked).map_err(|error| {
         calling.fail(error);
@@ -333,7 +334,7 @@ pub(crate) fn to_sql(value: Value) -> SqlValue {
 }
 
 /// Nobody else may get the connection.
-fn trouble(error: rusqlite::Error) -> Failure {
+fn node_failure(error: rusqlite::Error) -> Failure {
     Failure::Node(error::internal(error).context("defining a function or a collation"))
 }
 

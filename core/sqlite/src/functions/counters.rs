@@ -1,4 +1,4 @@
-//! [`Counted`]: what `last_insert_rowid()`, `changes()` and `total_changes()` answer in a read.
+//! [`ChangeCounters`]: what `last_insert_rowid()`, `changes()` and `total_changes()` answer in a read.
 //!
 //! A connection of the pool has written nothing and serves everybody: who asks brings the numbers along.
 
@@ -12,22 +12,22 @@ use crate::functions::define;
 
 /// See the module's documentation.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Counted {
+pub struct ChangeCounters {
     pub last_insert_rowid: i64,
     pub changes: u64,
     pub total_changes: u64,
 }
 
 thread_local! {
-    static COUNTED: Cell<Counted> = const {
-        Cell::new(Counted { last_insert_rowid: 0, changes: 0, total_changes: 0 })
+    static COUNTED: Cell<ChangeCounters> = const {
+        Cell::new(ChangeCounters { last_insert_rowid: 0, changes: 0, total_changes: 0 })
     };
 }
 
 /// While it lives, reads on this thread are answered with the numbers that it was made of.
 pub struct Counting(PhantomData<*const ()>);
 
-impl Counted {
+impl ChangeCounters {
     pub fn begin(self) -> Counting {
         COUNTED.set(self);
         Counting(PhantomData)
@@ -36,7 +36,7 @@ impl Counted {
 
 impl Drop for Counting {
     fn drop(&mut self) {
-        COUNTED.set(Counted::default());
+        COUNTED.set(ChangeCounters::default());
     }
 }
 

@@ -159,7 +159,7 @@ pub(crate) unsafe fn note_read(table: *const c_char) {
 
 /// Whether `user`'s statement, which was just compiled, reads the column of an index that is called like it. It needs
 /// a connection that remembered nothing when its command began.
-pub(crate) fn may_tell(conn: &Connection, user: &UserStatement) -> Result<bool> {
+pub(crate) fn exposes_connection_state(conn: &Connection, user: &UserStatement) -> Result<bool> {
     let Some(names) = user.named_like_tables().filter(|names| !names.is_empty()) else {
         return Ok(false);
     };

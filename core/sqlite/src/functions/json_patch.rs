@@ -13,7 +13,7 @@ use rusqlite::{Connection, Error, Result, ToSql, ffi};
 use super::calls::argument;
 use crate::runtime::budget::{Budget, DEFAULT_STEPS};
 use crate::runtime::limits::LONGEST_VALUE;
-use crate::runtime::memory::Allowance;
+use crate::runtime::memory::MemoryLimit;
 use crate::runtime::{budget, error};
 
 /// What SQLite's own have: the result is known to be JSON.
@@ -57,7 +57,7 @@ fn patch(context: &Context<'_>, sql: &str) -> Result<Patched> {
         return Err(failure(ffi::SQLITE_INTERRUPT, None));
     }
     // Whether this thread has the connection already must not show in what the command is charged.
-    let _unbounded = (Budget::free(), Allowance::unbounded());
+    let _unbounded = (Budget::free(), MemoryLimit::unbounded());
     ORIGINAL.with_borrow_mut(|original| {
         let conn = match original {
             Some(conn) => conn,

@@ -16,7 +16,7 @@ use rusqlite::types::Value;
 use rusqlite::{Connection, Error, Result, ffi};
 
 use super::calls::{Call, define, failure, pay, refusal};
-use crate::runtime::active_read::Running;
+use crate::runtime::active_read::ActiveRead;
 
 /// In bytes.
 const LONGEST_PATTERN: usize = 32 << 10;
@@ -27,7 +27,7 @@ const MOST: usize = 1 << 39;
 /// With more than this a search may take some tenths of a second.
 const LONG: usize = 1 << 30;
 /// Bytes of a text from one look at the end of the read to the next.
-const PIECE: usize = 128;
+const CHUNK: usize = 128;
 /// As many patterns stay compiled on each thread.
 const KEPT: usize = 8;
 
@@ -57,8 +57,8 @@ impl Pattern {
         let Ok(mut state) = dfa.start_state_forward(cache, &Input::new(text)) else {
             return Ok(None);
         };
-        for piece in text.chunks(PIECE) {
-            if !Running::goes_on_after(self.size as u64 / 16) {
+        for piece in text.chunks(CHUNK) {
+            if !ActiveRead::goes_on_after(self.size as u64 / 16) {
                 return Err(failure(ffi::SQLITE_INTERRUPT, None));
             }
             for byte in piece {
@@ -120,7 +120,7 @@ fn regexp(call: &Call<'_>) -> Result<Value> {
     }
     pay((text.len() / 16 + work / (64 << 10)) as u64)?;
     let watched =
-        if work > LONG && Running::is_active() { pattern.watched_match(&text)? } else { None };
+        if work > LONG && ActiveRead::is_active() { pattern.watched_match(&text)? } else { None };
     Ok(Value::Integer(watched.unwrap_or_else(|| pattern.regex.is_match(&text)).into()))
 }
 

@@ -19,7 +19,7 @@ struct Variance {
 }
 
 #[derive(Default)]
-struct Seen {
+struct Observed {
     count: f64,
     mean: f64,
     /// The sum of the squares of what lies between each number and the mean.
@@ -39,13 +39,13 @@ pub(super) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     Ok(())
 }
 
-impl Aggregate<Seen, Option<f64>> for Variance {
-    fn init(&self, _: &mut Context<'_>) -> Result<Seen> {
-        Ok(Seen::default())
+impl Aggregate<Observed, Option<f64>> for Variance {
+    fn init(&self, _: &mut Context<'_>) -> Result<Observed> {
+        Ok(Observed::default())
     }
 
     /// NULL does not count, and what is no number is 0, as in `avg()`.
-    fn step(&self, context: &mut Context<'_>, seen: &mut Seen) -> Result<()> {
+    fn step(&self, context: &mut Context<'_>, seen: &mut Observed) -> Result<()> {
         let x = match argument(context, 0) {
             ValueRef::Null => return Ok(()),
             ValueRef::Integer(i) => i as f64,
@@ -63,7 +63,7 @@ impl Aggregate<Seen, Option<f64>> for Variance {
     }
 
     /// NULL where there are too few.
-    fn finalize(&self, _: &mut Context<'_>, seen: Option<Seen>) -> Result<Option<f64>> {
+    fn finalize(&self, _: &mut Context<'_>, seen: Option<Observed>) -> Result<Option<f64>> {
         let seen = seen.unwrap_or_default();
         let count = if self.of_sample { seen.count - 1.0 } else { seen.count };
         let variance = (count > 0.0).then(|| seen.squares / count);

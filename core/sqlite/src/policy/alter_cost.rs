@@ -172,7 +172,7 @@ struct Text {
 
 /// What a name stands for at some place of a text.
 #[derive(Clone, Copy, PartialEq)]
-enum Place {
+enum Clause {
     /// In the list of tables after FROM.
     Tables,
     /// In a condition between two of them.
@@ -186,7 +186,7 @@ struct Level<'a> {
     id: usize,
     /// The word before it.
     before: &'a str,
-    place: Place,
+    clause: Clause,
     /// There was a SELECT: no common tables follow.
     selects: bool,
     part: usize,
@@ -208,7 +208,7 @@ impl<'a> Names<'a> {
     fn level(&mut self, outer: Option<usize>, part: usize) -> Level<'a> {
         self.around.push(outer);
         let id = self.around.len() - 1;
-        Level { id, before: "", place: Place::Elsewhere, selects: false, part }
+        Level { id, before: "", clause: Clause::Elsewhere, selects: false, part }
     }
 }
 
@@ -227,7 +227,7 @@ impl Schema {
         for token in tokens(sql) {
             let is = |word: &str| token.eq_ignore_ascii_case(word);
             let after = |word: &str| last[0].eq_ignore_ascii_case(word);
-            let begins_table = level.place == Place::Tables
+            let begins_table = level.clause == Clause::Tables
                 && (matches!(last[0], "," | "(") || after("FROM") || after("JOIN"));
             let current = &mut self.parts[level.part];
             match token {
@@ -235,7 +235,7 @@ impl Schema {
                     let mut inner = names.level(Some(level.id), level.part);
                     inner.before = last[0];
                     if begins_table {
-                        inner.place = Place::Tables;
+                        inner.clause = Clause::Tables;
                     }
                     let name = common_table(last, before_closed).and_then(identifier);
                     if let Some(name) = name.filter(|_| !is_table && !level.selects) {
@@ -261,8 +261,8 @@ impl Schema {
                 }
                 "," => {
                     current.commas += 1;
-                    if level.place == Place::Condition {
-                        level.place = Place::Tables;
+                    if level.clause == Clause::Condition {
+                        level.clause = Clause::Tables;
                     }
                 }
                 "." => {
@@ -285,11 +285,11 @@ impl Schema {
                         || last[1].eq_ignore_ascii_case("OR")
                             && last[2].eq_ignore_ascii_case("UPDATE");
                     if is("FROM") && !after("DISTINCT") || is("JOIN") {
-                        level.place = Place::Tables;
-                    } else if is("ON") && level.place == Place::Tables {
-                        level.place = Place::Condition;
+                        level.clause = Clause::Tables;
+                    } else if is("ON") && level.clause == Clause::Tables {
+                        level.clause = Clause::Condition;
                     } else if ENDS_TABLES.into_iter().any(is) {
-                        level.place = Place::Elsewhere;
+                        level.clause = Clause::Elsewhere;
                         level.selects |= is("SELECT");
                     } else if is_named && !is_table && !(is("WITH") && last[0] == "(") {
                         names.read.push((level.part, level.id, token));

@@ -11,7 +11,7 @@ use rusqlite::Connection;
 
 use crate::exec::compile;
 use crate::runtime::internal;
-use crate::sql::{after_blanks, first_keyword, of_each_text};
+use crate::sql::{after_blanks, distinct_texts, first_keyword};
 
 /// Statements after which the statistics in memory may not be those of the file.
 const CHANGING: &[&str] = &["ALTER", "ANALYZE", "CREATE", "DROP"];
@@ -103,7 +103,7 @@ pub(crate) fn may_have_changed(
     statements: &[Statement],
     rolled_back: bool,
 ) -> Result<bool> {
-    if !of_each_text(statements).any(changes) {
+    if !distinct_texts(statements).any(changes) {
         return Ok(false);
     }
     conn.flush_prepared_statement_cache();
@@ -111,7 +111,7 @@ pub(crate) fn may_have_changed(
     // that outlives the rollback, and some errors of ALTER and CREATE are found without a look at the file.
     Ok(rolled_back
         // They may have existed until now.
-        || of_each_text(statements).any(outlives)
+        || distinct_texts(statements).any(outlives)
         || conn
             .table_exists(Some("main"), "sqlite_stat1")
             .map_err(crate::runtime::error::internal)?)

@@ -14,15 +14,15 @@ use std::ptr;
 use quorumlite_base::error::Error;
 use rusqlite::{Connection, ffi};
 
-use crate::exec::with_callbacks::Calling;
+use crate::exec::with_callbacks::CallbackScope;
 use crate::functions::full_text;
-use crate::policy::compile_cost::Questions;
-use crate::policy::observations::Seen;
+use crate::policy::compile_cost::CompileCost;
+use crate::policy::observations::Observations;
 use crate::policy::refusals::{
     Denial, attach_denial, internal_table_denial, temp, transaction_control_denial, write_denial,
 };
 use crate::policy::{catalog, pragmas, table_access};
-use crate::read::temporary::OwnConnection;
+use crate::read::temporary::SessionConnection;
 use crate::runtime::callbacks::Action;
 use crate::runtime::error;
 use crate::sql::{identifier, tokens};
@@ -64,7 +64,7 @@ thread_local! {
     static STAGE: Cell<Stage> = const { Cell::new(Stage::Internal) };
     static DENIAL: RefCell<Option<Error>> = const { RefCell::new(None) };
     /// None while nothing was compiled, as for most writes.
-    static SEEN: RefCell<Option<Box<Seen>>> = const { RefCell::new(None) };
+    static SEEN: RefCell<Option<Box<Observations>>> = const { RefCell::new(None) };
 }
 
 /// While it lives, what this thread compiles is a user's and is checked.
@@ -221,7 +221,7 @@ unsafe fn authorize(role: Role, code: c_int, names: [*const c_char; 4]) -> c_int
     if stage == Stage::Internal {
         return ffi::SQLITE_OK;
     }
-    if !Questions::ask(code) {
+    if !CompileCost::ask(code) {
         return ffi::SQLITE_DENY;
     }
     // SAFETY: promised by the caller.
@@ -244,10 +244,10 @@ unsafe fn authorize(role: Role, code: c_int, names: [*const c_char; 4]) -> c_int
         table_access::note(code, &request.first);
     }
     match check(role, stage, &request) {
-        Ok(()) if Calling::is_active() => {
+        Ok(()) if CallbackScope::is_active() => {
             let restored = catalog::restored(&request.first);
             let first = restored.as_deref().unwrap_or(&request.first);
-            Calling::authorize(&Action {
+            CallbackScope::authorize(&Action {
                 code,
                 names: [(!names[0].is_null()).then_some(first), request.second.as_deref()],
                 database: request.database.as_deref(),
@@ -269,7 +269,7 @@ fn check(role: Role, stage: Stage, request: &Request<'_>) -> Result<(), Denial> 
     let first = &*request.first;
     let second = request.second.as_deref();
     if role == Role::Reader
-        && OwnConnection::is_active()
+        && SessionConnection::is_active()
         && let Some(verdict) = temporary_schema(request)
     {
         return verdict;

@@ -55,7 +55,7 @@ pub fn journal_mode(in_memory: bool) -> &'static str {
 }
 
 /// The text that a query runs in place of `sql`.
-pub fn shown(sql: &str) -> Cow<'_, str> {
+pub fn rewrite(sql: &str) -> Cow<'_, str> {
     let rest = after_blanks(sql);
     let keyword = first_keyword(rest);
     if keyword.eq_ignore_ascii_case("PRAGMA") {
@@ -88,7 +88,7 @@ pub fn shown(sql: &str) -> Cow<'_, str> {
 /// The text that a transaction runs in place of `sql`. It is compiled on connections that write, where no tables of ours
 /// may stand in: a query gets the state machine's rows taken out by an expression of its own. Where the tables lie in
 /// the file is another place on each node, and 0 here.
-pub(crate) fn shown_in_transaction(sql: &str) -> Cow<'_, str> {
+pub(crate) fn rewrite_in_transaction(sql: &str) -> Cow<'_, str> {
     let keyword = first_keyword(sql);
     let begins_with = |word: &str| keyword.eq_ignore_ascii_case(word);
     if !may_name_schema(sql.as_bytes()) || !(begins_with("SELECT") || begins_with("WITH")) {

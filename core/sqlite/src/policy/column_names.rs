@@ -24,12 +24,12 @@ pub fn check(
     user: &UserStatement,
     columns: &[String],
 ) -> Result<Option<Error>, Failure> {
-    if drawn(columns) {
+    if has_random_name(columns) {
         return Ok(Some(refusal("the result")));
     }
     if let Some(table) = user.created_from_select() {
         let names = columns_of(conn, &table)?;
-        if drawn(&names) {
+        if has_random_name(&names) {
             return Ok(Some(refusal(&format!("the new table {table}"))));
         }
     }
@@ -37,7 +37,8 @@ pub fn check(
         return Ok(None);
     };
     for view in views(conn).map_err(Failure::Node)? {
-        if asked.contains(&view.to_ascii_lowercase()) && drawn(&columns_of(conn, &view)?) {
+        if asked.contains(&view.to_ascii_lowercase()) && has_random_name(&columns_of(conn, &view)?)
+        {
             return Ok(Some(refusal(&format!("the view {view}"))));
         }
     }
@@ -62,7 +63,7 @@ fn columns_of(conn: &Connection, table: &str) -> Result<Vec<String>, Failure> {
 
 /// Whether one of `names` was drawn: `x:1`, `x:2`, `x:3` and `x:4` are taken, and there is another
 /// `x:N`.
-fn drawn(names: &[String]) -> bool {
+fn has_random_name(names: &[String]) -> bool {
     if names.len() < FEWEST {
         return false;
     }
@@ -91,16 +92,16 @@ fn refusal(of: &str) -> Error {
 
 #[cfg(test)]
 mod tests {
-    use super::drawn;
+    use super::has_random_name;
 
     #[test]
     fn a_name_that_was_drawn_is_known_by_its_neighbours() {
         let names = |list: &[&str]| list.iter().map(|n| (*n).to_string()).collect::<Vec<_>>();
-        assert!(drawn(&names(&["x", "X:1", "x:2", "x:3", "x:4", "x:2871234567"])));
-        assert!(drawn(&names(&["x:1", "x:2", "x:3", "x:4", "x:77"])));
-        assert!(drawn(&names(&["", ":1", ":2", ":3", ":4", ":99999999999999999999999"])));
-        assert!(!drawn(&names(&["x", "x:1", "x:2", "x:3", "x:4"])));
-        assert!(!drawn(&names(&["a:5", "b:1", "b:2", "b:3", "b:4", "x:y"])));
-        assert!(!drawn(&names(&["a:10", "a:11", "a:12", "a:13", "a:14", "a:15"])));
+        assert!(has_random_name(&names(&["x", "X:1", "x:2", "x:3", "x:4", "x:2871234567"])));
+        assert!(has_random_name(&names(&["x:1", "x:2", "x:3", "x:4", "x:77"])));
+        assert!(has_random_name(&names(&["", ":1", ":2", ":3", ":4", ":99999999999999999999999"])));
+        assert!(!has_random_name(&names(&["x", "x:1", "x:2", "x:3", "x:4"])));
+        assert!(!has_random_name(&names(&["a:5", "b:1", "b:2", "b:3", "b:4", "x:y"])));
+        assert!(!has_random_name(&names(&["a:10", "a:11", "a:12", "a:13", "a:14", "a:15"])));
     }
 }

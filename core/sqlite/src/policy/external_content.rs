@@ -11,17 +11,17 @@ use rusqlite::config::DbConfig;
 use crate::exec::diagnostics::too_long;
 use crate::functions::full_text;
 use crate::policy::authorizer::UserStatement;
-use crate::policy::compile_cost::Questions;
+use crate::policy::compile_cost::CompileCost;
 use crate::runtime::budget::Budget;
 use crate::runtime::error::{Failure, is_of_statement};
-use crate::runtime::memory::Allowance;
+use crate::runtime::memory::MemoryLimit;
 use crate::runtime::{budget, error, internal};
 use crate::sql::{identifier, tokens};
 
 /// What compiling it may take, in bytes: less than a statement is charged for.
 const MOST_BYTES: i64 = 1 << 20;
 /// What it may ask for.
-const MOST_QUESTIONS: usize = 2000;
+const MAX_AUTHORIZER_CALLS: usize = 2000;
 
 /// An index, with what FTS5 reads from its content.
 struct Index {
@@ -30,7 +30,7 @@ struct Index {
 }
 
 /// What each question costs, in steps.
-const QUESTION: u64 = 250;
+const STEPS_PER_AUTHORIZER_CALL: u64 = 250;
 
 /// To be called after the schema was changed.
 ///
@@ -42,7 +42,7 @@ pub fn check(conn: &Connection) -> Result<(), Failure> {
         && !Budget::is_decisive()
     {
         // How much is asked depends on which virtual tables a connection knows already: one that remembers nothing decides.
-        budget::come_close();
+        budget::mark_near_limit();
         return Err(Failure::Statement(too_complex(first)));
     }
     // Whatever that is set to, the view may be used some day when it is switched on.
@@ -58,22 +58,22 @@ pub fn check(conn: &Connection) -> Result<(), Failure> {
 fn check_one(conn: &Connection, index: &Index) -> Result<(), Failure> {
     let user = UserStatement::begin("SELECT");
     let (bytes, asked) = {
-        let (_free, allowance) = (Budget::free(), Allowance::compiling());
-        let questions = Questions::begin("");
+        let (_free, memory_limit) = (Budget::free(), MemoryLimit::compiling());
+        let compile_cost = CompileCost::begin("");
         // Where it does not compile, nobody can use it.
         _ = conn.prepare(&index.select);
-        (allowance.most(), questions.asked())
+        (memory_limit.most(), compile_cost.asked())
     };
     if let Some(denial) = user.denial() {
         return Err(Failure::Statement(denial.context(of(index))));
     }
-    if !budget::charge(QUESTION * asked as u64) {
+    if !budget::charge(STEPS_PER_AUTHORIZER_CALL * asked as u64) {
         return Err(Failure::Statement(too_long()));
     }
-    if bytes > MOST_BYTES || asked > MOST_QUESTIONS {
+    if bytes > MOST_BYTES || asked > MAX_AUTHORIZER_CALLS {
         return Err(Failure::Statement(too_complex(index)));
     }
-    if full_text::may_tell(conn, &user).map_err(Failure::Node)? {
+    if full_text::exposes_connection_state(conn, &user).map_err(Failure::Node)? {
         return Err(Failure::Statement(Error::new(
             ErrorKind::Forbidden,
             "FORBIDDEN_STATEMENT",

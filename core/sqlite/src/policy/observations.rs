@@ -1,4 +1,4 @@
-//! [`Seen`]: what a statement was seen to do while it was compiled.
+//! [`Observations`]: what a statement was seen to do while it was compiled.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use crate::runtime::budget;
 
 /// What a write did that has to be looked at once it has run.
 #[derive(Default)]
-pub(crate) struct Seen {
+pub(crate) struct Observations {
     /// The table that it creates, and whether from a SELECT.
     pub(crate) created: Option<String>,
     pub(crate) selects: bool,
@@ -25,7 +25,7 @@ const ASKED: u64 = 250;
 /// What a byte of a name costs that is kept for it.
 const KEPT: u64 = 4;
 
-impl Seen {
+impl Observations {
     pub(crate) fn note(&mut self, request: &Request<'_>) {
         match request.code {
             ffi::SQLITE_CREATE_TABLE => {

@@ -29,12 +29,12 @@ struct Gathered {
 }
 
 /// While it lives, what the statements of this thread touch is written down.
-pub struct Gathering(PhantomData<*const ()>);
+pub struct TableRecorder(PhantomData<*const ()>);
 
-impl Gathering {
+impl TableRecorder {
     pub fn begin() -> Self {
         GATHERED.set(Some(Gathered::default()));
-        Gathering(PhantomData)
+        TableRecorder(PhantomData)
     }
 
     /// What was touched; none where nothing was compiled.
@@ -43,7 +43,7 @@ impl Gathering {
     }
 }
 
-impl Drop for Gathering {
+impl Drop for TableRecorder {
     fn drop(&mut self) {
         GATHERED.set(None);
     }

@@ -1,4 +1,4 @@
-//! [`Lease`]: a connection of the pool while one read has it, and what ends that.
+//! [`PooledConnection`]: a connection of the pool while one read has it, and what ends that.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -13,9 +13,9 @@ use quorumlite_base::sync::Mutex;
 use rusqlite::InterruptHandle;
 
 use crate::policy::analyze;
-use crate::read::pool::{Reader, Turn, timeout};
+use crate::read::pool::{Reader, RunningRead, timeout};
 use crate::read::readers::Readers;
-use crate::runtime::active_read::Running;
+use crate::runtime::active_read::ActiveRead;
 use crate::runtime::error::Failure;
 use crate::state::settings::Switches;
 
@@ -24,22 +24,22 @@ thread_local! {
 }
 
 /// While it lives, what ends a lease interrupts its statement; never a later one.
-struct Armed {
+struct InterruptGuard {
     handle: Arc<Mutex<Option<Arc<InterruptHandle>>>>,
     _listening: Listening,
 }
 
-impl Armed {
-    fn new(reader: &Reader, cancel: &Cancel) -> Armed {
+impl InterruptGuard {
+    fn new(reader: &Reader, cancel: &Cancel) -> InterruptGuard {
         let handle = Arc::new(Mutex::new(Some(reader.handle.clone())));
-        let armed = handle.clone();
+        let interrupt_guard = handle.clone();
         // Locked meanwhile: once the handle is taken out nothing arrives any more.
-        let fire = move || armed.lock().iter().for_each(|handle| handle.interrupt());
-        Armed { handle, _listening: cancel.listen(Arc::new(fire)) }
+        let fire = move || interrupt_guard.lock().iter().for_each(|handle| handle.interrupt());
+        InterruptGuard { handle, _listening: cancel.listen(Arc::new(fire)) }
     }
 }
 
-impl Drop for Armed {
+impl Drop for InterruptGuard {
     fn drop(&mut self) {
         self.handle.lock().take();
     }
@@ -47,21 +47,21 @@ impl Drop for Armed {
 
 impl Readers {
     /// Waits until no gate holds reads back and gives a connection.
-    pub(crate) fn lease(
+    pub(crate) fn checkout(
         &self,
         deadline: Instant,
         cancel: &Cancel,
-    ) -> quorumlite_base::error::Result<Lease<'_>> {
-        self.lease_for(false, deadline, cancel)
+    ) -> quorumlite_base::error::Result<PooledConnection<'_>> {
+        self.checkout_for(false, deadline, cancel)
     }
 
-    /// As [`Readers::lease`]; `trial`: one on which a transaction was tried before, if there is one.
-    pub(crate) fn lease_for(
+    /// As [`Readers::checkout`]; `speculative`: one on which a transaction was tried before, if there is one.
+    pub(crate) fn checkout_for(
         &self,
-        trial: bool,
+        speculative: bool,
         deadline: Instant,
         cancel: &Cancel,
-    ) -> quorumlite_base::error::Result<Lease<'_>> {
+    ) -> quorumlite_base::error::Result<PooledConnection<'_>> {
         let shared = &*self.0;
         let cancel = Cancel::child([cancel, &shared.closing]);
         let mut pool = shared.pool.lock();
@@ -75,31 +75,39 @@ impl Readers {
             return Err(error);
         }
         pool.running += 1;
-        let turn = Turn { shared, has_connection: false };
-        let running = Running::begin(deadline, &cancel);
-        let (mut reader, turn) = turn.connection(pool, trial, deadline, &cancel)?;
+        let running_read = RunningRead { shared, has_connection: false };
+        let running = ActiveRead::begin(deadline, &cancel);
+        let (mut reader, running_read) =
+            running_read.connection(pool, speculative, deadline, &cancel)?;
         let switches = Switches(shared.switches.load(Ordering::Acquire));
         if reader.switches != switches {
-            switches.put_into_force(&reader.conn)?;
+            switches.apply_to(&reader.conn)?;
             // As on the writer: what it knows of views.
             analyze::reload(&reader.conn)?;
             reader.switches = switches;
         }
-        let armed = Some(Armed::new(&reader, &cancel));
-        Ok(Lease { armed, reader, _running: running, turn, deadline: Cell::new(deadline), cancel })
+        let interrupt_guard = Some(InterruptGuard::new(&reader, &cancel));
+        Ok(PooledConnection {
+            interrupt_guard,
+            reader,
+            _running: running,
+            running_read,
+            deadline: Cell::new(deadline),
+            cancel,
+        })
     }
 
     /// An idle connection that `fits`, if one can be had without waiting, for what ends too soon to be interrupted.
-    pub(crate) fn try_lease(
+    pub(crate) fn try_checkout(
         &self,
         fits: impl Fn(&Reader) -> bool,
         deadline: Instant,
         cancel: &Cancel,
-    ) -> Option<Lease<'_>> {
+    ) -> Option<PooledConnection<'_>> {
         let shared = &*self.0;
         let switches = Switches(shared.switches.load(Ordering::Acquire));
         let mut pool = shared.pool.lock();
-        if pool.gates > 0 || pool.closed || cancel.ended() || Running::is_active() {
+        if pool.gates > 0 || pool.closed || cancel.ended() || ActiveRead::is_active() {
             return None;
         }
         let fits = |idle: &Reader| idle.switches == switches && fits(idle);
@@ -109,55 +117,55 @@ impl Readers {
         let mut reader = pool.idle.remove(at);
         reader.thread = thread;
         pool.running += 1;
-        pool.leased += 1;
-        pool.most_leased = pool.most_leased.max(pool.leased);
+        pool.checked_out += 1;
+        pool.peak_checked_out = pool.peak_checked_out.max(pool.checked_out);
         drop(pool);
-        Some(Lease {
-            armed: None,
+        Some(PooledConnection {
+            interrupt_guard: None,
             reader,
-            _running: Running::begin(deadline, cancel),
-            turn: Turn { shared, has_connection: true },
+            _running: ActiveRead::begin(deadline, cancel),
+            running_read: RunningRead { shared, has_connection: true },
             deadline: Cell::new(deadline),
             cancel: cancel.clone(),
         })
     }
 
-    /// Takes back what [`Lease::keep`] gave; none where it was closed.
-    pub(crate) fn let_go(&self, reader: Option<Reader>) {
-        let turn = Turn { shared: &self.0, has_connection: true };
+    /// Takes back what [`PooledConnection::keep`] gave; none where it was closed.
+    pub(crate) fn release(&self, reader: Option<Reader>) {
+        let running_read = RunningRead { shared: &self.0, has_connection: true };
         if let Some(reader) = reader {
-            turn.give_back(reader);
+            running_read.check_in(reader);
         }
     }
 }
 
 /// A connection, while one read has it.
-pub(crate) struct Lease<'a> {
-    armed: Option<Armed>,
+pub(crate) struct PooledConnection<'a> {
+    interrupt_guard: Option<InterruptGuard>,
     pub(crate) reader: Reader,
-    _running: Running,
+    _running: ActiveRead,
     // After the connection, which is closed before its turn ends: under a gate the file may be
     // replaced.
-    turn: Turn<'a>,
+    running_read: RunningRead<'a>,
     deadline: Cell<Instant>,
     cancel: Cancel,
 }
 
-impl Lease<'_> {
+impl PooledConnection<'_> {
     /// Puts the connection back into the pool.
-    pub(crate) fn give_back(self) {
-        let Lease { reader, armed, turn, .. } = self;
+    pub(crate) fn check_in(self) {
+        let PooledConnection { reader, interrupt_guard, running_read, .. } = self;
         // Nobody may interrupt the next read by what was to end this one.
-        drop(armed);
-        turn.give_back(reader);
+        drop(interrupt_guard);
+        running_read.check_in(reader);
     }
 
-    /// Keeps the connection beyond this call, until [`Readers::let_go`] is given it.
+    /// Keeps the connection beyond this call, until [`Readers::release`] is given it.
     pub(crate) fn keep(self) -> Reader {
-        let Lease { reader, armed, turn, .. } = self;
-        drop(armed);
+        let PooledConnection { reader, interrupt_guard, running_read, .. } = self;
+        drop(interrupt_guard);
         // It stays in the count.
-        std::mem::forget(turn);
+        std::mem::forget(running_read);
         reader
     }
 
@@ -165,7 +173,7 @@ impl Lease<'_> {
     pub(crate) fn failed(self, failure: Failure) -> Option<Error> {
         let error = match failure {
             Failure::Statement(error) => {
-                self.give_back();
+                self.check_in();
                 return Some(error);
             }
             // The connection may be in a state that others must not see, so it is closed.
@@ -186,6 +194,6 @@ impl Lease<'_> {
     /// Sets another deadline.
     pub(crate) fn until(&self, deadline: Instant) {
         self.deadline.set(deadline);
-        Running::until(deadline);
+        ActiveRead::until(deadline);
     }
 }

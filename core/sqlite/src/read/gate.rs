@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
 
-use crate::read::pool::{Registered, Shared};
+use crate::read::pool::{LongRead, Shared};
 use crate::read::readers::Readers;
 
 /// How long a read that must end may take to notice.
@@ -91,7 +91,7 @@ impl Readers {
     }
 }
 
-fn is_long(held: &Registered, now: Instant) -> bool {
+fn is_long(held: &LongRead, now: Instant) -> bool {
     held.short_until.is_none_or(|until| until < now)
 }
 

@@ -1,4 +1,4 @@
-//! [`Quick`]: the texts whose last read ended at once. To hand such a read to another thread takes longer than the read, so
+//! [`InlineCache`]: the texts whose last read ended at once. To hand such a read to another thread takes longer than the read, so
 //! it is begun where it is asked for, and handed over only if it does not end at once this time.
 
 use std::hash::BuildHasher;
@@ -12,7 +12,7 @@ use quorumlite_base::host::floats::StandardFloats;
 use quorumlite_base::statement::{Rows, Statement};
 
 use crate::exec::execute;
-use crate::read::permits::Place;
+use crate::read::permits::Permit;
 use crate::read::pool::Reader;
 use crate::read::readers::Readers;
 use crate::runtime::budget::Budget;
@@ -20,12 +20,12 @@ use crate::runtime::error::Failure;
 use crate::runtime::internal;
 
 /// A read that takes no longer has ended at once.
-const AT_ONCE: Duration = Duration::from_micros(200);
+const INLINE_THRESHOLD: Duration = Duration::from_micros(200);
 /// One that was expected to is given up after this, or after so many steps within our functions and for large values.
-const PATIENCE: Duration = Duration::from_micros(500);
+const INLINE_TIMEOUT: Duration = Duration::from_micros(500);
 const STEPS: u64 = 4000;
 /// What takes one instruction may take long with more bytes of text and parameters than these.
-pub(crate) const SMALL: usize = 4 << 10;
+pub(crate) const MAX_INLINE_BYTES: usize = 4 << 10;
 
 /// A third of such a read is getting its page from the system. So a few connections keep up to 16 MiB of pages in place of
 /// SQLite's 2 MB, until the next write.
@@ -38,65 +38,69 @@ thread_local! {
 }
 
 /// See the module's documentation. A text has one place, from which it pushes out another one.
-pub(crate) struct Quick {
+pub(crate) struct InlineCache {
     hashes: [AtomicU64; 512],
     /// Not seeded by addresses: which texts meet in a place would differ between two runs of a simulation.
     hasher: FixedState,
 }
 
-impl Quick {
-    pub(crate) fn new() -> Quick {
-        Quick { hashes: [const { AtomicU64::new(0) }; _], hasher: FixedState::default() }
+impl InlineCache {
+    pub(crate) fn new() -> InlineCache {
+        InlineCache { hashes: [const { AtomicU64::new(0) }; _], hasher: FixedState::default() }
     }
 
-    fn place(&self, sql: &str) -> (&AtomicU64, u64) {
+    fn slot(&self, sql: &str) -> (&AtomicU64, u64) {
         let hash = self.hasher.hash_one(sql);
         (&self.hashes[hash as usize % self.hashes.len()], hash)
     }
 
     /// Takes note of how long a read has taken.
     pub(crate) fn took(&self, statement: &Statement, time: Duration) {
-        let (place, hash) = self.place(&statement.sql);
-        place.store(if time <= AT_ONCE { hash } else { 0 }, Ordering::Relaxed);
+        let (slot, hash) = self.slot(&statement.sql);
+        slot.store(if time <= INLINE_THRESHOLD { hash } else { 0 }, Ordering::Relaxed);
     }
 }
 
 impl Readers {
     /// As [`Readers::read`], on a thread that must not wait. None where it would have to, and where the read fails.
-    pub fn read_quickly(
+    pub fn try_read_inline(
         &self,
         statement: &Statement,
         timeout: Duration,
         cancel: &Cancel,
     ) -> Option<(Rows, u64)> {
-        let (known, hash) = self.0.quick.place(&statement.sql);
-        if known.load(Ordering::Relaxed) != hash || statement.size() > SMALL || timeout < PATIENCE {
+        let (known, hash) = self.0.inline_cache.slot(&statement.sql);
+        if known.load(Ordering::Relaxed) != hash
+            || statement.size() > MAX_INLINE_BYTES
+            || timeout < INLINE_TIMEOUT
+        {
             return None;
         }
-        let until = env::now() + PATIENCE;
+        let until = env::now() + INLINE_TIMEOUT;
         // It overtakes nobody, and is over too soon to keep a place from anybody.
-        if !self.0.reads.has_room() || cancel.ended() {
+        if !self.0.reads.has_capacity() || cancel.ended() {
             return None;
         }
-        let mut lease = NEVER.try_with(|never| self.try_lease(|_| true, until, never)).ok()??;
-        self.enlarge_cache(&mut lease.reader);
+        let mut pooled =
+            NEVER.try_with(|never| self.try_checkout(|_| true, until, never)).ok()??;
+        self.enlarge_cache(&mut pooled.reader);
         let _bounds = (StandardFloats::new(), Budget::begin(STEPS, true));
         let applied = self.0.applied.load(Ordering::Acquire);
-        let rows = execute::read(&lease.reader.conn, statement);
+        let rows = execute::read(&pooled.reader.conn, statement);
         if rows.is_err() || env::now() > until {
             known.store(0, Ordering::Relaxed);
         }
         if !matches!(&rows, Err(Failure::Node(e)) if e.code() != "SQLITE_INTERRUPT") {
-            lease.give_back();
+            pooled.check_in();
         }
         Some((rows.ok().filter(|_| !Budget::is_spent())?, applied))
     }
 
     fn enlarge_cache(&self, reader: &mut Reader) {
         let free = &self.0.large_caches;
-        if reader.large_cache.is_none() && free.has_room() {
-            let enlarge = |_: &Place| internal::batch(&reader.conn, LARGE_CACHE).is_ok();
-            reader.large_cache = free.try_place().filter(enlarge);
+        if reader.large_cache.is_none() && free.has_capacity() {
+            let enlarge = |_: &Permit| internal::batch(&reader.conn, LARGE_CACHE).is_ok();
+            reader.large_cache = free.try_permit().filter(enlarge);
         }
     }
 }
@@ -107,7 +111,7 @@ mod tests {
 
     use super::*;
     use crate::exec::connection::open_writer;
-    use crate::read::checkout::Lease;
+    use crate::read::checkout::PooledConnection;
 
     const HOUR: Duration = Duration::from_secs(3600);
 
@@ -117,14 +121,14 @@ mod tests {
         let writer = open_writer(&path).unwrap();
         writer.execute_batch("CREATE TABLE _quorumlite_meta(key, value)").unwrap();
         let readers = Readers::new(&path, Arc::default());
-        let lease = |_| readers.lease(env::now() + HOUR, &Cancel::new()).unwrap().keep();
-        let all: Vec<_> = (0..idle).map(lease).collect();
-        all.into_iter().for_each(|reader| readers.let_go(Some(reader)));
+        let pooled = |_| readers.checkout(env::now() + HOUR, &Cancel::new()).unwrap().keep();
+        let all: Vec<_> = (0..idle).map(pooled).collect();
+        all.into_iter().for_each(|reader| readers.release(Some(reader)));
         (readers, writer)
     }
 
-    fn take(readers: &Readers) -> Lease<'_> {
-        readers.try_lease(|_| true, env::now() + HOUR, &Cancel::new()).unwrap()
+    fn take(readers: &Readers) -> PooledConnection<'_> {
+        readers.try_checkout(|_| true, env::now() + HOUR, &Cancel::new()).unwrap()
     }
 
     #[test]
@@ -151,7 +155,7 @@ mod tests {
         let handle = mine.handle.clone();
         let other = std::thread::scope(|s| s.spawn(|| take(&readers).keep()).join().unwrap());
         // The other one lies on top.
-        [mine, other].into_iter().for_each(|reader| readers.let_go(Some(reader)));
+        [mine, other].into_iter().for_each(|reader| readers.release(Some(reader)));
         assert!(Arc::ptr_eq(&take(&readers).reader.handle, &handle));
     }
 }

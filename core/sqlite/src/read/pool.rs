@@ -18,13 +18,13 @@ use quorumlite_base::sync::{Condvar, Mutex, MutexGuard};
 use rusqlite::{Connection, InterruptHandle};
 
 use crate::exec::connection::open_reader;
-use crate::read::inline::Quick;
-use crate::read::permits::{Place, Queue};
+use crate::read::inline::InlineCache;
+use crate::read::permits::{Permit, PermitQueue};
 use crate::read::temporary::tables::AllTemporary;
-use crate::runtime::active_read::{PROGRESS_INSTRUCTIONS, Running};
+use crate::runtime::active_read::{ActiveRead, PROGRESS_INSTRUCTIONS};
 use crate::runtime::error;
-use crate::speculative::dirty_pages::AllChanged;
-use crate::speculative::executor::Trial;
+use crate::speculative::dirty_pages::TotalDirtyPages;
+use crate::speculative::executor::SpeculativeExecutor;
 use crate::state::settings::Switches;
 use crate::vfs::file_names::FileNames;
 
@@ -62,22 +62,22 @@ pub(crate) struct Shared {
     pub(crate) opening: Mutex<()>,
     /// The files that connections must find.
     pub(crate) names: OnceLock<Arc<FileNames>>,
-    pub(crate) quick: Quick,
+    pub(crate) inline_cache: InlineCache,
     /// The connections that may have a large page cache.
-    pub(crate) large_caches: Queue,
-    pub(crate) reads: Queue,
+    pub(crate) large_caches: PermitQueue,
+    pub(crate) reads: PermitQueue,
     /// Of the reads, those that may wait for callbacks.
-    pub(crate) calling: Queue,
-    pub(crate) streams: Queue,
-    pub(crate) snapshots: Queue,
+    pub(crate) calling: PermitQueue,
+    pub(crate) streams: PermitQueue,
+    pub(crate) snapshots: PermitQueue,
     /// What transactions on trial have changed.
-    pub(crate) all_changed: AllChanged,
+    pub(crate) dirty_pages: TotalDirtyPages,
     /// The connections that sessions have for their temporary tables.
     pub(crate) temporary: AllTemporary,
     /// One content hash at a time: a second one of the same content would only slow it down.
-    pub(crate) hashes: Queue,
+    pub(crate) hashes: PermitQueue,
     /// How many reads there may be, and how many streams, for the messages.
-    pub(crate) places: usize,
+    pub(crate) permits: usize,
 }
 
 #[derive(Default)]
@@ -86,11 +86,11 @@ pub(crate) struct Pool {
     /// Reads that run, or are about to: each has a turn.
     pub(crate) running: usize,
     /// How many of those have a connection.
-    pub(crate) leased: usize,
+    pub(crate) checked_out: usize,
     /// The most that had one at once since the last gate.
-    pub(crate) most_leased: usize,
+    pub(crate) peak_checked_out: usize,
     /// Those of streams, which may wait for their consumers while a gate wants them to end.
-    pub(crate) streams: Vec<Registered>,
+    pub(crate) streams: Vec<LongRead>,
     pub(crate) next_stream: u64,
     pub(crate) gates: usize,
     pub(crate) closed: bool,
@@ -98,7 +98,7 @@ pub(crate) struct Pool {
 }
 
 /// Who holds a connection for longer than a call.
-pub(crate) struct Registered {
+pub(crate) struct LongRead {
     pub(crate) id: u64,
     /// Makes it look whether it must end.
     pub(crate) wake: Arc<dyn Fn() + Send + Sync>,
@@ -122,7 +122,7 @@ pub(crate) struct Shortage {
 /// A connection, and what interrupts it.
 pub(crate) struct Reader {
     /// Goes first: it reads the state that the connection holds.
-    pub(crate) trial: Option<Box<Trial>>,
+    pub(crate) speculative: Option<Box<SpeculativeExecutor>>,
     pub(crate) conn: Connection,
     pub(crate) handle: Arc<InterruptHandle>,
     /// Those that are in force on it.
@@ -130,13 +130,13 @@ pub(crate) struct Reader {
     /// The thread of its last quick read, whose processor may still have it in its caches.
     pub(crate) thread: Option<ThreadId>,
     /// Where it has a large page cache.
-    pub(crate) large_cache: Option<Place>,
+    pub(crate) large_cache: Option<Permit>,
 }
 
 impl Reader {
     /// Whether it is known that trying `statement` on it ends at once.
     pub(crate) fn is_brief(&self, statement: &Statement) -> bool {
-        self.trial.as_ref().is_some_and(|trial| trial.is_brief(statement))
+        self.speculative.as_ref().is_some_and(|speculative| speculative.is_brief(statement))
     }
 }
 
@@ -165,11 +165,11 @@ impl Shared {
         drop(opening);
         self.check_names()?;
         let interrupt = self.interrupt.clone();
-        let must_end = move || interrupt.load(Ordering::Relaxed) || Running::must_end();
+        let must_end = move || interrupt.load(Ordering::Relaxed) || ActiveRead::must_end();
         conn.progress_handler(PROGRESS_INSTRUCTIONS, Some(must_end)).map_err(error::internal)?;
         let handle = Arc::new(conn.get_interrupt_handle());
         Ok(Reader {
-            trial: None,
+            speculative: None,
             conn,
             handle,
             switches: Switches::default(),
@@ -216,12 +216,12 @@ impl Shared {
         let mut pool = self.pool.lock();
         let id = pool.next_stream;
         pool.next_stream += 1;
-        pool.streams.push(Registered { id, wake, short_until, used });
+        pool.streams.push(LongRead { id, wake, short_until, used });
         id
     }
 
     /// Lets the oldest state go whose transaction has had no statement for `idle`.
-    pub(crate) fn oldest_snapshot_gives_way(&self, idle: Duration) {
+    pub(crate) fn evict_oldest_snapshot(&self, idle: Duration) {
         let pool = self.pool.lock();
         let count = pool.streams.len();
         let lies_idle = |used: &LastUsed| used.lock().is_some_and(|used| env::since(used) >= idle);
@@ -243,8 +243,8 @@ impl Shared {
 
 impl Pool {
     /// An idle connection, the last one used if it does not matter which.
-    fn idle(&mut self, trial: bool) -> Option<Reader> {
-        let fits = |reader: &Reader| reader.trial.is_some() == trial;
+    fn idle(&mut self, speculative: bool) -> Option<Reader> {
+        let fits = |reader: &Reader| reader.speculative.is_some() == speculative;
         match self.idle.iter().rposition(fits) {
             Some(at) => Some(self.idle.remove(at)),
             None => self.idle.pop(),
@@ -253,7 +253,7 @@ impl Pool {
 
     /// Takes out the connections that were not needed since the last gate, but for `kept`.
     pub(crate) fn take_surplus(&mut self, kept: usize) -> Vec<Reader> {
-        let needed = std::mem::replace(&mut self.most_leased, self.leased).max(kept);
+        let needed = std::mem::replace(&mut self.peak_checked_out, self.checked_out).max(kept);
         let surplus = self.idle.len().saturating_sub(needed);
         // Those that were used least recently.
         self.idle.drain(..surplus).collect()
@@ -281,27 +281,27 @@ pub(crate) fn timeout() -> Error {
 }
 
 /// The place of a running read in the count, until it is dropped.
-pub(crate) struct Turn<'a> {
+pub(crate) struct RunningRead<'a> {
     pub(crate) shared: &'a Shared,
     pub(crate) has_connection: bool,
 }
 
-impl<'a> Turn<'a> {
+impl<'a> RunningRead<'a> {
     /// Takes a connection or opens one; where that lacks what others have, waits for theirs.
     pub(crate) fn connection(
         mut self,
         mut pool: MutexGuard<'a, Pool>,
-        trial: bool,
+        speculative: bool,
         deadline: Instant,
         cancel: &Cancel,
-    ) -> quorumlite_base::error::Result<(Reader, Turn<'a>)> {
+    ) -> quorumlite_base::error::Result<(Reader, RunningRead<'a>)> {
         let mut lacking: Option<Error> = None;
         loop {
-            let idle = pool.idle(trial);
-            let only = idle.is_none() && pool.leased == 0;
-            if idle.is_some() || pool.leased < pool.most() {
-                pool.leased += 1;
-                pool.most_leased = pool.most_leased.max(pool.leased);
+            let idle = pool.idle(speculative);
+            let only = idle.is_none() && pool.checked_out == 0;
+            if idle.is_some() || pool.checked_out < pool.most() {
+                pool.checked_out += 1;
+                pool.peak_checked_out = pool.peak_checked_out.max(pool.checked_out);
                 self.has_connection = true;
                 drop(pool);
                 let error = match idle.map_or_else(|| self.shared.connect(only), Ok) {
@@ -309,16 +309,16 @@ impl<'a> Turn<'a> {
                     Err(error) => error,
                 };
                 pool = self.shared.pool.lock();
-                pool.leased -= 1;
+                pool.checked_out -= 1;
                 self.has_connection = false;
                 if only || !is_shortage(&error) {
                     drop(pool);
                     return Err(error);
                 }
-                let most = pool.leased.saturating_sub(SPARE).max(1).min(pool.most());
+                let most = pool.checked_out.saturating_sub(SPARE).max(1).min(pool.most());
                 pool.shortage = Some(Shortage { most, since: env::now() });
                 lacking = Some(error);
-                if !pool.idle.is_empty() || pool.leased == 0 {
+                if !pool.idle.is_empty() || pool.checked_out == 0 {
                     continue;
                 }
             }
@@ -337,11 +337,12 @@ impl<'a> Turn<'a> {
 
     /// Puts the connection back into the pool, or closes it where there is no room, and ends the
     /// turn.
-    pub(crate) fn give_back(self, reader: Reader) {
+    pub(crate) fn check_in(self, reader: Reader) {
         let mut pool = self.shared.pool.lock();
-        let kept = pool.idle.len() + pool.leased <= pool.most();
+        let kept = pool.idle.len() + pool.checked_out <= pool.most();
         // Where many are needed at once, opening them takes longer than what they are for.
-        if !pool.closed && kept && pool.idle.len() < pool.most_leased.max(self.shared.max_idle) {
+        if !pool.closed && kept && pool.idle.len() < pool.peak_checked_out.max(self.shared.max_idle)
+        {
             pool.idle.push(reader);
             ManuallyDrop::new(self).end(pool);
         }
@@ -350,7 +351,7 @@ impl<'a> Turn<'a> {
     fn end(&self, mut pool: MutexGuard<'_, Pool>) {
         pool.running -= 1;
         if self.has_connection {
-            pool.leased -= 1;
+            pool.checked_out -= 1;
             self.shared.returned.notify_one();
         }
         if pool.running == 0 && (pool.gates > 0 || pool.closed) {
@@ -363,7 +364,7 @@ impl<'a> Turn<'a> {
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for RunningRead<'_> {
     fn drop(&mut self) {
         self.end(self.shared.pool.lock());
     }

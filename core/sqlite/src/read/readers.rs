@@ -16,25 +16,25 @@ use rusqlite::Connection;
 
 use crate::exec::describe::{StatementInfo, describe};
 use crate::exec::execute;
-use crate::exec::with_callbacks::{Calling, Influence, Purpose};
-use crate::functions::counters::Counted;
+use crate::exec::with_callbacks::{CallbackEffect, CallbackScope, Purpose};
+use crate::functions::counters::ChangeCounters;
 use crate::policy::analyze;
 use crate::policy::authorizer::Role;
-use crate::read::inline::{LARGE_CACHES, Quick};
-use crate::read::permits::{Place, Queue};
+use crate::read::inline::{InlineCache, LARGE_CACHES};
+use crate::read::permits::{Permit, PermitQueue};
 use crate::read::pool::{Pool, Shared};
 use crate::runtime::callbacks::Callbacks;
 use crate::runtime::error::Failure;
-use crate::speculative::dirty_pages::AllChanged;
+use crate::speculative::dirty_pages::TotalDirtyPages;
 use crate::state::settings::Switches;
 use crate::vfs::file_names::FileNames;
 
 /// How many reads, and how many streams, run at once: several for each core, so that quick ones pass
 /// those that take long.
-const PLACES_PER_CORE: usize = 4;
-const MIN_PLACES: usize = 16;
+const PERMITS_PER_CORE: usize = 4;
+const MIN_PERMITS: usize = 16;
 /// Transactions, which mostly wait for their callers.
-pub(crate) const SNAPSHOTS_PER_PLACE: usize = 4;
+pub(crate) const SNAPSHOTS_PER_PERMIT: usize = 4;
 
 /// Answers queries on the calling thread, each on a connection of its own from a pool. Clones share
 /// the pool.
@@ -48,12 +48,12 @@ impl Readers {
         // Once: on Linux the answer is put together from several files.
         static CORES: OnceLock<usize> = OnceLock::new();
         let cores = fork::once(&CORES, || available_parallelism().map_or(4, usize::from));
-        let places = (PLACES_PER_CORE * cores).max(MIN_PLACES);
-        Readers::with_places(path, applied, places)
+        let permits = (PERMITS_PER_CORE * cores).max(MIN_PERMITS);
+        Readers::with_permits(path, applied, permits)
     }
 
     /// As [`Readers::new`], with another number of reads, and of streams, at once.
-    pub(crate) fn with_places(path: &Path, applied: Arc<AtomicU64>, places: usize) -> Readers {
+    pub(crate) fn with_permits(path: &Path, applied: Arc<AtomicU64>, permits: usize) -> Readers {
         Readers(Arc::new(Shared {
             path: path.to_path_buf(),
             applied,
@@ -64,24 +64,24 @@ impl Readers {
             pool: Mutex::new(Pool::default()),
             changed: Condvar::new(),
             returned: Condvar::new(),
-            max_idle: places,
+            max_idle: permits,
             opening: Mutex::default(),
             names: OnceLock::new(),
-            quick: Quick::new(),
-            large_caches: Queue::new(LARGE_CACHES),
-            reads: Queue::new(places),
-            calling: Queue::new(places.div_ceil(2)),
-            streams: Queue::new(places),
-            snapshots: Queue::new(places * SNAPSHOTS_PER_PLACE),
-            all_changed: AllChanged::default(),
+            inline_cache: InlineCache::new(),
+            large_caches: PermitQueue::new(LARGE_CACHES),
+            reads: PermitQueue::new(permits),
+            calling: PermitQueue::new(permits.div_ceil(2)),
+            streams: PermitQueue::new(permits),
+            snapshots: PermitQueue::new(permits * SNAPSHOTS_PER_PERMIT),
+            dirty_pages: TotalDirtyPages::default(),
             temporary: Default::default(),
-            hashes: Queue::new(1),
-            places,
+            hashes: PermitQueue::new(1),
+            permits,
         }))
     }
 
     /// Refuses connections that would find other files than `names`: those of another node, maybe.
-    pub(crate) fn insist_on(&self, names: Arc<FileNames>) {
+    pub(crate) fn require_files(&self, names: Arc<FileNames>) {
         // Only set once.
         let _ = self.0.names.set(names);
     }
@@ -102,35 +102,38 @@ impl Readers {
     }
 
     /// A place among the reads, if none waits for one and no gate holds reads back.
-    pub fn try_place(&self) -> Option<Place> {
-        if self.0.pool.lock().gates > 0 || Calling::is_active() {
+    pub fn try_permit(&self) -> Option<Permit> {
+        if self.0.pool.lock().gates > 0 || CallbackScope::is_active() {
             return None;
         }
-        self.0.reads.try_place()
+        self.0.reads.try_permit()
     }
 
     /// Waits for a place among the reads.
     ///
     /// # Errors
     /// `Busy` (`BUSY_READ_QUEUE`) once `deadline` has passed.
-    pub async fn place(&self, deadline: Instant) -> quorumlite_base::error::Result<Place> {
-        self.place_in(&self.0.reads, deadline).await
+    pub async fn permit(&self, deadline: Instant) -> quorumlite_base::error::Result<Permit> {
+        self.permit_in(&self.0.reads, deadline).await
     }
 
     /// What a read with callbacks needs before its place: they may wait for other reads, which must find room.
     ///
     /// # Errors
-    /// As [`Readers::place`].
-    pub async fn calling_place(&self, deadline: Instant) -> quorumlite_base::error::Result<Place> {
-        self.place_in(&self.0.calling, deadline).await
+    /// As [`Readers::permit`].
+    pub async fn callbacks_permit(
+        &self,
+        deadline: Instant,
+    ) -> quorumlite_base::error::Result<Permit> {
+        self.permit_in(&self.0.calling, deadline).await
     }
 
-    async fn place_in(
+    async fn permit_in(
         &self,
-        queue: &Queue,
+        queue: &PermitQueue,
         deadline: Instant,
-    ) -> quorumlite_base::error::Result<Place> {
-        queue.place(deadline).await.ok_or_else(|| {
+    ) -> quorumlite_base::error::Result<Permit> {
+        queue.permit(deadline).await.ok_or_else(|| {
             Error::new(
                 ErrorKind::Busy,
                 "BUSY_READ_QUEUE",
@@ -138,7 +141,7 @@ impl Readers {
                     "the read waited for its turn until its deadline: {} reads run at once on this \
                      node, and those before it take long. Send fewer at once, cancel those that \
                      nobody needs, or allow more time",
-                    self.0.places
+                    self.0.permits
                 ),
             )
         })
@@ -147,14 +150,14 @@ impl Readers {
     /// How many reads and streams run, and how many wait for their turn.
     pub fn load(&self) -> (u64, u64) {
         let (reads, streams) = (&self.0.reads, &self.0.streams);
-        let (running, waiting) = reads.load(self.0.places);
-        let (open, coming) = streams.load(self.0.places);
+        let (running, waiting) = reads.load(self.0.permits);
+        let (open, coming) = streams.load(self.0.permits);
         (running + open, waiting + coming)
     }
 
     /// Waits for the place of the one content hash; an hour is for ever.
-    pub async fn hash_place(&self) -> Option<Place> {
-        self.0.hashes.place(env::now() + Duration::from_secs(3600)).await
+    pub async fn hash_permit(&self) -> Option<Permit> {
+        self.0.hashes.permit(env::now() + Duration::from_secs(3600)).await
     }
 
     /// Runs one statement that reads. The log index that comes with the rows is one that the read
@@ -169,12 +172,12 @@ impl Readers {
         statement: &Statement,
         deadline: Instant,
         cancel: &Cancel,
-        place: Place,
+        permit: Permit,
     ) -> quorumlite_base::error::Result<(Rows, u64)> {
         let begun = env::now();
         let answer =
-            self.read_by(|conn| execute::read(conn, statement), deadline, cancel, place)?;
-        self.0.quick.took(statement, env::since(begun));
+            self.read_by(|conn| execute::read(conn, statement), deadline, cancel, permit)?;
+        self.0.inline_cache.took(statement, env::since(begun));
         Ok(answer)
     }
 
@@ -183,20 +186,20 @@ impl Readers {
         read: impl Fn(&Connection) -> Result<Rows, Failure>,
         deadline: Instant,
         cancel: &Cancel,
-        place: Place,
+        permit: Permit,
     ) -> quorumlite_base::error::Result<(Rows, u64)> {
         let mut interrupted = false;
         loop {
-            let lease = self.lease(deadline, cancel)?;
+            let pooled = self.checkout(deadline, cancel)?;
             // Loaded before the read begins: its snapshot is at least as new.
             let applied = self.0.applied.load(Ordering::Acquire);
-            match read(&lease.reader.conn) {
+            match read(&pooled.reader.conn) {
                 Ok(rows) => {
-                    lease.give_back();
-                    drop(place);
+                    pooled.check_in();
+                    drop(permit);
                     return Ok((rows, applied));
                 }
-                Err(failure) => match lease.failed(failure) {
+                Err(failure) => match pooled.failed(failure) {
                     Some(error) => return Err(error),
                     None if interrupted => return Err(self::interrupted()),
                     None => interrupted = true,
@@ -212,22 +215,24 @@ impl Readers {
     pub fn read_for_session(
         &self,
         statement: &Statement,
-        counted: Counted,
+        counted: ChangeCounters,
         callbacks: &Callbacks,
         deadline: Instant,
         cancel: &Cancel,
-        place: Place,
+        permit: Permit,
     ) -> quorumlite_base::error::Result<(Rows, u64)> {
         let _counting = counted.begin();
         let read = |conn: &Connection| {
-            let (rows, influence) =
-                Calling::run(conn, callbacks, Purpose::Read, || execute::read(conn, statement));
-            if influence == Influence::Masked {
+            let (rows, callback_effect) =
+                CallbackScope::run(conn, callbacks, Purpose::Read, || {
+                    execute::read(conn, statement)
+                });
+            if callback_effect == CallbackEffect::Masked {
                 analyze::reload(conn).map_err(Failure::Node)?;
             }
             rows
         };
-        self.read_by(read, deadline, cancel, place)
+        self.read_by(read, deadline, cancel, permit)
     }
 
     /// What a statement takes and gives.
@@ -246,9 +251,9 @@ impl Readers {
         })
     }
 
-    /// As [`Readers::place`], on a thread that waits.
+    /// As [`Readers::permit`], on a thread that waits.
     #[cfg(test)]
-    pub(crate) fn wait_for_place(&self) -> Place {
+    pub(crate) fn wait_for_permit(&self) -> Permit {
         self.0.reads.wait().expect("nobody closes the queue")
     }
 
@@ -259,7 +264,7 @@ impl Readers {
         statement: &Statement,
         deadline: Instant,
     ) -> quorumlite_base::error::Result<(Rows, u64)> {
-        self.read(statement, deadline, &Cancel::new(), self.wait_for_place())
+        self.read(statement, deadline, &Cancel::new(), self.wait_for_permit())
     }
 
     /// Calls `work` with a connection of the pool, which counts as a running read but needs no
@@ -274,11 +279,11 @@ impl Readers {
         cancel: &Cancel,
         work: impl FnOnce(&Connection) -> quorumlite_base::error::Result<T>,
     ) -> quorumlite_base::error::Result<T> {
-        let lease = self.lease(deadline, cancel)?;
-        let result = work(&lease.reader.conn);
-        let why = lease.why();
-        if result.is_ok() && lease.reader.conn.is_autocommit() {
-            lease.give_back();
+        let pooled = self.checkout(deadline, cancel)?;
+        let result = work(&pooled.reader.conn);
+        let why = pooled.why();
+        if result.is_ok() && pooled.reader.conn.is_autocommit() {
+            pooled.check_in();
         }
         result.map_err(|error| match error.code() {
             "SQLITE_INTERRUPT" => why.unwrap_or(error),

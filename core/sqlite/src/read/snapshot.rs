@@ -15,22 +15,22 @@ use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_base::sync::Mutex;
 use rusqlite::Connection;
 
-use crate::exec::connection::open_guest;
+use crate::exec::connection::open_snapshot_reader;
 use crate::exec::describe::{StatementInfo, describe};
 use crate::exec::execute;
 use crate::policy::analyze;
 use crate::policy::authorizer::Role;
-use crate::read::checkout::Lease;
-use crate::read::permits::Place;
+use crate::read::checkout::PooledConnection;
+use crate::read::permits::Permit;
 use crate::read::pool::{LastUsed, Reader, Shared};
-use crate::read::readers::{Readers, SNAPSHOTS_PER_PLACE};
-use crate::runtime::active_read::Running;
+use crate::read::readers::{Readers, SNAPSHOTS_PER_PERMIT};
+use crate::runtime::active_read::ActiveRead;
 use crate::runtime::callbacks::Callbacks;
 use crate::runtime::command_context::CommandContext;
 use crate::runtime::error::Failure;
 use crate::runtime::internal;
 use crate::runtime::internal::node_error;
-use crate::speculative::executor::{Trial, Tried};
+use crate::speculative::executor::{SpeculativeExecutor, SpeculativeOutcome};
 use crate::state::keys::Key;
 use crate::vfs::overlay;
 use crate::vfs::wal_index::LogState;
@@ -39,9 +39,9 @@ use crate::vfs::wal_index::LogState;
 const IDLE: Duration = Duration::from_secs(1);
 
 /// See the module's documentation. Dropping it lets the state go.
-pub struct Snapshot(Arc<Held>);
+pub struct Snapshot(Arc<SnapshotInner>);
 
-struct Held {
+struct SnapshotInner {
     readers: Readers,
     /// A log index that the state includes for certain.
     index: u64,
@@ -51,38 +51,38 @@ struct Held {
     state: Mutex<State>,
     /// What SQLite's write-ahead log was like then; on trial, that of the state which is tried on.
     log: OnceLock<LogState>,
-    guests: Mutex<Guests>,
+    shared_readers: Mutex<SnapshotReaders>,
     /// Ends what they read.
-    leave: Cancel,
+    cancel_readers: Cancel,
     _listening: Listening,
 }
 
 /// Those who read a state on connections of their own.
 #[derive(Default)]
-struct Guests {
+struct SnapshotReaders {
     count: usize,
     /// Has to wait for them: without it the pages that they read may be written over.
-    lent: Option<Box<Lent>>,
+    pinned: Option<Box<PinnedConnection>>,
 }
 
 /// Somebody who reads the state of a snapshot beside what its transaction does, which is not let go before this is
 /// dropped.
-pub struct Guest(Arc<Held>);
+pub struct SnapshotReader(Arc<SnapshotInner>);
 
 enum State {
     /// It is being taken.
     Begins,
-    Held(Box<Lent>),
+    SnapshotInner(Box<PinnedConnection>),
     Ended(Error),
 }
 
 /// What a state takes for as long as it is held.
-struct Lent {
+struct PinnedConnection {
     reader: Reader,
     /// Others may have the connection afterwards.
-    is_sound: bool,
+    is_reusable: bool,
     /// Free once the connection is.
-    place: Place,
+    permit: Permit,
 }
 
 impl Readers {
@@ -91,22 +91,22 @@ impl Readers {
     ///
     /// # Errors
     /// `Busy` (`BUSY_TRANSACTIONS`) once `deadline` has passed.
-    pub async fn snapshot_place(&self, deadline: Instant) -> Result<Place> {
-        let mut place = pin!(self.0.snapshots.place(deadline));
-        let place = loop {
-            match env::timeout(IDLE, &mut place).await {
-                Ok(place) => break place,
-                Err(_) => self.0.oldest_snapshot_gives_way(IDLE),
+    pub async fn snapshot_permit(&self, deadline: Instant) -> Result<Permit> {
+        let mut permit = pin!(self.0.snapshots.permit(deadline));
+        let permit = loop {
+            match env::timeout(IDLE, &mut permit).await {
+                Ok(permit) => break permit,
+                Err(_) => self.0.evict_oldest_snapshot(IDLE),
             }
         };
-        place.ok_or_else(|| {
+        permit.ok_or_else(|| {
             Error::new(
                 ErrorKind::Busy,
                 "BUSY_TRANSACTIONS",
                 format!(
                     "{} transactions are under way on this node, which is the most, and none of them ended \
                      before the deadline: keep them short, and commit or roll back those that nobody uses",
-                    self.0.places * SNAPSHOTS_PER_PLACE
+                    self.0.permits * SNAPSHOTS_PER_PERMIT
                 ),
             )
         })
@@ -117,23 +117,23 @@ impl Readers {
     /// # Errors
     /// `Busy` (`BUSY_TRANSACTIONS_MEMORY`) where those on this node have changed too much already.
     pub fn check_changed(&self) -> Result<()> {
-        self.0.all_changed.check()
+        self.0.dirty_pages.check()
     }
 
-    /// Holds the state of the database as it is now. `trial`: statements may write on it. `cancel` lets it go.
+    /// Holds the state of the database as it is now. `speculative`: statements may write on it. `cancel` lets it go.
     ///
     /// # Errors
     /// As [`Readers::read`].
     pub fn snapshot(
         &self,
-        trial: bool,
+        speculative: bool,
         deadline: Instant,
         cancel: &Cancel,
-        place: Place,
+        permit: Permit,
     ) -> Result<Snapshot> {
         let held = self.register(cancel);
-        let lease = self.lease_for(trial, deadline, &held.cancel)?;
-        self.hold(held, lease, trial, place)
+        let pooled = self.checkout_for(speculative, deadline, &held.cancel)?;
+        self.hold(held, pooled, speculative, permit)
     }
 
     /// As [`Readers::snapshot`] for a trial that begins with `first`, on a thread that must not wait. None unless a connection is
@@ -144,25 +144,25 @@ impl Readers {
         deadline: Instant,
         cancel: &Cancel,
     ) -> Option<Snapshot> {
-        let place = self.0.snapshots.try_place()?;
+        let permit = self.0.snapshots.try_permit()?;
         let held = self.register(cancel);
-        let lease = self.try_lease(|reader| reader.is_brief(first), deadline, &held.cancel)?;
-        self.hold(held, lease, true, place).ok()
+        let pooled = self.try_checkout(|reader| reader.is_brief(first), deadline, &held.cancel)?;
+        self.hold(held, pooled, true, permit).ok()
     }
 
-    fn register(&self, cancel: &Cancel) -> Arc<Held> {
+    fn register(&self, cancel: &Cancel) -> Arc<SnapshotInner> {
         let cancel = Cancel::child([cancel, &self.0.closing]);
         // Loaded before the state is taken, which is at least as new.
         let index = self.0.applied.load(Ordering::Acquire);
         let used = LastUsed::new(Mutex::new(Some(env::now())));
-        Arc::new_cyclic(|held: &Weak<Held>| {
+        Arc::new_cyclic(|held: &Weak<SnapshotInner>| {
             let held = held.clone();
             let wake: Arc<dyn Fn() + Send + Sync> = Arc::new(move || {
                 if let Some(held) = held.upgrade() {
-                    held.give_way();
+                    held.evict();
                 }
             });
-            Held {
+            SnapshotInner {
                 readers: self.clone(),
                 index,
                 // Before it has a connection: a gate that wants it back finds it.
@@ -172,36 +172,36 @@ impl Readers {
                 cancel: cancel.clone(),
                 state: Mutex::new(State::Begins),
                 log: OnceLock::new(),
-                guests: Mutex::default(),
-                leave: Cancel::new(),
+                shared_readers: Mutex::default(),
+                cancel_readers: Cancel::new(),
             }
         })
     }
 
     fn hold(
         &self,
-        held: Arc<Held>,
-        mut lease: Lease<'_>,
-        trial: bool,
-        place: Place,
+        held: Arc<SnapshotInner>,
+        mut pooled: PooledConnection<'_>,
+        speculative: bool,
+        permit: Permit,
     ) -> Result<Snapshot> {
-        match self.begin(&mut lease.reader, trial) {
+        match self.begin(&mut pooled.reader, speculative) {
             Ok(log) => {
                 // Nobody else has set it.
                 _ = held.log.set(log);
-                let lent = Lent { reader: lease.keep(), is_sound: true, place };
-                *held.state.lock() = State::Held(Box::new(lent));
+                let pinned = PinnedConnection { reader: pooled.keep(), is_reusable: true, permit };
+                *held.state.lock() = State::SnapshotInner(Box::new(pinned));
             }
             Err(error) => {
-                return Err(lease.failed(Failure::Node(error)).unwrap_or_else(given_way));
+                return Err(pooled.failed(Failure::Node(error)).unwrap_or_else(evicted));
             }
         }
-        held.look();
+        held.evict_if_requested();
         Ok(Snapshot(held))
     }
 
     /// Takes the state, and says what the log was like then.
-    fn begin(&self, reader: &mut Reader, trial: bool) -> Result<LogState> {
+    fn begin(&self, reader: &mut Reader, speculative: bool) -> Result<LogState> {
         // Before the state, which may have newer ones than these and never older ones.
         let statistics = self.0.statistics.load(Ordering::Acquire);
         let log = loop {
@@ -211,27 +211,36 @@ impl Readers {
             internal::with(&reader.conn, "SELECT 1 FROM sqlite_schema LIMIT 1", |s| s.exists([]))?;
             // After it: what is in the main file by now may be written over in the log.
             let after = LogState::of(&reader.conn)?;
-            if trial || after.is_same(&before) {
+            if speculative || after.is_same(&before) {
                 break after;
             }
             // Somebody has committed in between, and nobody can tell which of the two states it is.
             internal::run(&reader.conn, "ROLLBACK")?;
-            if Running::must_end() {
+            if ActiveRead::must_end() {
                 return Err(node_error("SQLITE_INTERRUPT", "interrupted"));
             }
         };
-        if !trial {
+        if !speculative {
             return Ok(log);
         }
-        if reader.trial.is_none() {
+        if reader.speculative.is_none() {
             let interrupt = self.0.interrupt.clone();
-            let must_end = move || interrupt.load(Ordering::Relaxed) || Running::must_end();
-            reader.trial = Some(
-                Trial::open(&self.0.path, &reader.conn, self.0.all_changed.one(), must_end)?.into(),
+            let must_end = move || interrupt.load(Ordering::Relaxed) || ActiveRead::must_end();
+            reader.speculative = Some(
+                SpeculativeExecutor::open(
+                    &self.0.path,
+                    &reader.conn,
+                    self.0.dirty_pages.one(),
+                    must_end,
+                )?
+                .into(),
             );
             self.0.check_names()?;
         }
-        reader.trial.as_mut().map_or(Ok(log), |trial| trial.begin(&reader.conn, statistics))
+        reader
+            .speculative
+            .as_mut()
+            .map_or(Ok(log), |speculative| speculative.begin(&reader.conn, statistics))
     }
 }
 
@@ -281,17 +290,17 @@ impl Snapshot {
         (timestamp_us, seed): (i64, u64),
         deadline: Instant,
         cancel: &Cancel,
-    ) -> Result<Tried> {
+    ) -> Result<SpeculativeOutcome> {
         let context = CommandContext { timestamp_us, seed };
-        self.on_trial(deadline, cancel, |trial| {
-            trial.run(statement, only_reads, callbacks, context)
+        self.speculate(deadline, cancel, |speculative| {
+            speculative.run(statement, only_reads, callbacks, context)
         })
     }
 
     /// Whether [`Snapshot::run`] is sure to end at once, and may be called on this thread.
     pub fn is_brief(&self, statement: &Statement) -> bool {
-        let state = self.0.state.try_lock().filter(|_| !Running::is_active());
-        matches!(state.as_deref(), Some(State::Held(lent)) if lent.reader.is_brief(statement))
+        let state = self.0.state.try_lock().filter(|_| !ActiveRead::is_active());
+        matches!(state.as_deref(), Some(State::SnapshotInner(pinned)) if pinned.reader.is_brief(statement))
     }
 
     /// What a statement takes and gives.
@@ -306,8 +315,8 @@ impl Snapshot {
         cancel: &Cancel,
     ) -> Result<StatementInfo> {
         self.0.with(deadline, cancel, |reader| {
-            let (conn, role) = match &reader.trial {
-                Some(trial) => (trial.connection(), Role::Writer),
+            let (conn, role) = match &reader.speculative {
+                Some(speculative) => (speculative.connection(), Role::Writer),
                 None => (&reader.conn, Role::Reader),
             };
             match describe(conn, sql, callbacks, role) {
@@ -320,28 +329,32 @@ impl Snapshot {
 
     /// Marks a place to which [`Snapshot::return_to_savepoint`] leads back. They nest.
     pub fn savepoint(&self, deadline: Instant, cancel: &Cancel) -> Result<()> {
-        self.on_trial(deadline, cancel, |trial| trial.savepoint().map_err(Failure::Node))
+        self.speculate(deadline, cancel, |speculative| {
+            speculative.savepoint().map_err(Failure::Node)
+        })
     }
 
     /// Takes back what came after the last savepoint, which goes with it.
     pub fn return_to_savepoint(&self, deadline: Instant, cancel: &Cancel) -> Result<()> {
-        self.on_trial(deadline, cancel, |trial| trial.return_to_savepoint())
+        self.speculate(deadline, cancel, |speculative| speculative.return_to_savepoint())
     }
 
     /// Forgets the last savepoint.
     pub fn release_savepoint(&self, deadline: Instant, cancel: &Cancel) -> Result<()> {
-        self.on_trial(deadline, cancel, |trial| trial.release_savepoint().map_err(Failure::Node))
+        self.speculate(deadline, cancel, |speculative| {
+            speculative.release_savepoint().map_err(Failure::Node)
+        })
     }
 
-    fn on_trial<T>(
+    fn speculate<T>(
         &self,
         deadline: Instant,
         cancel: &Cancel,
-        work: impl FnOnce(&mut Trial) -> Result<T, Failure>,
+        work: impl FnOnce(&mut SpeculativeExecutor) -> Result<T, Failure>,
     ) -> Result<T> {
-        self.0.with(deadline, cancel, |reader| match &mut reader.trial {
-            Some(trial) => work(trial),
-            None => Err(Failure::Node(given_way())),
+        self.0.with(deadline, cancel, |reader| match &mut reader.speculative {
+            Some(speculative) => work(speculative),
+            None => Err(Failure::Node(evicted())),
         })
     }
 
@@ -355,7 +368,7 @@ impl Snapshot {
         cancel: &Cancel,
         work: impl FnOnce(&Shared, &Reader, &LogState) -> Result<T, Failure>,
     ) -> Result<T> {
-        let log = self.0.log.get().ok_or_else(given_way)?;
+        let log = self.0.log.get().ok_or_else(evicted)?;
         self.0.with(deadline, cancel, |reader| match work(&self.0.readers.0, reader, log) {
             Err(Failure::Statement(error)) => Ok(Err(error)),
             done => done.map(Ok),
@@ -366,25 +379,25 @@ impl Snapshot {
     ///
     /// # Errors
     /// What the state was given up for.
-    pub fn guest(&self) -> Result<Guest> {
+    pub fn snapshot_reader(&self) -> Result<SnapshotReader> {
         let state = self.0.state.lock();
         if let State::Ended(error) = &*state {
             return Err(error.clone());
         }
-        self.0.guests.lock().count += 1;
+        self.0.shared_readers.lock().count += 1;
         *self.0.used.lock() = None;
-        Ok(Guest(self.0.clone()))
+        Ok(SnapshotReader(self.0.clone()))
     }
 
     /// Ends what its guests read, with `why`.
-    pub fn end_guests(&self, why: Error) {
-        self.0.leave.fail(why);
+    pub fn cancel_readers(&self, why: Error) {
+        self.0.cancel_readers.fail(why);
     }
 
     /// Lets the state go; later calls fail with `why`.
     pub fn end(&self, why: Error) {
-        let lent = self.0.state.lock().end(why);
-        self.0.end(lent);
+        let pinned = self.0.state.lock().end(why);
+        self.0.end(pinned);
     }
 }
 
@@ -395,14 +408,14 @@ impl Drop for Snapshot {
     }
 }
 
-impl Guest {
+impl SnapshotReader {
     /// A connection that reads the state and nothing newer.
     ///
     /// # Errors
     /// As [`Snapshot::read`].
     pub(crate) fn connect(&self, deadline: Instant, cancel: &Cancel) -> Result<Connection> {
         let held = &*self.0;
-        let log = held.log.get().ok_or_else(given_way)?;
+        let log = held.log.get().ok_or_else(evicted)?;
         // Where it fails, the transaction goes on.
         held.with(deadline, cancel, |reader| Ok(held.connect(reader, log)))?
     }
@@ -413,32 +426,32 @@ impl Guest {
     }
 
     /// What ends it with the state.
-    pub(crate) fn leave(&self) -> &Cancel {
-        &self.0.leave
+    pub(crate) fn cancel_readers(&self) -> &Cancel {
+        &self.0.cancel_readers
     }
 }
 
-impl Drop for Guest {
+impl Drop for SnapshotReader {
     fn drop(&mut self) {
-        let mut guests = self.0.guests.lock();
-        guests.count -= 1;
-        let mut lent = None;
-        if guests.count == 0 {
+        let mut shared_readers = self.0.shared_readers.lock();
+        shared_readers.count -= 1;
+        let mut pinned = None;
+        if shared_readers.count == 0 {
             *self.0.used.lock() = Some(env::now());
-            lent = guests.lent.take();
+            pinned = shared_readers.pinned.take();
         }
-        drop(guests);
-        if let Some(lent) = lent {
-            self.0.let_go(*lent);
+        drop(shared_readers);
+        if let Some(pinned) = pinned {
+            self.0.release(*pinned);
         }
     }
 }
 
 impl State {
     /// The connection with its place, where there is one.
-    fn end(&mut self, why: Error) -> Option<Box<Lent>> {
+    fn end(&mut self, why: Error) -> Option<Box<PinnedConnection>> {
         match std::mem::replace(self, State::Ended(why)) {
-            State::Held(lent) => Some(lent),
+            State::SnapshotInner(pinned) => Some(pinned),
             State::Begins => None,
             // The first reason counts.
             ended @ State::Ended(_) => {
@@ -449,7 +462,7 @@ impl State {
     }
 }
 
-impl Held {
+impl SnapshotInner {
     /// Calls `work` with the connection. Whatever it fails with ends the transaction.
     fn with<T>(
         &self,
@@ -459,100 +472,102 @@ impl Held {
     ) -> Result<T> {
         let mut state = self.state.lock();
         let reader = match &mut *state {
-            State::Held(lent) => &mut lent.reader,
+            State::SnapshotInner(pinned) => &mut pinned.reader,
             State::Ended(error) => return Err(error.clone()),
-            State::Begins => return Err(given_way()),
+            State::Begins => return Err(evicted()),
         };
         let cancel = Cancel::child([cancel, &self.cancel]);
-        let running = Running::begin(deadline, &cancel);
+        let running = ActiveRead::begin(deadline, &cancel);
         let result = work(reader);
         drop(running);
-        if self.guests.lock().count == 0 {
+        if self.shared_readers.lock().count == 0 {
             *self.used.lock() = Some(env::now());
         }
         let error = match result {
             Ok(value) => {
                 drop(state);
-                self.look();
+                self.evict_if_requested();
                 return Ok(value);
             }
             Err(Failure::Statement(error)) => error,
             Err(Failure::Node(error)) if error.code() == "SQLITE_INTERRUPT" => {
                 let late = || (env::now() >= deadline).then(late);
-                cancel.why().or_else(late).unwrap_or_else(given_way)
+                cancel.why().or_else(late).unwrap_or_else(evicted)
             }
             Err(Failure::Node(error)) => error,
         };
         // Others must not see the connections as they are now.
-        let lent = state.end(error.clone());
+        let pinned = state.end(error.clone());
         drop(state);
-        self.end(lent.map(|lent| Box::new(Lent { is_sound: false, ..*lent })));
+        self.end(pinned.map(|pinned| Box::new(PinnedConnection { is_reusable: false, ..*pinned })));
         Err(error)
     }
 
     /// Gives way where somebody has asked for it while the connection was in use.
-    fn look(&self) {
+    fn evict_if_requested(&self) {
         fence(Ordering::SeqCst);
         if self.readers.0.interrupt.load(Ordering::Relaxed) || self.cancel.ended() {
-            self.give_way();
+            self.evict();
         }
     }
 
     /// Lets the state go, unless it is in use: then whoever uses it looks again afterwards.
-    fn give_way(&self) {
+    fn evict(&self) {
         fence(Ordering::SeqCst);
         let Some(mut state) = self.state.try_lock() else { return };
-        let why = self.cancel.why().unwrap_or_else(given_way);
-        let lent = state.end(why);
+        let why = self.cancel.why().unwrap_or_else(evicted);
+        let pinned = state.end(why);
         drop(state);
-        self.end(lent);
+        self.end(pinned);
     }
 
     fn connect(&self, reader: &Reader, log: &LogState) -> Result<Connection> {
         let prepare =
             |conn: &mut Connection| overlay::index_of(conn)?.copy_state(&reader.conn, log);
-        let beside = self.readers.0.connect_by(false, |path| open_guest(path, prepare))?;
-        reader.switches.put_into_force(&beside.conn)?;
+        let beside =
+            self.readers.0.connect_by(false, |path| open_snapshot_reader(path, prepare))?;
+        reader.switches.apply_to(&beside.conn)?;
         analyze::reload(&beside.conn)?;
         Ok(beside.conn)
     }
 
     /// Lets the connection of a state go that has ended, once nobody reads that any more.
-    fn end(&self, lent: Option<Box<Lent>>) {
-        let Some(lent) = lent else { return };
-        let mut guests = self.guests.lock();
-        if guests.count == 0 {
-            drop(guests);
-            return self.let_go(*lent);
+    fn end(&self, pinned: Option<Box<PinnedConnection>>) {
+        let Some(pinned) = pinned else { return };
+        let mut shared_readers = self.shared_readers.lock();
+        if shared_readers.count == 0 {
+            drop(shared_readers);
+            return self.release(*pinned);
         }
-        guests.lent = Some(lent);
-        drop(guests);
+        shared_readers.pinned = Some(pinned);
+        drop(shared_readers);
         if let State::Ended(why) = &*self.state.lock() {
-            self.leave.fail(why.clone());
+            self.cancel_readers.fail(why.clone());
         }
     }
 
-    fn let_go(&self, lent: Lent) {
-        let Lent { reader, is_sound, place } = lent;
-        let mut reader = is_sound.then_some(reader);
-        if let Some(Reader { trial, conn, .. }) = &mut reader {
-            let trial = trial.as_deref_mut().map_or(Ok(()), Trial::roll_back);
-            if let Err(error) = trial.and_then(|()| internal::run(conn, "ROLLBACK")) {
+    fn release(&self, pinned: PinnedConnection) {
+        let PinnedConnection { reader, is_reusable, permit } = pinned;
+        let mut reader = is_reusable.then_some(reader);
+        if let Some(Reader { speculative, conn, .. }) = &mut reader {
+            let speculative =
+                speculative.as_deref_mut().map_or(Ok(()), SpeculativeExecutor::roll_back);
+            if let Err(error) = speculative.and_then(|()| internal::run(conn, "ROLLBACK")) {
                 tracing::warn!(%error, "a connection is closed, as its transaction does not end");
                 reader = None;
             }
         }
         self.readers.0.remove_stream(self.registered);
-        self.readers.let_go(reader);
-        drop(place);
+        self.readers.release(reader);
+        drop(permit);
     }
 }
 
-impl Drop for Held {
+impl Drop for SnapshotInner {
     fn drop(&mut self) {
         self.readers.0.remove_stream(self.registered);
-        let lent = self.state.lock().end(Error::closed());
-        self.end(lent);
+        let pinned = self.state.lock().end(Error::closed());
+        self.end(pinned);
     }
 }
 
@@ -566,7 +581,7 @@ fn late() -> Error {
 }
 
 /// A checkpoint, a copy for another node, or too many other transactions could not wait any longer.
-fn given_way() -> Error {
+fn evicted() -> Error {
     Error::new(
         ErrorKind::Conflict,
         "CONFLICT_SNAPSHOT_GONE",

@@ -18,11 +18,11 @@ use rusqlite::Connection;
 use tokio::sync::mpsc;
 
 use crate::exec::execute;
-use crate::read::permits::Place;
+use crate::read::permits::Permit;
 use crate::read::pool::timeout;
 use crate::read::readers::Readers;
-use crate::read::snapshot::Guest;
-use crate::runtime::active_read::Running;
+use crate::read::snapshot::SnapshotReader;
+use crate::runtime::active_read::ActiveRead;
 use crate::runtime::error::Failure;
 
 /// A batch ends at so many rows, or so many bytes...
@@ -35,7 +35,7 @@ const NO_DEADLINE: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// What bounds a stream in time.
 #[derive(Debug, Clone, Copy)]
-pub struct Pace {
+pub struct StreamTimeouts {
     /// How long each batch may take, the first one with the waiting for a place.
     pub batch: Duration,
     /// How long the consumer may leave a batch that is ready.
@@ -64,7 +64,7 @@ pub struct RowSource {
 type End = Mutex<Option<Result<Option<Batch>>>>;
 
 impl Readers {
-    /// Begins to read, for a `guest` the state of his transaction; the first batch is due at `deadline`. `kept` is
+    /// Begins to read, for a `snapshot_reader` the state of his transaction; the first batch is due at `deadline`. `kept` is
     /// dropped when the read has ended.
     ///
     /// # Errors
@@ -72,27 +72,30 @@ impl Readers {
     pub async fn stream(
         &self,
         statement: Statement,
-        guest: Option<Guest>,
-        pace: Pace,
+        snapshot_reader: Option<SnapshotReader>,
+        timeouts: StreamTimeouts,
         deadline: Instant,
         cancel: &Cancel,
         kept: impl Send + 'static,
     ) -> Result<RowSource> {
-        let place = self.0.streams.place(deadline).await;
-        let place = place.ok_or_else(|| too_many(self.0.places))?;
-        let cancel = Cancel::child(std::iter::once(cancel).chain(guest.as_ref().map(Guest::leave)));
+        let permit = self.0.streams.permit(deadline).await;
+        let permit = permit.ok_or_else(|| too_many(self.0.permits))?;
+        let cancel = Cancel::child(
+            std::iter::once(cancel)
+                .chain(snapshot_reader.as_ref().map(SnapshotReader::cancel_readers)),
+        );
         let on_drop = cancel.on_drop();
         let (sender, mut batches) = mpsc::channel(1);
         let end = Arc::new(End::default());
         let producer = Producer {
             readers: self.clone(),
             statement,
-            guest,
-            pace,
+            snapshot_reader,
+            timeouts,
             cancel: cancel.clone(),
             batches: sender,
             end: end.clone(),
-            _place: place,
+            _place: permit,
         };
         let work = move || {
             producer.run(deadline);
@@ -210,24 +213,24 @@ fn idle(limit: Duration) -> Error {
 struct Producer {
     readers: Readers,
     statement: Statement,
-    guest: Option<Guest>,
-    pace: Pace,
+    snapshot_reader: Option<SnapshotReader>,
+    timeouts: StreamTimeouts,
     cancel: Cancel,
     batches: mpsc::Sender<Batch>,
     end: Arc<End>,
-    _place: Place,
+    _place: Permit,
 }
 
 /// What was read and not handed over.
-struct Gathered {
+struct PendingBatch {
     rows: Vec<Vec<Value>>,
     bytes: usize,
     since: Instant,
 }
 
-impl Gathered {
+impl PendingBatch {
     fn new() -> Self {
-        Gathered { rows: Vec::new(), bytes: 0, since: env::now() }
+        PendingBatch { rows: Vec::new(), bytes: 0, since: env::now() }
     }
 
     fn is_full(&self) -> bool {
@@ -238,9 +241,9 @@ impl Gathered {
 }
 
 /// While it lives, a stream is told when it must end though its consumer does not want more.
-struct Registered<'a>(&'a Readers, u64);
+struct LongRead<'a>(&'a Readers, u64);
 
-impl Drop for Registered<'_> {
+impl Drop for LongRead<'_> {
     fn drop(&mut self) {
         self.0.0.remove_stream(self.1);
     }
@@ -258,8 +261,8 @@ impl Producer {
         let thread = std::thread::current();
         let wake = Arc::new(move || thread.unpark());
         let _listening = self.cancel.listen(wake.clone());
-        match &self.guest {
-            Some(guest) => self.produce_for(guest, deadline),
+        match &self.snapshot_reader {
+            Some(snapshot_reader) => self.produce_for(snapshot_reader, deadline),
             None => self.produce_from_pool(&wake, deadline),
         }
     }
@@ -271,38 +274,42 @@ impl Producer {
     ) -> Result<Option<Batch>> {
         let (mut handed_over, mut interrupted_once) = (false, false);
         loop {
-            let registered = Registered(&self.readers, self.readers.0.add_stream(wake.clone()));
-            let lease = self.readers.lease(deadline, &self.cancel)?;
+            let registered = LongRead(&self.readers, self.readers.0.add_stream(wake.clone()));
+            let pooled = self.readers.checkout(deadline, &self.cancel)?;
             // Loaded before the read begins: its snapshot is at least as new.
             let index = self.readers.0.applied.load(Ordering::Acquire);
-            let until = |at| lease.until(at);
-            match self.read(&lease.reader.conn, index, &until, &mut handed_over) {
+            let until = |at| pooled.until(at);
+            match self.read(&pooled.reader.conn, index, &until, &mut handed_over) {
                 Ok(last) => {
-                    lease.give_back();
+                    pooled.check_in();
                     drop(registered);
                     return Ok(last);
                 }
-                Err(failure) => match lease.failed(failure) {
+                Err(failure) => match pooled.failed(failure) {
                     Some(error) => return Err(error),
                     // What was handed over is of a snapshot that is gone.
                     None if handed_over || interrupted_once => return Err(interrupted()),
                     None => interrupted_once = true,
                 },
             }
-            deadline = deadline.max(env::now() + self.pace.batch);
+            deadline = deadline.max(env::now() + self.timeouts.batch);
         }
     }
 
     /// Reads the state of a transaction, which cannot begin again with another one.
-    fn produce_for(&self, guest: &Guest, deadline: Instant) -> Result<Option<Batch>> {
-        let conn = guest.connect(deadline, &self.cancel)?;
-        let running = Running::begin(deadline, &self.cancel);
+    fn produce_for(
+        &self,
+        snapshot_reader: &SnapshotReader,
+        deadline: Instant,
+    ) -> Result<Option<Batch>> {
+        let conn = snapshot_reader.connect(deadline, &self.cancel)?;
+        let running = ActiveRead::begin(deadline, &self.cancel);
         let deadline = Cell::new(deadline);
         let until = |at| {
             deadline.set(at);
-            Running::until(at);
+            ActiveRead::until(at);
         };
-        let result = self.read(&conn, guest.index(), &until, &mut false);
+        let result = self.read(&conn, snapshot_reader.index(), &until, &mut false);
         drop(running);
         result.map_err(|failure| match failure.into_error() {
             error if error.code() == "SQLITE_INTERRUPT" => {
@@ -321,25 +328,25 @@ impl Producer {
         until: &dyn Fn(Instant),
         handed_over: &mut bool,
     ) -> Result<Option<Batch>, Failure> {
-        let mut gathered = Gathered::new();
+        let mut pending = PendingBatch::new();
         let mut head: Option<Rows> = None;
         let columns = execute::read_each(conn, &self.statement, &mut |statement, row, size| {
-            gathered.rows.push(row);
-            gathered.bytes += size;
-            if gathered.is_full() {
+            pending.rows.push(row);
+            pending.bytes += size;
+            if pending.is_full() {
                 if head.is_none() {
                     let columns = execute::columns(statement);
                     head = Some(head_of(columns.map_err(crate::runtime::error::failure)?));
                 }
-                let rows = std::mem::take(&mut gathered.rows);
+                let rows = std::mem::take(&mut pending.rows);
                 let rows = head.as_ref().map(|head| head.like(rows)).unwrap_or_default();
                 self.hand_over(until, (rows, index))?;
-                gathered = Gathered::new();
+                pending = PendingBatch::new();
                 *handed_over = true;
             }
             Ok(())
         })?;
-        let last = head.unwrap_or_else(|| head_of(columns)).like(gathered.rows);
+        let last = head.unwrap_or_else(|| head_of(columns)).like(pending.rows);
         Ok((!*handed_over || !last.is_empty()).then_some((last, index)))
     }
 
@@ -347,18 +354,18 @@ impl Producer {
     fn hand_over(&self, until: &dyn Fn(Instant), batch: Batch) -> Result<(), Failure> {
         until(env::now() + NO_DEADLINE);
         let must_end = || self.readers.0.interrupt.load(Ordering::Relaxed) || self.cancel.ended();
-        let patience = env::now().checked_add(self.pace.idle);
-        let permit = match park_until(self.batches.reserve(), patience, must_end) {
+        let idle_deadline = env::now().checked_add(self.timeouts.idle);
+        let permit = match park_until(self.batches.reserve(), idle_deadline, must_end) {
             Ok(Ok(permit)) => permit,
             Ok(Err(_)) => return Err(Failure::Statement(Error::closed())),
-            Err(Unparked::Late) => return Err(Failure::Statement(idle(self.pace.idle))),
+            Err(Unparked::Late) => return Err(Failure::Statement(idle(self.timeouts.idle))),
             Err(Unparked::MustEnd) => {
                 let code = "SQLITE_INTERRUPT";
                 return Err(Failure::Node(Error::new(ErrorKind::Unavailable, code, "interrupted")));
             }
         };
         permit.send(batch);
-        until(env::now() + self.pace.batch);
+        until(env::now() + self.timeouts.batch);
         Ok(())
     }
 }

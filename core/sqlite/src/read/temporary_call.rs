@@ -10,34 +10,34 @@ use rusqlite::config::DbConfig;
 use rusqlite::{Connection, TransactionState, ffi};
 
 use super::temporary::names::{Names, Scope};
-use super::temporary::reads::stand_ins;
+use super::temporary::reads::proxy_reads;
 use super::temporary::tables::{Content, Pages, TemporaryTables};
-use super::temporary::{OwnConnection, after_replicated_write, in_replicated_write, too_large};
+use super::temporary::{SessionConnection, after_replicated_write, in_replicated_write, too_large};
 use crate::exec::compile::with_deep_stack;
 use crate::exec::describe::{StatementInfo, describe};
 use crate::exec::execute;
 use crate::exec::lossy::Lossy;
-use crate::exec::with_callbacks::{Calling, Influence, Purpose};
-use crate::functions::counters::Counted;
+use crate::exec::with_callbacks::{CallbackEffect, CallbackScope, Purpose};
+use crate::functions::counters::ChangeCounters;
 use crate::policy::analyze;
 use crate::policy::authorizer::Role;
-use crate::read::permits::Place;
+use crate::read::permits::Permit;
 use crate::read::pool::timeout;
 use crate::read::readers::{Readers, interrupted};
 use crate::read::snapshot::Snapshot;
-use crate::runtime::active_read::Running;
+use crate::runtime::active_read::ActiveRead;
 use crate::runtime::callbacks::Callbacks;
 use crate::runtime::error::Failure;
 use crate::runtime::internal::node_error;
 use crate::runtime::{error, internal};
-use crate::speculative::read_set::Footprint;
+use crate::speculative::read_set::ReadSet;
 use crate::sql::verb;
 use crate::vfs::disk_full;
 
 /// See the module's documentation.
 pub struct TemporaryCall {
     pub statements: Vec<Statement>,
-    pub counted: Counted,
+    pub counted: ChangeCounters,
     pub callbacks: Callbacks,
     /// Where the session has said so.
     pub foreign_keys: Option<bool>,
@@ -63,18 +63,18 @@ impl Readers {
     ///
     /// # Errors
     /// As [`Readers::read`].
-    pub fn on_state<T>(
+    pub fn with_snapshot<T>(
         &self,
         deadline: Instant,
         cancel: &Cancel,
-        place: Place,
+        permit: Permit,
         work: impl Fn(&Snapshot) -> Result<T>,
     ) -> Result<T> {
-        let attempt = |place| work(&self.snapshot(false, deadline, cancel, place)?);
+        let attempt = |permit| work(&self.snapshot(false, deadline, cancel, permit)?);
         let is_gone = |error: &Error| error.code() == "CONFLICT_SNAPSHOT_GONE";
-        let result = match attempt(place) {
+        let result = match attempt(permit) {
             Err(error) if is_gone(&error) => {
-                self.0.snapshots.try_place().map_or(Err(error), attempt)
+                self.0.snapshots.try_permit().map_or(Err(error), attempt)
             }
             result => result,
         };
@@ -145,7 +145,7 @@ impl TemporaryTables {
                 shared.temporary.add(self);
             }
             content.connect(shared, host, state).map_err(Failure::Node)?;
-            let _own = OwnConnection::begin();
+            let _own = SessionConnection::begin();
             work(&mut content, &host.conn)
         })
     }
@@ -178,7 +178,7 @@ impl Run<'_> {
         let mut names = None;
         let results = self.each(conn, &content.names, &mut names).and_then(|results| {
             // Nobody waits for it any more, and who did was told that it has failed.
-            if Running::has_ended() {
+            if ActiveRead::has_ended() {
                 return Err(Failure::Node(node_error("SQLITE_INTERRUPT", "interrupted")));
             }
             if conn.transaction_state(Some("main")).map_err(error::failure)?
@@ -237,8 +237,8 @@ impl Run<'_> {
         if scope == Scope::Temporary || self.call.depth.is_none() {
             return Ok(());
         }
-        let found = stand_ins(conn, sql, &self.call.callbacks)?;
-        if !Footprint::are_apart(self.host, &found, self.written).map_err(Failure::Node)? {
+        let found = proxy_reads(conn, sql, &self.call.callbacks)?;
+        if !ReadSet::is_disjoint(self.host, &found, self.written).map_err(Failure::Node)? {
             return Err(Failure::Statement(after_replicated_write()));
         }
         self.reads.extend(found);
@@ -249,16 +249,17 @@ impl Run<'_> {
         &self,
         conn: &Connection,
         statement: &Statement,
-        counted: &mut Counted,
+        counted: &mut ChangeCounters,
     ) -> Result<ExecuteResult, Failure> {
         // SAFETY: the handle is open.
         unsafe { ffi::sqlite3_set_last_insert_rowid(conn.handle(), 0) };
         disk_full::forget();
         let _counting = counted.begin();
         let run = || execute::read(conn, statement);
-        let (rows, influence) = Calling::run(conn, &self.call.callbacks, Purpose::Read, run);
+        let (rows, callback_effect) =
+            CallbackScope::run(conn, &self.call.callbacks, Purpose::Read, run);
         let (changes, rowid) = (conn.changes(), conn.last_insert_rowid());
-        if influence == Influence::Masked {
+        if callback_effect == CallbackEffect::Masked {
             analyze::reload(conn).map_err(Failure::Node)?;
         }
         let rows = rows.map_err(|failure| match failure {

@@ -32,7 +32,7 @@ static FETCH_PAGE: OnceLock<Option<FetchPage>> = OnceLock::new();
 thread_local! {
     /// How many of SQLite's calls are under way on this thread that take memory for no statement: the page cache's,
     /// and those that go on as well without, which are for tables over that.
-    static NOBODYS: Cell<u32> = const { Cell::new(0) };
+    static UNTRACKED_DEPTH: Cell<u32> = const { Cell::new(0) };
 }
 
 /// Puts the allocator in place; to be called before every first use of SQLite, since SQLite takes one
@@ -66,7 +66,7 @@ pub(crate) fn install() {
         // then never calls ours. MEMSTATUS takes an int, BENIGN_MALLOC_HOOKS two functions.
         let codes = unsafe {
             ffi::sqlite3_config(ffi::SQLITE_CONFIG_MEMSTATUS, 0 as c_int);
-            let (begin, end): (extern "C" fn(), extern "C" fn()) = (begin_nobodys, end_nobodys);
+            let (begin, end): (extern "C" fn(), extern "C" fn()) = (begin_untracked, end_untracked);
             ffi::sqlite3_test_control(ffi::SQLITE_TESTCTRL_BENIGN_MALLOC_HOOKS, begin, end);
             [
                 ffi::sqlite3_config(ffi::SQLITE_CONFIG_MALLOC, &raw mut methods),
@@ -90,12 +90,12 @@ pub(crate) fn is_bounded() -> bool {
     FETCH_PAGE.get().is_some_and(Option::is_some)
 }
 
-extern "C" fn begin_nobodys() {
-    NOBODYS.set(NOBODYS.get() + 1);
+extern "C" fn begin_untracked() {
+    UNTRACKED_DEPTH.set(UNTRACKED_DEPTH.get() + 1);
 }
 
-extern "C" fn end_nobodys() {
-    NOBODYS.set(NOBODYS.get().saturating_sub(1));
+extern "C" fn end_untracked() {
+    UNTRACKED_DEPTH.set(UNTRACKED_DEPTH.get().saturating_sub(1));
 }
 
 unsafe extern "C" fn fetch_page(
@@ -104,7 +104,7 @@ unsafe extern "C" fn fetch_page(
     create: c_int,
 ) -> *mut ffi::sqlite3_pcache_page {
     let Some(Some(original)) = FETCH_PAGE.get() else { return std::ptr::null_mut() };
-    NOBODYS.with(|calls| {
+    UNTRACKED_DEPTH.with(|calls| {
         calls.set(calls.get() + 1);
         // SAFETY: as SQLite calls us.
         let page = unsafe { original(cache, key, create) };
@@ -115,7 +115,7 @@ unsafe extern "C" fn fetch_page(
 
 /// The account that `bytes` are taken from; none where it refuses them.
 fn take(bytes: c_int) -> Option<u32> {
-    if NOBODYS.get() > 0 { Some(memory::NOBODY) } else { memory::take(bytes) }
+    if UNTRACKED_DEPTH.get() > 0 { Some(memory::UNTRACKED) } else { memory::take(bytes) }
 }
 
 fn layout(bytes: c_int) -> Option<Layout> {
@@ -132,7 +132,7 @@ unsafe extern "C" fn allocate(bytes: c_int) -> *mut c_void {
         let header = System.alloc(layout).cast::<Header>();
         if header.is_null() {
             memory::lack();
-            memory::give(bytes, account);
+            memory::refund(bytes, account);
             return std::ptr::null_mut();
         }
         header.write(Header { bytes, account });
@@ -140,15 +140,15 @@ unsafe extern "C" fn allocate(bytes: c_int) -> *mut c_void {
     }
 }
 
-unsafe extern "C" fn release(piece: *mut c_void) {
-    if piece.is_null() {
+unsafe extern "C" fn release(allocation: *mut c_void) {
+    if allocation.is_null() {
         return;
     }
     // SAFETY: the piece came from `allocate` or `resize`, which put the header before it.
     unsafe {
-        let header = piece.cast::<Header>().sub(1);
+        let header = allocation.cast::<Header>().sub(1);
         let Header { bytes, account } = header.read();
-        memory::give(bytes, account);
+        memory::refund(bytes, account);
         if let Some(layout) = layout(bytes) {
             System.dealloc(header.cast(), layout);
         }
@@ -156,14 +156,14 @@ unsafe extern "C" fn release(piece: *mut c_void) {
 }
 
 /// Counts both pieces while one may be copied into the other.
-unsafe extern "C" fn resize(piece: *mut c_void, bytes: c_int) -> *mut c_void {
-    if piece.is_null() {
+unsafe extern "C" fn resize(allocation: *mut c_void, bytes: c_int) -> *mut c_void {
+    if allocation.is_null() {
         // SAFETY: as SQLite calls us.
         return unsafe { allocate(bytes) };
     }
     // SAFETY: as in `release`; a piece that cannot be resized stays as it is.
     unsafe {
-        let header = piece.cast::<Header>().sub(1);
+        let header = allocation.cast::<Header>().sub(1);
         let before = header.read();
         let (Some(old), Some(new)) = (layout(before.bytes), layout(bytes)) else {
             return std::ptr::null_mut();
@@ -172,21 +172,21 @@ unsafe extern "C" fn resize(piece: *mut c_void, bytes: c_int) -> *mut c_void {
         let resized = System.realloc(header.cast(), old, new.size()).cast::<Header>();
         if resized.is_null() {
             memory::lack();
-            memory::give(bytes, account);
+            memory::refund(bytes, account);
             return std::ptr::null_mut();
         }
-        memory::give(before.bytes, before.account);
+        memory::refund(before.bytes, before.account);
         resized.write(Header { bytes, account });
         resized.add(1).cast()
     }
 }
 
-unsafe extern "C" fn size(piece: *mut c_void) -> c_int {
-    if piece.is_null() {
+unsafe extern "C" fn size(allocation: *mut c_void) -> c_int {
+    if allocation.is_null() {
         return 0;
     }
     // SAFETY: as in `release`.
-    unsafe { (*piece.cast::<Header>().sub(1)).bytes }
+    unsafe { (*allocation.cast::<Header>().sub(1)).bytes }
 }
 
 #[cfg(test)]
@@ -196,7 +196,7 @@ mod tests {
     use rusqlite::{Connection, ffi};
 
     use crate::build;
-    use crate::runtime::memory::Allowance;
+    use crate::runtime::memory::MemoryLimit;
     use crate::vfs::disk;
 
     const FIRST: &str = "QUORUMLITE_TEST_FIRST_USE";
@@ -214,11 +214,11 @@ mod tests {
         let (_, act) = uses.iter().find(|(name, _)| *name == first).unwrap();
         act();
         let conn = Connection::open_in_memory().unwrap();
-        let allowance = Allowance::running(false);
+        let memory_limit = MemoryLimit::running(false);
         let much =
             "SELECT json_array(hex(v), hex(v), hex(v)) FROM (SELECT zeroblob(50000000) AS v)";
         assert!(conn.query_row(much, [], |row| row.get::<_, String>(0)).is_err());
-        assert!(allowance.was_refused());
+        assert!(memory_limit.was_refused());
     }
 
     #[test]
@@ -241,12 +241,12 @@ mod tests {
         for bytes in [1, 100, 113, 5000, 1 << 20] {
             // SAFETY: the pieces are used by nobody, and one that was resized is gone.
             unsafe {
-                let piece = ffi::sqlite3_malloc(bytes);
-                assert_eq!(ffi::sqlite3_msize(piece), bytes as u64);
+                let allocation = ffi::sqlite3_malloc(bytes);
+                assert_eq!(ffi::sqlite3_msize(allocation), bytes as u64);
                 let rounded = bytes as u64 * 3 / 8 * 8 + 8;
-                let piece = ffi::sqlite3_realloc64(piece, rounded);
-                assert_eq!(ffi::sqlite3_msize(piece), rounded);
-                ffi::sqlite3_free(piece);
+                let allocation = ffi::sqlite3_realloc64(allocation, rounded);
+                assert_eq!(ffi::sqlite3_msize(allocation), rounded);
+                ffi::sqlite3_free(allocation);
             }
         }
     }

@@ -20,7 +20,7 @@ use std::marker::PhantomData;
 
 use rusqlite::{Connection, Statement, StatementStatus};
 
-use crate::runtime::active_read::Running;
+use crate::runtime::active_read::ActiveRead;
 use crate::runtime::{error, memory};
 
 /// Instructions from one look at the budget to the next.
@@ -33,18 +33,18 @@ pub(crate) const DEFAULT_STEPS: u64 = 250_000_000;
 pub(crate) const BYTES_PER_STEP: u64 = 16;
 
 #[derive(Clone, Copy)]
-struct Purse {
+struct BudgetState {
     left: u64,
     /// The budget was overdrawn, not only used up.
     spent: bool,
     /// Another bound was near that does not follow from the statement alone.
-    close: bool,
+    near_limit: bool,
     /// What this run comes to counts.
     decisive: bool,
 }
 
 thread_local! {
-    static PURSE: Cell<Option<Purse>> = const { Cell::new(None) };
+    static PURSE: Cell<Option<BudgetState>> = const { Cell::new(None) };
     #[cfg(test)]
     static PRETEND: Cell<Option<u64>> = const { Cell::new(None) };
     #[cfg(all(test, not(debug_assertions)))]
@@ -53,14 +53,14 @@ thread_local! {
 
 /// While it lives, what this thread runs is charged.
 pub struct Budget {
-    previous: Option<Purse>,
+    previous: Option<BudgetState>,
     not_send: PhantomData<*const ()>,
 }
 
 /// While it lives, what this thread runs is not charged: compiling, which some nodes have done
 /// before, and what the node itself asks.
 pub struct Free {
-    previous: Option<Purse>,
+    previous: Option<BudgetState>,
     not_send: PhantomData<*const ()>,
 }
 
@@ -76,20 +76,20 @@ pub fn install(
 
 /// Takes steps from the budget of this thread, if there is one; false where it has too few.
 pub(crate) fn charge(steps: u64) -> bool {
-    let Some(mut purse) = PURSE.get() else { return true };
+    let Some(mut state) = PURSE.get() else { return true };
     #[cfg(all(test, not(debug_assertions)))]
     USED.set(USED.get() + steps);
-    let enough = purse.left >= steps;
-    purse.left = purse.left.saturating_sub(steps);
-    purse.spent |= !enough;
-    PURSE.set(Some(purse));
+    let enough = state.left >= steps;
+    state.left = state.left.saturating_sub(steps);
+    state.spent |= !enough;
+    PURSE.set(Some(state));
     enough
 }
 
 /// Pays for work within one instruction, where SQLite asks nobody whether to go on. False where it may not: the budget
 /// has too few steps, or the read that it belongs to has ended.
 pub(crate) fn pay(steps: u64) -> bool {
-    charge(steps) && Running::goes_on_after(steps)
+    charge(steps) && ActiveRead::goes_on_after(steps)
 }
 
 /// Takes what looking at so many bytes costs; false where the budget has too little.
@@ -98,9 +98,9 @@ pub(crate) fn charge_bytes(bytes: i32) -> bool {
 }
 
 /// Says that the command of this thread may have met another bound on another node.
-pub(crate) fn come_close() {
-    if let Some(purse) = PURSE.get() {
-        PURSE.set(Some(Purse { close: true, ..purse }));
+pub(crate) fn mark_near_limit() {
+    if let Some(state) = PURSE.get() {
+        PURSE.set(Some(BudgetState { near_limit: true, ..state }));
     }
 }
 
@@ -110,9 +110,9 @@ impl Budget {
     pub fn begin(steps: u64, decisive: bool) -> Self {
         #[cfg(test)]
         let steps = PRETEND.get().unwrap_or(steps);
-        let purse = Purse { left: steps, spent: false, close: false, decisive };
+        let state = BudgetState { left: steps, spent: false, near_limit: false, decisive };
         memory::begin_command();
-        Budget { previous: PURSE.replace(Some(purse)), not_send: PhantomData }
+        Budget { previous: PURSE.replace(Some(state)), not_send: PhantomData }
     }
 
     /// Begins to charge for `statement`, which is about to run. SQLite's ticks go on from where a
@@ -123,23 +123,23 @@ impl Budget {
 
     /// Whether more was wanted than there was.
     pub(crate) fn is_spent() -> bool {
-        PURSE.get().is_some_and(|purse| purse.spent)
+        PURSE.get().is_some_and(|state| state.spent)
     }
 
     /// Whether the command came to the end of it, or so near to another bound that another node may have
     /// met that.
-    pub(crate) fn was_close() -> bool {
-        PURSE.get().is_some_and(|purse| purse.close || purse.spent)
+    pub(crate) fn was_near_limit() -> bool {
+        PURSE.get().is_some_and(|state| state.near_limit || state.spent)
     }
 
     /// What is left of it.
     pub fn left() -> u64 {
-        PURSE.get().map_or(0, |purse| purse.left)
+        PURSE.get().map_or(0, |state| state.left)
     }
 
     /// Whether nothing will run again that comes near to a bound now.
     pub(crate) fn is_decisive() -> bool {
-        PURSE.get().is_none_or(|purse| purse.decisive)
+        PURSE.get().is_none_or(|state| state.decisive)
     }
 
     /// Lets nothing count while it lives.

@@ -26,18 +26,18 @@ use quorumlite_base::value::Value;
 ///
 /// All are called on a thread of the node's, maybe more often than the result shows, and must not wait for their own session.
 #[derive(Clone, Default)]
-pub struct Callbacks(#[doc(hidden)] pub Option<Arc<Registered>>);
+pub struct Callbacks(#[doc(hidden)] pub Option<Arc<CallbackRegistry>>);
 
 #[derive(Clone, Default)]
-pub struct Registered {
+pub struct CallbackRegistry {
     /// Of two with the same name and arity the later one counts.
     pub functions: Vec<Function>,
     pub collations: Vec<(String, Arc<Compare>)>,
     pub authorizer: Option<Arc<Authorize>>,
-    pub progress: Option<(NonZeroU32, Arc<GoesOn>)>,
+    pub progress: Option<(NonZeroU32, Arc<Progress>)>,
 }
 
-impl Registered {
+impl CallbackRegistry {
     /// What `name` means with so many arguments.
     pub(crate) fn function(&self, name: &str, arguments: u8) -> Option<&Function> {
         let of = |arity| {
@@ -51,7 +51,7 @@ type Compute = dyn Fn(Vec<Value>) -> Result<Value> + Send + Sync;
 pub type Begin = dyn Fn() -> Result<Box<dyn Aggregate>> + Send + Sync;
 type Compare = dyn Fn(&str, &str) -> Result<Ordering> + Send + Sync;
 type Authorize = dyn Fn(&Action<'_>) -> Authorization + Send + Sync;
-type GoesOn = dyn Fn() -> bool + Send + Sync;
+type Progress = dyn Fn() -> bool + Send + Sync;
 
 #[derive(Clone)]
 pub struct Function {
@@ -172,21 +172,21 @@ impl Callbacks {
         self.with(|all| all.authorizer = Some(Arc::new(authorize)))
     }
 
-    /// Asks `goes_on` after about so many instructions of SQLite's virtual machine; where these are fewer than some hundred,
+    /// Asks `should_continue` after about so many instructions of SQLite's virtual machine; where these are fewer than some hundred,
     /// when a statement begins and then after some hundred. False ends it with `SQLITE_INTERRUPT`. Writes are tried on this
     /// node first then.
     #[must_use]
     pub fn progress(
         self,
         instructions: NonZeroU32,
-        goes_on: impl Fn() -> bool + Send + Sync + 'static,
+        should_continue: impl Fn() -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.with(|all| all.progress = Some((instructions, Arc::new(goes_on))))
+        self.with(|all| all.progress = Some((instructions, Arc::new(should_continue))))
     }
 
     /// For a callback that waits for something: whether its statement was cancelled, or has passed its deadline.
     pub fn must_end() -> bool {
-        crate::Running::has_ended()
+        crate::ActiveRead::has_ended()
     }
 
     /// The error with which SQLite reports that a function has failed.
@@ -194,7 +194,7 @@ impl Callbacks {
         Error::new(ErrorKind::Sql, "SQLITE_ERROR", message).with_sqlite_code(1)
     }
 
-    fn with(mut self, change: impl FnOnce(&mut Registered)) -> Self {
+    fn with(mut self, change: impl FnOnce(&mut CallbackRegistry)) -> Self {
         change(Arc::make_mut(self.0.get_or_insert_default()));
         self
     }
@@ -212,21 +212,21 @@ impl Callbacks {
 
     /// Which of them `error` says that SQLite does not know.
     #[doc(hidden)]
-    pub fn missed_by(&self, error: &Error) -> Option<Missed> {
+    pub fn missed_by(&self, error: &Error) -> Option<Missing> {
         let all = self.0.as_ref().filter(|_| error.code().starts_with("SQLITE_ERROR"))?;
-        if let Some(name) = missed_function(error) {
+        if let Some(name) = missing_function(error) {
             let found = all.functions.iter().find(|f| f.name.eq_ignore_ascii_case(name))?;
-            return Some(Missed::Function(found.name.to_ascii_lowercase()));
+            return Some(Missing::Function(found.name.to_ascii_lowercase()));
         }
         let (_, name) = error.message().split_once("no such collation sequence: ")?;
         let (found, _) = all.collations.iter().find(|(n, _)| n.eq_ignore_ascii_case(name))?;
-        Some(Missed::Collation(found.to_ascii_lowercase()))
+        Some(Missing::Collation(found.to_ascii_lowercase()))
     }
 
     /// The function for want of which a write has failed with `error`, in lower case, if writes may call it.
     #[doc(hidden)]
     pub fn for_writes(&self, error: &Error) -> Option<String> {
-        let Missed::Function(name) = self.missed_by(error)? else { return None };
+        let Missing::Function(name) = self.missed_by(error)? else { return None };
         let all = self.0.as_ref()?;
         let mut meanings = (0..=u8::MAX).filter_map(|arguments| all.function(&name, arguments));
         let may = meanings.any(|f| matches!(f.body, Body::Scalar { deterministic: true, .. }));
@@ -237,8 +237,8 @@ impl Callbacks {
     #[doc(hidden)]
     pub fn explain(&self, error: Error) -> Error {
         match self.missed_by(&error) {
-            Some(Missed::Function(name)) => not_deterministic(&name),
-            Some(Missed::Collation(name)) => not_in_writes(&format!("the collation {name}")),
+            Some(Missing::Function(name)) => not_deterministic(&name),
+            Some(Missing::Collation(name)) => not_in_writes(&format!("the collation {name}")),
             None => error,
         }
     }
@@ -246,13 +246,13 @@ impl Callbacks {
 
 /// By its name in lower case.
 #[derive(PartialEq)]
-pub enum Missed {
+pub enum Missing {
     Function(String),
     Collation(String),
 }
 
 /// The function that `error` says SQLite does not know: one that a statement calls, or an index or a DEFAULT.
-pub(crate) fn missed_function(error: &Error) -> Option<&str> {
+pub(crate) fn missing_function(error: &Error) -> Option<&str> {
     let after = |words| error.message().split_once(words).map(|(_, name)| name);
     let name =
         after("no such function: ").or_else(|| after("unknown function: ")?.strip_suffix("()"));

@@ -16,7 +16,7 @@ pub struct CommandContext {
 }
 
 #[derive(Clone, Copy)]
-struct Active {
+struct CommandState {
     timestamp_us: i64,
     generator: Generator,
     /// How often [`next_ordinal`] was asked.
@@ -24,13 +24,13 @@ struct Active {
 }
 
 thread_local! {
-    static ACTIVE: Cell<Option<Active>> = const { Cell::new(None) };
+    static ACTIVE: Cell<Option<CommandState>> = const { Cell::new(None) };
 }
 
 /// Ends the context when dropped, and brings back the one that was active before, if any.
 #[must_use = "the context ends when the guard is dropped"]
 pub struct ContextGuard {
-    previous: Option<Active>,
+    previous: Option<CommandState>,
     /// The context belongs to this thread, so the guard must not leave it.
     not_send: PhantomData<*const ()>,
 }
@@ -40,7 +40,7 @@ pub struct ContextGuard {
 /// Enter once per command, not once per statement: the generator goes on from one statement to the
 /// next, and starting it again would make them draw the same numbers.
 pub fn enter(context: CommandContext) -> ContextGuard {
-    let active = Active {
+    let active = CommandState {
         timestamp_us: context.timestamp_us,
         generator: Generator::from_seed(context.seed),
         ordinals: 0,

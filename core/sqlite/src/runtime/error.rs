@@ -67,7 +67,7 @@ pub(crate) fn internal(error: rusqlite::Error) -> Error {
 }
 
 fn from_code(code: i32, message: String) -> Failure {
-    if let Some(error) = quota::no_room(code) {
+    if let Some(error) = quota::quota_error(code) {
         return Failure::Statement(error);
     }
     let opens = matches!(code & 0xff, ffi::SQLITE_CANTOPEN | ffi::SQLITE_IOERR);

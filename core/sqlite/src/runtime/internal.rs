@@ -9,7 +9,7 @@ use rusqlite::{CachedStatement, Connection, ffi};
 use crate::exec::execute::INTERNAL_MARK;
 use crate::runtime::budget::Budget;
 use crate::runtime::error;
-use crate::runtime::memory::Allowance;
+use crate::runtime::memory::MemoryLimit;
 
 /// Runs `f` on the cached statement `sql`, marked so that no text of a user's ever finds it in the
 /// statement cache.
@@ -25,7 +25,7 @@ pub(crate) fn with<T>(
     text.push_str(INTERNAL_MARK);
     text.push(' ');
     text.push_str(sql);
-    let _unbounded = (Budget::free(), Allowance::unbounded());
+    let _unbounded = (Budget::free(), MemoryLimit::unbounded());
     conn.prepare_cached(&text).and_then(|mut s| f(&mut s)).map_err(error::internal)
 }
 
@@ -36,13 +36,13 @@ pub(crate) fn run(conn: &Connection, sql: &str) -> Result<()> {
 
 /// Runs several statements.
 pub(crate) fn batch(conn: &Connection, sql: &str) -> Result<()> {
-    let _unbounded = (Budget::free(), Allowance::unbounded());
+    let _unbounded = (Budget::free(), MemoryLimit::unbounded());
     conn.execute_batch(sql).map_err(error::internal)
 }
 
 /// Compiles a statement and does not run it: of some pragmas the parser does all that is wanted.
 pub(crate) fn parse(conn: &Connection, sql: &str) -> Result<()> {
-    let _unbounded = (Budget::free(), Allowance::unbounded());
+    let _unbounded = (Budget::free(), MemoryLimit::unbounded());
     conn.prepare(sql).map(drop).map_err(error::internal)
 }
 

@@ -24,29 +24,29 @@ use std::ffi::c_int;
 use std::marker::PhantomData;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use crate::runtime::active_read::Running;
+use crate::runtime::active_read::ActiveRead;
 use crate::runtime::budget;
 use crate::runtime::budget::BYTES_PER_STEP;
 
 /// Pieces of less than so many bytes, but not of the kind before, and how many bytes of them one statement may
 /// hold.
-struct Kind {
+struct SizeClass {
     below: c_int,
     limit: i64,
 }
 
-const KINDS: [Kind; 4] = [
+const SIZE_CLASSES: [SizeClass; 4] = [
     // The nodes of expressions.
-    Kind { below: 112, limit: 32 << 20 },
+    SizeClass { below: 112, limit: 32 << 20 },
     // The words that a full-text index has yet to write, 128 bytes at least: the largest document has three
     // million, if no two are equal.
-    Kind { below: 256, limit: 512 << 20 },
+    SizeClass { below: 256, limit: 512 << 20 },
     // The registers of triggers. The list of rows that a DELETE is to come to takes a tenth for a million.
-    Kind { below: 8 << 10, limit: 256 << 20 },
+    SizeClass { below: 8 << 10, limit: 256 << 20 },
     // A dozen values of the largest size; and whatever is compiled, of which a text of 1 MiB takes a tenth.
-    Kind { below: c_int::MAX, limit: 256 << 20 },
+    SizeClass { below: c_int::MAX, limit: 256 << 20 },
 ];
-const LARGE: usize = KINDS.len() - 1;
+const LARGE: usize = SIZE_CLASSES.len() - 1;
 
 /// From this size on each piece is charged, as something that is copied: so is a node of an R*Tree that a search
 /// looks at.
@@ -71,7 +71,7 @@ const STACK_LEFT: usize = 256 << 10;
 const WANTED_FROM: c_int = 16 << 10;
 
 /// The account of pieces that count nowhere.
-pub(crate) const NOBODY: u32 = 0;
+pub(crate) const UNTRACKED: u32 = 0;
 
 #[derive(Clone, Copy)]
 struct Account {
@@ -79,9 +79,9 @@ struct Account {
     id: u32,
     /// All pieces are of the last kind.
     compiles: bool,
-    held: [i64; KINDS.len()],
+    held: [i64; SIZE_CLASSES.len()],
     /// The most that was held at once while the last statement ran.
-    most: [i64; KINDS.len()],
+    most: [i64; SIZE_CLASSES.len()],
     refused: bool,
     /// See [`STACK_LEFT`].
     stack_left: usize,
@@ -89,10 +89,10 @@ struct Account {
 
 impl Account {
     const NONE: Account = Account {
-        id: NOBODY,
+        id: UNTRACKED,
         compiles: false,
-        held: [0; KINDS.len()],
-        most: [0; KINDS.len()],
+        held: [0; SIZE_CLASSES.len()],
+        most: [0; SIZE_CLASSES.len()],
         refused: false,
         stack_left: STACK_LEFT,
     };
@@ -100,7 +100,7 @@ impl Account {
     fn new(compiles: bool) -> Account {
         // Connections go from thread to thread, so each thread has numbers that no other has: many at a time.
         const AT_A_TIME: u32 = 256;
-        static GIVEN: AtomicU32 = AtomicU32::new(NOBODY);
+        static GIVEN: AtomicU32 = AtomicU32::new(UNTRACKED);
         thread_local!(static NEXT: Cell<u32> = const { Cell::new(0) });
         let id = match NEXT.get() {
             next if next % AT_A_TIME == 0 => GIVEN.fetch_add(AT_A_TIME, Ordering::Relaxed) + 1,
@@ -110,27 +110,28 @@ impl Account {
         Account { id, compiles, ..Account::NONE }
     }
 
-    fn kind(&self, bytes: c_int) -> usize {
-        let kinds = if self.compiles { &[] } else { &KINDS[..LARGE] };
-        kinds.iter().position(|kind| bytes < kind.below).unwrap_or(LARGE)
+    fn class(&self, bytes: c_int) -> usize {
+        let classes = if self.compiles { &[] } else { &SIZE_CLASSES[..LARGE] };
+        classes.iter().position(|class| bytes < class.below).unwrap_or(LARGE)
     }
 
     /// Whether so much was held that it may have been too much on another node.
-    fn was_close(&self) -> bool {
-        self.refused || self.most.iter().zip(&KINDS).any(|(most, kind)| *most > kind.limit / 4)
+    fn was_near_limit(&self) -> bool {
+        self.refused
+            || self.most.iter().zip(&SIZE_CLASSES).any(|(most, class)| *most > class.limit / 4)
     }
 }
 
 /// Which account is open.
 #[derive(Clone, Copy, PartialEq)]
-enum Open {
-    Nobodys,
-    Statements,
-    Commands,
+enum ActiveAccount {
+    Untracked,
+    Statement,
+    Command,
 }
 
 struct Accounts {
-    open: Open,
+    open: ActiveAccount,
     /// Nothing is refused.
     granted: bool,
     /// Of what is compiled or read.
@@ -143,7 +144,7 @@ struct Accounts {
 thread_local! {
     static ACCOUNTS: RefCell<Accounts> = const {
         RefCell::new(Accounts {
-            open: Open::Nobodys,
+            open: ActiveAccount::Untracked,
             granted: false,
             statement: Account::NONE,
             command: Account::NONE,
@@ -154,24 +155,24 @@ thread_local! {
 impl Accounts {
     fn current(&mut self) -> Option<&mut Account> {
         match self.open {
-            Open::Nobodys => None,
-            Open::Statements => Some(&mut self.statement),
-            Open::Commands => Some(&mut self.command),
+            ActiveAccount::Untracked => None,
+            ActiveAccount::Statement => Some(&mut self.statement),
+            ActiveAccount::Command => Some(&mut self.command),
         }
     }
 
     fn take(&mut self, bytes: c_int) -> Option<u32> {
         let granted = self.granted;
-        let Some(account) = self.current() else { return Some(NOBODY) };
+        let Some(account) = self.current() else { return Some(UNTRACKED) };
         if !granted && stacker::remaining_stack().is_some_and(|left| left < account.stack_left) {
             account.refused = true;
             return None;
         }
-        let kind = account.kind(bytes);
-        let more = account.held[kind] + i64::from(bytes);
-        account.most[kind] = account.most[kind].max(more);
+        let class = account.class(bytes);
+        let more = account.held[class] + i64::from(bytes);
+        account.most[class] = account.most[class].max(more);
         let may_take = granted
-            || more <= KINDS[kind].limit
+            || more <= SIZE_CLASSES[class].limit
                 && match cost(bytes, more) {
                     // Most pieces: this is called some times for each row.
                     0 => true,
@@ -181,14 +182,14 @@ impl Accounts {
             account.refused = true;
             return None;
         }
-        account.held[kind] = more;
+        account.held[class] = more;
         Some(account.id)
     }
 
-    fn give(&mut self, bytes: c_int, id: u32) {
+    fn refund(&mut self, bytes: c_int, id: u32) {
         for account in [&mut self.command, &mut self.statement] {
             if account.id == id {
-                account.held[account.kind(bytes)] -= i64::from(bytes);
+                account.held[account.class(bytes)] -= i64::from(bytes);
             }
         }
     }
@@ -226,13 +227,13 @@ fn has_ended(bytes: c_int) -> bool {
         !accounts.granted && accounts.current().is_some_and(|account| !account.compiles)
     });
     // With nothing borrowed: the caller's code may be asked, and may read as well.
-    runs && !Running::goes_on_after(u64::from(bytes.unsigned_abs()) / BYTES_PER_STEP)
+    runs && !ActiveRead::goes_on_after(u64::from(bytes.unsigned_abs()) / BYTES_PER_STEP)
 }
 
 /// Gives a piece back to the account that it was taken from.
-pub(crate) fn give(bytes: c_int, id: u32) {
-    if id != NOBODY {
-        ACCOUNTS.with_borrow_mut(|accounts| accounts.give(bytes, id));
+pub(crate) fn refund(bytes: c_int, id: u32) {
+    if id != UNTRACKED {
+        ACCOUNTS.with_borrow_mut(|accounts| accounts.refund(bytes, id));
     }
 }
 
@@ -269,49 +270,49 @@ pub(crate) fn lack() {
 
 /// Whether the system had none for the statement of this thread. SQLite says so of itself, too, where something would be
 /// larger than it can be, and that is the same on every node.
-pub(crate) fn was_lacking() -> bool {
+pub(crate) fn was_exhausted() -> bool {
     LACKED.get()
 }
 
 /// While it lives, this thread's statement has an allowance.
-pub(crate) struct Allowance {
-    open: Open,
+pub(crate) struct MemoryLimit {
+    open: ActiveAccount,
     statement: Account,
     not_send: PhantomData<*const ()>,
 }
 
-impl Allowance {
+impl MemoryLimit {
     /// For compiling a statement.
     pub(crate) fn compiling() -> Self {
-        Self::open(Open::Statements, true)
+        Self::open(ActiveAccount::Statement, true)
     }
 
     /// For running one; `writes`: on the account of the command. What it takes is charged too, where there is a budget.
     pub(crate) fn running(writes: bool) -> Self {
-        Self::open(if writes { Open::Commands } else { Open::Statements }, false)
+        Self::open(if writes { ActiveAccount::Command } else { ActiveAccount::Statement }, false)
     }
 
     /// No bound, whatever holds around it: for what the node itself asks.
     pub(crate) fn unbounded() -> Self {
-        Self::open(Open::Nobodys, false)
+        Self::open(ActiveAccount::Untracked, false)
     }
 
-    fn open(open: Open, compiles: bool) -> Self {
+    fn open(open: ActiveAccount, compiles: bool) -> Self {
         LACKED.set(false);
         ACCOUNTS.with_borrow_mut(|accounts| {
             let stack_left = stacker::remaining_stack().map_or(0, |left| left / 2).max(STACK_LEFT);
-            let previous = Allowance {
+            let previous = MemoryLimit {
                 open: std::mem::replace(&mut accounts.open, open),
                 statement: accounts.statement,
                 not_send: PhantomData,
             };
             match open {
-                Open::Nobodys => {}
-                Open::Statements => accounts.statement = Account::new(compiles),
-                Open::Commands if accounts.command.id == NOBODY => {
+                ActiveAccount::Untracked => {}
+                ActiveAccount::Statement => accounts.statement = Account::new(compiles),
+                ActiveAccount::Command if accounts.command.id == UNTRACKED => {
                     accounts.command = Account::new(false);
                 }
-                Open::Commands => {
+                ActiveAccount::Command => {
                     accounts.command.refused = false;
                     accounts.command.most = accounts.command.held;
                 }
@@ -335,21 +336,22 @@ impl Allowance {
     }
 
     /// Whether it came near to that: the same on another node may depend on what is in its caches.
-    pub(crate) fn was_close(&self) -> bool {
-        ACCOUNTS.with_borrow_mut(|accounts| accounts.current().is_some_and(|a| a.was_close()))
+    pub(crate) fn was_near_limit(&self) -> bool {
+        ACCOUNTS.with_borrow_mut(|accounts| accounts.current().is_some_and(|a| a.was_near_limit()))
     }
 }
 
-impl Drop for Allowance {
+impl Drop for MemoryLimit {
     fn drop(&mut self) {
-        let was_close = ACCOUNTS.with_borrow_mut(|accounts| {
-            let was_close = accounts.open == Open::Commands && accounts.command.was_close();
+        let was_near_limit = ACCOUNTS.with_borrow_mut(|accounts| {
+            let was_near_limit =
+                accounts.open == ActiveAccount::Command && accounts.command.was_near_limit();
             accounts.open = self.open;
             accounts.statement = self.statement;
-            was_close
+            was_near_limit
         });
-        if was_close {
-            budget::come_close();
+        if was_near_limit {
+            budget::mark_near_limit();
         }
     }
 }

@@ -1,4 +1,4 @@
-//! [`Changed`]: the memory that a transaction on trial takes for what it has changed, and [`AllChanged`], what all of
+//! [`DirtyPages`]: the memory that a transaction on trial takes for what it has changed, and [`TotalDirtyPages`], what all of
 //! them take on this node.
 
 use std::sync::Arc;
@@ -12,15 +12,15 @@ const MOST: usize = 512 << 20;
 
 /// See the module's documentation.
 #[derive(Clone, Default)]
-pub struct AllChanged(Arc<AtomicUsize>);
+pub struct TotalDirtyPages(Arc<AtomicUsize>);
 
 /// See the module's documentation. Dropping it gives the memory back.
-pub struct Changed {
-    all: AllChanged,
+pub struct DirtyPages {
+    all: TotalDirtyPages,
     bytes: usize,
 }
 
-impl AllChanged {
+impl TotalDirtyPages {
     /// To be called before a transaction writes.
     ///
     /// # Errors
@@ -41,12 +41,12 @@ impl AllChanged {
     }
 
     /// Of a transaction that has changed nothing yet.
-    pub(crate) fn one(&self) -> Changed {
-        Changed { all: self.clone(), bytes: 0 }
+    pub(crate) fn one(&self) -> DirtyPages {
+        DirtyPages { all: self.clone(), bytes: 0 }
     }
 }
 
-impl Changed {
+impl DirtyPages {
     /// Says how much it is now.
     pub fn set(&mut self, bytes: usize) {
         // Its own part is in the sum, which therefore does not pass below 0.
@@ -55,7 +55,7 @@ impl Changed {
     }
 }
 
-impl Drop for Changed {
+impl Drop for DirtyPages {
     fn drop(&mut self) {
         self.set(0);
     }

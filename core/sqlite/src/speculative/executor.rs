@@ -1,4 +1,4 @@
-//! [`Trial`]: a connection on which transactions are tried, one after the other.
+//! [`SpeculativeExecutor`]: a connection on which transactions are tried, one after the other.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -8,26 +8,26 @@ use quorumlite_base::statement::Statement;
 use rusqlite::{Connection, ffi};
 
 use crate::apply::dispatch::is_damage;
-use crate::apply::replay::run_whole;
-use crate::exec::connection::{TRIAL_CACHE, TRIAL_PAGES};
-use crate::exec::directives::{Carried, carried};
+use crate::apply::replay::run_in_transaction;
+use crate::exec::connection::{SPECULATIVE_CACHE, SPECULATIVE_PAGES};
+use crate::exec::directives::{Directive, directive};
 use crate::exec::execute::{CACHED_SQL, StatementOutcome};
 use crate::exec::program::Program;
-use crate::exec::recorded_calls::Answers;
-use crate::exec::stale_caches::Undone;
-use crate::exec::with_callbacks::{Calling, Influence, Purpose};
+use crate::exec::recorded_calls::RecordedCalls;
+use crate::exec::stale_caches::StaleCaches;
+use crate::exec::with_callbacks::{CallbackEffect, CallbackScope, Purpose};
 use crate::exec::{compile, connection, execute};
 use crate::functions::full_text;
 use crate::policy::authorizer::{Role, UserStatement};
-use crate::policy::table_access::{Gathering, Tables};
+use crate::policy::table_access::{TableRecorder, Tables};
 use crate::policy::{analyze, catalog, refusals};
-use crate::read::inline::SMALL;
+use crate::read::inline::MAX_INLINE_BYTES;
 use crate::runtime::budget::Budget;
 use crate::runtime::callbacks::Callbacks;
 use crate::runtime::command_context::CommandContext;
 use crate::runtime::error::Failure;
 use crate::runtime::{command_context, error, internal};
-use crate::speculative::dirty_pages::Changed;
+use crate::speculative::dirty_pages::DirtyPages;
 use crate::speculative::recording;
 use crate::sql::{first_keyword, only_statement, trim, verb};
 use crate::state::settings;
@@ -45,7 +45,7 @@ const UNDO: &str = "ROLLBACK TO quorumlite_statement";
 
 /// What came of a statement.
 #[derive(Debug)]
-pub struct Tried {
+pub struct SpeculativeOutcome {
     /// Its own error is the same on every replica that is in this state; it has no effect then.
     pub outcome: Result<StatementOutcome>,
     /// Whether it may change something. Where it was only to read, it was not run then.
@@ -55,20 +55,20 @@ pub struct Tried {
     /// Of a query, which leaves nothing behind: the steps that it took.
     pub query_steps: Option<u64>,
     /// What the session's callbacks had to do with it.
-    pub influence: Influence,
+    pub callback_effect: CallbackEffect,
     /// What the replicas need of them to do the same.
-    pub answers: Option<Arc<Answers>>,
+    pub answers: Option<Arc<RecordedCalls>>,
 }
 
-impl Tried {
+impl SpeculativeOutcome {
     /// Of one that SQLite has not run.
-    fn not_run(outcome: Result<StatementOutcome>, writes: bool) -> Tried {
-        Tried {
+    fn not_run(outcome: Result<StatementOutcome>, writes: bool) -> SpeculativeOutcome {
+        SpeculativeOutcome {
             outcome,
             writes,
             tables: Arc::default(),
             query_steps: None,
-            influence: Influence::None,
+            callback_effect: CallbackEffect::None,
             answers: None,
         }
     }
@@ -82,9 +82,9 @@ struct Compiled {
 }
 
 /// See the module's documentation.
-pub struct Trial {
+pub struct SpeculativeExecutor {
     conn: Connection,
-    changed: Changed,
+    changed: DirtyPages,
     /// By the text of a statement that was compiled with this schema.
     touched: foldhash::HashMap<String, Compiled>,
     /// What the connection remembers: the version of the schema, the number of the planner's statistics, and how
@@ -93,7 +93,7 @@ pub struct Trial {
     /// The state on which that was found, and the steps that a command may use there.
     state: Option<(LogState, u64)>,
     /// Of the open transaction.
-    undone: Undone,
+    undone: StaleCaches,
     /// Foreign keys are checked or not as the transaction has it: what is compiled goes with that.
     switched_keys: bool,
     /// There may be virtual tables.
@@ -103,24 +103,24 @@ pub struct Trial {
     steps: u64,
 }
 
-impl Trial {
+impl SpeculativeExecutor {
     /// Opens one for the database at `path`, on the state that `reader` holds. `must_end` ends its
     /// statements, `changed` is how much memory it takes.
     pub fn open(
         path: &Path,
         reader: &Connection,
-        changed: Changed,
+        changed: DirtyPages,
         must_end: impl FnMut() -> bool + Send + 'static,
-    ) -> Result<Trial> {
+    ) -> Result<SpeculativeExecutor> {
         let prepare = |conn: &mut Connection| overlay::index_of(conn)?.copy(reader).map(drop);
-        let conn = connection::open_trial(path, prepare, must_end)?;
-        Ok(Trial {
+        let conn = connection::open_speculative(path, prepare, must_end)?;
+        Ok(SpeculativeExecutor {
             conn,
             changed,
             touched: Default::default(),
             schema: None,
             state: None,
-            undone: Undone::default(),
+            undone: StaleCaches::default(),
             switched_keys: false,
             virtual_tables: true,
             steps: 0,
@@ -139,14 +139,14 @@ impl Trial {
             (Some((_, known, switches)), Some((before, _)))
                 if known == statistics && before.is_same(&state) =>
             {
-                switches.put_into_force(&self.conn)?
+                switches.apply_to(&self.conn)?
             }
             _ => {
                 self.follow_schema(statistics)?;
                 self.state = Some((state, settings::write_steps(&self.conn)?));
             }
         }
-        self.undone = Undone::default();
+        self.undone = StaleCaches::default();
         if std::mem::take(&mut self.switched_keys) {
             self.conn.flush_prepared_statement_cache();
             self.touched.clear();
@@ -166,7 +166,7 @@ impl Trial {
             internal::batch(&self.conn, "PRAGMA writable_schema = RESET")?;
         }
         let switches = settings::switches(&self.conn)?;
-        switches.put_into_force(&self.conn)?;
+        switches.apply_to(&self.conn)?;
         let schema = Some((version, statistics, switches));
         if std::mem::replace(&mut self.schema, schema) != schema {
             // New statistics have no version.
@@ -180,7 +180,7 @@ impl Trial {
     /// Takes everything back.
     ///
     /// # Errors
-    /// As [`Trial::begin`].
+    /// As [`SpeculativeExecutor::begin`].
     pub fn roll_back(&mut self) -> Result<()> {
         if !self.conn.is_autocommit() {
             internal::run(&self.conn, "ROLLBACK")?;
@@ -200,10 +200,10 @@ impl Trial {
         only_reads: bool,
         callbacks: &Callbacks,
         context: CommandContext,
-    ) -> Result<Tried, Failure> {
-        if let Some(rowid @ Carried::LastInsertRowid(_)) = carried(statement) {
+    ) -> Result<SpeculativeOutcome, Failure> {
+        if let Some(rowid @ Directive::LastInsertRowid(_)) = directive(statement) {
             rowid.apply(&self.conn).map_err(Failure::Node)?;
-            return Ok(Tried::not_run(Ok(StatementOutcome::default()), false));
+            return Ok(SpeculativeOutcome::not_run(Ok(StatementOutcome::default()), false));
         }
         let sql = &statement.sql;
         let forgets = self.undone.is_due(statement);
@@ -226,9 +226,9 @@ impl Trial {
     pub fn is_brief(&self, statement: &Statement) -> bool {
         let is_known = || {
             self.touched.get(&statement.sql).is_some_and(|known| known.is_brief == Some(true))
-                || matches!(carried(statement), Some(Carried::LastInsertRowid(_)))
+                || matches!(directive(statement), Some(Directive::LastInsertRowid(_)))
         };
-        self.schema.is_some() && is_known() && statement.size() <= SMALL
+        self.schema.is_some() && is_known() && statement.size() <= MAX_INLINE_BYTES
     }
 
     fn run_here(
@@ -238,30 +238,30 @@ impl Trial {
         callbacks: &Callbacks,
         forgets: bool,
         context: CommandContext,
-    ) -> Result<Tried, Failure> {
+    ) -> Result<SpeculativeOutcome, Failure> {
         overlay::was_refused();
         let _context = command_context::enter(context);
         let _budget = Budget::begin(self.steps, true);
         if forgets {
             compile::forget_all(&self.conn)?;
         }
-        let gathering = Gathering::begin();
+        let recorder = TableRecorder::begin();
         let is_query = is_query(&statement.sql);
         let writes = !is_query && writes(&self.conn, statement);
         if writes && only_reads {
-            return Ok(Tried::not_run(Err(refusals::write_in_query()), writes));
+            return Ok(SpeculativeOutcome::not_run(Err(refusals::write_in_query()), writes));
         }
         let may_leave_something = !is_query || self.virtual_tables;
         if may_leave_something {
             internal::run(&self.conn, "SAVEPOINT quorumlite_statement").map_err(Failure::Node)?;
         }
-        let purpose = if is_query { Purpose::TryQuery } else { Purpose::TryOther };
+        let purpose = if is_query { Purpose::SpeculativeQuery } else { Purpose::SpeculativeWrite };
         let (conn, virtual_tables, mut answers) = (&self.conn, self.virtual_tables, None);
         let run = || match is_query || only_reads {
-            true => run_whole(conn, statement, virtual_tables),
+            true => run_in_transaction(conn, statement, virtual_tables),
             false => recording::run(conn, statement, virtual_tables, callbacks, UNDO, &mut answers),
         };
-        let (outcome, influence) = Calling::run(conn, callbacks, purpose, run);
+        let (outcome, callback_effect) = CallbackScope::run(conn, callbacks, purpose, run);
         // Without the functions it did not compile.
         let writes = writes || answers.is_some();
         let query_steps = is_query.then(|| self.steps.saturating_sub(Budget::left()));
@@ -274,7 +274,9 @@ impl Trial {
             }
             Err(Failure::Node(error)) => return Err(Failure::Node(error)),
             // It took the transaction with it; or only replicas can decide whether it is an error.
-            Err(Failure::Statement(error)) if self.conn.is_autocommit() || Budget::was_close() => {
+            Err(Failure::Statement(error))
+                if self.conn.is_autocommit() || Budget::was_near_limit() =>
+            {
                 return Err(Failure::Statement(error));
             }
             Err(Failure::Statement(error)) if !may_leave_something => Err(error),
@@ -289,15 +291,15 @@ impl Trial {
         if writes {
             let cached = internal::status(&self.conn, ffi::SQLITE_DBSTATUS_CACHE_USED);
             let cached = usize::try_from(cached.map_err(Failure::Node)?).unwrap_or_default();
-            self.changed.set(cached.saturating_sub(TRIAL_CACHE << 10));
+            self.changed.set(cached.saturating_sub(SPECULATIVE_CACHE << 10));
         }
         let changes = self.conn.changes();
-        let tables = self.tables(&statement.sql, gathering.end());
+        let tables = self.tables(&statement.sql, recorder.end());
         self.restore_changes(changes).map_err(Failure::Node)?;
-        if influence == Influence::Masked {
+        if callback_effect == CallbackEffect::Masked {
             compile::forget_all(&self.conn)?;
         }
-        if influence != Influence::None || callbacks.watches() || answers.is_some() {
+        if callback_effect != CallbackEffect::None || callbacks.watches() || answers.is_some() {
             self.touched.clear();
         }
         if switches_keys(statement) {
@@ -314,7 +316,7 @@ impl Trial {
             self.schema = None;
         }
         self.undone.ran(statement, outcome.is_err());
-        Ok(Tried { outcome, writes, tables, query_steps, influence, answers })
+        Ok(SpeculativeOutcome { outcome, writes, tables, query_steps, callback_effect, answers })
     }
 
     /// To compile something on it.
@@ -322,7 +324,7 @@ impl Trial {
         &self.conn
     }
 
-    /// Marks a place to which [`Trial::return_to_savepoint`] leads back. They nest.
+    /// Marks a place to which [`SpeculativeExecutor::return_to_savepoint`] leads back. They nest.
     pub fn savepoint(&mut self) -> Result<()> {
         self.undone.savepoint();
         internal::run(&self.conn, SAVEPOINT)
@@ -364,7 +366,7 @@ impl Trial {
         }
         let Some(known) = self.touched.get_mut(sql) else { return Arc::default() };
         let is_brief = || {
-            sql.len() <= SMALL
+            sql.len() <= MAX_INLINE_BYTES
                 && (self.conn.changes() <= FEW || is_query(sql))
                 && Program::of(&self.conn, sql).is_some_and(|program| program.is_brief)
         };
@@ -380,7 +382,7 @@ pub(crate) const RELEASE_SAVEPOINT: &str = "RELEASE quorumlite_nested";
 
 /// Whether what is compiled from here on may lack checks of foreign keys, or have more.
 fn switches_keys(statement: &Statement) -> bool {
-    matches!(carried(statement), Some(Carried::ForeignKeys(_)))
+    matches!(directive(statement), Some(Directive::ForeignKeys(_)))
         || (first_keyword(&statement.sql).eq_ignore_ascii_case("PRAGMA")
             && statement.sql.to_ascii_lowercase().contains("defer_foreign_keys"))
 }
@@ -402,7 +404,7 @@ fn writes(conn: &Connection, statement: &Statement) -> bool {
         return true;
     }
     // The text that is run.
-    let sql = &*catalog::shown_in_transaction(sql);
+    let sql = &*catalog::rewrite_in_transaction(sql);
     let user = UserStatement::begin(first_keyword(sql));
     let Ok(prepared) = compile::compile(conn, sql, Role::Writer, &user) else { return false };
     let writes = !prepared.readonly();
@@ -427,7 +429,7 @@ fn too_large() -> Error {
         ErrorKind::Busy,
         "BUSY_TRANSACTION_TOO_LARGE",
         format!(
-            "the transaction changes more than {TRIAL_PAGES} pages of the database, which it has to keep in \
+            "the transaction changes more than {SPECULATIVE_PAGES} pages of the database, which it has to keep in \
              memory: change less in one, or send the statements with execute_batch()"
         ),
     )

@@ -1,7 +1,7 @@
 //! A transaction on trial: what it writes is seen by itself alone, and nobody waits for it.
 //!
 //! A reader of the pool holds a read transaction, and with it one state of the database. On that state sits
-//! a second connection ([`trial::Trial`]) which writes as the apply thread would, under the same rules. Its
+//! a second connection ([`speculative::SpeculativeExecutor`]) which writes as the apply thread would, under the same rules. Its
 //! changes stay in its page cache and are always rolled back: what is kept of them are the statements, which
 //! every replica carries out again when the transaction commits.
 //!

@@ -1,4 +1,4 @@
-//! [`Footprint`]: the tables on which the reads of a transaction depend, and whether somebody has written one of them.
+//! [`ReadSet`]: the tables on which the reads of a transaction depend, and whether somebody has written one of them.
 //! What is not known counts as written.
 
 use std::collections::{BTreeSet, HashSet};
@@ -12,15 +12,15 @@ use quorumlite_base::statement::Statement;
 use rusqlite::Connection;
 
 use crate::exec::compile::reload_schema;
-use crate::exec::directives::{Carried, carried};
+use crate::exec::directives::{Directive, directive};
 use crate::exec::program::Program;
-use crate::exec::with_callbacks::{Calling, Purpose};
+use crate::exec::with_callbacks::{CallbackScope, Purpose};
 use crate::runtime::callbacks::Callbacks;
 use crate::runtime::{error, internal};
 use crate::storage::database::Database;
 
 /// See the module's documentation.
-pub struct Footprint {
+pub struct ReadSet {
     /// The reads, and the writes before them, until they are compiled: there is no need while nobody else writes.
     texts: Option<[BTreeSet<String>; 2]>,
     callbacks: Callbacks,
@@ -33,37 +33,37 @@ pub struct Footprint {
     index: u64,
 }
 
-impl Footprint {
+impl ReadSet {
     /// That of `reads`, which ran after `writes` of their transaction on a state that includes the log index `index`.
     pub fn of(
         reads: Vec<&Statement>,
         writes: Vec<&Statement>,
         callbacks: Callbacks,
         index: u64,
-    ) -> Footprint {
+    ) -> ReadSet {
         let texts = [reads, writes].map(|statements| {
             let own = statements
                 .into_iter()
-                .filter(|s| carried(s).is_none_or(Carried::reaches_more_tables));
+                .filter(|s| directive(s).is_none_or(Directive::reaches_more_tables));
             let texts: BTreeSet<&String> =
                 own.map(|s| &s.sql).filter(|sql| !sql.is_empty()).collect();
             texts.into_iter().cloned().collect()
         });
         let (pages, harmless) = Default::default();
-        Footprint { texts: Some(texts), callbacks, pages, has_shadow_table: false, harmless, index }
+        ReadSet { texts: Some(texts), callbacks, pages, has_shadow_table: false, harmless, index }
     }
 
     /// Whether it is sure that none of `writes` changes what `reads` show.
-    pub(crate) fn are_apart(
+    pub(crate) fn is_disjoint(
         conn: &Connection,
         reads: &BTreeSet<String>,
         writes: &[Statement],
     ) -> Result<bool> {
-        let mut own = Footprint::of(Vec::new(), writes.iter().collect(), Callbacks::default(), 0);
+        let mut own = ReadSet::of(Vec::new(), writes.iter().collect(), Callbacks::default(), 0);
         let [_, writes] = own.texts.replace([reads.clone(), BTreeSet::new()]).unwrap_or_default();
         Ok(reads.is_empty()
             || writes.is_empty()
-            || own.find_pages(conn)? && writes.iter().all(|sql| own.is_spared_by(conn, sql)))
+            || own.find_pages(conn)? && writes.iter().all(|sql| own.is_unaffected_by(conn, sql)))
     }
 
     /// Up to this log index nobody has written one of its tables.
@@ -80,7 +80,7 @@ impl Footprint {
         database: &Database,
         deadline: Instant,
         cancel: &Cancel,
-    ) -> Result<Option<Footprint>> {
+    ) -> Result<Option<ReadSet>> {
         // First: the texts are at least as new.
         let applied = database.applied_index();
         let Some(mut written) = database.shared.written.lock().since(self.index) else {
@@ -91,7 +91,7 @@ impl Footprint {
         // use to anybody: it is for a commit that comes right after `applied`.
         let look = |conn: &Connection| {
             reload_schema(conn)?;
-            Ok(self.find_pages(conn)? && written.iter().all(|sql| self.is_spared_by(conn, sql)))
+            Ok(self.find_pages(conn)? && written.iter().all(|sql| self.is_unaffected_by(conn, sql)))
         };
         if !written.is_empty() && !database.readers().with_connection(deadline, cancel, look)? {
             return Ok(None);
@@ -126,7 +126,7 @@ impl Footprint {
     fn compile(&self, conn: &Connection, texts: &BTreeSet<String>) -> Result<Option<Vec<Program>>> {
         let program = |sql: &String| {
             let compile = || Program::compile(conn, sql).map_err(error::failure);
-            match Calling::run(conn, &self.callbacks, Purpose::Compile, compile).0 {
+            match CallbackScope::run(conn, &self.callbacks, Purpose::Compile, compile).0 {
                 Err(error::Failure::Node(error)) => Err(error),
                 compiled => Ok(compiled.ok().flatten()),
             }
@@ -155,7 +155,7 @@ impl Footprint {
         program.writes_unseen && self.has_shadow_table || !program.written.is_disjoint(&self.pages)
     }
 
-    fn is_spared_by(&self, conn: &Connection, sql: &str) -> bool {
+    fn is_unaffected_by(&self, conn: &Connection, sql: &str) -> bool {
         Program::of(conn, sql).is_some_and(|other| !self.is_written_by(&other))
     }
 }

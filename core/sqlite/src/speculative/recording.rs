@@ -1,4 +1,4 @@
-//! A write on trial that calls functions of the application: they are asked, and their [`Answers`] are kept for the
+//! A write on trial that calls functions of the application: they are asked, and their [`RecordedCalls`] are kept for the
 //! replicas.
 
 use std::collections::BTreeMap;
@@ -11,11 +11,11 @@ use quorumlite_base::value::Value;
 use rusqlite::Connection;
 use rusqlite::functions::Context;
 
-use crate::apply::replay::run_whole;
+use crate::apply::replay::run_in_transaction;
 use crate::exec::compile;
 use crate::exec::execute::StatementOutcome;
-use crate::exec::recorded_calls::{ANSWER_SIZE, Answers, Functions, Question, is_free};
-use crate::exec::with_callbacks::Calling;
+use crate::exec::recorded_calls::{ANSWER_SIZE, CallKey, Functions, RecordedCalls, is_free};
+use crate::exec::with_callbacks::CallbackScope;
 use crate::runtime::callbacks::Callbacks;
 use crate::runtime::error::Failure;
 use crate::sql::{identifier, tokens, verb};
@@ -24,12 +24,12 @@ use crate::sql::{identifier, tokens, verb};
 const MOST_BYTES: usize = 15 << 20;
 
 #[derive(Default)]
-struct Kept {
-    given: BTreeMap<Question, Value>,
+struct Recording {
+    given: BTreeMap<CallKey, Value>,
     bytes: usize,
 }
 
-/// Runs a statement that is no query within [`Calling::run`], and within the savepoint to which `undo` returns. `answers`
+/// Runs a statement that is no query within [`CallbackScope::run`], and within the savepoint to which `undo` returns. `answers`
 /// gets what it has needed, also where it fails.
 pub(crate) fn run(
     conn: &Connection,
@@ -37,49 +37,50 @@ pub(crate) fn run(
     virtual_tables: bool,
     callbacks: &Callbacks,
     undo: &str,
-    answers: &mut Option<Arc<Answers>>,
+    answers: &mut Option<Arc<RecordedCalls>>,
 ) -> Result<StatementOutcome, Failure> {
-    let mut outcome = run_whole(conn, statement, virtual_tables);
+    let mut outcome = run_in_transaction(conn, statement, virtual_tables);
     let mut names = Vec::new();
-    let kept = Arc::new(Mutex::new(Kept::default()));
+    let recording = Arc::new(Mutex::new(Recording::default()));
     while let Err(Failure::Statement(error)) = &outcome
         && !conn.is_autocommit()
         && let Some(name) = callbacks.for_writes(error).filter(|name| !names.contains(name))
         && is_free(conn, &name).map_err(Failure::Node)?
     {
         if puts_into_table(&statement.sql, &name) {
-            Calling::refuse(not_in_tables(&name));
+            CallbackScope::refuse(not_in_tables(&name));
             break;
         }
         compile::roll_back_to(conn, undo).map_err(Failure::Node)?;
         names.push(name);
-        let kept = kept.clone();
-        let answer =
-            move |name: &str, question, context: &Context<'_>| ask(&kept, name, question, context);
+        let recording = recording.clone();
+        let answer = move |name: &str, call_key, context: &Context<'_>| {
+            ask(&recording, name, call_key, context)
+        };
         outcome = Functions(&names).run(conn, statement, virtual_tables, answer);
     }
     if !names.is_empty() {
-        let given = std::mem::take(&mut kept.lock().given).into_iter().collect();
-        *answers = Some(Arc::new(Answers { names, given }));
+        let given = std::mem::take(&mut recording.lock().given).into_iter().collect();
+        *answers = Some(Arc::new(RecordedCalls { names, given }));
     }
     outcome
 }
 
 /// The first answer to a question holds for the whole statement, as it will on the replicas.
 fn ask(
-    kept: &Mutex<Kept>,
+    recording: &Mutex<Recording>,
     name: &str,
-    question: Question,
+    call_key: CallKey,
     context: &Context<'_>,
 ) -> rusqlite::Result<Value> {
-    if let Some(known) = kept.lock().given.get(&question) {
+    if let Some(known) = recording.lock().given.get(&call_key) {
         return Ok(known.clone());
     }
-    Calling::compute(name, context, |value| {
-        let mut kept = kept.lock();
-        kept.bytes += ANSWER_SIZE + value.size();
-        kept.given.insert(question, value.clone());
-        if kept.bytes > MOST_BYTES { Err(too_many(name)) } else { Ok(()) }
+    CallbackScope::compute(name, context, |value| {
+        let mut recording = recording.lock();
+        recording.bytes += ANSWER_SIZE + value.size();
+        recording.given.insert(call_key, value.clone());
+        if recording.bytes > MOST_BYTES { Err(too_many(name)) } else { Ok(()) }
     })
 }
 

@@ -1,5 +1,5 @@
-//! [`Written`]: the texts that were applied lately. Which tables they write is worked out by whoever wants to know
-//! (`overlay/footprint.rs`), so that applying pays nothing for it.
+//! [`WriteHistory`]: the texts that were applied lately. Which tables they write is worked out by whoever wants to know
+//! (`overlay/read_set.rs`), so that applying pays nothing for it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use foldhash::fast::FixedState;
 
 use crate::apply::command::Command;
-use crate::exec::directives::{Carried, carried};
+use crate::exec::directives::{Directive, directive};
 use crate::exec::execute::CACHED_SQL;
 
 /// When the texts have so many bytes, all are forgotten.
@@ -15,7 +15,7 @@ const MOST_BYTES: usize = 128 << 10;
 
 /// See the module's documentation. It is this node's own, and in memory only.
 #[derive(Debug, Default)]
-pub struct Written {
+pub struct WriteHistory {
     /// With the last log index at which each was applied, or tried.
     texts: HashMap<Arc<str>, u64, FixedState>,
     bytes: usize,
@@ -23,10 +23,10 @@ pub struct Written {
     unknown: u64,
 }
 
-impl Written {
+impl WriteHistory {
     /// Knows nothing of the log up to `index`.
-    pub fn after(index: u64) -> Written {
-        Written { unknown: index, ..Written::default() }
+    pub fn after(index: u64) -> WriteHistory {
+        WriteHistory { unknown: index, ..WriteHistory::default() }
     }
 
     /// To be called before the entry at `index` is published as applied.
@@ -39,10 +39,10 @@ impl Written {
             }
             if let Some(last) = self.texts.get_mut(sql) {
                 *last = index.max(*last);
-            } else if carried(statement).is_none_or(Carried::reaches_more_tables) {
+            } else if directive(statement).is_none_or(Directive::reaches_more_tables) {
                 self.bytes += sql.len();
                 if sql.len() > CACHED_SQL || self.bytes > MOST_BYTES {
-                    *self = Written::after(index.max(self.unknown));
+                    *self = WriteHistory::after(index.max(self.unknown));
                     return;
                 }
                 self.texts.insert(sql.into(), index);

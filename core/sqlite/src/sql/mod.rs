@@ -266,7 +266,7 @@ pub(crate) fn is_blank(statement: &Statement) -> bool {
 }
 
 /// `statements` without those that have the text of the one before them: many rows often come with one text.
-pub(crate) fn of_each_text(statements: &[Statement]) -> impl Iterator<Item = &Statement> {
+pub(crate) fn distinct_texts(statements: &[Statement]) -> impl Iterator<Item = &Statement> {
     let repeats = |i: usize| i > 0 && statements[i - 1].sql == statements[i].sql;
     statements.iter().enumerate().filter(move |(i, _)| !repeats(*i)).map(|(_, statement)| statement)
 }

@@ -2,16 +2,16 @@
 
 use std::collections::VecDeque;
 
-use crate::state::dedup::Place;
+use crate::state::dedup::CommandPosition;
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Client {
     /// The place of its first command since it became known; names the incarnation.
-    pub since: Place,
+    pub since: CommandPosition,
     /// The place of its last command.
-    pub last: Place,
+    pub last: CommandPosition,
     /// Where it waits to be dropped: the place of a command of its that was the last once.
-    pub queued: Place,
+    pub queued: CommandPosition,
     /// The highest `acked_below` seen.
     pub floor: u64,
     pub results: Results,
@@ -28,7 +28,7 @@ impl Client {
 /// Where the kept results of a client are, by the sequence of the command. Most come in rising order, and go at the
 /// lower end.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct Results(VecDeque<(u64, Place)>);
+pub(crate) struct Results(VecDeque<(u64, CommandPosition)>);
 
 impl Results {
     fn find(&self, sequence: u64) -> Result<usize, usize> {
@@ -40,15 +40,15 @@ impl Results {
         }
     }
 
-    pub(crate) fn get(&self, sequence: u64) -> Option<Place> {
+    pub(crate) fn get(&self, sequence: u64) -> Option<CommandPosition> {
         let at = self.find(sequence).ok()?;
-        self.0.get(at).map(|(_, place)| *place)
+        self.0.get(at).map(|(_, position)| *position)
     }
 
-    pub(crate) fn insert(&mut self, sequence: u64, place: Place) {
+    pub(crate) fn insert(&mut self, sequence: u64, position: CommandPosition) {
         match self.find(sequence) {
-            Ok(at) => self.0[at].1 = place,
-            Err(at) => self.0.insert(at, (sequence, place)),
+            Ok(at) => self.0[at].1 = position,
+            Err(at) => self.0.insert(at, (sequence, position)),
         }
     }
 
@@ -63,17 +63,17 @@ impl Results {
     }
 
     /// The lowest sequence, with its place.
-    pub(crate) fn first(&self) -> Option<(u64, Place)> {
+    pub(crate) fn first(&self) -> Option<(u64, CommandPosition)> {
         self.0.front().copied()
     }
 
     /// Takes that away.
-    pub(crate) fn pop_first(&mut self) -> Option<(u64, Place)> {
+    pub(crate) fn pop_first(&mut self) -> Option<(u64, CommandPosition)> {
         self.0.pop_front()
     }
 
     /// In rising order of the sequences.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, Place)> + '_ {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, CommandPosition)> + '_ {
         self.0.iter().copied()
     }
 }
@@ -85,18 +85,18 @@ mod tests {
     use proptest::collection::vec;
     use proptest::prelude::*;
 
-    use super::{Place, Results};
+    use super::{CommandPosition, Results};
 
     proptest! {
         #[test]
         fn results_are_an_ordered_map(steps in vec((0u8..3, 0u64..12), 0..60)) {
             let (mut results, mut expected) = (Results::default(), BTreeMap::new());
             for (slot, (what, sequence)) in (0..).zip(steps) {
-                let place = Place { index: 1, slot };
+                let position = CommandPosition { index: 1, slot };
                 match what {
                     0 => {
-                        results.insert(sequence, place);
-                        expected.insert(sequence, place);
+                        results.insert(sequence, position);
+                        expected.insert(sequence, position);
                     }
                     1 => {
                         results.remove(sequence);

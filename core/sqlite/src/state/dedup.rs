@@ -1,4 +1,4 @@
-//! [`Recent`]: the identities of recent commands and what came of them, so that a command that is
+//! [`DedupTable`]: the identities of recent commands and what came of them, so that a command that is
 //! proposed again answers what it answered first and is never applied twice.
 //!
 //! The scheme is RIFL's (Lee et al., "Implementing Linearizability at Large Scale and Low Latency",
@@ -27,7 +27,7 @@ use rusqlite::{Connection, OptionalExtension, params};
 use crate::apply::command::CommandResult;
 use crate::runtime::{error, internal};
 use crate::state::client::{Client, Results};
-use crate::state::keys::Room;
+use crate::state::keys::KeyLimits;
 use crate::state::meta::{Applied, Position, not_a_replica, to_integer};
 use crate::state::record::{RecordMessage, RowHeads, RowMessage};
 
@@ -45,25 +45,25 @@ pub struct Limits {
     /// Results of one client beyond this are dropped, the lowest sequence first.
     pub results_per_client: usize,
     /// What is kept of idempotency keys.
-    pub keys: Room,
+    pub keys: KeyLimits,
 }
 
 impl Default for Limits {
     fn default() -> Self {
-        Limits { clients: 10_000, results_per_client: 16_384, keys: Room::default() }
+        Limits { clients: 10_000, results_per_client: 16_384, keys: KeyLimits::default() }
     }
 }
 
 /// Where in the log a command stands: the entry's index and the command's number in the entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
+pub struct CommandPosition {
     pub index: u64,
     pub slot: u32,
 }
 
 /// Who sent a command.
 #[derive(Debug, Clone, Copy)]
-pub struct Identity {
+pub struct RequestId {
     pub client: u128,
     pub sequence: u64,
     pub acked_below: u64,
@@ -75,7 +75,7 @@ pub enum Known {
     /// Nothing: apply it.
     New,
     /// It was applied (or failed) there, and the result is kept.
-    Kept(Place),
+    Stored(CommandPosition),
     /// The client said that it had seen the answer, or the result was dropped: do not apply it.
     Expired,
 }
@@ -85,8 +85,8 @@ pub enum Known {
 enum Undo {
     Created(u128),
     Dropped(u128, Box<Client>),
-    Recorded { client: u128, sequence: u64, last: Place, floor: u64 },
-    Removed { client: u128, sequence: u64, place: Place },
+    Recorded { client: u128, sequence: u64, last: CommandPosition, floor: u64 },
+    Removed { client: u128, sequence: u64, position: CommandPosition },
 }
 
 /// A row of the open transaction.
@@ -105,13 +105,13 @@ struct Pending {
 }
 
 /// See the module's documentation. Changes belong to the writer's open transaction until
-/// [`Recent::committed`] or [`Recent::rolled_back`].
+/// [`DedupTable::committed`] or [`DedupTable::rolled_back`].
 #[derive(Debug)]
-pub struct Recent {
+pub struct DedupTable {
     limits: Limits,
     clients: HashMap<u128, Client, RandomState>,
     /// Clients by [`Client::queued`]. Only who comes to be dropped is looked at more closely.
-    order: BTreeMap<Place, u128>,
+    order: BTreeMap<CommandPosition, u128>,
     /// How many kept results each row of the table holds; never 0.
     rows: BTreeMap<u64, u32>,
     /// Rows of the open transaction that are not in the table yet.
@@ -127,11 +127,11 @@ pub struct Recent {
     looked_up: Option<(u64, RowMessage)>,
 }
 
-impl Recent {
+impl DedupTable {
     /// Reads the table.
-    pub fn load(conn: &Connection, limits: Limits) -> Result<Recent> {
-        let mut records: HashMap<u128, Vec<(Identity, Place)>> = HashMap::new();
-        let mut since: HashMap<u128, Place> = HashMap::new();
+    pub fn load(conn: &Connection, limits: Limits) -> Result<DedupTable> {
+        let mut records: HashMap<u128, Vec<(RequestId, CommandPosition)>> = HashMap::new();
+        let mut since: HashMap<u128, CommandPosition> = HashMap::new();
         let mut on_disk = BTreeSet::new();
         let mut large = BTreeSet::new();
         let sql = "SELECT log_index, results FROM _quorumlite_recent ORDER BY log_index";
@@ -148,21 +148,21 @@ impl Recent {
             if bytes.len() > LARGE_ROW {
                 large.insert(index);
             }
-            for (slot, (identity, born)) in (0..).zip(heads.identities()) {
+            for (slot, (request_id, first_seen)) in (0..).zip(heads.request_ids()) {
                 // A later incarnation makes the earlier records of the client void.
-                let newest = since.entry(identity.client).or_insert(born);
-                if born > *newest {
-                    *newest = born;
-                    records.remove(&identity.client);
+                let newest = since.entry(request_id.client).or_insert(first_seen);
+                if first_seen > *newest {
+                    *newest = first_seen;
+                    records.remove(&request_id.client);
                 }
-                if born == *newest {
-                    let of_client = records.entry(identity.client).or_default();
-                    of_client.push((identity, Place { index, slot }));
+                if first_seen == *newest {
+                    let of_client = records.entry(request_id.client).or_default();
+                    of_client.push((request_id, CommandPosition { index, slot }));
                 }
             }
         }
 
-        let mut recent = Recent {
+        let mut dedup = DedupTable {
             limits,
             clients: HashMap::default(),
             order: BTreeMap::new(),
@@ -177,31 +177,31 @@ impl Recent {
         records.retain(|_, _| !Mistake::IdentitiesInMemoryOnly.is_made());
         for (id, records) in records {
             let Some(&(_, first)) = records.first() else { continue };
-            let born = since.get(&id).copied().unwrap_or(first);
+            let first_seen = since.get(&id).copied().unwrap_or(first);
             let (mut last, mut floor, mut results) = (first, 0, Results::default());
-            for (identity, place) in records {
-                last = last.max(place);
-                floor = floor.max(identity.acked_below);
-                results.insert(identity.sequence, place);
+            for (request_id, position) in records {
+                last = last.max(position);
+                floor = floor.max(request_id.acked_below);
+                results.insert(request_id.sequence, position);
             }
-            let mut client = Client { since: born, last, queued: last, floor, results };
+            let mut client = Client { since: first_seen, last, queued: last, floor, results };
             while client.has_too_many(limits.results_per_client) {
                 client.results.pop_first();
             }
-            recent.order.insert(client.queued, id);
-            recent.clients.insert(id, client);
+            dedup.order.insert(client.queued, id);
+            dedup.clients.insert(id, client);
         }
-        while recent.clients.len() > limits.clients {
-            let Some((_, id)) = recent.order.pop_first() else { break };
-            recent.clients.remove(&id);
+        while dedup.clients.len() > limits.clients {
+            let Some((_, id)) = dedup.order.pop_first() else { break };
+            dedup.clients.remove(&id);
         }
-        for client in recent.clients.values() {
-            for (_, place) in client.results.iter() {
-                *recent.rows.entry(place.index).or_default() += 1;
+        for client in dedup.clients.values() {
+            for (_, position) in client.results.iter() {
+                *dedup.rows.entry(position.index).or_default() += 1;
             }
         }
-        recent.dead = on_disk.into_iter().filter(|i| !recent.rows.contains_key(i)).collect();
-        Ok(recent)
+        dedup.dead = on_disk.into_iter().filter(|i| !dedup.rows.contains_key(i)).collect();
+        Ok(dedup)
     }
 
     pub(crate) fn limits(&self) -> Limits {
@@ -209,79 +209,96 @@ impl Recent {
     }
 
     /// What is known about a command.
-    pub fn known(&self, identity: &Identity) -> Known {
-        let Some(client) = self.clients.get(&identity.client) else { return Known::New };
-        if let Some(place) = client.results.get(identity.sequence) {
-            return Known::Kept(place);
+    pub fn known(&self, request_id: &RequestId) -> Known {
+        let Some(client) = self.clients.get(&request_id.client) else { return Known::New };
+        if let Some(position) = client.results.get(request_id.sequence) {
+            return Known::Stored(position);
         }
         let full = client.results.len() >= self.limits.results_per_client;
         let lowest = client.results.first().map_or(0, |(sequence, _)| sequence);
-        if identity.sequence < client.floor || (full && identity.sequence < lowest) {
+        if request_id.sequence < client.floor || (full && request_id.sequence < lowest) {
             Known::Expired
         } else {
             Known::New
         }
     }
 
-    /// The result that was recorded at `place`.
-    pub(crate) fn result(&mut self, conn: &Connection, place: Place) -> Result<CommandResult> {
-        let slot = usize::try_from(place.slot).unwrap_or(usize::MAX);
+    /// The result that was recorded at `position`.
+    pub(crate) fn result(
+        &mut self,
+        conn: &Connection,
+        position: CommandPosition,
+    ) -> Result<CommandResult> {
+        let slot = usize::try_from(position.slot).unwrap_or(usize::MAX);
         let known = self.looked_up.take();
         // That of the open transaction may have grown since.
-        let known = known.filter(|(index, row)| *index == place.index && slot < row.records.len());
-        let row = match (known, self.pending.get(&place.index)) {
+        let known =
+            known.filter(|(index, row)| *index == position.index && slot < row.records.len());
+        let row = match (known, self.pending.get(&position.index)) {
             (Some((_, row)), _) => row,
             (None, Some(pending)) => {
-                RowMessage::decode(&pending.records[..]).map_err(|_| damaged(place.index))?
+                RowMessage::decode(&pending.records[..]).map_err(|_| damaged(position.index))?
             }
-            (None, None) => read_row(conn, place.index)?,
+            (None, None) => read_row(conn, position.index)?,
         };
-        let (_, row) = self.looked_up.insert((place.index, row));
-        Ok(row.records.get(slot).ok_or_else(|| damaged(place.index))?.to_result(place.index))
+        let (_, row) = self.looked_up.insert((position.index, row));
+        Ok(row.records.get(slot).ok_or_else(|| damaged(position.index))?.to_result(position.index))
     }
 
-    /// Records a command that [`Recent::known`] called new, and drops what it acknowledges.
-    /// `index` is the entry's log index; entries come in rising order. `tried`: it was a transaction.
-    pub fn record(&mut self, index: u64, identity: &Identity, result: &CommandResult, tried: bool) {
+    /// Records a command that [`DedupTable::known`] called new, and drops what it acknowledges.
+    /// `index` is the entry's log index; entries come in rising order. `is_transaction`: it was a transaction.
+    pub fn record(
+        &mut self,
+        index: u64,
+        request_id: &RequestId,
+        result: &CommandResult,
+        is_transaction: bool,
+    ) {
         let pending = self.pending.entry(index).or_default();
-        let place = Place { index, slot: pending.slots };
+        let position = CommandPosition { index, slot: pending.slots };
         // An honest client never acknowledges a command that it is just sending.
-        let acked_below = identity.acked_below.min(identity.sequence);
-        let identity = Identity { acked_below, ..*identity };
+        let acked_below = request_id.acked_below.min(request_id.sequence);
+        let request_id = RequestId { acked_below, ..*request_id };
 
-        let client = match self.clients.entry(identity.client) {
+        let client = match self.clients.entry(request_id.client) {
             MapEntry::Vacant(e) => {
-                self.undo.push(Undo::Created(identity.client));
-                self.order.insert(place, identity.client);
+                self.undo.push(Undo::Created(request_id.client));
+                self.order.insert(position, request_id.client);
                 let results = Results::default();
-                e.insert(Client { since: place, last: place, queued: place, floor: 0, results })
+                e.insert(Client {
+                    since: position,
+                    last: position,
+                    queued: position,
+                    floor: 0,
+                    results,
+                })
             }
             MapEntry::Occupied(e) => {
                 let client = e.into_mut();
                 self.undo.push(Undo::Recorded {
-                    client: identity.client,
-                    sequence: identity.sequence,
+                    client: request_id.client,
+                    sequence: request_id.sequence,
                     last: client.last,
                     floor: client.floor,
                 });
                 client
             }
         };
-        client.last = place;
+        client.last = position;
         client.floor = client.floor.max(acked_below);
-        client.results.insert(identity.sequence, place);
+        client.results.insert(request_id.sequence, position);
 
-        let same_client = pending.last_client.replace(identity.client) == Some(identity.client);
+        let same_client = pending.last_client.replace(request_id.client) == Some(request_id.client);
         let since = (!same_client).then_some(client.since);
-        let record = RecordMessage::new(&identity, since, result, pending.size, tried);
+        let record = RecordMessage::new(&request_id, since, result, pending.size, is_transaction);
         pending.size += record.append_to(&mut pending.records);
         pending.slots += 1;
         pending.live += 1;
         while client.has_too_many(self.limits.results_per_client)
-            && let Some((sequence, place)) = client.results.pop_first()
+            && let Some((sequence, position)) = client.results.pop_first()
         {
-            self.undo.push(Undo::Removed { client: identity.client, sequence, place });
-            drop_result(&mut self.pending, &mut self.rows, &mut self.dead, place.index);
+            self.undo.push(Undo::Removed { client: request_id.client, sequence, position });
+            drop_result(&mut self.pending, &mut self.rows, &mut self.dead, position.index);
         }
         if self.clients.len() > self.limits.clients {
             self.drop_oldest();
@@ -297,8 +314,8 @@ impl Recent {
                 continue;
             }
             let Some(client) = self.clients.remove(&id) else { continue };
-            for (_, place) in client.results.iter() {
-                drop_result(&mut self.pending, &mut self.rows, &mut self.dead, place.index);
+            for (_, position) in client.results.iter() {
+                drop_result(&mut self.pending, &mut self.rows, &mut self.dead, position.index);
             }
             self.undo.push(Undo::Dropped(id, Box::new(client)));
             break;
@@ -311,7 +328,7 @@ impl Recent {
         if self.dead.len() >= DEAD_ROWS || self.large.iter().any(|i| self.dead.contains(i)) {
             self.sweep(conn)?;
         }
-        let mut carried = false;
+        let mut position_in_dedup_table = false;
         for (index, pending) in &mut self.pending {
             if pending.live == 0 {
                 continue;
@@ -323,7 +340,7 @@ impl Recent {
                 let timestamp_us = applied.timestamp_us;
                 let end = RowMessage { records: Vec::new(), term: position.term, timestamp_us };
                 bytes.extend(end.encode_to_vec());
-                carried = true;
+                position_in_dedup_table = true;
             }
             let key = to_integer(*index)?;
             if bytes.len() > LARGE_ROW {
@@ -333,7 +350,7 @@ impl Recent {
                 s.execute(params![key, &bytes[..]])
             })?;
         }
-        Ok(carried)
+        Ok(position_in_dedup_table)
     }
 
     /// Deletes the rows of which nothing is kept.
@@ -380,10 +397,10 @@ impl Recent {
         }
         self.sweeping = false;
         self.looked_up = None;
-        let mut keep = |place: Place| {
-            if !pending.contains_key(&place.index) {
-                self.dead.remove(&place.index);
-                *self.rows.entry(place.index).or_default() += 1;
+        let mut keep = |position: CommandPosition| {
+            if !pending.contains_key(&position.index) {
+                self.dead.remove(&position.index);
+                *self.rows.entry(position.index).or_default() += 1;
             }
         };
         while let Some(undo) = self.undo.pop() {
@@ -394,7 +411,7 @@ impl Recent {
                     }
                 }
                 Undo::Dropped(id, client) => {
-                    client.results.iter().for_each(|(_, place)| keep(place));
+                    client.results.iter().for_each(|(_, position)| keep(position));
                     self.order.insert(client.queued, id);
                     self.clients.insert(id, *client);
                 }
@@ -408,10 +425,10 @@ impl Recent {
                         self.order.insert(last, id);
                     }
                 }
-                Undo::Removed { client, sequence, place } => {
-                    keep(place);
+                Undo::Removed { client, sequence, position } => {
+                    keep(position);
                     if let Some(client) = self.clients.get_mut(&client) {
-                        client.results.insert(sequence, place);
+                        client.results.insert(sequence, position);
                     }
                 }
             }
@@ -425,9 +442,9 @@ impl Recent {
         clients.sort_by_key(|(id, _)| *id);
         let mut all = Vec::new();
         for (id, client) in clients {
-            for (sequence, place) in client.results.iter() {
-                let result = self.result(conn, place).unwrap();
-                all.push(format!("{id} {sequence} {place:?} {result:?}"));
+            for (sequence, position) in client.results.iter() {
+                let result = self.result(conn, position).unwrap();
+                all.push(format!("{id} {sequence} {position:?} {result:?}"));
             }
         }
         all
@@ -435,9 +452,9 @@ impl Recent {
 
     /// Whether both remember the same; for tests that compare a rebuilt state with a grown one.
     #[cfg(test)]
-    pub(crate) fn same_as(&self, other: &Recent) -> bool {
+    pub(crate) fn same_as(&self, other: &DedupTable) -> bool {
         // A floor below the lowest kept result of a full client has no effect, see `known`.
-        let view = |r: &Recent| {
+        let view = |r: &DedupTable| {
             let mut clients: Vec<_> = r
                 .clients
                 .iter()
@@ -491,7 +508,7 @@ pub(crate) fn expired() -> Error {
 
 /// How far the database has come by what the last row says, and the time then; none where the last
 /// entries had no row.
-pub fn carried(conn: &Connection) -> Result<Option<(Position, i64)>> {
+pub fn position_in_dedup_table(conn: &Connection) -> Result<Option<(Position, i64)>> {
     let sql = "SELECT log_index, results FROM _quorumlite_recent ORDER BY log_index DESC LIMIT 1";
     let row: Option<(i64, Vec<u8>)> =
         internal::with(conn, sql, |s| s.query_row([], |r| Ok((r.get(0)?, r.get(1)?))).optional())?;

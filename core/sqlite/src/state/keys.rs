@@ -14,31 +14,31 @@ use sha2::{Digest, Sha256};
 use crate::apply::command::CommandResult;
 use crate::apply::step;
 use crate::runtime::internal;
-use crate::state::dedup::Identity;
+use crate::state::dedup::RequestId;
 use crate::state::meta::{not_a_replica, to_integer};
 use crate::state::record::RecordMessage;
 
 /// How long a key is kept, in microseconds of the log's time.
-const KEPT_US: i64 = 24 * 3600 * 1_000_000;
+const RETENTION_US: i64 = 24 * 3600 * 1_000_000;
 /// It is kept for so long even where there are too many; new ones are refused instead.
-const KEPT_IN_ANY_CASE_US: i64 = 600 * 1_000_000;
+const MIN_RETENTION_US: i64 = 600 * 1_000_000;
 /// Old keys that one command removes, where there are not too many: no command takes much longer for them.
 const REMOVED_AT_ONCE: u32 = 4;
 /// What a key takes beside its result, in bytes.
 const KEY_SIZE: usize = 128;
 /// The longest key, in bytes.
-const LONGEST: usize = 255;
+const MAX_KEY_BYTES: usize = 255;
 
 /// How much is kept: the same on every node, always.
 #[derive(Debug, Clone, Copy)]
-pub struct Room {
+pub struct KeyLimits {
     pub keys: i64,
     pub bytes: i64,
 }
 
-impl Default for Room {
+impl Default for KeyLimits {
     fn default() -> Self {
-        Room { keys: 1_000_000, bytes: 256 << 20 }
+        KeyLimits { keys: 1_000_000, bytes: 256 << 20 }
     }
 }
 
@@ -108,10 +108,13 @@ impl Key {
     /// # Errors
     /// As [`Key::of_write`].
     pub fn of_transaction(key: &str) -> Result<Key> {
-        if !(1..=LONGEST).contains(&key.len()) {
+        if !(1..=MAX_KEY_BYTES).contains(&key.len()) {
             return Err(Error::config(
                 "CONFIG_KEY",
-                format!("an idempotency key has 1 to {LONGEST} bytes, this one {}", key.len()),
+                format!(
+                    "an idempotency key has 1 to {MAX_KEY_BYTES} bytes, this one {}",
+                    key.len()
+                ),
             ));
         }
         let name = step::half(Sha256::new_with_prefix(key.as_bytes()));
@@ -127,12 +130,17 @@ impl Key {
     ///
     /// # Errors
     /// This node's own.
-    pub fn answer(&self, conn: &Connection, room: Room, now: i64) -> Result<Option<CommandResult>> {
+    pub fn answer(
+        &self,
+        conn: &Connection,
+        limits: KeyLimits,
+        now: i64,
+    ) -> Result<Option<CommandResult>> {
         if let Some(first) = self.find(conn, now)? {
             return Ok(Some(first));
         }
-        let kept = Kept::load(conn)?;
-        Ok((kept.exceeds(room, 1) && kept.is_young(now)).then(|| Err(no_room())))
+        let kept = Stored::load(conn)?;
+        Ok((kept.exceeds(limits, 1) && kept.is_young(now)).then(|| Err(too_many_keys())))
     }
 
     /// What came of the first use of the key, as `conn` sees it.
@@ -140,7 +148,7 @@ impl Key {
         let sql = "SELECT log_index, request, result FROM _quorumlite_keys \
                    WHERE name = ?1 AND timestamp_us > ?2";
         let found: Option<(i64, Vec<u8>, Vec<u8>)> = internal::with(conn, sql, |s| {
-            s.query_row(params![self.name, now.saturating_sub(KEPT_US)], |r| {
+            s.query_row(params![self.name, now.saturating_sub(RETENTION_US)], |r| {
                 Ok((r.get(0)?, r.get(1)?, r.get(2)?))
             })
             .optional()
@@ -148,7 +156,7 @@ impl Key {
         let Some((index, request, result)) = found else { return Ok(None) };
         let index = u64::try_from(index).map_err(|_| damaged())?;
         if request != self.request {
-            return Ok(Some(Err(used_otherwise(index).with_index(index))));
+            return Ok(Some(Err(key_reused(index).with_index(index))));
         }
         if self.is_of_transaction() {
             return Ok(Some(Err(committed(index).with_index(index))));
@@ -177,18 +185,18 @@ impl Key {
     pub fn keep(
         &self,
         conn: &Connection,
-        room: Room,
+        limits: KeyLimits,
         (index, now): (u64, i64),
         result: &CommandResult,
     ) -> Result<()> {
         let bytes = match self.is_of_transaction() {
             true => Vec::new(),
             false => {
-                let nobody = Identity { client: 0, sequence: 0, acked_below: 0 };
-                RecordMessage::new(&nobody, None, result, 0, false).encode_to_vec()
+                let anonymous = RequestId { client: 0, sequence: 0, acked_below: 0 };
+                RecordMessage::new(&anonymous, None, result, 0, false).encode_to_vec()
             }
         };
-        let before = Kept::load(conn)?;
+        let before = Stored::load(conn)?;
         let size = i64::try_from(KEY_SIZE + bytes.len()).unwrap_or(i64::MAX);
         let (number, total) = (before.last + 1, before.total + size);
         let index = to_integer(index)?;
@@ -201,9 +209,9 @@ impl Key {
             s.execute(params![number, self.name, now, total])
         })?;
         for removed in 0.. {
-            let kept = Kept::load(conn)?;
-            let expired = removed < REMOVED_AT_ONCE && kept.age(now) >= KEPT_US;
-            let too_many = kept.exceeds(room, 0) && !kept.is_young(now);
+            let kept = Stored::load(conn)?;
+            let expired = removed < REMOVED_AT_ONCE && kept.age(now) >= RETENTION_US;
+            let too_many = kept.exceeds(limits, 0) && !kept.is_young(now);
             if kept.first == number || !(expired || too_many) {
                 break;
             }
@@ -215,7 +223,7 @@ impl Key {
 
 /// What `_quorumlite_key_order` says. The numbers are 0 where it is empty.
 #[derive(Default)]
-struct Kept {
+struct Stored {
     first: i64,
     last: i64,
     oldest_us: i64,
@@ -225,8 +233,8 @@ struct Kept {
     total: i64,
 }
 
-impl Kept {
-    fn load(conn: &Connection) -> Result<Kept> {
+impl Stored {
+    fn load(conn: &Connection) -> Result<Stored> {
         let row = |order: &str| -> Result<Option<(i64, i64, i64)>> {
             let sql = format!(
                 "SELECT number, timestamp_us, total FROM _quorumlite_key_order ORDER BY number {order} LIMIT 1"
@@ -238,15 +246,15 @@ impl Kept {
         let (Some((first, oldest_us, total_before)), Some((last, _, total))) =
             (row("ASC")?, row("DESC")?)
         else {
-            return Ok(Kept::default());
+            return Ok(Stored::default());
         };
-        Ok(Kept { first, last, oldest_us, total_before, total })
+        Ok(Stored { first, last, oldest_us, total_before, total })
     }
 
     /// Whether so many `more` would be too many.
-    fn exceeds(&self, room: Room, more: i64) -> bool {
+    fn exceeds(&self, limits: KeyLimits, more: i64) -> bool {
         let keys = if self.last == 0 { 0 } else { self.last - self.first + 1 };
-        keys + more > room.keys || self.total - self.total_before > room.bytes
+        keys + more > limits.keys || self.total - self.total_before > limits.bytes
     }
 
     /// How old the oldest key is; less than nothing where the clock was set back since.
@@ -257,7 +265,7 @@ impl Kept {
     /// Whether the oldest key must be kept in any case. Not one from before the clock was set back: that could be for
     /// years.
     fn is_young(&self, now: i64) -> bool {
-        (0..KEPT_IN_ANY_CASE_US).contains(&self.age(now))
+        (0..MIN_RETENTION_US).contains(&self.age(now))
     }
 
     fn remove_oldest(&self, conn: &Connection) -> Result<()> {
@@ -271,7 +279,7 @@ impl Kept {
     }
 }
 
-fn used_otherwise(index: u64) -> Error {
+fn key_reused(index: u64) -> Error {
     Error::config(
         "CONFIG_KEY_REUSED",
         format!(
@@ -291,7 +299,7 @@ fn committed(index: u64) -> Error {
     )
 }
 
-fn no_room() -> Error {
+fn too_many_keys() -> Error {
     Error::new(
         ErrorKind::Busy,
         "BUSY_KEYS",

@@ -149,7 +149,7 @@ impl Applied {
             Some(_) => return Err(not_a_replica("its membership is not a BLOB")),
         };
         let mut timestamp_us = integer(conn, "timestamp_us")?.unwrap_or(0);
-        if let Some((at, time)) = dedup::carried(conn)?
+        if let Some((at, time)) = dedup::position_in_dedup_table(conn)?
             && position.is_none_or(|p| at.index > p.index)
         {
             position = Some(at);
@@ -162,8 +162,13 @@ impl Applied {
     }
 
     /// Writes what differs from `before`. Runs in the caller's transaction, of which a row of recent
-    /// commands may have `carried` the position and the time already.
-    pub fn store(&self, before: &Applied, carried: bool, conn: &Connection) -> Result<()> {
+    /// commands may have `position_in_dedup_table` the position and the time already.
+    pub fn store(
+        &self,
+        before: &Applied,
+        position_in_dedup_table: bool,
+        conn: &Connection,
+    ) -> Result<()> {
         if self.membership != before.membership
             && let Some((at, bytes)) = &self.membership
         {
@@ -182,7 +187,7 @@ impl Applied {
             put(conn, "level", raised.level)?;
             put(conn, "level_after", to_integer(raised.after)?)?;
         }
-        if carried {
+        if position_in_dedup_table {
             return Ok(());
         }
         put(conn, "timestamp_us", self.timestamp_us)?;

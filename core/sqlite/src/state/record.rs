@@ -8,7 +8,7 @@ use quorumlite_base::value::Value;
 
 use crate::apply::command::CommandResult;
 use crate::sql::beginning;
-use crate::state::dedup::{Identity, Place};
+use crate::state::dedup::{CommandPosition, RequestId};
 
 /// RETURNING rows of a command that take more bytes than this, column names included, are not kept.
 const MAX_KEPT_ROWS: usize = 4096;
@@ -139,16 +139,16 @@ struct ErrorMessage {
 
 impl RowHeads {
     /// Whose each record is, and the place at which its client became known.
-    pub fn identities(&self) -> impl Iterator<Item = (Identity, Place)> + '_ {
-        let mut of = (0, Place { index: 0, slot: 0 });
+    pub fn request_ids(&self) -> impl Iterator<Item = (RequestId, CommandPosition)> + '_ {
+        let mut of = (0, CommandPosition { index: 0, slot: 0 });
         self.records.iter().map(move |head| {
             if !head.same_client {
                 let client = u128::from(head.client_high) << 64 | u128::from(head.client_low);
-                of = (client, Place { index: head.since_index, slot: head.since_slot });
+                of = (client, CommandPosition { index: head.since_index, slot: head.since_slot });
             }
             let (client, since) = of;
             let (sequence, acked_below) = (head.sequence, head.acked_below);
-            (Identity { client, sequence, acked_below }, since)
+            (RequestId { client, sequence, acked_below }, since)
         })
     }
 }
@@ -156,24 +156,24 @@ impl RowHeads {
 impl RecordMessage {
     /// `before`: the bytes that earlier records of the same row take. `since` is where the client
     /// became known; none where the record before has the same client, which then became known at
-    /// the same place, for the client that was used last is never dropped. `tried`: of a transaction.
+    /// the same place, for the client that was used last is never dropped. `is_transaction`: of a transaction.
     pub fn new(
-        identity: &Identity,
-        since: Option<Place>,
+        request_id: &RequestId,
+        since: Option<CommandPosition>,
         result: &CommandResult,
         before: usize,
-        tried: bool,
+        is_transaction: bool,
     ) -> RecordMessage {
-        let most = if tried { MAX_KEPT_TRANSACTION } else { MAX_KEPT_COMMAND };
+        let most = if is_transaction { MAX_KEPT_TRANSACTION } else { MAX_KEPT_COMMAND };
         let mut message = RecordMessage {
-            sequence: identity.sequence,
-            acked_below: identity.acked_below,
+            sequence: request_id.sequence,
+            acked_below: request_id.acked_below,
             same_client: since.is_none(),
             ..RecordMessage::default()
         };
         if let Some(since) = since {
-            message.client_high = (identity.client >> 64) as u64;
-            message.client_low = identity.client as u64;
+            message.client_high = (request_id.client >> 64) as u64;
+            message.client_low = request_id.client as u64;
             message.since_index = since.index;
             message.since_slot = since.slot;
         }

@@ -62,7 +62,7 @@ impl Switches {
     ///
     /// # Errors
     /// This node's own.
-    pub(crate) fn put_into_force(self, conn: &Connection) -> Result<()> {
+    pub(crate) fn apply_to(self, conn: &Connection) -> Result<()> {
         for (switch, (_, config, _)) in SWITCHES.iter().enumerate() {
             // Where it changes, SQLite compiles all statements anew.
             conn.set_db_config(*config, self.is_on(switch)).map_err(error::internal)?;
@@ -74,7 +74,7 @@ impl Switches {
 /// What a statement wants of a setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Request {
-    Look(Setting),
+    Get(Setting),
     Set(Setting, i64),
 }
 
@@ -95,7 +95,7 @@ pub fn request(statement: &Statement) -> Option<Result<Request>> {
     let value = after_blanks(value).trim_end();
     Some(match value.strip_prefix('=') {
         Some(text) => set(text.trim_end_matches([';', ' '])),
-        None if value.is_empty() && without_parameters => Ok(Request::Look(setting)),
+        None if value.is_empty() && without_parameters => Ok(Request::Get(setting)),
         None => {
             let value = value.trim_end_matches([';', ' ']);
             let inner = value.strip_prefix('(').and_then(|v| v.strip_suffix(')'));
@@ -206,10 +206,10 @@ pub fn run(conn: &Connection, request: Request) -> Result<Rows> {
             switches.set(switch, on == 1);
             return meta::put(conn, SWITCHES_KEY, switches.0).map(|()| Rows::default());
         }
-        Request::Look(setting @ Setting::WriteSteps) => {
+        Request::Get(setting @ Setting::WriteSteps) => {
             (setting, i64::try_from(write_steps(conn)?).unwrap_or(i64::MAX))
         }
-        Request::Look(setting @ Setting::Switch(switch)) => {
+        Request::Get(setting @ Setting::Switch(switch)) => {
             (setting, i64::from(switches(conn)?.is_on(switch)))
         }
     };
@@ -225,7 +225,7 @@ mod tests {
         let ask = |sql: &str| request(&sql.into()).map(|r| r.map_err(|e| e.code().to_string()));
         for sql in ["pragma quorumlite_write_steps", " /**/ PRAGMA\nQuorumlite_Write_Steps ; -- x"]
         {
-            assert_eq!(ask(sql), Some(Ok(Request::Look(Setting::WriteSteps))), "{sql}");
+            assert_eq!(ask(sql), Some(Ok(Request::Get(Setting::WriteSteps))), "{sql}");
         }
         for sql in [
             "PRAGMA quorumlite_write_steps = 5000000",

@@ -7,7 +7,7 @@ use rusqlite::OpenFlags;
 
 use crate::exec::connection::absolute;
 use crate::runtime::error;
-use crate::state::dedup::{Limits, Recent};
+use crate::state::dedup::{DedupTable, Limits};
 use crate::state::meta;
 use crate::state::meta::{Applied, Owner};
 use crate::storage::database::Files;
@@ -54,7 +54,7 @@ fn check(main: &Path, checked: &mut CheckedDatabase) -> Result<()> {
     if Applied::exists(&conn)? {
         checked.applied = Some(Applied::load(&conn)?);
         checked.owner = meta::load_owner(&conn)?;
-        Recent::load(&conn, Limits::default())?;
+        DedupTable::load(&conn, Limits::default())?;
     }
     Ok(())
 }

@@ -26,7 +26,7 @@ use crate::state::meta::Applied;
 use crate::storage::database::{Database, Files};
 use crate::storage::image::{Image, prepare_to_check};
 use crate::storage::integrity;
-use crate::storage::placeholders::with_stand_ins;
+use crate::storage::placeholders::with_placeholders;
 use crate::vfs::temporary::TemporaryFiles;
 
 /// So many bytes are copied at once.
@@ -42,32 +42,37 @@ impl Database {
     /// # Errors
     /// `Busy` (`BUSY_IMAGE`) where too much was written meanwhile, several times; what `cancel` says; `BACKUP_FAILED`.
     pub fn copy_to(&self, copy: &Path, cancel: &Cancel) -> Result<u64> {
-        self.copy_telling(copy, cancel, &|_, _| {})
+        self.copy_with_progress(copy, cancel, &|_, _| {})
     }
 
     /// As [`Database::copy_to`]; `tell` hears how many bytes of how many are copied.
-    pub fn copy_telling(
+    pub fn copy_with_progress(
         &self,
         copy: &Path,
         cancel: &Cancel,
         tell: &dyn Fn(u64, u64),
     ) -> Result<u64> {
-        self.copy_patiently(copy, cancel, tell)?;
+        self.copy_with_retries(copy, cancel, tell)?;
         on_copy(copy, cancel, prepare_to_check, make_plain)
     }
 
     /// As [`Database::copy_to`], but it stays the database of a replica, on which the log can go on.
     pub fn copy_replica_to(&self, copy: &Path, cancel: &Cancel) -> Result<u64> {
-        self.copy_patiently(copy, cancel, &|_, _| {})?;
+        self.copy_with_retries(copy, cancel, &|_, _| {})?;
         on_copy(copy, cancel, prepare_to_check, |conn| Ok(Applied::load(conn)?.index()))
     }
 
     /// Makes ready where such a copy has to lie to be the database in `dir`.
-    pub fn place_in(dir: &Path) -> Result<PathBuf> {
+    pub fn prepare_path(dir: &Path) -> Result<PathBuf> {
         Files::prepare(dir).map(|files| files.main)
     }
 
-    fn copy_patiently(&self, copy: &Path, cancel: &Cancel, tell: &dyn Fn(u64, u64)) -> Result<()> {
+    fn copy_with_retries(
+        &self,
+        copy: &Path,
+        cancel: &Cancel,
+        tell: &dyn Fn(u64, u64),
+    ) -> Result<()> {
         for attempt in 1.. {
             match self.copy_pages(copy, cancel, tell) {
                 Err(e) if e.code() == "BUSY_IMAGE" && attempt < ATTEMPTS => {}
@@ -82,16 +87,16 @@ impl Database {
 
     fn copy_pages(&self, copy: &Path, cancel: &Cancel, tell: &dyn Fn(u64, u64)) -> Result<()> {
         let wanted = self.applied_index();
-        let image = self.image_sparing(cancel)?;
+        let image = self.image_with_grace_period(cancel)?;
         // Of an attempt before: SQLite would put it over what is copied now.
         remove(&beside(copy, "-wal"))?;
         let mut file = create(copy)?;
-        leave_room(&file, image.len()).map_err(|e| backup_failed("write", copy, e))?;
+        check_free_space(&file, image.len()).map_err(|e| backup_failed("write", copy, e))?;
         let (mut offset, mut disk) = (0, WriteBack::default());
         while offset < image.len() {
-            go_on(cancel)?;
+            check_cancelled(cancel)?;
             let bytes = image.read(offset, CHUNK)?;
-            let has_room = leave_room(&file, bytes.len() as u64);
+            let has_room = check_free_space(&file, bytes.len() as u64);
             has_room
                 .and_then(|()| file.write_all(&bytes))
                 .and_then(|()| disk.wrote(&file, bytes.len(), self.applied_index() > wanted))
@@ -113,10 +118,10 @@ impl Database {
         let mut left = from.len().map_err(failed)?;
         let mut to = create(copy)?;
         while left > 0 {
-            go_on(cancel)?;
+            check_cancelled(cancel)?;
             let some = left.min(CHUNK as u64);
-            let copied =
-                leave_room(&to, some).and_then(|()| io::copy(&mut (&mut from).take(some), &mut to));
+            let copied = check_free_space(&to, some)
+                .and_then(|()| io::copy(&mut (&mut from).take(some), &mut to));
             match copied.map_err(failed)? {
                 0 => break,
                 bytes => left -= bytes,
@@ -145,7 +150,7 @@ pub fn vacuum_copy(copy: &Path, to: &Path, cancel: &Cancel) -> Result<()> {
     // SQLite takes an empty file, and leaves it its permissions.
     let file = create(to)?;
     files::len(copy)
-        .and_then(|bytes| leave_room(&file, bytes))
+        .and_then(|bytes| check_free_space(&file, bytes))
         .map_err(|e| backup_failed("write", to, e))?;
     on_copy(copy, cancel, prepare_to_check, |conn| vacuum_into(conn, to))
 }
@@ -155,7 +160,7 @@ pub(crate) fn vacuum_into(conn: &Connection, to: &Path) -> Result<()> {
     // Not always UTF-8.
     let name = ValueRef::Text(to.as_os_str().as_encoded_bytes());
     // What fails is rolled back, which leaves the file empty.
-    with_stand_ins(conn, || internal::with(conn, "VACUUM INTO ?1", |s| s.execute([&name])))
+    with_placeholders(conn, || internal::with(conn, "VACUUM INTO ?1", |s| s.execute([&name])))
         .map(drop)
 }
 
@@ -252,7 +257,7 @@ pub(crate) const LEFT: u64 = 64 << 20;
 
 /// # Errors
 /// There are not `bytes` more to be had without that.
-pub fn leave_room(file: &File, bytes: u64) -> io::Result<()> {
+pub fn check_free_space(file: &File, bytes: u64) -> io::Result<()> {
     file.on_disk().map_or(Ok(()), |file| check_room(file, bytes, LEFT))
 }
 
@@ -267,7 +272,7 @@ fn create(path: &Path) -> Result<File> {
     File::create(path).map_err(|e| backup_failed("create", path, e))
 }
 
-pub fn go_on(cancel: &Cancel) -> Result<()> {
+pub fn check_cancelled(cancel: &Cancel) -> Result<()> {
     cancel.why().map_or(Ok(()), Err)
 }
 

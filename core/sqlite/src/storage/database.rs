@@ -26,8 +26,8 @@ use crate::read::readers;
 use crate::read::readers::Readers;
 use crate::runtime::internal::node_error;
 use crate::runtime::{budget, internal};
-use crate::speculative::write_history::Written;
-use crate::state::dedup::{Limits, Recent};
+use crate::speculative::write_history::WriteHistory;
+use crate::state::dedup::{DedupTable, Limits};
 use crate::state::meta;
 use crate::state::meta::{Applied, Position};
 use crate::state::settings::Switches;
@@ -35,11 +35,11 @@ use crate::storage::checkpoint::Checkpointer;
 use crate::storage::content_hash;
 use crate::storage::copy::{LEFT, beside};
 use crate::storage::image::ImageFile;
-use crate::storage::integrity::KnownSound;
+use crate::storage::integrity::IntegrityCache;
 use crate::vfs::file_lock::FileLock;
 use crate::vfs::file_names::FileNames;
-use crate::watchdog::commit_guard::{Brake, Hold};
-use crate::watchdog::crash_marker::{ApplyMark, ApplyPace};
+use crate::watchdog::commit_guard::{ApplyWatchdog, Hold};
+use crate::watchdog::crash_marker::{ApplyMonitor, CrashMarker};
 
 /// The folder of the database within a node's directory.
 const FOLDER: &str = "state";
@@ -87,10 +87,10 @@ pub(crate) struct Shared {
     halted_index: AtomicU64,
     /// Entries of which another node says that they were voided.
     void_hints: Mutex<Vec<u64>>,
-    pub pace: Weak<ApplyPace>,
-    pub brake: Brake,
+    pub monitor: Weak<ApplyMonitor>,
+    pub watchdog: ApplyWatchdog,
     pub preflight: Preflight,
-    pub written: Mutex<Written>,
+    pub written: Mutex<WriteHistory>,
     /// None once the node is closed.
     pub lock: Mutex<Option<Arc<FileLock>>>,
 }
@@ -114,7 +114,7 @@ impl Database {
         let files = Files::prepare(dir)?;
         let lock = Arc::new(FileLock::take(&files.main)?);
         files.forget_index()?;
-        let (conn, applied, recent) = open_writer(&files, limits)?;
+        let (conn, applied, dedup) = open_writer(&files, limits)?;
         let owner = meta::load_owner(&conn)?;
         let virtual_tables = has_virtual_tables(&conn)?;
         let references = has_references(&conn)?;
@@ -123,7 +123,7 @@ impl Database {
         let checkpointer = Checkpointer::open(&files.main)?;
         files.sync_dir()?;
         let names = Arc::new(FileNames::of(&files.main, &files.wal)?);
-        let mark = ApplyMark::open(dir, applied.index());
+        let mark = CrashMarker::open(dir, applied.index());
         let preflight = Preflight::new(&files.main);
         let applied_index = Arc::new(AtomicU64::new(applied.index()));
         let shared = Arc::new(Shared {
@@ -143,24 +143,24 @@ impl Database {
             halted: Mutex::new(None),
             halted_index: AtomicU64::new(0),
             void_hints: Mutex::default(),
-            pace: Arc::downgrade(&mark.pace()),
-            brake: Brake::default(),
+            monitor: Arc::downgrade(&mark.monitor()),
+            watchdog: ApplyWatchdog::default(),
             preflight,
-            written: Mutex::new(Written::after(applied.index())),
+            written: Mutex::new(WriteHistory::after(applied.index())),
             lock: Mutex::new(Some(lock.clone())),
         });
-        shared.readers.insist_on(shared.names.clone());
+        shared.readers.require_files(shared.names.clone());
         let mut writer = Writer {
             shared: shared.clone(),
             conn: Some(conn),
-            recent,
+            dedup,
             applied,
             stale_statistics,
             new_statistics: false,
             virtual_tables,
             references,
             uses_changes,
-            careful: 0,
+            savepoint_countdown: 0,
             budget: budget::DEFAULT_STEPS,
             stale_settings: true,
             switches: Switches::default(),
@@ -169,7 +169,7 @@ impl Database {
             owner,
             levels: Levels::default(),
             lock,
-            known_sound: KnownSound::default(),
+            integrity_cache: IntegrityCache::default(),
         };
         writer.publish_halted();
         writer.publish_settings()?;
@@ -274,18 +274,18 @@ impl Database {
     }
 
     /// How applying goes on, for the one who watches it.
-    pub fn pace(&self) -> Weak<ApplyPace> {
-        self.shared.pace.clone()
+    pub fn monitor(&self) -> Weak<ApplyMonitor> {
+        self.shared.monitor.clone()
     }
 
     /// What lets the cluster take back a command that holds it up.
-    pub fn brake(&self) -> &Brake {
-        &self.shared.brake
+    pub fn watchdog(&self) -> &ApplyWatchdog {
+        &self.shared.watchdog
     }
 
-    /// See [`Brake`]. False where the entry is applied, or may be.
+    /// See [`ApplyWatchdog`]. False where the entry is applied, or may be.
     pub fn hold(&self, hold: Hold) -> bool {
-        self.shared.brake.hold(hold) && self.applied_index() < hold.index
+        self.shared.watchdog.hold(hold) && self.applied_index() < hold.index
     }
 
     /// The size of the file of SQLite's write-ahead log, in bytes.
@@ -466,7 +466,10 @@ impl Shared {
 }
 
 /// Opens the write connection and reads what the node keeps in the database.
-pub(crate) fn open_writer(files: &Files, limits: Limits) -> Result<(Connection, Applied, Recent)> {
+pub(crate) fn open_writer(
+    files: &Files,
+    limits: Limits,
+) -> Result<(Connection, Applied, DedupTable)> {
     let conn = connection::open_writer(&files.main)?;
     if !Applied::exists(&conn)? {
         internal::run(&conn, "BEGIN IMMEDIATE")?;
@@ -474,8 +477,8 @@ pub(crate) fn open_writer(files: &Files, limits: Limits) -> Result<(Connection, 
         internal::run(&conn, "COMMIT")?;
     }
     let applied = Applied::load(&conn)?;
-    let recent = Recent::load(&conn, limits)?;
-    Ok((conn, applied, recent))
+    let dedup = DedupTable::load(&conn, limits)?;
+    Ok((conn, applied, dedup))
 }
 
 /// Whether there are virtual tables, other than those that SQLite makes up.

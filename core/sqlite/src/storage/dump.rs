@@ -19,7 +19,7 @@ use crate::policy::modules;
 use crate::runtime::internal;
 use crate::sql::{identifier, tokens};
 use crate::storage::content_hash::{quote, rowid_name};
-use crate::storage::copy::{go_on, on_copy};
+use crate::storage::copy::{check_cancelled, on_copy};
 
 /// Writes what is in `copy`, which nobody has open, to `out`; `to` is its name in errors. Where there are patterns in
 /// `only`, just the tables that are `LIKE` one, with what belongs to them.
@@ -230,7 +230,7 @@ impl<W: Write> Dump<'_, W> {
                     literal(conn, row.get_ref(column)?, &mut text)?;
                 }
                 text += ");\n";
-                written = go_on(self.cancel).and_then(|()| self.write(&text));
+                written = check_cancelled(self.cancel).and_then(|()| self.write(&text));
                 if written.is_err() {
                     break;
                 }

@@ -24,7 +24,7 @@ use crate::exec::connection;
 use crate::functions;
 use crate::runtime::internal::node_error;
 use crate::runtime::{allocator, error};
-use crate::state::dedup::{Limits, Recent};
+use crate::state::dedup::{DedupTable, Limits};
 use crate::state::meta;
 use crate::state::meta::{Applied, Owner};
 use crate::storage::checkpoint::{Mode, sqlite_io_error};
@@ -90,7 +90,7 @@ impl Database {
     ///
     /// # Errors
     /// Also what `cancel` says.
-    pub(crate) fn image_sparing(&self, cancel: &Cancel) -> Result<Image> {
+    pub(crate) fn image_with_grace_period(&self, cancel: &Cancel) -> Result<Image> {
         let until = env::now() + SPARED;
         for _ in 0..ATTEMPTS / 2 {
             while self.readers().is_held() && env::now() < until {
@@ -265,7 +265,7 @@ pub fn verify_image(path: &Path) -> Result<Applied> {
         return Err(bad_image("it is empty"));
     }
     let applied = Applied::load(&conn).map_err(of_image)?;
-    Recent::load(&conn, Limits::default()).map_err(of_image)?;
+    DedupTable::load(&conn, Limits::default()).map_err(of_image)?;
     Ok(applied)
 }
 

@@ -12,7 +12,7 @@ use rusqlite::Connection;
 
 use crate::exec::connection;
 use crate::runtime::internal;
-use crate::storage::placeholders::with_stand_ins;
+use crate::storage::placeholders::with_placeholders;
 
 /// The problems of the database; none where its pages are sound.
 ///
@@ -21,7 +21,7 @@ use crate::storage::placeholders::with_stand_ins;
 pub fn problems(conn: &Connection) -> Result<Vec<String>> {
     let mut problems = Vec::new();
     // It would not begin where a column calls a function that is not there.
-    let checked = with_stand_ins(conn, || {
+    let checked = with_placeholders(conn, || {
         internal::with(conn, "PRAGMA quick_check", |statement| {
             let mut rows = statement.query([])?;
             while let Some(row) = rows.next()? {
@@ -43,14 +43,14 @@ const SOUND: Duration = Duration::from_secs(600);
 /// The last statement that found the file damaged which was sound, and when that was looked at. Who sends it again and again
 /// does not have the whole file read each time.
 #[derive(Default)]
-pub struct KnownSound(Option<(String, Instant)>);
+pub struct IntegrityCache(Option<(String, Instant)>);
 
-impl KnownSound {
+impl IntegrityCache {
     /// Whether the pages are sound though `sql` has found them damaged. No transaction may be open.
     ///
     /// # Errors
     /// As [`problems`].
-    pub(crate) fn despite(&mut self, conn: &Connection, sql: &str) -> Result<bool> {
+    pub(crate) fn is_intact(&mut self, conn: &Connection, sql: &str) -> Result<bool> {
         if self.0.as_ref().is_some_and(|(known, at)| known == sql && env::since(*at) < SOUND) {
             return Ok(true);
         }

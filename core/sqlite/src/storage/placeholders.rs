@@ -4,19 +4,19 @@ use quorumlite_base::error::Result;
 use rusqlite::Connection;
 use rusqlite::functions::{Context, FunctionFlags};
 
-use crate::runtime::callbacks::missed_function;
+use crate::runtime::callbacks::missing_function;
 use crate::runtime::error;
 
 /// Calls `work` until it does not fail for want of a function. Each is there by its name from then on, and fails where it is
 /// called.
-pub(crate) fn with_stand_ins<T>(
+pub(crate) fn with_placeholders<T>(
     conn: &Connection,
     mut work: impl FnMut() -> Result<T>,
 ) -> Result<T> {
     let mut defined = Vec::new();
     loop {
         let result = work();
-        let missed = result.as_ref().err().and_then(missed_function).map(str::to_owned);
+        let missed = result.as_ref().err().and_then(missing_function).map(str::to_owned);
         let Some(name) = missed.filter(|name| !defined.contains(name)) else { return result };
         let flags = FunctionFlags::SQLITE_UTF8
             | FunctionFlags::SQLITE_DETERMINISTIC

@@ -3,9 +3,9 @@
 use super::*;
 
 /// A reader that stays open, as those of the pool do.
-struct Look(Connection);
+struct Get(Connection);
 
-impl Look {
+impl Get {
     fn values(&self, sql: &str) -> Vec<Vec<Value>> {
         match execute::read(&self.0, &sql.into()) {
             Ok(rows) => rows.into_values(),
@@ -25,7 +25,7 @@ impl Look {
 #[test]
 fn an_empty_database_has_an_empty_schema() {
     let engine = Engine::new();
-    let look = Look(engine.reader());
+    let look = Get(engine.reader());
     for table in ["sqlite_schema", "sqlite_master", "SQLITE_MASTER", "\"sqlite_schema\""] {
         assert_eq!(look.values(&format!("SELECT count(*) FROM {table}")), [[Value::Integer(0)]]);
     }
@@ -42,7 +42,7 @@ fn an_empty_database_has_an_empty_schema() {
 #[test]
 fn the_schema_is_what_users_made_of_it() {
     let engine = Engine::new();
-    let look = Look(engine.reader());
+    let look = Get(engine.reader());
     let all = "SELECT name FROM sqlite_schema ORDER BY rowid";
     assert!(look.names(all).is_empty());
     engine.run("CREATE TABLE t(id INTEGER PRIMARY KEY, a UNIQUE)");
@@ -166,7 +166,7 @@ fn nobody_sees_the_names_that_stand_in() {
 #[test]
 fn nothing_writes_to_the_schema_of_a_reader() {
     let engine = Engine::new();
-    let look = Look(engine.reader());
+    let look = Get(engine.reader());
     for sql in [
         "DELETE FROM sqlite_schema",
         "DELETE FROM temp.sqlite_master",

@@ -10,7 +10,7 @@ use quorumlite_base::params;
 use super::engine_strings::Random;
 use super::*;
 use crate::read::readers::Readers;
-use crate::runtime::active_read::Running;
+use crate::runtime::active_read::ActiveRead;
 
 const SNIPPET: &str = "SELECT snippet(f, 0, '[', ']', '', 8) FROM f('a')";
 
@@ -60,7 +60,7 @@ fn a_read_ends_within_a_long_instruction() {
         // As Ctrl-C does in Python, which has to be asked for.
         let asked = AtomicU64::new(0);
         let cancel = Cancel::asking(move || asked.fetch_add(1, Ordering::Relaxed) < 2);
-        let read = readers.read(&statement, after(600_000), &cancel, readers.wait_for_place());
+        let read = readers.read(&statement, after(600_000), &cancel, readers.wait_for_permit());
         let error = read.expect_err(&statement.sql);
         assert_eq!(error.code(), "CANCELLED", "{}: {error}", statement.sql);
     }
@@ -81,9 +81,9 @@ fn a_read_that_is_cut_short_gives_no_answer() {
     let sql = "SELECT snippet(f, 0, '[', ']', '', 4) FROM f('needle')";
     // So that the look at the end of the read comes at each place in turn.
     for steps in 19_000..20_000 {
-        assert!(Running::goes_on_after(u64::MAX), "there is no read");
-        assert!(Running::goes_on_after(steps));
-        let _running = Running::begin(after(60_000), &ended);
+        assert!(ActiveRead::goes_on_after(u64::MAX), "there is no read");
+        assert!(ActiveRead::goes_on_after(steps));
+        let _running = ActiveRead::begin(after(60_000), &ended);
         match execute::read(&reader, &sql.into()) {
             Ok(rows) => assert_eq!(rows.into_values(), [[text("the [needle] is here")]]),
             Err(failure) => assert_eq!(failure.into_error().code(), "SQLITE_INTERRUPT"),

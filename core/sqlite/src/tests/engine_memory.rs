@@ -3,7 +3,7 @@
 use super::*;
 use crate::apply::command::CommandResult;
 use crate::runtime::memory;
-use crate::runtime::memory::Allowance;
+use crate::runtime::memory::MemoryLimit;
 
 const MANY: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT";
 
@@ -53,7 +53,7 @@ fn a_text_is_taken_where_no_steps_are_left() {
 #[test]
 fn pieces_of_each_size_have_a_limit() {
     for bytes in [100, 111, 112, 200, 255, 256, 4095, 4096, 4368, 8191, 8192, 1 << 20] {
-        let _allowance = Allowance::running(false);
+        let _memory_limit = MemoryLimit::running(false);
         let taken = (0..).take_while(|_| memory::take(bytes).is_some()).count();
         assert!(taken * bytes as usize <= 512 << 20, "{bytes}");
     }

@@ -11,7 +11,7 @@ use quorumlite_base::statement::Rows;
 
 use super::*;
 use crate::read::readers::Readers;
-use crate::read::stream::{Pace, RowSource};
+use crate::read::stream::{RowSource, StreamTimeouts};
 
 /// Counts for longer than anybody waits.
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
@@ -22,14 +22,14 @@ const NUMBERS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 F
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-const PACE: Pace = Pace { batch: PATIENCE, idle: PATIENCE };
+const PACE: StreamTimeouts = StreamTimeouts { batch: PATIENCE, idle: PATIENCE };
 
 fn soon() -> Instant {
     Instant::now() + PATIENCE
 }
 
-fn readers(engine: &Engine, places: usize) -> Readers {
-    Readers::with_places(&engine.path, Arc::new(AtomicU64::new(7)), places)
+fn readers(engine: &Engine, permits: usize) -> Readers {
+    Readers::with_permits(&engine.path, Arc::new(AtomicU64::new(7)), permits)
 }
 
 fn wait_until(condition: impl Fn() -> bool) {
@@ -179,7 +179,7 @@ async fn a_stream_gives_way_to_a_checkpoint_that_cannot_wait() {
 async fn a_stream_that_nobody_reads_gives_its_snapshot_up() {
     let engine = Engine::new();
     let readers = readers(&engine, 1);
-    let pace = Pace { batch: PATIENCE, idle: Duration::from_millis(200) };
+    let pace = StreamTimeouts { batch: PATIENCE, idle: Duration::from_millis(200) };
     let deadline = soon();
     let mut rows = 'stream: loop {
         let begin = Instant::now();
@@ -224,8 +224,8 @@ async fn streams_have_places_of_their_own_and_say_when_there_is_none() {
     assert_eq!((error.kind(), error.code()), (ErrorKind::Busy, "BUSY_STREAMS"));
     assert!(error.message().starts_with("2 streams are open"), "{error}");
     // Everybody else goes on.
-    let place = readers.place(soon()).await.unwrap();
-    readers.read(&"SELECT 1".into(), soon(), &Cancel::new(), place).unwrap();
+    let permit = readers.permit(soon()).await.unwrap();
+    readers.read(&"SELECT 1".into(), soon(), &Cancel::new(), permit).unwrap();
     let waiting = tokio::spawn({
         let readers = readers.clone();
         async move { open(&readers, "SELECT 1").await.map(drop) }
@@ -243,32 +243,32 @@ async fn streams_have_places_of_their_own_and_say_when_there_is_none() {
 async fn reads_wait_for_a_place_and_the_first_to_come_is_the_first_to_go() {
     let engine = Engine::new();
     let readers = readers(&engine, 2);
-    let held = vec![readers.try_place().unwrap(), readers.try_place().unwrap()];
-    assert!(readers.try_place().is_none());
-    let error = readers.place(Instant::now() + Duration::from_millis(20)).await.unwrap_err();
+    let held = vec![readers.try_permit().unwrap(), readers.try_permit().unwrap()];
+    assert!(readers.try_permit().is_none());
+    let error = readers.permit(Instant::now() + Duration::from_millis(20)).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Busy, "BUSY_READ_QUEUE"));
     assert!(error.retryable() && error.message().contains("2 reads run at once"), "{error}");
     let order = Arc::new(AtomicU64::new(0));
     let mut waiting = Vec::new();
     for i in 0..20 {
-        let mut place = Box::pin({
+        let mut permit = Box::pin({
             let readers = readers.clone();
-            async move { readers.place(soon()).await }
+            async move { readers.permit(soon()).await }
         });
         // In line now.
-        assert!(futures_util::poll!(&mut place).is_pending());
+        assert!(futures_util::poll!(&mut permit).is_pending());
         let order = order.clone();
         waiting.push(async move {
-            let place = place.await.unwrap();
+            let permit = permit.await.unwrap();
             assert_eq!(order.fetch_add(1, Ordering::SeqCst), i, "nobody overtakes");
-            drop(place);
+            drop(permit);
         });
     }
     drop(held);
     // Who comes now is behind them.
-    assert!(readers.try_place().is_none());
+    assert!(readers.try_permit().is_none());
     futures_util::future::join_all(waiting).await;
-    assert!(readers.try_place().is_some());
+    assert!(readers.try_permit().is_some());
 }
 
 #[test]
@@ -278,8 +278,8 @@ fn a_read_is_ended_from_outside_and_says_by_what() {
     let begin = |cancel: &Cancel| {
         let (readers, cancel) = (readers.clone(), cancel.clone());
         thread::spawn(move || {
-            let place = readers.wait_for_place();
-            readers.read(&ENDLESS.into(), soon(), &cancel, place)
+            let permit = readers.wait_for_permit();
+            readers.read(&ENDLESS.into(), soon(), &cancel, permit)
         })
     };
     let cancel = Cancel::new();
@@ -324,8 +324,8 @@ fn a_read_within_a_read_leaves_it_as_it_was() {
             inner.fetch_add(1, Ordering::SeqCst) < 2
         }
     });
-    let place = readers.try_place().unwrap();
-    let error = readers.read(&ENDLESS.into(), soon(), &cancel, place).unwrap_err();
+    let permit = readers.try_permit().unwrap();
+    let error = readers.read(&ENDLESS.into(), soon(), &cancel, permit).unwrap_err();
     assert_eq!((error.code(), inner.load(Ordering::SeqCst)), ("CANCELLED", 3));
 }
 
@@ -344,8 +344,8 @@ fn reads_of_slow_instructions_end_in_time() {
         let read = thread::spawn({
             let (readers, cancel, slow) = (readers.clone(), cancel.clone(), slow.clone());
             move || {
-                let place = readers.try_place().unwrap();
-                readers.read(&slow.as_str().into(), soon(), &cancel, place)
+                let permit = readers.try_permit().unwrap();
+                readers.read(&slow.as_str().into(), soon(), &cancel, permit)
             }
         });
         thread::sleep(Duration::from_millis(100));

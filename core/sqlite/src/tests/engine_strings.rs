@@ -50,10 +50,10 @@ impl Random {
             2 => return format!("{}.5", self.below(9)),
             _ => {}
         }
-        let pieces = if self.below(3) == 0 { 4 } else { PIECES.len() };
+        let chunks = if self.below(3) == 0 { 4 } else { PIECES.len() };
         let mut hex = String::new();
         for _ in 0..self.below(most) {
-            for byte in PIECES[self.below(pieces)] {
+            for byte in PIECES[self.below(chunks)] {
                 hex.push_str(&format!("{byte:02x}"));
             }
         }

@@ -7,14 +7,15 @@ use super::state_support::*;
 use crate::apply::command::{Command, CommandResult};
 use crate::apply::step::Step;
 use crate::state::dedup::Limits;
-use crate::state::keys::{Key, Room};
+use crate::state::keys::{Key, KeyLimits};
 
 const SECOND: i64 = 1_000_000;
 const HOUR: i64 = 3600 * SECOND;
 const INSERT: &str = "INSERT INTO t(a) VALUES ('x') RETURNING id";
 
 fn replica(keys: i64, bytes: i64) -> Replica {
-    let mut r = Replica::with_limits(Limits { keys: Room { keys, bytes }, ..Limits::default() });
+    let mut r =
+        Replica::with_limits(Limits { keys: KeyLimits { keys, bytes }, ..Limits::default() });
     let create = Statement::from("CREATE TABLE t(id INTEGER PRIMARY KEY, a, b)");
     let create = Command { statements: [create].into(), ..command(1, 1, 0, &[]) };
     r.apply(timed(1, 0, vec![create])).remove(0).unwrap();

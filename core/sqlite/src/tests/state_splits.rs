@@ -9,14 +9,14 @@ use quorumlite_base::value::Value;
 
 use super::state_support::*;
 use crate::apply::command::{Command, CommandResult};
-use crate::apply::step::{Act, Seen, Step, digest_error};
+use crate::apply::step::{Observed, Step, StepKind, digest_error};
 use crate::apply::writer::{Entry, EntryKind};
 use crate::state::dedup::Limits;
-use crate::state::keys::{Key, Room};
+use crate::state::keys::{Key, KeyLimits};
 
 /// Small, so that a few commands reach them.
 const LIMITS: Limits =
-    Limits { clients: 4, results_per_client: 3, keys: Room { keys: 3, bytes: 1 << 20 } };
+    Limits { clients: 4, results_per_client: 3, keys: KeyLimits { keys: 3, bytes: 1 << 20 } };
 
 pub(super) const SCHEMA: &[&str] = &[
     "CREATE TABLE t(id INTEGER PRIMARY KEY, v TEXT UNIQUE, n INT CHECK(n < 18), \
@@ -123,8 +123,8 @@ prop_compose! {
         steps.truncate(statements.len());
         if let [.., last] = &mut steps[..] && seed % 3 == 0 {
             // What came before it is taken back, or kept.
-            last.act = if seed % 2 == 0 { Act::Return } else { Act::Release };
-            steps.insert(0, Step { act: Act::Savepoint, ..Step::default() });
+            last.act = if seed % 2 == 0 { StepKind::Return } else { StepKind::Release };
+            steps.insert(0, Step { act: StepKind::Savepoint, ..Step::default() });
             statements.insert(0, Statement::from(""));
         }
         Command { client, sequence, acked_below, seed, statements: statements.into(), steps, key }
@@ -146,7 +146,7 @@ fn a_step() -> impl Strategy<Value = Step> {
         |(timestamp_us, seed, error, rows_affected)| Step {
             timestamp_us,
             seed,
-            seen: Seen { error, rows_affected, ..Seen::default() },
+            seen: Observed { error, rows_affected, ..Observed::default() },
             ..Step::default()
         },
     )

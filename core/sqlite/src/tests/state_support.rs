@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use crate::apply::command::{Command, CommandResult};
 use crate::apply::writer::{Entry, EntryKind, Writer};
 use crate::exec::connection;
-use crate::state::dedup::{Limits, Recent};
+use crate::state::dedup::{DedupTable, Limits};
 use crate::state::meta::{Applied, Position};
 use crate::storage::database::Database;
 
@@ -75,7 +75,7 @@ impl Replica {
         State {
             content: self.db.content_hash().unwrap(),
             applied: Applied::load(&conn).unwrap(),
-            kept: Recent::load(&conn, self.limits).unwrap().kept(&conn),
+            kept: DedupTable::load(&conn, self.limits).unwrap().kept(&conn),
             keys: keys(&conn),
         }
     }
@@ -98,11 +98,11 @@ impl Replica {
     /// Checks that what is in memory is what a restart would find.
     pub(super) fn check_memory(&self) {
         let conn = connection::open_reader(&self.db.shared.files.main).unwrap();
-        let rebuilt = Recent::load(&conn, self.limits).unwrap();
+        let rebuilt = DedupTable::load(&conn, self.limits).unwrap();
         assert!(
-            rebuilt.same_as(&self.writer.recent),
+            rebuilt.same_as(&self.writer.dedup),
             "in memory {:#?}\nrebuilt {rebuilt:#?}",
-            self.writer.recent
+            self.writer.dedup
         );
     }
 }

@@ -14,10 +14,10 @@ use quorumlite_base::value::Value;
 use super::state_splits::{SCHEMA, statement};
 use super::state_support::*;
 use crate::apply::command::Command;
-use crate::apply::step::{Act, Seen, Step, digest, digest_error};
+use crate::apply::step::{Observed, Step, StepKind, digest, digest_error};
 use crate::read::readers::Readers;
 use crate::read::snapshot::Snapshot;
-use crate::speculative::executor::Tried;
+use crate::speculative::executor::SpeculativeOutcome;
 use crate::storage::database::Database;
 
 fn soon() -> Instant {
@@ -26,33 +26,33 @@ fn soon() -> Instant {
 
 pub(super) fn begin(db: &Database) -> Result<Snapshot> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-    let place = runtime.block_on(db.readers().snapshot_place(soon()))?;
-    db.readers().snapshot(true, soon(), &Cancel::new(), place)
+    let permit = runtime.block_on(db.readers().snapshot_permit(soon()))?;
+    db.readers().snapshot(true, soon(), &Cancel::new(), permit)
 }
 
 const AT: (i64, u64) = (1_700_000_000_000_000, 7);
 
-pub(super) fn run(snapshot: &Snapshot, statement: &Statement) -> Result<Tried> {
+pub(super) fn run(snapshot: &Snapshot, statement: &Statement) -> Result<SpeculativeOutcome> {
     snapshot.run(statement, false, &Default::default(), AT, soon(), &Cancel::new())
 }
 
 fn integer(snapshot: &Snapshot, sql: &str) -> i64 {
-    let tried = run(snapshot, &sql.into()).unwrap();
-    tried.outcome.unwrap().rows.values()[0][0].as_i64().unwrap()
+    let executed = run(snapshot, &sql.into()).unwrap();
+    executed.outcome.unwrap().rows.values()[0][0].as_i64().unwrap()
 }
 
 /// With all that its caller could have seen.
-fn step((statement, tried): (&Statement, &Tried)) -> Step {
-    let seen = match &tried.outcome {
-        Ok(outcome) => Seen {
+fn step((statement, executed): (&Statement, &SpeculativeOutcome)) -> Step {
+    let seen = match &executed.outcome {
+        Ok(outcome) => Observed {
             error: None,
             rows: Some(digest(statement, &outcome.rows)),
             rows_affected: Some(outcome.rows_affected),
             last_insert_rowid: Some(outcome.last_insert_rowid),
         },
-        Err(error) => Seen { error: Some(digest_error(error)), ..Seen::default() },
+        Err(error) => Observed { error: Some(digest_error(error)), ..Observed::default() },
     };
-    Step { act: Act::Run, timestamp_us: AT.0, seed: AT.1, seen, ..Step::default() }
+    Step { act: StepKind::Run, timestamp_us: AT.0, seed: AT.1, seen, ..Step::default() }
 }
 
 fn transaction(index: u64, statements: Vec<Statement>, steps: Vec<Step>) -> Command {
@@ -61,7 +61,7 @@ fn transaction(index: u64, statements: Vec<Statement>, steps: Vec<Step>) -> Comm
 
 /// After an ANALYZE on trial SQLite does not find `sqlite_stat4` there, so a transaction that drops it meets a
 /// conflict without anybody else.
-fn tried() -> impl Strategy<Value = Statement> {
+fn executed() -> impl Strategy<Value = Statement> {
     let drops_statistics = |s: &Statement| s.sql.starts_with("DROP TABLE sqlite_stat");
     statement(true).prop_filter("no statistics are dropped", move |s| !drops_statistics(s))
 }
@@ -76,7 +76,7 @@ proptest! {
     #[test]
     fn what_replicas_compute_is_what_was_seen_on_trial(
         before in prop::collection::vec(statement(true), 0..12),
-        transactions in prop::collection::vec(prop::collection::vec(tried(), 1..6), 1..5),
+        transactions in prop::collection::vec(prop::collection::vec(executed(), 1..6), 1..5),
     ) {
         let mut r = Replica::new();
         r.execute(SCHEMA).unwrap();
@@ -87,11 +87,11 @@ proptest! {
         }
         for statements in transactions {
             let snapshot = begin(&r.db).unwrap();
-            let tried: Result<Vec<_>> = statements.iter().map(|s| run(&snapshot, s)).collect();
+            let executed: Result<Vec<_>> = statements.iter().map(|s| run(&snapshot, s)).collect();
             drop(snapshot);
             // It took its transaction with it.
-            let Ok(tried) = tried else { continue };
-            let steps: Vec<Step> = statements.iter().zip(&tried).map(step).collect();
+            let Ok(executed) = executed else { continue };
+            let steps: Vec<Step> = statements.iter().zip(&executed).map(step).collect();
             let index = r.writer.applied().index() + 1;
             let texts: Vec<_> = statements.iter().map(|s| s.sql.clone()).collect();
             let result = r.apply(entry(index, vec![transaction(index, statements, steps)])).remove(0);
@@ -127,17 +127,17 @@ fn a_transaction_reads_one_state_while_the_log_is_written_moved_and_begun_anew()
                     let snapshot = begin(&db).unwrap();
                     let sum = "SELECT sum(balance) FROM account";
                     let looked = (|| {
-                        let tried = run(&snapshot, &sum.into())?;
-                        let sum_before = tried.outcome?.rows.values()[0][0].clone();
+                        let executed = run(&snapshot, &sum.into())?;
+                        let sum_before = executed.outcome?.rows.values()[0][0].clone();
                         assert_eq!(sum_before, Value::Integer(100 * ROWS));
                         let change = format!(
                             "UPDATE account SET balance = balance + 1 WHERE id % 500 = {i}"
                         );
                         run(&snapshot, &change.as_str().into())?.outcome?;
-                        let tried = run(&snapshot, &sum.into())?;
+                        let executed = run(&snapshot, &sum.into())?;
                         let changed = ROWS / 500;
                         assert_eq!(
-                            tried.outcome?.rows.values(),
+                            executed.outcome?.rows.values(),
                             [[Value::Integer(100 * ROWS + changed)]]
                         );
                         Ok::<_, Error>(())
@@ -286,10 +286,10 @@ fn what_a_transaction_took_back_has_no_effect_on_what_follows_in_it() {
         r.execute(&[fill]).unwrap();
     }
     plain
-        .apply(entry(3, vec![transaction(3, vec![look.into()], vec![act(Act::Run)])]))
+        .apply(entry(3, vec![transaction(3, vec![look.into()], vec![act(StepKind::Run)])]))
         .remove(0)
         .unwrap();
-    let acts = [Act::Savepoint, Act::Run, Act::Return, Act::Run];
+    let acts = [StepKind::Savepoint, StepKind::Run, StepKind::Return, StepKind::Run];
     let statements = ["", option, "", look].map(Statement::from);
     let command = transaction(3, statements.into(), acts.map(act).into());
     undone.apply(entry(3, vec![command])).remove(0).unwrap();
@@ -314,8 +314,11 @@ fn rows_that_fail_in_a_transaction_cost_no_more_than_themselves() {
     drop(snapshot);
 
     let act = |act| Step { act, ..Step::default() };
-    let of_one =
-        [(Act::Savepoint, ""), (Act::Run, "INSERT INTO once VALUES (2)"), (Act::Return, "")];
+    let of_one = [
+        (StepKind::Savepoint, ""),
+        (StepKind::Run, "INSERT INTO once VALUES (2)"),
+        (StepKind::Return, ""),
+    ];
     let mut all = vec![(fails, insert); ROWS];
     all.extend(of_one.map(|(a, sql)| (act(a), sql.into())).into_iter().cycle().take(3 * ROWS));
     let (steps, statements) = all.into_iter().unzip();
@@ -326,7 +329,7 @@ fn rows_that_fail_in_a_transaction_cost_no_more_than_themselves() {
 /// Whatever another replica saw elsewhere, all of them refuse it alike.
 #[test]
 fn a_difference_is_a_conflict_on_all_replicas_alike() {
-    let log = |seen: Seen| {
+    let log = |seen: Observed| {
         let step = Step { seen, tables: vec!["t".into()], ..Step::default() };
         let insert = Statement::from("INSERT INTO t VALUES (5) RETURNING a");
         vec![
@@ -341,10 +344,16 @@ fn a_difference_is_a_conflict_on_all_replicas_alike() {
         ]
     };
     for (seen, says) in [
-        (Seen::default(), None),
-        (Seen { rows_affected: Some(2), ..Seen::default() }, Some("change another number of rows")),
-        (Seen { rows: Some([0; 16]), ..Seen::default() }, Some("give other rows")),
-        (Seen { error: Some([0; 16]), ..Seen::default() }, Some("succeed, though it had failed")),
+        (Observed::default(), None),
+        (
+            Observed { rows_affected: Some(2), ..Observed::default() },
+            Some("change another number of rows"),
+        ),
+        (Observed { rows: Some([0; 16]), ..Observed::default() }, Some("give other rows")),
+        (
+            Observed { error: Some([0; 16]), ..Observed::default() },
+            Some("succeed, though it had failed"),
+        ),
     ] {
         let (mut together, mut apart) = (Replica::new(), Replica::new());
         let results = together.writer.apply(log(seen.clone())).unwrap();
@@ -378,11 +387,11 @@ fn a_schema_that_was_rolled_back_is_not_remembered() {
     // The last one fails without a savepoint, and all that is applied with it is rolled back and begun again.
     let unique = "UNIQUE constraint failed: t.a";
     let unique = Error::new(ErrorKind::Constraint, "SQLITE_CONSTRAINT_UNIQUE", unique);
-    let failed = Seen { error: Some(digest_error(&unique)), ..Seen::default() };
-    let steps = [Seen::default(), failed, Seen::default()];
+    let failed = Observed { error: Some(digest_error(&unique)), ..Observed::default() };
+    let steps = [Observed::default(), failed, Observed::default()];
     let steps = steps.map(|seen| Step { seen, ..Step::default() }).to_vec();
     let statements = [add, taken, "UPDATE t SET b = 1"].map(Statement::from).to_vec();
-    let tried = [
+    let executed = [
         first(),
         entry(2, vec![transaction(2, statements, steps)]),
         entry(3, vec![command(1, 3, 0, &[taken])]),
@@ -393,7 +402,7 @@ fn a_schema_that_was_rolled_back_is_not_remembered() {
         entry(2, vec![command(1, 2, 0, &[add, "ANALYZE", taken])]),
         entry(3, vec![command(1, 3, 0, &[add])]),
     ];
-    for (log, fails) in [(tried, [false, true]), (batch, [true, false])] {
+    for (log, fails) in [(executed, [false, true]), (batch, [true, false])] {
         let (mut together, mut apart, mut restarts) =
             (Replica::new(), Replica::new(), Replica::new());
         for entry in &log {
@@ -446,11 +455,11 @@ fn a_transaction_plans_with_the_statistics_that_replicas_have() {
     // All replicas must find what was found on trial.
     fn first(r: &mut Replica) -> i64 {
         let statement = Statement::from(FIRST);
-        let tried = run(&begin(&r.db).unwrap(), &statement).unwrap();
+        let executed = run(&begin(&r.db).unwrap(), &statement).unwrap();
         let index = r.writer.applied().index() + 1;
-        let steps = vec![step((&statement, &tried))];
+        let steps = vec![step((&statement, &executed))];
         r.apply(entry(index, vec![transaction(index, vec![statement], steps)])).remove(0).unwrap();
-        tried.outcome.unwrap().rows.values()[0][0].as_i64().unwrap()
+        executed.outcome.unwrap().rows.values()[0][0].as_i64().unwrap()
     }
     let fill = |a: &str, b: &str| {
         format!(
@@ -483,26 +492,26 @@ fn a_transaction_plans_with_the_statistics_that_replicas_have() {
 #[test]
 fn a_transaction_whose_state_was_given_up_is_in_nobodys_way() {
     let r = Replica::new();
-    let readers = Readers::with_places(&r.db.shared.files.main, Arc::default(), 1);
+    let readers = Readers::with_permits(&r.db.shared.files.main, Arc::default(), 1);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-    let place = || {
+    let permit = || {
         let deadline = Instant::now() + Duration::from_millis(50);
-        runtime.block_on(readers.snapshot_place(deadline))
+        runtime.block_on(readers.snapshot_permit(deadline))
     };
     let mut held = Vec::new();
     let error = loop {
-        match place() {
-            Ok(place) => {
-                held.push(readers.snapshot(true, soon(), &Cancel::new(), place).unwrap());
+        match permit() {
+            Ok(permit) => {
+                held.push(readers.snapshot(true, soon(), &Cancel::new(), permit).unwrap());
             }
             Err(error) => break error,
         }
     };
     assert_eq!((error.code(), held.len()), ("BUSY_TRANSACTIONS", 4));
     held[0].end(Error::closed());
-    held[0] = readers.snapshot(true, soon(), &Cancel::new(), place().unwrap()).unwrap();
+    held[0] = readers.snapshot(true, soon(), &Cancel::new(), permit().unwrap()).unwrap();
     // Nor is one that lies idle in the way for long.
-    runtime.block_on(readers.snapshot_place(soon())).unwrap();
+    runtime.block_on(readers.snapshot_permit(soon())).unwrap();
     let gone: Vec<_> = held.iter().filter_map(|s| run(s, &"SELECT 1".into()).err()).collect();
     assert_eq!((gone.len(), gone[0].code()), (1, "CONFLICT_SNAPSHOT_GONE"));
 }
@@ -582,10 +591,10 @@ fn replicas_plan_alike_after_a_change_of_the_schema() {
     let unseen = Step {
         holds_after: None,
         answers: None,
-        act: Act::Run,
+        act: StepKind::Run,
         timestamp_us: AT.0,
         seed: AT.1,
-        seen: Seen::default(),
+        seen: Observed::default(),
         tables: Vec::new(),
     };
     for replica in [&mut running, &mut restarted] {
@@ -622,7 +631,10 @@ fn what_a_savepoint_did_to_the_schema_is_taken_back_for_the_next_command() {
         let act = |act| Step { act, ..Step::default() };
         let statements =
             ["INSERT INTO t VALUES (1)", "", change, "SELECT 1", ""].map(Statement::from);
-        let steps = [Act::Run, Act::Savepoint, Act::Run, Act::Run, Act::Return].map(act).to_vec();
+        let steps =
+            [StepKind::Run, StepKind::Savepoint, StepKind::Run, StepKind::Run, StepKind::Return]
+                .map(act)
+                .to_vec();
         let log = [
             entry(1, vec![command(1, 1, 0, &["CREATE TABLE t(a)"])]),
             // The last one in the same entry as well.
@@ -676,7 +688,7 @@ fn a_read_is_left_out_only_in_the_very_next_command_after_the_index_that_it_name
         (5, Some(5), true, false),
         (6, None, true, false),
     ] {
-        let seen = Seen { rows: Some([0; 16]), ..Seen::default() };
+        let seen = Observed { rows: Some([0; 16]), ..Observed::default() };
         let steps = vec![Step { seen, holds_after, ..Step::default() }];
         let mut commands = vec![command(1, index, 0, &["INSERT INTO t VALUES (1)"])];
         let slot = usize::from(!is_first);

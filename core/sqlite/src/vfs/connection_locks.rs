@@ -19,7 +19,7 @@ use rusqlite::ffi;
 
 #[cfg(unix)]
 use crate::vfs::descriptors;
-use crate::vfs::disk_full::Watched;
+use crate::vfs::disk_full::WrappedMethods;
 use crate::vfs::{background, disk_full, new_files};
 
 const NONE: c_int = ffi::SQLITE_LOCK_NONE;
@@ -58,7 +58,7 @@ impl ConnectionLock {
     /// # Errors
     /// The file is gone.
     pub fn of(name: &CStr) -> io::Result<ConnectionLock> {
-        let id = FileId::behind(new_files::path(name).ok_or(io::ErrorKind::InvalidInput)?)?;
+        let id = FileId::inner_file(new_files::path(name).ok_or(io::ErrorKind::InvalidInput)?)?;
         let _whole = Whole::new();
         let mut files = FILES.lock();
         files.retain(|(_, file)| file.strong_count() > 0);
@@ -143,7 +143,7 @@ pub(crate) fn methods(methods: ffi::sqlite3_io_methods) -> ffi::sqlite3_io_metho
     }
 }
 
-/// What [`disk_full::watch`] was given for `file`, and the methods of the VFS below.
+/// What [`disk_full::wrap`] was given for `file`, and the methods of the VFS below.
 ///
 /// # Safety
 /// `file` is the open main file of a database, with the [`methods`] above, and nobody else uses it during
@@ -151,10 +151,10 @@ pub(crate) fn methods(methods: ffi::sqlite3_io_methods) -> ffi::sqlite3_io_metho
 unsafe fn parts<'a>(
     file: *mut ffi::sqlite3_file,
 ) -> (&'a mut ConnectionLock, &'a ffi::sqlite3_io_methods) {
-    // SAFETY: `watch` put both there, and `close` takes the lock away.
+    // SAFETY: `wrap` put both there, and `close` takes the lock away.
     unsafe {
-        let methods = &*(*(*file).pMethods.cast::<Watched>()).original;
-        (&mut **disk_full::kept_with::<ConnectionLock>(file), methods)
+        let methods = &*(*(*file).pMethods.cast::<WrappedMethods>()).original;
+        (&mut **disk_full::file_state::<ConnectionLock>(file), methods)
     }
 }
 
@@ -218,8 +218,8 @@ unsafe extern "C" fn close(file: *mut ffi::sqlite3_file) -> c_int {
     unsafe {
         #[cfg(unix)]
         descriptors::forget(file);
-        let original = (*(*file).pMethods.cast::<Watched>()).original;
-        let slot = disk_full::kept_with::<ConnectionLock>(file);
+        let original = (*(*file).pMethods.cast::<WrappedMethods>()).original;
+        let slot = disk_full::file_state::<ConnectionLock>(file);
         drop(Box::from_raw(*slot));
         *slot = std::ptr::null_mut();
         match (*original).xClose {

@@ -18,8 +18,8 @@ use crate::storage::database;
 use crate::vfs::connection_locks::ConnectionLock;
 #[cfg(unix)]
 use crate::vfs::descriptors;
-use crate::vfs::disk_full::Kept;
-use crate::vfs::wal_writes::Waiting;
+use crate::vfs::disk_full::FileState;
+use crate::vfs::wal_writes::WalBuffer;
 use crate::vfs::{disk_full, new_files, open_files, temporary};
 
 const NAME: &CStr = c"quorumlite";
@@ -117,19 +117,19 @@ unsafe extern "C" fn open(
             return code;
         }
         let synced = folder.map_or(Ok(()), |folder| database::sync_dir(&folder));
-        let kept = match synced {
+        let state = match synced {
             Err(e) => Err((e.os_error(), ffi::SQLITE_IOERR_DIR_FSYNC)),
             Ok(()) => {
-                kept_with(name, flags).map_err(|e| (e.raw_os_error(), ffi::SQLITE_IOERR_FSTAT))
+                file_state(name, flags).map_err(|e| (e.raw_os_error(), ffi::SQLITE_IOERR_FSTAT))
             }
         };
-        match kept {
-            Ok(kept) => {
+        match state {
+            Ok(state) => {
                 #[cfg(unix)]
-                if !matches!(kept, Kept::Nothing) && !name.is_null() {
+                if !matches!(state, FileState::Nothing) && !name.is_null() {
                     descriptors::note(file, CStr::from_ptr(name));
                 }
-                disk_full::watch(file, kept);
+                disk_full::wrap(file, state);
             }
             Err((reason, code)) => {
                 open_files::note(reason);
@@ -151,15 +151,15 @@ unsafe extern "C" fn open(
 ///
 /// # Safety
 /// `name` is null or what SQLite gave to xOpen.
-unsafe fn kept_with(name: ffi::sqlite3_filename, flags: c_int) -> io::Result<Kept> {
+unsafe fn file_state(name: ffi::sqlite3_filename, flags: c_int) -> io::Result<FileState> {
     if flags & ffi::SQLITE_OPEN_WAL != 0 {
-        return Ok(Kept::Writes(Waiting::default()));
+        return Ok(FileState::Writes(WalBuffer::default()));
     }
     if flags & ffi::SQLITE_OPEN_MAIN_DB != 0 && !name.is_null() {
         // SAFETY: promised by the caller.
-        return ConnectionLock::of(unsafe { CStr::from_ptr(name) }).map(Kept::Lock);
+        return ConnectionLock::of(unsafe { CStr::from_ptr(name) }).map(FileState::Lock);
     }
-    Ok(Kept::Nothing)
+    Ok(FileState::Nothing)
 }
 
 /// Temporary files have no name.

@@ -13,7 +13,7 @@ use quorumlite_base::sync::Mutex;
 use rusqlite::ffi;
 
 use crate::vfs::connection_locks::ConnectionLock;
-use crate::vfs::wal_writes::Waiting;
+use crate::vfs::wal_writes::WalBuffer;
 use crate::vfs::{connection_locks, open_files, wal_writes};
 
 thread_local! {
@@ -41,7 +41,7 @@ pub(crate) fn pretend(full: bool) {
 /// The methods of a file with ours in place of some of them, and those that it had. SQLite sees only the
 /// first field, at the same address.
 #[repr(C)]
-pub struct Watched {
+pub struct WrappedMethods {
     methods: ffi::sqlite3_io_methods,
     pub original: *const ffi::sqlite3_io_methods,
     kind: Kind,
@@ -55,25 +55,25 @@ enum Kind {
 }
 
 /// What is kept with an open file.
-pub enum Kept {
+pub enum FileState {
     /// The main file of a database: what its connection has locked.
     Lock(ConnectionLock),
     /// A write-ahead log: its writes are gathered.
-    Writes(Waiting),
+    Writes(WalBuffer),
     /// Any other file.
     Nothing,
 }
 
 /// One for each table of methods that the default VFS uses (a handful); they live as long as the
 /// process.
-struct Tables(Vec<&'static Watched>);
+struct Tables(Vec<&'static WrappedMethods>);
 
 // SAFETY: tables of methods are immutable and live as long as the process.
 unsafe impl Send for Tables {}
 
 static TABLES: Mutex<Tables> = Mutex::new(Tables(Vec::new()));
 
-/// The size of a file object of the default VFS; behind it [`watch`] keeps what is ours.
+/// The size of a file object of the default VFS; behind it [`wrap`] keeps what is ours.
 static OBJECT: AtomicUsize = AtomicUsize::new(0);
 
 /// How large a file object must be where one of the default VFS takes `size` bytes.
@@ -87,32 +87,32 @@ pub(crate) fn object_size(size: c_int) -> c_int {
 ///
 /// # Safety
 /// `file` has the size that [`object_size`] says.
-pub(crate) unsafe fn kept_with<T>(file: *mut ffi::sqlite3_file) -> *mut *mut T {
+pub(crate) unsafe fn file_state<T>(file: *mut ffi::sqlite3_file) -> *mut *mut T {
     // SAFETY: within the object, and aligned as SQLite aligns the object itself.
     unsafe { file.cast::<u8>().add(OBJECT.load(Ordering::Relaxed)).cast() }
 }
 
-/// Watches the writes to `file`, and puts the methods that go with `kept` in place.
+/// Watches the writes to `file`, and puts the methods that go with `state` in place.
 ///
 /// # Safety
 /// `file` was opened by the default VFS just now, on this thread, and has the size that
 /// [`object_size`] says.
-pub unsafe fn watch(file: *mut ffi::sqlite3_file, kept: Kept) {
+pub unsafe fn wrap(file: *mut ffi::sqlite3_file, state: FileState) {
     // SAFETY: an open file has methods, valid as long as the process.
     let original = unsafe { (*file).pMethods };
     if original.is_null() {
         return;
     }
-    let kind = match &kept {
-        Kept::Lock(_) => Kind::Main,
-        Kept::Writes(_) => Kind::Log,
-        Kept::Nothing => Kind::Other,
+    let kind = match &state {
+        FileState::Lock(_) => Kind::Main,
+        FileState::Writes(_) => Kind::Log,
+        FileState::Nothing => Kind::Other,
     };
     let whole = Whole::new();
     let mut tables = TABLES.lock();
-    let known = |t: &&Watched| std::ptr::eq(t.original, original) && t.kind == kind;
+    let known = |t: &&WrappedMethods| std::ptr::eq(t.original, original) && t.kind == kind;
     let known = tables.0.iter().copied().find(known);
-    let watched = known.unwrap_or_else(|| {
+    let wrapped = known.unwrap_or_else(|| {
         // SAFETY: as above.
         let methods = ffi::sqlite3_io_methods { xWrite: Some(write), ..unsafe { *original } };
         let methods = ffi::sqlite3_io_methods {
@@ -124,32 +124,33 @@ pub unsafe fn watch(file: *mut ffi::sqlite3_file, kept: Kept) {
             Kind::Log => wal_writes::methods(methods),
             _ => methods,
         };
-        let table: &'static Watched = Box::leak(Box::new(Watched { methods, original, kind }));
+        let table: &'static WrappedMethods =
+            Box::leak(Box::new(WrappedMethods { methods, original, kind }));
         tables.0.push(table);
         table
     });
     drop((tables, whole));
     // SAFETY: promised by the caller. The methods that look there are those of the same kind.
     unsafe {
-        match kept {
-            Kept::Lock(lock) => {
-                kept_with::<ConnectionLock>(file).write(Box::into_raw(Box::new(lock)))
+        match state {
+            FileState::Lock(lock) => {
+                file_state::<ConnectionLock>(file).write(Box::into_raw(Box::new(lock)))
             }
-            Kept::Writes(waiting) => {
-                kept_with::<Waiting>(file).write(Box::into_raw(Box::new(waiting)))
+            FileState::Writes(buffer) => {
+                file_state::<WalBuffer>(file).write(Box::into_raw(Box::new(buffer)))
             }
-            Kept::Nothing => {}
+            FileState::Nothing => {}
         }
     }
-    // SAFETY: the table outlives the file. The pointer is that of the whole `Watched`, so that
+    // SAFETY: the table outlives the file. The pointer is that of the whole `WrappedMethods`, so that
     // `write` may look behind the methods.
-    unsafe { (*file).pMethods = std::ptr::from_ref(watched).cast() };
+    unsafe { (*file).pMethods = std::ptr::from_ref(wrapped).cast() };
 }
 
 /// Writes as the default VFS does.
 ///
 /// # Safety
-/// That of xWrite, for a file that [`watch`] was given.
+/// That of xWrite, for a file that [`wrap`] was given.
 pub unsafe extern "C" fn write(
     file: *mut ffi::sqlite3_file,
     data: *const c_void,
@@ -161,9 +162,9 @@ pub unsafe extern "C" fn write(
         SEEN.set(true);
         return ffi::SQLITE_FULL;
     }
-    // SAFETY: only files that `watch` was given have this method, so their methods are the first
-    // field of a `Watched`.
-    let original = unsafe { &*(*(*file).pMethods.cast::<Watched>()).original };
+    // SAFETY: only files that `wrap` was given have this method, so their methods are the first
+    // field of a `WrappedMethods`.
+    let original = unsafe { &*(*(*file).pMethods.cast::<WrappedMethods>()).original };
     let Some(original_write) = original.xWrite else { return ffi::SQLITE_IOERR_WRITE };
     // SAFETY: the arguments are SQLite's own for this very file.
     let code = unsafe { original_write(file, data, length, offset) };

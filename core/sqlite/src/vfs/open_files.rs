@@ -7,7 +7,7 @@ use std::io;
 use quorumlite_base::host::disk::is_too_many_files;
 use rusqlite::ffi;
 
-use crate::vfs::disk_full::Watched;
+use crate::vfs::disk_full::WrappedMethods;
 
 thread_local! {
     static TOO_MANY: Cell<bool> = const { Cell::new(false) };
@@ -31,7 +31,7 @@ pub(crate) fn too_many() -> bool {
 /// Maps shared memory as the default VFS does; the first time opens a file for it.
 ///
 /// # Safety
-/// That of xShmMap, for a file whose methods are those of a [`Watched`] that had this one.
+/// That of xShmMap, for a file whose methods are those of a [`WrappedMethods`] that had this one.
 pub unsafe extern "C" fn shm_map(
     file: *mut ffi::sqlite3_file,
     region: c_int,
@@ -40,7 +40,7 @@ pub unsafe extern "C" fn shm_map(
     place: *mut *mut c_void,
 ) -> c_int {
     // SAFETY: promised by the caller.
-    let original = unsafe { &*(*(*file).pMethods.cast::<Watched>()).original };
+    let original = unsafe { &*(*(*file).pMethods.cast::<WrappedMethods>()).original };
     let Some(map) = original.xShmMap else { return ffi::SQLITE_IOERR_SHMMAP };
     // SAFETY: the arguments are SQLite's own for this very file.
     let code = unsafe { map(file, region, size, extend, place) };

@@ -42,7 +42,7 @@ pub(crate) fn was_refused() -> bool {
 
 /// What SQLite sees of a file. Behind it lies the file of the VFS below.
 #[repr(C)]
-struct Front {
+struct OverlayFile {
     methods: *const ffi::sqlite3_io_methods,
     /// Of the main file, from a `Box`; null for the write-ahead log.
     index: *mut WalIndex,
@@ -76,8 +76,8 @@ pub fn name(path: &Path) -> Result<&'static CStr> {
     static ON_DISK: OnceLock<Option<&CStr>> = OnceLock::new();
     static IN_MEMORY: OnceLock<Option<&CStr>> = OnceLock::new();
     let (registered, name) = match MemoryFolder::holds(path) {
-        true => (&IN_MEMORY, c"quorumlite-memory-trial"),
-        false => (&ON_DISK, c"quorumlite-trial"),
+        true => (&IN_MEMORY, c"quorumlite-memory-overlay"),
+        false => (&ON_DISK, c"quorumlite-overlay"),
     };
     let below = vfs_of(path)?;
     fork::once(registered, || register(name, below)).ok_or_else(|| {
@@ -100,7 +100,7 @@ fn register(name: &'static CStr, below: &CStr) -> Option<&'static CStr> {
     let mut vfs = unsafe { *below };
     vfs.pNext = std::ptr::null_mut();
     vfs.zName = name.as_ptr();
-    vfs.szOsFile = c_int::try_from(size_of::<Front>()).ok()?.checked_add(vfs.szOsFile)?;
+    vfs.szOsFile = c_int::try_from(size_of::<OverlayFile>()).ok()?.checked_add(vfs.szOsFile)?;
     vfs.xOpen = Some(open);
     vfs.xDelete = Some(delete);
     // SQLite keeps the pointer for the life of the process.
@@ -116,18 +116,18 @@ fn register(name: &'static CStr, below: &CStr) -> Option<&'static CStr> {
 /// This node's own.
 pub(crate) fn index_of(conn: &mut Connection) -> Result<&mut WalIndex> {
     let file = wal_index::main_file(conn)?;
-    // SAFETY: the main file of such a connection is a `Front` with an index, which lives until the connection
+    // SAFETY: the main file of such a connection is a `OverlayFile` with an index, which lives until the connection
     // closes it. The connection is borrowed for as long, so SQLite does not use it meanwhile.
-    Ok(unsafe { &mut *(*file.cast::<Front>()).index })
+    Ok(unsafe { &mut *(*file.cast::<OverlayFile>()).index })
 }
 
 /// The file of the VFS below.
 ///
 /// # Safety
 /// `file` is as large as this VFS asks for.
-unsafe fn behind(file: *mut ffi::sqlite3_file) -> *mut ffi::sqlite3_file {
-    // SAFETY: promised by the caller; the size of a `Front` keeps the alignment.
-    unsafe { file.cast::<Front>().add(1).cast() }
+unsafe fn inner_file(file: *mut ffi::sqlite3_file) -> *mut ffi::sqlite3_file {
+    // SAFETY: promised by the caller; the size of a `OverlayFile` keeps the alignment.
+    unsafe { file.cast::<OverlayFile>().add(1).cast() }
 }
 
 /// Calls a method of the file behind `file`.
@@ -135,7 +135,7 @@ macro_rules! below {
     ($file:expr, $method:ident($($argument:expr),*), $missing:expr) => {{
         // SAFETY: SQLite passes an open file of this VFS, and its own arguments.
         unsafe {
-            let file = behind($file);
+            let file = inner_file($file);
             match (*(*file).pMethods).$method {
                 Some(method) => method(file $(, $argument)*),
                 None => $missing,
@@ -152,7 +152,7 @@ unsafe extern "C" fn open(
     flags_out: *mut c_int,
 ) -> c_int {
     // SAFETY: `vfs` is that of an `Overlay`, the one below is registered, the arguments are SQLite's own, and `file` has
-    // room for a `Front` and for a file of the VFS below.
+    // room for a `OverlayFile` and for a file of the VFS below.
     unsafe {
         let below = (*vfs.cast::<Overlay>()).below;
         (*file).pMethods = std::ptr::null();
@@ -165,7 +165,7 @@ unsafe extern "C" fn open(
             }
             return open(below, name, file, flags, flags_out);
         }
-        let back = behind(file);
+        let back = inner_file(file);
         (*back).pMethods = std::ptr::null();
         let code = open(below, name, back, flags, flags_out);
         if code != ffi::SQLITE_OK {
@@ -178,7 +178,7 @@ unsafe extern "C" fn open(
             true => Box::into_raw(Box::<WalIndex>::default()),
             false => std::ptr::null_mut(),
         };
-        file.cast::<Front>().write(Front { methods: &METHODS, index });
+        file.cast::<OverlayFile>().write(OverlayFile { methods: &METHODS, index });
         ffi::SQLITE_OK
     }
 }
@@ -191,7 +191,8 @@ unsafe extern "C" fn close(file: *mut ffi::sqlite3_file) -> c_int {
     let code = below!(file, xClose(), ffi::SQLITE_IOERR_CLOSE);
     // SAFETY: the index came from a `Box`, and SQLite has unmapped it and will not use the file again.
     unsafe {
-        let index = std::mem::replace(&mut (*file.cast::<Front>()).index, std::ptr::null_mut());
+        let index =
+            std::mem::replace(&mut (*file.cast::<OverlayFile>()).index, std::ptr::null_mut());
         if !index.is_null() {
             drop(Box::from_raw(index));
         }
@@ -270,7 +271,7 @@ unsafe extern "C" fn shm_map(
     }
     // SAFETY: SQLite asks the main file for it, which has an index, and passes a place for the answer.
     unsafe {
-        let Some(index) = (*file.cast::<Front>()).index.as_mut() else {
+        let Some(index) = (*file.cast::<OverlayFile>()).index.as_mut() else {
             return ffi::SQLITE_IOERR_SHMMAP;
         };
         *place = index.region(region);

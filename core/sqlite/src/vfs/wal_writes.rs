@@ -15,7 +15,7 @@ use rusqlite::ffi;
 
 #[cfg(unix)]
 use crate::vfs::descriptors;
-use crate::vfs::disk_full::Watched;
+use crate::vfs::disk_full::WrappedMethods;
 use crate::vfs::{background, disk_full};
 
 /// The length of a frame's header.
@@ -29,7 +29,7 @@ const MOST: usize = 256 << 10;
 
 /// What waits to be written to one file.
 #[derive(Default)]
-pub struct Waiting {
+pub struct WalBuffer {
     bytes: Vec<u8>,
     /// Where in the file it belongs.
     at: i64,
@@ -39,7 +39,7 @@ pub struct Waiting {
     written_to: i64,
 }
 
-impl Waiting {
+impl WalBuffer {
     fn end(&self) -> i64 {
         self.at + self.bytes.len() as i64
     }
@@ -58,50 +58,50 @@ pub(crate) fn methods(methods: ffi::sqlite3_io_methods) -> ffi::sqlite3_io_metho
     }
 }
 
-/// What waits for `file`, which [`disk_full::watch`] was told to be a write-ahead log.
+/// What waits for `file`, which [`disk_full::wrap`] was told to be a write-ahead log.
 ///
 /// # Safety
 /// `file` is such a file, is open, and nobody else uses it during this call, nor during the life of
 /// the answer: SQLite uses a file from one thread at a time.
-unsafe fn waiting<'a>(file: *mut ffi::sqlite3_file) -> &'a mut Waiting {
-    // SAFETY: `watch` put the box there, and `close` takes it away.
-    unsafe { &mut **disk_full::kept_with::<Waiting>(file) }
+unsafe fn buffer<'a>(file: *mut ffi::sqlite3_file) -> &'a mut WalBuffer {
+    // SAFETY: `wrap` put the box there, and `close` takes it away.
+    unsafe { &mut **disk_full::file_state::<WalBuffer>(file) }
 }
 
 /// The methods of the default VFS.
 ///
 /// # Safety
-/// As [`waiting`].
+/// As [`buffer`].
 unsafe fn original<'a>(file: *mut ffi::sqlite3_file) -> &'a ffi::sqlite3_io_methods {
-    // SAFETY: the methods of such a file are the first field of a `Watched`.
-    unsafe { &*(*(*file).pMethods.cast::<Watched>()).original }
+    // SAFETY: the methods of such a file are the first field of a `WrappedMethods`.
+    unsafe { &*(*(*file).pMethods.cast::<WrappedMethods>()).original }
 }
 
 /// Writes what waits. What cannot be written is forgotten: the caller hears of it, and SQLite then
 /// rolls its transaction back.
 ///
 /// # Safety
-/// As [`waiting`].
+/// As [`buffer`].
 unsafe fn flush(file: *mut ffi::sqlite3_file) -> c_int {
     // SAFETY: promised by the caller.
-    let waiting = unsafe { waiting(file) };
-    if waiting.bytes.is_empty() {
+    let buffer = unsafe { buffer(file) };
+    if buffer.bytes.is_empty() {
         return ffi::SQLITE_OK;
     }
     // SAFETY: promised by the caller.
     #[cfg(unix)]
     if !unsafe { descriptors::is_ours(file) } {
         // It would be written over another file.
-        waiting.bytes.clear();
-        waiting.missing_header = None;
+        buffer.bytes.clear();
+        buffer.missing_header = None;
         return ffi::SQLITE_IOERR_WRITE;
     }
     let mut code = ffi::SQLITE_OK;
-    let end = waiting.bytes.len();
-    let gap = waiting.missing_header.take().map_or(end..end, |at| at..at + HEADER);
+    let end = buffer.bytes.len();
+    let gap = buffer.missing_header.take().map_or(end..end, |at| at..at + HEADER);
     for range in [0..gap.start, gap.end..end] {
-        let mut at = waiting.at + range.start as i64;
-        for part in waiting.bytes[range].chunks(AT_ONCE) {
+        let mut at = buffer.at + range.start as i64;
+        for part in buffer.bytes[range].chunks(AT_ONCE) {
             if code == ffi::SQLITE_OK {
                 // SAFETY: the bytes live until the call returns.
                 code = unsafe {
@@ -111,7 +111,7 @@ unsafe fn flush(file: *mut ffi::sqlite3_file) -> c_int {
             at += part.len() as i64;
         }
     }
-    waiting.bytes.clear();
+    buffer.bytes.clear();
     code
 }
 
@@ -122,38 +122,38 @@ unsafe extern "C" fn write(
     offset: i64,
 ) -> c_int {
     // SAFETY: SQLite passes one of our files, and `length` readable bytes.
-    let (waiting, bytes) = unsafe {
+    let (buffer, bytes) = unsafe {
         let length = usize::try_from(length).unwrap_or(0);
-        (waiting(file), slice::from_raw_parts(data.cast::<u8>(), length))
+        (buffer(file), slice::from_raw_parts(data.cast::<u8>(), length))
     };
-    if let Some(at) = waiting.missing_header
+    if let Some(at) = buffer.missing_header
         && bytes.len() == HEADER
-        && offset == waiting.at + at as i64
+        && offset == buffer.at + at as i64
     {
-        waiting.bytes[at..at + HEADER].copy_from_slice(bytes);
-        waiting.missing_header = None;
-        let is_due = bytes[4..8] != [0; 4] || waiting.bytes.len() > MOST;
+        buffer.bytes[at..at + HEADER].copy_from_slice(bytes);
+        buffer.missing_header = None;
+        let is_due = bytes[4..8] != [0; 4] || buffer.bytes.len() > MOST;
         // SAFETY: as above.
         return if is_due { unsafe { flush(file) } } else { ffi::SQLITE_OK };
     }
-    let starts_frame = bytes.len() >= 512 && offset != waiting.written_to;
+    let starts_frame = bytes.len() >= 512 && offset != buffer.written_to;
     let frame = offset - HEADER as i64;
-    if !starts_frame || waiting.missing_header.is_some() || frame != waiting.end() {
+    if !starts_frame || buffer.missing_header.is_some() || frame != buffer.end() {
         // SAFETY: as above.
         let code = unsafe { flush(file) };
         if code != ffi::SQLITE_OK {
             return code;
         }
-        waiting.at = frame;
+        buffer.at = frame;
     }
     if !starts_frame {
-        waiting.written_to = offset + i64::from(length);
+        buffer.written_to = offset + i64::from(length);
         // SAFETY: the arguments are SQLite's own.
         return unsafe { disk_full::write(file, data, length, offset) };
     }
-    waiting.missing_header = Some(waiting.bytes.len());
-    waiting.bytes.extend_from_slice(&[0; HEADER]);
-    waiting.bytes.extend_from_slice(bytes);
+    buffer.missing_header = Some(buffer.bytes.len());
+    buffer.bytes.extend_from_slice(&[0; HEADER]);
+    buffer.bytes.extend_from_slice(bytes);
     ffi::SQLITE_OK
 }
 
@@ -219,7 +219,7 @@ unsafe extern "C" fn close(file: *mut ffi::sqlite3_file) -> c_int {
     unsafe {
         #[cfg(unix)]
         descriptors::forget(file);
-        let slot = disk_full::kept_with::<Waiting>(file);
+        let slot = disk_full::file_state::<WalBuffer>(file);
         drop(Box::from_raw(*slot));
         *slot = std::ptr::null_mut();
         match original(file).xClose {

@@ -1,4 +1,4 @@
-//! [`Brake`]: lets a cluster take back a command that holds it up.
+//! [`ApplyWatchdog`]: lets a cluster take back a command that holds it up.
 //!
 //! Steps ([`budget`](crate::runtime::budget)) bound what a command does, equally on every node, but
 //! they do not see all that SQLite does for it. What they miss would hold up every node for hours. So a
@@ -35,7 +35,7 @@ pub struct Hold {
 
 /// See the module's documentation.
 #[derive(Default)]
-pub struct Brake {
+pub struct ApplyWatchdog {
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -51,7 +51,7 @@ struct State {
     /// Entries that were taken back, as far as the writer does not know it yet.
     voided: BTreeSet<u64>,
     /// The last committed entry that this node has heard of.
-    heard: Option<Position>,
+    observed: Option<Position>,
     closed: bool,
     abandoned: bool,
     /// Ends what replaces the database meanwhile, if anything does.
@@ -64,7 +64,7 @@ pub enum RolledBack {
     /// As it says itself.
     ByItself,
     /// Something in it was taken back: whatever it ended with may come from being interrupted.
-    TakenBack,
+    Voided,
     /// So, because the node is closed.
     Abandoned,
 }
@@ -77,7 +77,7 @@ struct Open {
 
 impl State {
     /// Whether something in the open transaction was taken back since it began.
-    fn is_taken_back(&self) -> bool {
+    fn is_voided(&self) -> bool {
         let Some(open) = &self.open else { return false };
         self.voided.range(open.entries.clone()).next().is_some()
     }
@@ -88,21 +88,21 @@ impl State {
     }
 
     fn interrupt(&self) {
-        if let Some(open) = self.open.as_ref().filter(|_| self.is_taken_back()) {
+        if let Some(open) = self.open.as_ref().filter(|_| self.is_voided()) {
             open.interrupt.interrupt();
         }
     }
 }
 
-impl Brake {
+impl ApplyWatchdog {
     /// The writer opens a transaction for `entries`. Gives those among them that were taken back.
     pub fn begin(&self, conn: &Connection, entries: RangeInclusive<u64>) -> BTreeSet<u64> {
         let mut state = self.state.lock();
         state.settled = state.settled.max(entries.start().saturating_sub(1));
-        let mut taken_back = state.voided.split_off(entries.start());
-        state.voided = taken_back.split_off(&(entries.end() + 1));
+        let mut voided = state.voided.split_off(entries.start());
+        state.voided = voided.split_off(&(entries.end() + 1));
         state.open = Some(Open { entries, interrupt: conn.get_interrupt_handle() });
-        taken_back
+        voided
     }
 
     /// Waits until nothing in the open transaction is held. False: something in it was taken back, and it
@@ -112,9 +112,9 @@ impl Brake {
     /// `Closed`: nobody will say what was decided.
     pub(crate) fn may_commit(&self) -> Result<bool> {
         let mut state = self.state.lock();
-        let waits = |s: &mut State| s.is_held() && !s.is_taken_back() && !s.closed;
+        let waits = |s: &mut State| s.is_held() && !s.is_voided() && !s.closed;
         self.changed.wait_while(&mut state, waits);
-        if state.is_taken_back() {
+        if state.is_voided() {
             return Ok(false);
         }
         if state.is_held() || state.abandoned {
@@ -129,17 +129,17 @@ impl Brake {
     /// The transaction that was open is rolled back.
     pub(crate) fn rolled_back(&self) -> RolledBack {
         let mut state = self.state.lock();
-        let taken_back = state.is_taken_back();
+        let voided = state.is_voided();
         state.open = None;
-        match taken_back {
+        match voided {
             _ if state.abandoned => RolledBack::Abandoned,
-            true => RolledBack::TakenBack,
+            true => RolledBack::Voided,
             false => RolledBack::ByItself,
         }
     }
 
     /// A power cut may have taken back what this node had applied of the entries up to `upto`.
-    pub fn distrust(&self, upto: u64) {
+    pub fn assume_applied(&self, upto: u64) {
         self.state.lock().answered = upto;
     }
 
@@ -154,7 +154,7 @@ impl Brake {
             return false;
         }
         let passed = |at: Position| at.term > hold.term || at.index > hold.after;
-        if state.settled >= hold.index || state.heard.is_some_and(passed) || state.closed {
+        if state.settled >= hold.index || state.observed.is_some_and(passed) || state.closed {
             return false;
         }
         state.held = Some(hold);
@@ -162,15 +162,15 @@ impl Brake {
     }
 
     /// Everything up to `upto` is committed, and may have to wait for the writer for long. Gives the entries
-    /// of which [`Brake::hear`] must be told before more is committed.
+    /// of which [`ApplyWatchdog::observe`] must be told before more is committed.
     pub fn commit(&self, upto: Position) -> Range<u64> {
-        let before = self.state.lock().heard.replace(upto);
+        let before = self.state.lock().observed.replace(upto);
         before.map_or(0, |at| at.index) + 1..upto.index + 1
     }
 
     /// What a committed entry says. `decided`: it takes back the entry with this index, or none where that
     /// is 0.
-    pub fn hear(&self, at: Position, decided: Option<u64>) {
+    pub fn observe(&self, at: Position, decided: Option<u64>) {
         let mut state = self.state.lock();
         if let Some(index) = decided.filter(|index| *index > state.settled && *index < at.index) {
             state.voided.insert(index);
@@ -190,7 +190,7 @@ impl Brake {
     pub fn replaced(&self, upto: Option<Position>) {
         let mut state = self.state.lock();
         state.held = None;
-        state.heard = upto.max(state.heard);
+        state.observed = upto.max(state.observed);
         self.changed.notify_all();
     }
 
@@ -201,7 +201,7 @@ impl Brake {
     }
 
     /// Ends once more what is taken back: a batch goes on with its next statement when one is interrupted.
-    pub fn insist(&self) {
+    pub fn repeat_interrupt(&self) {
         self.state.lock().interrupt();
     }
 
@@ -239,23 +239,27 @@ mod tests {
     }
 
     /// With a transaction for the entries 5 to 7.
-    fn open() -> (Arc<Brake>, Connection) {
+    fn open() -> (Arc<ApplyWatchdog>, Connection) {
         // Or statements in this process have no bound on memory.
         crate::runtime::allocator::install();
-        let (brake, conn) = (Arc::<Brake>::default(), Connection::open_in_memory().unwrap());
-        assert!(brake.begin(&conn, 5..=7).is_empty());
-        (brake, conn)
+        let (watchdog, conn) =
+            (Arc::<ApplyWatchdog>::default(), Connection::open_in_memory().unwrap());
+        assert!(watchdog.begin(&conn, 5..=7).is_empty());
+        (watchdog, conn)
     }
 
-    /// What becomes of the transaction once `hear` has been heard, and not before.
-    fn decided(brake: &Arc<Brake>, hear: impl FnOnce(&Brake)) -> Result<bool> {
+    /// What becomes of the transaction once `observe` has been heard, and not before.
+    fn decided(
+        watchdog: &Arc<ApplyWatchdog>,
+        observe: impl FnOnce(&ApplyWatchdog),
+    ) -> Result<bool> {
         let waiting = std::thread::spawn({
-            let brake = brake.clone();
-            move || brake.may_commit()
+            let watchdog = watchdog.clone();
+            move || watchdog.may_commit()
         });
         std::thread::sleep(Duration::from_millis(20));
         assert!(!waiting.is_finished());
-        hear(brake);
+        observe(watchdog);
         waiting.join().unwrap()
     }
 
@@ -267,69 +271,69 @@ mod tests {
             // The next leader has not heard of a decision, so there was none.
             (at(3, 10), None, true),
         ] {
-            let (brake, _conn) = open();
-            assert!(brake.hold(HOLD));
+            let (watchdog, _conn) = open();
+            assert!(watchdog.hold(HOLD));
             // A decision of before, one about another entry, and an entry after it.
-            assert_eq!(brake.commit(at(2, 10)), 1..11);
-            brake.hear(at(2, 9), Some(0));
-            brake.hear(at(2, 10), Some(3));
-            brake.hear(at(2, 10), None);
-            assert_eq!(decided(&brake, |b| b.hear(entry, decision)).unwrap(), commits);
+            assert_eq!(watchdog.commit(at(2, 10)), 1..11);
+            watchdog.observe(at(2, 9), Some(0));
+            watchdog.observe(at(2, 10), Some(3));
+            watchdog.observe(at(2, 10), None);
+            assert_eq!(decided(&watchdog, |b| b.observe(entry, decision)).unwrap(), commits);
         }
-        let (brake, _conn) = open();
-        assert!(brake.hold(HOLD));
-        assert_eq!(decided(&brake, Brake::close).unwrap_err().code(), "CLOSED");
+        let (watchdog, _conn) = open();
+        assert!(watchdog.hold(HOLD));
+        assert_eq!(decided(&watchdog, ApplyWatchdog::close).unwrap_err().code(), "CLOSED");
     }
 
     #[test]
     fn nothing_is_promised_that_may_be_broken_already() {
-        let (brake, _conn) = open();
-        assert!(!brake.hold(Hold { index: 4, ..HOLD }), "it is committed");
-        assert_eq!(brake.commit(at(2, 10)), 1..11);
-        assert!(!brake.hold(HOLD), "the decision may be among what was committed");
-        assert!(brake.hold(Hold { after: 12, ..HOLD }));
-        assert_eq!(brake.commit(at(3, 14)), 11..15);
-        brake.hear(at(3, 13), None);
-        assert!(!brake.hold(Hold { after: 15, ..HOLD }), "a leader of before");
-        assert!(brake.may_commit().unwrap());
-        assert!(!brake.hold(Hold { term: 3, after: 15, index: 7 }), "it is being committed");
-        assert!(brake.hold(Hold { term: 3, after: 15, index: 8 }));
+        let (watchdog, _conn) = open();
+        assert!(!watchdog.hold(Hold { index: 4, ..HOLD }), "it is committed");
+        assert_eq!(watchdog.commit(at(2, 10)), 1..11);
+        assert!(!watchdog.hold(HOLD), "the decision may be among what was committed");
+        assert!(watchdog.hold(Hold { after: 12, ..HOLD }));
+        assert_eq!(watchdog.commit(at(3, 14)), 11..15);
+        watchdog.observe(at(3, 13), None);
+        assert!(!watchdog.hold(Hold { after: 15, ..HOLD }), "a leader of before");
+        assert!(watchdog.may_commit().unwrap());
+        assert!(!watchdog.hold(Hold { term: 3, after: 15, index: 7 }), "it is being committed");
+        assert!(watchdog.hold(Hold { term: 3, after: 15, index: 8 }));
     }
 
     #[test]
     fn what_was_taken_back_before_its_turn_is_told_when_that_comes() {
-        let (brake, conn) = open();
-        brake.hear(at(2, 12), Some(9));
-        assert!(brake.may_commit().unwrap());
-        assert_eq!(brake.begin(&conn, 8..=11), BTreeSet::from([9]));
-        assert!(brake.may_commit().unwrap(), "the writer knows it");
-        assert!(brake.begin(&conn, 12..=12).is_empty());
+        let (watchdog, conn) = open();
+        watchdog.observe(at(2, 12), Some(9));
+        assert!(watchdog.may_commit().unwrap());
+        assert_eq!(watchdog.begin(&conn, 8..=11), BTreeSet::from([9]));
+        assert!(watchdog.may_commit().unwrap(), "the writer knows it");
+        assert!(watchdog.begin(&conn, 12..=12).is_empty());
     }
 
     #[test]
     fn a_statement_of_what_is_taken_back_ends() {
-        let (brake, conn) = open();
+        let (watchdog, conn) = open();
         let endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n";
-        let heard = std::thread::spawn({
-            let brake = brake.clone();
+        let observed = std::thread::spawn({
+            let watchdog = watchdog.clone();
             move || {
                 std::thread::sleep(Duration::from_millis(20));
-                brake.hear(at(2, 10), Some(7));
+                watchdog.observe(at(2, 10), Some(7));
                 // It may not have begun.
-                while !brake.state.lock().closed {
-                    brake.insist();
+                while !watchdog.state.lock().closed {
+                    watchdog.repeat_interrupt();
                 }
             }
         });
         let ended = conn.query_row(endless, [], |_| Ok(())).unwrap_err();
         assert_eq!(ended.sqlite_error_code(), Some(rusqlite::ErrorCode::OperationInterrupted));
-        assert_eq!(brake.rolled_back(), RolledBack::TakenBack);
-        assert_eq!(brake.rolled_back(), RolledBack::ByItself);
-        brake.close();
-        heard.join().unwrap();
-        assert_eq!(brake.begin(&conn, 5..=7), BTreeSet::from([7]));
-        brake.abandon();
-        assert_eq!(brake.may_commit().unwrap_err().code(), "CLOSED");
-        assert_eq!(brake.rolled_back(), RolledBack::Abandoned);
+        assert_eq!(watchdog.rolled_back(), RolledBack::Voided);
+        assert_eq!(watchdog.rolled_back(), RolledBack::ByItself);
+        watchdog.close();
+        observed.join().unwrap();
+        assert_eq!(watchdog.begin(&conn, 5..=7), BTreeSet::from([7]));
+        watchdog.abandon();
+        assert_eq!(watchdog.may_commit().unwrap_err().code(), "CLOSED");
+        assert_eq!(watchdog.rolled_back(), RolledBack::Abandoned);
     }
 }

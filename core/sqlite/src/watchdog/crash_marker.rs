@@ -62,7 +62,7 @@ const DIED: &str = "the process ended while it was applied";
 struct Suspect {
     first: u64,
     last: u64,
-    deaths: u32,
+    crashes: u32,
     points: u32,
 }
 
@@ -88,12 +88,12 @@ struct Found {
 impl Record {
     fn encode(&self) -> [u8; HEAD] {
         let mut out = [0; HEAD];
-        let Suspect { first, last, deaths, points } = self.suspect;
+        let Suspect { first, last, crashes, points } = self.suspect;
         out[..8].copy_from_slice(&MAGIC);
         for (i, word) in [self.first, self.last, self.boot, first, last].into_iter().enumerate() {
             out[8 + 8 * i..16 + 8 * i].copy_from_slice(&word.to_le_bytes());
         }
-        out[48..52].copy_from_slice(&deaths.to_le_bytes());
+        out[48..52].copy_from_slice(&crashes.to_le_bytes());
         out[52..56].copy_from_slice(&points.to_le_bytes());
         let crc = crc32c::crc32c(&out[..CHECKED]);
         out[CHECKED..CHECKED + 4].copy_from_slice(&crc.to_le_bytes());
@@ -108,7 +108,7 @@ fn decode(bytes: &[u8]) -> Option<Found> {
         return None;
     }
     let suspect =
-        Suspect { first: word(32)?, last: word(40)?, deaths: half(48)?, points: half(52)? };
+        Suspect { first: word(32)?, last: word(40)?, crashes: half(48)?, points: half(52)? };
     let flag = |at: u64| bytes.get(at as usize).is_some_and(|b| *b != 0);
     let reason = bytes.get(REASON_AT as usize..).unwrap_or_default();
     let end = reason.iter().position(|b| *b == 0).unwrap_or(reason.len());
@@ -137,10 +137,10 @@ impl Found {
             (false, false) => HALF,
         };
         if one_by_one {
-            let (deaths, points) = (known.deaths + 1, known.points + points);
-            Suspect { first, last, deaths, points }
+            let (crashes, points) = (known.crashes + 1, known.points + points);
+            Suspect { first, last, crashes, points }
         } else {
-            Suspect { first, last, deaths: 1, points }
+            Suspect { first, last, crashes: 1, points }
         }
     }
 }
@@ -154,7 +154,7 @@ const STEP: Duration = Duration::from_nanos(480);
 
 /// What the apply thread and the one who watches its pace share.
 #[derive(Debug)]
-pub struct ApplyPace {
+pub struct ApplyMonitor {
     file: Option<MarkFile>,
     /// The number of the transaction that is applied, 0 where none is.
     busy: AtomicU64,
@@ -170,15 +170,15 @@ pub struct ApplyPace {
 
 /// The longest that one command was seen to run.
 #[derive(Debug, Default)]
-pub struct Longest {
+pub struct CommandTimer {
     command: u64,
     /// What the apply thread had used when it was first seen.
     since: Duration,
 }
 
-impl ApplyPace {
-    fn new(file: Option<MarkFile>, after_reboot: bool) -> ApplyPace {
-        ApplyPace {
+impl ApplyMonitor {
+    fn new(file: Option<MarkFile>, after_reboot: bool) -> ApplyMonitor {
+        ApplyMonitor {
             file,
             busy: AtomicU64::new(0),
             entry: AtomicU64::new(0),
@@ -206,12 +206,12 @@ impl ApplyPace {
 
     /// The entry whose command has used far more of a processor than its budget stands for, or more than
     /// `bound`. `seen` is the caller's, from call to call.
-    pub fn runaway(&self, seen: &mut Longest, bound: Option<Duration>) -> Option<u64> {
+    pub fn runaway(&self, seen: &mut CommandTimer, bound: Option<Duration>) -> Option<u64> {
         let command = self.commands.load(Ordering::Acquire);
         let entry = self.entry.load(Ordering::Acquire);
         let used = self.time.get()?.used();
         if entry == 0 || command != seen.command {
-            *seen = Longest { command, since: used };
+            *seen = CommandTimer { command, since: used };
             return None;
         }
         let steps = u32::try_from(self.steps.load(Ordering::Relaxed)).unwrap_or(u32::MAX);
@@ -233,21 +233,25 @@ impl ApplyPace {
 
 /// See the module's documentation.
 #[derive(Debug)]
-pub struct ApplyMark {
-    pace: Arc<ApplyPace>,
+pub struct CrashMarker {
+    monitor: Arc<ApplyMonitor>,
     record: Record,
     reason: String,
     transactions: u64,
     one_by_one: bool,
 }
 
-impl ApplyMark {
+impl CrashMarker {
     /// Judges what is left in `dir`, a node's directory, of the process before. A file that cannot be
     /// read or written costs no more than what it is for.
-    pub fn open(dir: &Path, applied: u64) -> ApplyMark {
+    pub fn open(dir: &Path, applied: u64) -> CrashMarker {
         if MemoryFolder::holds(dir) {
             // No process comes after this one.
-            return ApplyMark::new(ApplyPace::new(None, false), Record::default(), String::new());
+            return CrashMarker::new(
+                ApplyMonitor::new(None, false),
+                Record::default(),
+                String::new(),
+            );
         }
         let path = dir.join(FILE);
         let file = open_above(|| private::create_file().read(true).truncate(false).open(&path));
@@ -266,34 +270,40 @@ impl ApplyMark {
         let found = decode(&bytes).unwrap_or_default();
         let after_reboot = !bytes.is_empty() && found.record.boot != boot;
         let suspect = found.judge(applied, boot);
-        let reason = match (suspect.deaths > found.record.suspect.deaths, found.failed) {
+        let reason = match (suspect.crashes > found.record.suspect.crashes, found.failed) {
             (true, false) => DIED.to_owned(),
             _ => found.reason,
         };
-        if suspect.deaths > 0 {
-            let Suspect { first, last, deaths, .. } = suspect;
-            tracing::warn!(first, last, deaths, reason, "applying did not end the last time");
+        if suspect.crashes > 0 {
+            let Suspect { first, last, crashes, .. } = suspect;
+            tracing::warn!(first, last, crashes, reason, "applying did not end the last time");
         }
         let record = Record { first: 0, last: 0, boot, suspect };
-        let mark = ApplyMark::new(ApplyPace::new(file.ok(), after_reboot), record, reason);
+        let mark = CrashMarker::new(ApplyMonitor::new(file.ok(), after_reboot), record, reason);
         mark.write_all(false);
         mark
     }
 
-    fn new(pace: ApplyPace, record: Record, reason: String) -> ApplyMark {
-        ApplyMark { pace: Arc::new(pace), record, reason, transactions: 0, one_by_one: false }
+    fn new(monitor: ApplyMonitor, record: Record, reason: String) -> CrashMarker {
+        CrashMarker {
+            monitor: Arc::new(monitor),
+            record,
+            reason,
+            transactions: 0,
+            one_by_one: false,
+        }
     }
 
-    pub fn pace(&self) -> Arc<ApplyPace> {
-        self.pace.clone()
+    pub fn monitor(&self) -> Arc<ApplyMonitor> {
+        self.monitor.clone()
     }
 
     /// What must not be applied any more, if there is such a thing.
     pub fn halted(&self) -> Option<Halted> {
-        let Suspect { first, last, deaths, points } = self.record.suspect;
+        let Suspect { first, last, crashes, points } = self.record.suspect;
         (first == last && points >= HALT).then(|| Halted {
             index: first,
-            attempts: deaths,
+            attempts: crashes,
             reason: self.reason.clone(),
         })
     }
@@ -307,26 +317,26 @@ impl ApplyMark {
     pub fn begin(&mut self, first: u64, last: u64) {
         self.one_by_one = self.is_suspect(first);
         (self.record.first, self.record.last) = (first, last);
-        write(self.pace.file.as_ref(), 0, &self.record.encode());
+        write(self.monitor.file.as_ref(), 0, &self.record.encode());
         self.transactions += 1;
-        self.pace.time.get_or_init(ProcessorTime::of_this_thread);
-        self.pace.busy.store(self.transactions, Ordering::Release);
+        self.monitor.time.get_or_init(ProcessorTime::of_this_thread);
+        self.monitor.busy.store(self.transactions, Ordering::Release);
     }
 
     /// A command of this entry begins to run, or has ended.
     pub fn command(&self, entry: Option<u64>) {
         if entry.is_some() {
-            self.pace.commands.fetch_add(1, Ordering::Release);
+            self.monitor.commands.fetch_add(1, Ordering::Release);
         }
-        self.pace.entry.store(entry.unwrap_or(0), Ordering::Release);
+        self.monitor.entry.store(entry.unwrap_or(0), Ordering::Release);
         if self.one_by_one {
-            write(self.pace.file.as_ref(), RUNNING_AT, &[u8::from(entry.is_some())]);
+            write(self.monitor.file.as_ref(), RUNNING_AT, &[u8::from(entry.is_some())]);
         }
     }
 
     /// So many steps a command may use.
     pub(crate) fn allow(&self, steps: u64) {
-        self.pace.steps.store(steps, Ordering::Relaxed);
+        self.monitor.steps.store(steps, Ordering::Relaxed);
     }
 
     /// The transaction was committed or rolled back.
@@ -360,8 +370,8 @@ impl ApplyMark {
     }
 
     fn idle(&self) {
-        self.pace.busy.store(0, Ordering::Release);
-        self.pace.entry.store(0, Ordering::Release);
+        self.monitor.busy.store(0, Ordering::Release);
+        self.monitor.entry.store(0, Ordering::Release);
     }
 
     fn write_all(&self, failed: bool) {
@@ -372,7 +382,7 @@ impl ApplyMark {
         let room = &mut out[REASON_AT as usize..LENGTH - 1];
         let reason = &self.reason.as_bytes()[..self.reason.len().min(room.len())];
         room[..reason.len()].copy_from_slice(reason);
-        write(self.pace.file.as_ref(), 0, &out);
+        write(self.monitor.file.as_ref(), 0, &out);
     }
 }
 
@@ -382,7 +392,7 @@ pub fn halted_in(dir: &Path, applied: u64) -> Option<Halted> {
     let suspect = found.judge(applied, boot_id());
     (suspect.first == suspect.last && suspect.points >= HALT).then(|| Halted {
         index: suspect.first,
-        attempts: suspect.deaths,
+        attempts: suspect.crashes,
         reason: if found.reason.is_empty() { DIED.to_owned() } else { found.reason },
     })
 }
@@ -429,12 +439,12 @@ mod tests {
     use super::*;
 
     /// What a process leaves that dies in `f`, and what the next one finds.
-    fn die(dir: &Path, applied: u64, f: impl FnOnce(&mut ApplyMark)) -> ApplyMark {
-        f(&mut ApplyMark::open(dir, applied));
-        ApplyMark::open(dir, applied)
+    fn die(dir: &Path, applied: u64, f: impl FnOnce(&mut CrashMarker)) -> CrashMarker {
+        f(&mut CrashMarker::open(dir, applied));
+        CrashMarker::open(dir, applied)
     }
 
-    fn in_a_statement(mark: &mut ApplyMark) {
+    fn in_a_statement(mark: &mut CrashMarker) {
         mark.begin(8, 8);
         mark.command(Some(8));
     }
@@ -451,14 +461,14 @@ mod tests {
         assert_eq!((halted.index, halted.attempts), (8, 3));
         assert_eq!(halted.reason, DIED);
         assert_eq!(halted_in(dir.path(), 7), Some(halted));
-        assert_eq!(ApplyMark::open(dir.path(), 8).halted(), None, "it was applied after all");
+        assert_eq!(CrashMarker::open(dir.path(), 8).halted(), None, "it was applied after all");
     }
 
     #[test]
     fn what_was_committed_is_no_death() {
         let dir = tempfile::tempdir().unwrap();
         die(dir.path(), 5, |mark| mark.begin(6, 9));
-        let mark = ApplyMark::open(dir.path(), 9);
+        let mark = CrashMarker::open(dir.path(), 9);
         assert_eq!(mark.record.suspect, Suspect::default());
     }
 
@@ -468,20 +478,20 @@ mod tests {
         die(dir.path(), 5, |mark| mark.begin(6, 6));
         let mark = die(dir.path(), 6, in_a_statement);
         assert_eq!(mark.halted(), None);
-        assert_eq!(mark.record.suspect, Suspect { first: 8, last: 8, deaths: 1, points: HALF });
+        assert_eq!(mark.record.suspect, Suspect { first: 8, last: 8, crashes: 1, points: HALF });
     }
 
     #[test]
     fn a_death_that_may_come_from_outside_counts_half() {
         let dir = tempfile::tempdir().unwrap();
-        let killed_late = |mark: &mut ApplyMark| {
+        let killed_late = |mark: &mut CrashMarker| {
             in_a_statement(mark);
-            let seen = mark.pace().watch(0);
-            mark.pace().watch(seen);
+            let seen = mark.monitor().watch(0);
+            mark.monitor().watch(seen);
         };
-        for deaths in 1..=4 {
+        for crashes in 1..=4 {
             let mark = die(dir.path(), 7, killed_late);
-            assert_eq!(mark.halted(), None, "after {deaths}");
+            assert_eq!(mark.halted(), None, "after {crashes}");
         }
         assert_eq!(die(dir.path(), 7, killed_late).halted().unwrap().attempts, 5);
 
@@ -489,7 +499,7 @@ mod tests {
         for _ in 0..2 {
             die(dir.path(), 7, in_a_statement);
         }
-        let committing = |mark: &mut ApplyMark| {
+        let committing = |mark: &mut CrashMarker| {
             in_a_statement(mark);
             mark.command(None);
         };
@@ -500,8 +510,8 @@ mod tests {
     #[test]
     fn only_a_command_that_works_for_long_is_a_runaway() {
         let dir = tempfile::tempdir().unwrap();
-        let mut mark = ApplyMark::open(dir.path(), 0);
-        let (pace, mut seen) = (mark.pace(), Longest::default());
+        let mut mark = CrashMarker::open(dir.path(), 0);
+        let (monitor, mut seen) = (mark.monitor(), CommandTimer::default());
         let bound = Some(Duration::from_millis(50));
         let work = || {
             let time = ProcessorTime::of_this_thread();
@@ -511,29 +521,29 @@ mod tests {
         mark.begin(7, 9);
         for _ in 0..3 {
             mark.command(Some(7));
-            assert_eq!(pace.runaway(&mut seen, bound), None, "another one each time");
+            assert_eq!(monitor.runaway(&mut seen, bound), None, "another one each time");
             work();
         }
-        assert_eq!(pace.runaway(&mut seen, None), None);
-        assert_eq!(pace.runaway(&mut seen, bound), Some(7));
+        assert_eq!(monitor.runaway(&mut seen, None), None);
+        assert_eq!(monitor.runaway(&mut seen, bound), Some(7));
         mark.command(None);
-        assert_eq!(pace.runaway(&mut seen, bound), None);
+        assert_eq!(monitor.runaway(&mut seen, bound), None);
         if cfg!(any(windows, target_os = "linux", target_vendor = "apple")) {
             mark.command(Some(8));
-            assert_eq!(pace.runaway(&mut seen, bound), None);
+            assert_eq!(monitor.runaway(&mut seen, bound), None);
             std::thread::sleep(Duration::from_millis(60));
-            assert_eq!(pace.runaway(&mut seen, bound), None, "it waits for the disk");
+            assert_eq!(monitor.runaway(&mut seen, bound), None, "it waits for the disk");
         }
     }
 
     #[test]
     fn a_statement_that_is_not_slow_is_not_called_so() {
         let dir = tempfile::tempdir().unwrap();
-        let mut mark = ApplyMark::open(dir.path(), 0);
+        let mut mark = CrashMarker::open(dir.path(), 0);
         let mut seen = 0;
         for index in 1..10 {
             mark.begin(index, index);
-            seen = mark.pace().watch(seen);
+            seen = mark.monitor().watch(seen);
             mark.ended(index);
         }
         assert!(!decode(&std::fs::read(dir.path().join(FILE)).unwrap()).unwrap().slow);
@@ -568,7 +578,7 @@ mod tests {
         assert!(mark.halted().is_some());
         mark.retry();
         assert_eq!(mark.halted(), None);
-        assert_eq!(ApplyMark::open(dir.path(), 7).halted(), None);
+        assert_eq!(CrashMarker::open(dir.path(), 7).halted(), None);
         assert_eq!(die(dir.path(), 7, in_a_statement).halted().unwrap().attempts, 4);
     }
 
@@ -608,7 +618,7 @@ mod tests {
             (ErrorKind::Corruption, "SQLITE_NOTADB", false),
         ] {
             let dir = tempfile::tempdir().unwrap();
-            let fail = |mark: &mut ApplyMark| {
+            let fail = |mark: &mut CrashMarker| {
                 in_a_statement(mark);
                 mark.failed(&Error::new(kind, code, "x"));
             };

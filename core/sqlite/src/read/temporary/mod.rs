@@ -27,12 +27,12 @@ thread_local! {
 }
 
 /// While it lives, this thread is on the connection of a session, where a reader may change what is temporary.
-pub struct OwnConnection(PhantomData<*const ()>);
+pub struct SessionConnection(PhantomData<*const ()>);
 
-impl OwnConnection {
-    fn begin() -> OwnConnection {
+impl SessionConnection {
+    fn begin() -> SessionConnection {
         ON_OWN.set(true);
-        OwnConnection(PhantomData)
+        SessionConnection(PhantomData)
     }
 
     pub(crate) fn is_active() -> bool {
@@ -40,7 +40,7 @@ impl OwnConnection {
     }
 }
 
-impl Drop for OwnConnection {
+impl Drop for SessionConnection {
     fn drop(&mut self) {
         ON_OWN.set(false);
     }

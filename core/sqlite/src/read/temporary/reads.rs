@@ -10,12 +10,12 @@ use rusqlite::Connection;
 
 use crate::exec::compile::with_deep_stack;
 use crate::exec::describe::first_statement;
-use crate::exec::with_callbacks::{Calling, Purpose};
+use crate::exec::with_callbacks::{CallbackScope, Purpose};
 use crate::policy::catalog;
 use crate::runtime::budget::Budget;
 use crate::runtime::callbacks::Callbacks;
 use crate::runtime::error::Failure;
-use crate::runtime::memory::Allowance;
+use crate::runtime::memory::MemoryLimit;
 use crate::runtime::{error, internal};
 use crate::sql::first_keyword;
 
@@ -41,7 +41,7 @@ struct Opened {
 ///
 /// # Errors
 /// It does not compile.
-pub(crate) fn stand_ins(
+pub(crate) fn proxy_reads(
     conn: &Connection,
     sql: &str,
     callbacks: &Callbacks,
@@ -51,7 +51,7 @@ pub(crate) fn stand_ins(
         return Ok(BTreeSet::new());
     }
     let compile = || opened_by(conn, sql).map_err(error::failure);
-    let opened = Calling::run(conn, callbacks, Purpose::Compile, compile).0?;
+    let opened = CallbackScope::run(conn, callbacks, Purpose::Compile, compile).0?;
     let mut found = BTreeSet::from_iter(opened.uses_main.then(|| SCHEMA.to_owned()));
     for page in opened.pages.into_iter().filter(|page| *page != 1) {
         let table = "SELECT tbl_name FROM main.sqlite_schema WHERE rootpage = ?";
@@ -67,8 +67,8 @@ pub(crate) fn stand_ins(
 }
 
 fn opened_by(conn: &Connection, sql: &str) -> rusqlite::Result<Opened> {
-    let _bounds = (Budget::free(), Allowance::compiling());
-    let sql = format!("EXPLAIN {}", catalog::shown(sql));
+    let _bounds = (Budget::free(), MemoryLimit::compiling());
+    let sql = format!("EXPLAIN {}", catalog::rewrite(sql));
     let mut explained = with_deep_stack(|| conn.prepare(&sql))??;
     let mut instructions = explained.raw_query();
     let mut opened = Opened::default();

@@ -13,7 +13,7 @@ use super::image::Image;
 use super::names::{Names, Scope};
 use super::{MOST_KEPT_PAGES, MOST_PAGES, too_large};
 use crate::exec::compile::reload_schema;
-use crate::exec::connection::open_guest;
+use crate::exec::connection::open_snapshot_reader;
 use crate::policy::analyze;
 use crate::read::pool::{Reader, Shared};
 use crate::runtime::internal;
@@ -116,7 +116,7 @@ impl Content {
     ) -> Result<&mut Reader> {
         let show = |conn: &mut Connection| overlay::index_of(conn)?.copy_state(&host.conn, state);
         if let Pages::Closed(image) = &self.pages {
-            let own = shared.connect_by(false, |path| open_guest(path, show))?;
+            let own = shared.connect_by(false, |path| open_snapshot_reader(path, show))?;
             // Pages that never leave the cache need no file. With `temp_store` large sorts would be in memory too.
             let settings = format!(
                 "PRAGMA query_only = OFF; PRAGMA temp.journal_mode = MEMORY; PRAGMA cache_spill = OFF; \
@@ -134,7 +134,7 @@ impl Content {
         };
         show(&mut own.conn)?;
         if own.switches != host.switches {
-            host.switches.put_into_force(&own.conn)?;
+            host.switches.apply_to(&own.conn)?;
             analyze::reload(&own.conn)?;
             own.switches = host.switches;
         }

@@ -10,7 +10,7 @@ use quorumlite_base::sync::Mutex;
 use rusqlite::ffi;
 
 use super::index::{Index, IndexUser};
-use super::quota::Room;
+use super::quota::TempQuota;
 use crate::vfs::connection_locks::{ConnectionLock, FileLocks};
 
 /// What the connections to one file share.
@@ -30,7 +30,7 @@ pub(super) struct OpenFile {
     /// From when SQLite asks for the index until it lets go of it.
     user: Option<IndexUser>,
     /// Of a temporary file.
-    room: Option<Room>,
+    quota: Option<TempQuota>,
 }
 
 static METHODS: ffi::sqlite3_io_methods = ffi::sqlite3_io_methods {
@@ -58,10 +58,10 @@ static METHODS: ffi::sqlite3_io_methods = ffi::sqlite3_io_methods {
 
 impl OpenFile {
     /// None where `file` is used by others than SQLite.
-    pub(super) fn new(file: Arc<MemoryFile>, room: Option<Room>) -> Option<OpenFile> {
+    pub(super) fn new(file: Arc<MemoryFile>, quota: Option<TempQuota>) -> Option<OpenFile> {
         let Shared { locks, index } = file.shared()?;
         let (lock, index) = (ConnectionLock::on(locks.clone()), index.clone());
-        Some(OpenFile { methods: &METHODS, file, lock, index, user: None, room })
+        Some(OpenFile { methods: &METHODS, file, lock, index, user: None, quota })
     }
 
     fn user(&mut self) -> &mut IndexUser {
@@ -112,7 +112,7 @@ unsafe extern "C" fn write(
         unsafe { (ours(file), slice::from_raw_parts(data.cast(), unsigned(length))) };
     let offset = offset.cast_unsigned();
     if let Some(Err(code)) =
-        open.room.as_mut().map(|room| room.grow_to(offset + bytes.len() as u64))
+        open.quota.as_mut().map(|quota| quota.grow_to(offset + bytes.len() as u64))
     {
         return code;
     }

@@ -14,7 +14,7 @@ use quorumlite_base::host::{files, fork};
 use rusqlite::ffi;
 
 use super::file::OpenFile;
-use super::quota::Room;
+use super::quota::TempQuota;
 use crate::vfs::{disk, new_files};
 
 const NAME: &CStr = c"quorumlite-memory";
@@ -91,7 +91,7 @@ unsafe extern "C" fn open(
         let is_journal = flags & ffi::SQLITE_OPEN_SUBJOURNAL != 0;
         OpenFile::new(
             Arc::default(),
-            Some(if is_journal { Room::of_journal() } else { Room::new() }),
+            Some(if is_journal { TempQuota::of_journal() } else { TempQuota::new() }),
         )
     } else {
         open_named(in_memory_or!(xOpen(name, file, flags, flags_out)), flags)
@@ -138,11 +138,11 @@ unsafe extern "C" fn access(
 unsafe extern "C" fn full_pathname(
     _: *mut ffi::sqlite3_vfs,
     name: *const c_char,
-    room: c_int,
+    capacity: c_int,
     full: *mut c_char,
 ) -> c_int {
-    let length = in_memory_or!(xFullPathname(name, room, full)).as_os_str().len();
-    if c_int::try_from(length).is_ok_and(|length| length < room) {
+    let length = in_memory_or!(xFullPathname(name, capacity, full)).as_os_str().len();
+    if c_int::try_from(length).is_ok_and(|length| length < capacity) {
         // SAFETY: the name has so many bytes with its end, and SQLite passes room for them.
         unsafe { std::ptr::copy_nonoverlapping(name, full, length + 1) };
         return ffi::SQLITE_OK;
