@@ -32,7 +32,7 @@ pub use apply::step::{Observed, Step, StepKind, digest, digest_error};
 pub use apply::writer::{Entry, EntryKind, Writer};
 pub use build::{fingerprint, version};
 pub use exec::compile::{DEEP_STACK, too_complex};
-pub use exec::describe::{ColumnInfo, StatementInfo, first_statement};
+pub use exec::describe::{ColumnInfo, StatementInfo};
 pub use exec::directives::{
     DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, last_insert_rowid_is, location,
 };
@@ -55,13 +55,13 @@ pub use read::temporary::tables::TemporaryTables;
 pub use read::temporary_call::{TemporaryCall, TemporaryOutcome};
 pub use runtime::active_read::ActiveRead;
 pub use runtime::callbacks;
-pub use runtime::error::multiple_statements;
 pub use runtime::limits::limit;
 pub use speculative::executor::SpeculativeOutcome;
 pub use speculative::read_set::ReadSet;
 pub use sql::{
-    after_blanks, complete_statements, first_keyword, identifier, mentions, split_first, tokens,
-    verb,
+    Verb, after_blanks, complete_statements, dropped_table, first_keyword, first_row_only,
+    first_statement, identifier, is_independent_of_transaction, mentions, multiple_statements,
+    offset_in, outermost, parameterized, split_first, string_literal, tokens, unquote, verb,
 };
 pub use state::keys::Key;
 pub use state::meta::{Applied, Position};

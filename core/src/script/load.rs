@@ -16,7 +16,7 @@ use quorumlite_sqlite::{
     last_insert_rowid_is, location, tokens,
 };
 
-use super::literals::parameterized;
+use quorumlite_sqlite::{parameterized, unquote};
 use super::statements::{Found, Statements};
 use super::temporary::TemporaryTables;
 use super::virtual_tables::VirtualTables;
@@ -416,7 +416,7 @@ fn is_about_statistics(sql: &str) -> bool {
     let is = |words: &[&str]| words.iter().any(|word| keyword.eq_ignore_ascii_case(word));
     let mut tokens = tokens(sql).skip(1).take(3);
     let names = |token: &str, start: &str| {
-        token.trim_matches(['"', '\'', '`', '[']).to_ascii_lowercase().starts_with(start)
+        unquote(token).to_ascii_lowercase().starts_with(start)
     };
     (is(&["INSERT", "DELETE"]) && tokens.any(|token| names(token, "sqlite_stat")))
         || (is(&["ANALYZE"])

@@ -9,7 +9,7 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{Params, Statement};
 use quorumlite_sqlite::{first_keyword, tokens};
 
-use super::literals::{parameterized, quoted};
+use quorumlite_sqlite::{parameterized, string_literal, unquote};
 
 /// What the tables behind an FTS5 table end with.
 const SHADOWS: [&str; 5] = ["_data", "_idx", "_content", "_docsize", "_config"];
@@ -124,7 +124,7 @@ impl VirtualTables {
         }
         let column = |argument: &String| {
             let first = tokens(argument).next().map(str::to_string)?;
-            (!argument.contains('=')).then(|| plain(&first))
+            (!argument.contains('=')).then(|| unquote(&first).into_owned())
         };
         let table = FullText {
             name: name.clone(),
@@ -152,7 +152,7 @@ fn into(sql: &str) -> Option<String> {
         .skip_while(|token| !["INTO", "FROM"].iter().any(|word| token.eq_ignore_ascii_case(word)));
     tokens.next()?;
     let name = tokens.next()?;
-    Some(plain(if tokens.next() == Some(".") { tokens.next()? } else { name }))
+    Some(unquote(if tokens.next() == Some(".") { tokens.next()? } else { name }).into_owned())
 }
 
 /// The name after CREATE [VIRTUAL] TABLE [IF NOT EXISTS].
@@ -162,7 +162,7 @@ fn named_by_create(sql: &str) -> Option<String> {
     if !tokens.next()?.eq_ignore_ascii_case("CREATE") {
         return None;
     }
-    tokens.find(|token| !known.iter().any(|word| token.eq_ignore_ascii_case(word))).map(plain)
+    tokens.find(|token| !known.iter().any(|word| token.eq_ignore_ascii_case(word))).map(|name| unquote(name).into_owned())
 }
 
 fn is_sequence(table: &str) -> bool {
@@ -177,7 +177,7 @@ fn is_schema(table: &str) -> bool {
 fn created(sql: &str) -> Option<String> {
     let (mut at, mut last) = (0, None);
     while let Some(begin) = sql[at..].find('\'') {
-        let (text, length) = quoted(&sql[at + begin..])?;
+        let (text, length) = string_literal(&sql[at + begin..])?;
         at += begin + length;
         last = Some(text);
     }
@@ -209,20 +209,6 @@ fn arguments(sql: &str) -> Vec<String> {
     found
 }
 
-/// A name without its quotes.
-fn plain(token: &str) -> String {
-    let inner = |close: &str| {
-        let inner = token.get(1..token.len() - 1).unwrap_or_default();
-        inner.replace(&format!("{close}{close}"), close)
-    };
-    match token.as_bytes() {
-        [b'"', .., b'"'] => inner("\""),
-        [b'`', .., b'`'] => inner("`"),
-        [b'\'', .., b'\''] => inner("'"),
-        [b'[', .., b']'] => token[1..token.len() - 1].to_string(),
-        _ => token.to_string(),
-    }
-}
 
 fn identifier(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))

@@ -26,7 +26,7 @@ use super::open::{Open, no_savepoint};
 use super::options::SessionOptions;
 use super::pragmas::{Answer, CONTENT_FOREIGN_KEYS, Settings, pragma};
 use super::temporary::Temporary;
-use super::verb::{Verb, is_beside};
+use quorumlite_sqlite::{Verb, is_independent_of_transaction};
 use crate::driver::numbered;
 use crate::local::{LocalNode, ReadOptions, STREAM_IDLE, WriteOptions};
 use crate::row_stream::RowStream;
@@ -287,7 +287,7 @@ impl Session {
         if let Some(control) = control(first) {
             return control.map(|_| StatementInfo::without_rows(tail));
         }
-        let mut beside = is_beside(first);
+        let mut beside = is_independent_of_transaction(first);
         if let Some(pragma) = pragma(first) {
             // To compile some of them is to set them.
             match turn.state.settings.clone().apply(&pragma?, turn.state.open.is_some())? {
@@ -406,7 +406,7 @@ impl Session {
                 state.commit_failed = false;
                 return Ok(TransactionResult::of_rows(Rows::default()));
             }
-            let mut beside = is_beside(&statement.sql);
+            let mut beside = is_independent_of_transaction(&statement.sql);
             let mut writes = Verb::of(&statement.sql) != Verb::Read;
             if let Some(pragma) = pragma(&statement.sql) {
                 let pragma = pragma?;

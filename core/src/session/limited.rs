@@ -6,7 +6,7 @@
 use quorumlite_base::statement::Rows;
 use quorumlite_sqlite::{identifier, mentions, split_first, tokens, verb};
 
-use super::clauses::{outermost, place};
+use quorumlite_sqlite::{outermost, offset_in};
 use crate::driver::is_parameter;
 
 /// The columns of the table `?1`, and before them, with a 1, those of its key if it has no rowid.
@@ -39,7 +39,7 @@ impl<'a> Limited<'a> {
         }
         let (sql, _) = split_first(text);
         let mut words = outermost(sql)?;
-        words.retain(|word| place(text, word) > place(text, keyword));
+        words.retain(|word| offset_in(text, word) > offset_in(text, keyword));
         let before_table = match *words.first()? {
             first if updates => 2 * usize::from(is(first, "OR")),
             first => is(first, "FROM").then_some(1)?,
@@ -53,18 +53,18 @@ impl<'a> Limited<'a> {
         if words.iter().any(|word| of_select.iter().any(|other| is(word, other))) {
             return None;
         }
-        let find = |word: &str| words.iter().find(|w| is(w, word)).map(|w| place(sql, w));
+        let find = |word: &str| words.iter().find(|w| is(w, word)).map(|w| offset_in(sql, w));
         let limit = find("LIMIT")?;
         let limit = find("ORDER").unwrap_or(limit);
         let returning = find("RETURNING").unwrap_or(limit);
         let condition = find("WHERE").unwrap_or(returning);
         let set = find("SET").unwrap_or(condition);
-        let hint = words.windows(2).take_while(|pair| place(sql, pair[0]) < set).find(|pair| {
+        let hint = words.windows(2).take_while(|pair| offset_in(sql, pair[0]) < set).find(|pair| {
             is(pair[0], "INDEXED") && is(pair[1], "BY")
                 || is(pair[0], "NOT") && is(pair[1], "INDEXED")
         });
-        let indexed = hint.map_or(set, |pair| place(sql, pair[0]));
-        let table = place(sql, words.first()?);
+        let indexed = hint.map_or(set, |pair| offset_in(sql, pair[0]));
+        let table = offset_in(sql, words.first()?);
         // Clauses in another order make no ranges.
         Some(Limited {
             head: sql.get(..table)?,

@@ -6,7 +6,6 @@
 //! tables that are its own. What any other statement does is up to [`Node`](crate::Node) and [`Transaction`](crate::Transaction).
 
 mod authorize;
-mod clauses;
 mod control;
 mod counters;
 mod description_cache;
@@ -17,12 +16,11 @@ mod options;
 mod pragmas;
 mod temporary;
 mod temporary_calls;
-mod verb;
 
-pub use clauses::first_row_only;
+pub use quorumlite_sqlite::first_row_only;
 pub(crate) use control::{Control, control};
 pub use handle::Session;
 pub(crate) use open::{REFERRING, too_late};
 pub use options::SessionOptions;
 pub(crate) use pragmas::{Answer, CONTENT_FOREIGN_KEYS, OWN, Settings, pragma};
-pub(crate) use verb::{Verb, dropped_table};
+pub(crate) use quorumlite_sqlite::{Verb, dropped_table};

@@ -6,7 +6,7 @@ use quorumlite_base::value::Value;
 use quorumlite_sqlite::last_insert_rowid_is;
 
 use super::control::failed;
-use super::verb::dropped_table;
+use quorumlite_sqlite::dropped_table;
 use crate::transaction::{Transaction, TransactionResult};
 
 /// See the module's documentation.

@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::Rows;
 use quorumlite_base::value::Value;
-use quorumlite_sqlite::{journal_mode, multiple_statements, tokens};
+use quorumlite_sqlite::{journal_mode, multiple_statements, tokens, unquote};
 
 use super::control::failed;
 
@@ -290,7 +290,7 @@ pub(crate) fn pragma(sql: &str) -> Option<Result<Pragma>> {
     if tokens.next_if_eq(&".").is_some() {
         name = tokens.next()?;
     }
-    let name = unquoted(name).to_ascii_lowercase();
+    let name = unquote(name).to_ascii_lowercase();
     let closes = match tokens.next() {
         None => return Some(Ok(Pragma { name, value: None })),
         Some(";") if tokens.all(|token| token == ";") => {
@@ -306,7 +306,7 @@ pub(crate) fn pragma(sql: &str) -> Option<Result<Pragma>> {
         match tokens.next() {
             end @ (None | Some(";")) => break end,
             Some(")") if closes => break tokens.next(),
-            Some(token) => value += unquoted(token),
+            Some(token) => value += &unquote(token),
         }
     };
     Some(match end {
@@ -317,14 +317,6 @@ pub(crate) fn pragma(sql: &str) -> Option<Result<Pragma>> {
     })
 }
 
-fn unquoted(token: &str) -> &str {
-    match token.as_bytes() {
-        [b'"', .., b'"'] | [b'`', .., b'`'] | [b'\'', .., b'\''] | [b'[', .., b']'] => {
-            &token[1..token.len() - 1]
-        }
-        _ => token,
-    }
-}
 
 /// As `sqlite3GetBoolean()` has it.
 fn switch(value: &str) -> Option<bool> {

@@ -15,7 +15,7 @@ use super::control::Control;
 use super::handle::{Inner, Session, State};
 use super::limited::{COLUMNS, Limited};
 use super::temporary::InUse;
-use super::verb::Verb;
+use quorumlite_sqlite::Verb;
 use crate::driver::numbered;
 use crate::transaction::TransactionResult;
 

@@ -18,7 +18,7 @@ use crate::exec::plain_dml::is_plain_dml;
 use crate::policy::analyze;
 use crate::policy::modules::makes_virtual_table;
 use crate::runtime::internal;
-use crate::sql::{distinct_texts, first_keyword};
+use crate::sql::{distinct_texts, is_dml};
 use crate::state::dedup::{Known, RequestId};
 use crate::state::{dedup, keys, settings};
 
@@ -162,15 +162,11 @@ impl Writer {
     fn note_side_effects(&mut self, command: &Command) -> bool {
         let creates_virtual = |s: &Statement| makes_virtual_table(&s.sql);
         self.virtual_tables |= distinct_texts(&command.statements).any(creates_virtual);
-        let simple = |word: &str| {
-            ["INSERT", "UPDATE", "DELETE", "REPLACE", "WITH", "SELECT"]
-                .iter()
-                .any(|w| word.eq_ignore_ascii_case(w))
-        };
+
         // Savepoints have no text.
         let is_simple = |s: &Statement| {
             s.sql.is_empty()
-                || simple(first_keyword(&s.sql))
+                || is_dml(&s.sql)
                 || matches!(directive(s), Some(Directive::LastInsertRowid(_)))
         };
         if !distinct_texts(&command.statements).all(is_simple) {
@@ -178,7 +174,7 @@ impl Writer {
             self.references |= command.mentions("references");
             self.new_statistics |= command.statements.iter().any(analyze::is_about_statistics);
         }
-        matches!(&command.statements[..], [s] if simple(first_keyword(&s.sql)))
+        matches!(&command.statements[..], [s] if is_dml(&s.sql))
     }
 }
 

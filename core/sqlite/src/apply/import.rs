@@ -28,9 +28,9 @@ use crate::policy::modules;
 use crate::runtime::callbacks::missing_function;
 use crate::runtime::limits::LONGEST_VALUE;
 use crate::runtime::{error, internal};
-use crate::sql::{identifier, tokens};
+use crate::sql::{identifier, quote, tokens};
 use crate::state::meta::{Applied, Position};
-use crate::storage::content_hash::{quote, rowid_name};
+use crate::storage::content_hash::rowid_name;
 use crate::storage::copy::{
     INSTRUCTIONS, beside, check_free_space, keep_journal, on_copy, vacuum_into,
 };

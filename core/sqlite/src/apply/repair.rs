@@ -16,7 +16,7 @@ use rusqlite::Connection;
 
 use crate::exec::compile;
 use crate::runtime::internal;
-use crate::sql::distinct_texts;
+use crate::sql::{distinct_texts, quote};
 
 /// In so many places one command may damage an index that it needs later. Each time it is run anew.
 const MAX_REPAIRS: usize = 4;
@@ -60,8 +60,7 @@ fn repair(conn: &Connection, statements: &[Statement]) -> Result<()> {
             internal::with(conn, sql, |s| s.query_map([&table], |row| row.get(0))?.collect())?;
         // One by one: what cannot be made anew is no hindrance to the others.
         for index in indexes {
-            match internal::batch(conn, &format!("REINDEX main.\"{}\"", index.replace('"', "\"\"")))
-            {
+            match internal::batch(conn, &format!("REINDEX main.{}", quote(&index))) {
                 // Rows that a damaged index has let in twice are there on every node.
                 Err(e) if matches!(e.kind(), ErrorKind::Constraint | ErrorKind::Sql) => {}
                 done => done?,

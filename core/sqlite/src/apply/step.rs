@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 
 use crate::exec::execute::StatementOutcome;
 use crate::exec::recorded_calls::RecordedCalls;
-use crate::sql::tokens;
+use crate::sql::has_keyword;
 
 /// What a step does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -106,7 +106,7 @@ impl Observed {
 /// for one: otherwise another plan may give another one.
 pub fn digest(statement: &Statement, rows: &Rows) -> [u8; 16] {
     let mut each: Vec<[u8; 32]> = rows.values().iter().map(|row| hash_row(row)).collect();
-    if each.len() > 1 && !tokens(&statement.sql).any(|word| word.eq_ignore_ascii_case("ORDER")) {
+    if each.len() > 1 && !has_keyword(&statement.sql, "ORDER") {
         each.sort_unstable();
     }
     let mut all = Sha256::new();

@@ -17,8 +17,7 @@ use crate::policy::authorizer::{Role, UserStatement};
 use crate::runtime::callbacks::missing_function;
 use crate::runtime::error::{Failure, is_of_statement};
 use crate::runtime::{budget, internal};
-use crate::sql::{identifier, tokens};
-use crate::storage::content_hash::quote;
+use crate::sql::{identifier, quote, tokens};
 
 /// What is a literal as long as no column is called so.
 const LITERALS: [&str; 2] = ["true", "false"];
@@ -149,7 +148,7 @@ pub(crate) fn reindex(conn: &Connection, sql: &str) -> Result<Option<String>> {
         Change::Dropped(column) => is_literal(column),
         Change::Added { column, .. } if is_literal(column) => true,
         Change::Added { column, quoted } => {
-            let string = format!("\"{}\"", column.replace('"', "\"\""));
+            let string = quote(column);
             let texts = "SELECT type = 'table', lower(sql) FROM sqlite_schema WHERE sql IS NOT NULL \
                          AND tbl_name = ?1 COLLATE NOCASE AND type IN ('table', 'index')";
             let texts = internal::with(conn, texts, |s| {
@@ -161,7 +160,7 @@ pub(crate) fn reindex(conn: &Connection, sql: &str) -> Result<Option<String>> {
             texts.iter().any(|(is_table, text)| text.matches(&string).count() > own(*is_table))
         }
     };
-    Ok(needed.then(|| format!("REINDEX main.\"{}\"", table.replace('"', "\"\""))))
+    Ok(needed.then(|| format!("REINDEX main.{}", quote(&table))))
 }
 
 impl Alter {

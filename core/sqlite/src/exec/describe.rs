@@ -15,7 +15,7 @@ use crate::runtime::callbacks::Callbacks;
 use crate::runtime::error;
 use crate::runtime::error::Failure;
 use crate::runtime::memory::MemoryLimit;
-use crate::sql::{after_blanks, first_keyword, split_first};
+use crate::sql::{first_keyword, first_statement};
 
 /// What a statement takes and gives: `Session::describe`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -57,12 +57,6 @@ impl StatementInfo {
         let columns = rows.columns().iter().map(column).collect();
         StatementInfo { columns, ..StatementInfo::without_rows(tail) }
     }
-}
-
-/// The first statement of `sql` that is not empty, without its semicolon, and what follows that.
-pub fn first_statement(sql: &str) -> (&str, &str) {
-    let begin = sql.len() - after_blanks(sql).len();
-    split_first(&sql[begin..])
 }
 
 /// Compiles the first statement of `sql`.

@@ -30,7 +30,7 @@ use crate::runtime::budget::Budget;
 pub use crate::runtime::error::Failure;
 use crate::runtime::memory::MemoryLimit;
 use crate::runtime::{budget, error, internal, memory};
-use crate::sql::{after_blanks, first_keyword, only_statement, tokens, trim};
+use crate::sql::{after_blanks, begins_with, first_keyword, only_statement, tokens, trim};
 use crate::state::settings;
 use crate::state::settings::Request;
 use crate::vfs::disk_full;
@@ -134,10 +134,7 @@ pub(crate) fn run_holding<'conn>(
     }
     let rowid = conn.last_insert_rowid();
     // What the triggers of other statements insert does not count, as for SQLite.
-    let inserts = || {
-        let keyword = first_keyword(&statement.sql);
-        ["INSERT", "REPLACE", "WITH"].iter().any(|word| keyword.eq_ignore_ascii_case(word))
-    };
+    let inserts = || begins_with(&statement.sql, &["INSERT", "REPLACE", "WITH"]);
     let inserted = rowid != rowid_before || (watch.inserted_there() && inserts());
     Ok(StatementOutcome {
         // Only INSERT, UPDATE and DELETE move the total, and each sets the number of changes.
@@ -186,7 +183,7 @@ pub fn read(conn: &Connection, statement: &Statement) -> Result<Rows, Failure> {
     }
     let read =
         || step_all(conn, statement, Role::Reader, RESULT_LIMIT, &mut None).map(|(rows, _)| rows);
-    if first_keyword(&statement.sql).eq_ignore_ascii_case("EXPLAIN") {
+    if begins_with(&statement.sql, &["EXPLAIN"]) {
         return with_deep_stack(read).map_err(error::failure)?;
     }
     // What SQLite needs at most follows from its limits on depth.

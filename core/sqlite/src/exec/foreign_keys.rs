@@ -9,7 +9,7 @@ use crate::exec::execute;
 use crate::exec::execute::StatementOutcome;
 use crate::runtime::error::Failure;
 use crate::runtime::internal;
-use crate::sql::tokens;
+use crate::sql::{quote, tokens};
 
 pub const COLUMNS: [&str; 4] = ["table", "rowid", "parent", "fkid"];
 
@@ -43,7 +43,7 @@ pub(crate) fn check_all(
     });
     let (mut rows, mut result_bytes) = (Vec::new(), 0);
     for name in names.map_err(Failure::Node)? {
-        let sql = format!("PRAGMA foreign_key_check(\"{}\")", name.replace('"', "\"\""));
+        let sql = format!("PRAGMA foreign_key_check({})", quote(&name));
         let outcome = execute::run(conn, &sql.into(), result_limit - result_bytes)?;
         result_bytes += outcome.result_bytes;
         rows.extend(outcome.rows.into_values());

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 
 use crate::exec::execute::CACHED_SQL;
 use crate::policy::analyze;
-use crate::sql::{first_keyword, mentions};
+use crate::sql::{first_keyword, is_one_of, mentions};
 
 /// They change neither the schema nor a setting.
 const WORDS: [&str; 5] = ["INSERT", "UPDATE", "DELETE", "REPLACE", "SELECT"];
@@ -29,7 +29,7 @@ pub(crate) fn is_plain_dml(sql: &str) -> bool {
 fn look(sql: &str) -> bool {
     let keyword = first_keyword(sql);
     sql.len() <= CACHED_SQL
-        && WORDS.iter().any(|word| keyword.eq_ignore_ascii_case(word))
+        && is_one_of(keyword, &WORDS)
         && !mentions(sql, "changes")
         && !analyze::mentions_statistics(sql)
 }

@@ -9,7 +9,7 @@ use quorumlite_base::statement::Statement;
 
 use crate::exec::{directives, foreign_keys, leases};
 use crate::policy::{local_time, refusals};
-use crate::sql::{after_blanks, first_keyword, only_statement, trim};
+use crate::sql::{after_blanks, first_keyword, is_dml, is_one_of, only_statement, trim};
 use crate::state::settings;
 
 /// Refuses a command whose text alone shows that it cannot be replicated.
@@ -19,8 +19,7 @@ use crate::state::settings;
 pub fn refuse_early(statements: &[Statement]) -> Result<()> {
     for (i, statement) in statements.iter().enumerate() {
         // Only of a pragma may the parameters matter.
-        let is_known =
-            i > 0 && statements[i - 1].sql == statement.sql && is_about_rows(&statement.sql);
+        let is_known = i > 0 && statements[i - 1].sql == statement.sql && is_dml(&statement.sql);
         if !is_known && let Some(error) = refusal(statement) {
             return Err(directives::located(statements, i, error));
         }
@@ -28,18 +27,12 @@ pub fn refuse_early(statements: &[Statement]) -> Result<()> {
     Ok(())
 }
 
-fn is_about_rows(sql: &str) -> bool {
-    let keyword = first_keyword(sql);
-    let words = ["INSERT", "UPDATE", "DELETE", "REPLACE", "WITH", "SELECT"];
-    words.iter().any(|word| keyword.eq_ignore_ascii_case(word))
-}
-
 fn refusal(statement: &Statement) -> Option<Error> {
     let sql = trim(&statement.sql);
     let keyword = first_keyword(sql);
-    let is = |words: &[&str]| words.iter().any(|word| keyword.eq_ignore_ascii_case(word));
+    let is = |words: &[&str]| is_one_of(keyword, words);
     // Most of them.
-    if is_about_rows(sql) {
+    if is_dml(sql) {
         return only_statement(sql).err();
     }
     if directives::directive(statement).is_some() {
@@ -72,7 +65,7 @@ fn refusal(statement: &Statement) -> Option<Error> {
     }
     if is(&["CREATE"]) {
         let next = first_keyword(rest);
-        let temporary = ["TEMP", "TEMPORARY"].iter().any(|word| next.eq_ignore_ascii_case(word));
+        let temporary = is_one_of(next, &["TEMP", "TEMPORARY"]);
         return temporary.then(refusals::temporary);
     }
     if is(&["PRAGMA"]) {

@@ -25,7 +25,7 @@ use crate::policy::authorizer::UserStatement;
 use crate::policy::compile_cost::CompileCost;
 use crate::runtime::error;
 use crate::runtime::memory::MemoryLimit;
-use crate::sql::first_keyword;
+use crate::sql::{begins_with, first_keyword};
 use crate::storage::database::Database;
 
 /// How long a processor may work on compiling one statement: the slowest honest one takes some milliseconds.
@@ -177,8 +177,7 @@ impl Preflight {
 }
 
 fn is_compiled(sql: &str) -> bool {
-    let keyword = first_keyword(sql);
-    COMPILED.iter().any(|word| keyword.eq_ignore_ascii_case(word))
+    begins_with(sql, &COMPILED)
 }
 
 impl Database {

@@ -11,7 +11,7 @@ use rusqlite::Connection;
 use crate::exec::compile::with_deep_stack;
 use crate::runtime::budget::Budget;
 use crate::runtime::memory::MemoryLimit;
-use crate::sql::{first_keyword, only_statement, trim};
+use crate::sql::{begins_with, only_statement, trim};
 
 /// Statements that begin otherwise change more than rows, or act while they are compiled.
 const OF_ROWS: [&str; 7] = ["SELECT", "VALUES", "WITH", "INSERT", "REPLACE", "UPDATE", "DELETE"];
@@ -48,8 +48,7 @@ impl Program {
     /// As [`Program::of`], and says why it does not compile.
     pub fn compile(conn: &Connection, sql: &str) -> rusqlite::Result<Option<Program>> {
         let Ok(sql) = only_statement(trim(sql)) else { return Ok(None) };
-        let keyword = first_keyword(sql);
-        if !OF_ROWS.iter().any(|word| keyword.eq_ignore_ascii_case(word)) {
+        if !begins_with(sql, &OF_ROWS) {
             return Ok(None);
         }
         let _bounds = (Budget::free(), MemoryLimit::compiling());

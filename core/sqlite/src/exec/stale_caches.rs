@@ -10,7 +10,7 @@ use quorumlite_base::statement::Statement;
 
 use crate::functions::full_text;
 use crate::policy::analyze;
-use crate::sql::{first_keyword, tokens};
+use crate::sql::{begins_with, has_keyword};
 
 /// See the module's documentation.
 #[derive(Debug, Default)]
@@ -61,8 +61,8 @@ impl StaleCaches {
 /// Whether `sql` is carried out alike whatever the planner knows: a migration makes hundreds of tables and indexes, one
 /// after the other.
 fn asks_nothing(sql: &str) -> bool {
-    let has = |word: &str| tokens(sql).any(|token| token.eq_ignore_ascii_case(word));
-    first_keyword(sql).eq_ignore_ascii_case("CREATE") && !has("SELECT") && !has("VIRTUAL")
+    let has = |word: &str| has_keyword(sql, word);
+    begins_with(sql, &["CREATE"]) && !has("SELECT") && !has("VIRTUAL")
 }
 
 #[cfg(test)]

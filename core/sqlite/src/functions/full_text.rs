@@ -7,7 +7,8 @@
 
 use std::cell::Cell;
 use std::ffi::{CStr, c_char, c_int, c_void};
-use std::ptr::{self, NonNull};
+use std::ptr;
+use std::ptr::NonNull;
 
 use quorumlite_base::error::{Error, Result};
 use rusqlite::{Connection, ffi};
@@ -17,7 +18,7 @@ use crate::exec::execute::Failure;
 use crate::functions::{bm25, excerpts, run_with_pointer};
 use crate::policy::authorizer::UserStatement;
 use crate::runtime::{error, internal};
-use crate::sql::{first_keyword, identifier, mentions, tokens};
+use crate::sql::{begins_with, identifier, mentions, quote, tokens};
 
 /// Under which a connection keeps where its next cursor's number lies.
 const NEXT_CURSOR: &CStr = c"quorumlite_next_cursor";
@@ -140,8 +141,7 @@ fn unknown() -> Error {
 /// <https://www.sqlite.org/fts5.html#configuration_options>
 pub(crate) fn may_set_options(sql: &str) -> bool {
     let writes = ["INSERT", "REPLACE", "WITH"];
-    let keyword = first_keyword(sql);
-    writes.iter().any(|word| keyword.eq_ignore_ascii_case(word))
+    begins_with(sql, &writes)
         && mentions(sql, "rank")
         && tokens(sql).filter_map(identifier).any(|name| name.eq_ignore_ascii_case("rank"))
 }
@@ -208,7 +208,7 @@ pub fn read_options(conn: &Connection) -> Result<(), Failure> {
     for name in names.map_err(Failure::Node)? {
         // Not for a row: its content may be a view of the user's, which runs for as long as it likes. An index that is
         // damaged says so to whoever uses it.
-        let look = format!("SELECT 1 FROM main.\"{}\"('\"\"')", name.replace('"', "\"\""));
+        let look = format!("SELECT 1 FROM main.{}('\"\"')", quote(&name));
         let _ = internal::with(conn, &look, |statement| statement.exists([]));
     }
     Ok(())

@@ -11,7 +11,7 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use rusqlite::Connection;
 
 use crate::runtime::internal;
-use crate::sql::{identifier, tokens};
+use crate::sql::{identifier, is_one_of, tokens};
 
 /// What a word costs where nothing is resolved, in steps.
 const WORD: u64 = 32;
@@ -340,8 +340,7 @@ fn common_table<'a>(last: [&'a str; 4], before_closed: &'a str) -> Option<&'a st
 
 /// Whether `*` after this stands for columns.
 fn is_list(before: &str) -> bool {
-    matches!(before, "," | ".")
-        || ["SELECT", "DISTINCT", "ALL"].iter().any(|word| before.eq_ignore_ascii_case(word))
+    matches!(before, "," | ".") || is_one_of(before, &["SELECT", "DISTINCT", "ALL"])
 }
 
 fn is_word(first: char) -> bool {

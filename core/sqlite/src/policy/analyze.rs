@@ -11,24 +11,17 @@ use rusqlite::Connection;
 
 use crate::exec::compile;
 use crate::runtime::internal;
-use crate::sql::{after_blanks, distinct_texts, first_keyword};
+use crate::sql::{begins_with, distinct_texts, quote, tokens, unquote};
 
 /// Statements after which the statistics in memory may not be those of the file.
 const CHANGING: &[&str] = &["ALTER", "ANALYZE", "CREATE", "DROP"];
 
 /// Whether `sql` is an ANALYZE of all tables.
 pub(crate) fn is_of_all_tables(sql: &str) -> bool {
-    if !first_keyword(sql).eq_ignore_ascii_case("ANALYZE") {
-        return false;
-    }
-    let what = after_blanks(&after_blanks(sql)["ANALYZE".len()..]);
-    if what.is_empty() {
-        return true;
-    }
-    ["main", "\"main\"", "'main'", "`main`", "[main]"].iter().any(|database| {
-        what.get(..database.len()).is_some_and(|start| start.eq_ignore_ascii_case(database))
-            && after_blanks(&what[database.len()..]).is_empty()
-    })
+    let mut words = tokens(sql).filter(|token| *token != ";").skip(1);
+    begins_with(sql, &["ANALYZE"])
+        && words.next().is_none_or(|name| unquote(name).eq_ignore_ascii_case("main"))
+        && words.next().is_none()
 }
 
 /// Analyzes all tables but the state machine's, in the order of their names.
@@ -45,7 +38,7 @@ pub(crate) fn all_tables(conn: &Connection) -> rusqlite::Result<()> {
     )?;
     let names = names.query_map([], |row| row.get(0))?.collect::<Result<Vec<String>, _>>()?;
     for name in names {
-        conn.execute_batch(&format!("ANALYZE main.\"{}\"", name.replace('"', "\"\"")))?;
+        conn.execute_batch(&format!("ANALYZE main.{}", quote(&name)))?;
     }
     Ok(())
 }
@@ -57,8 +50,7 @@ pub fn changes(statement: &Statement) -> bool {
 
 /// As [`changes`], of a text.
 pub fn changes_schema(sql: &str) -> bool {
-    let keyword = first_keyword(sql);
-    CHANGING.iter().any(|word| keyword.eq_ignore_ascii_case(word))
+    begins_with(sql, CHANGING)
 }
 
 /// Whether a connection remembers after `statement` what one that is opened then does not know. Of a view SQLite keeps
@@ -68,13 +60,12 @@ pub(crate) fn outlives(statement: &Statement) -> bool {
 }
 
 fn is_drop(statement: &Statement) -> bool {
-    first_keyword(&statement.sql).eq_ignore_ascii_case("DROP")
+    begins_with(&statement.sql, &["DROP"])
 }
 
 /// Whether `statement` makes statistics, or touches those that there are.
 pub fn is_about_statistics(statement: &Statement) -> bool {
-    first_keyword(&statement.sql).eq_ignore_ascii_case("ANALYZE")
-        || mentions_statistics(&statement.sql)
+    begins_with(&statement.sql, &["ANALYZE"]) || mentions_statistics(&statement.sql)
 }
 
 /// Whether `sql` names the tables that have them.

@@ -25,7 +25,7 @@ use crate::policy::{catalog, pragmas, table_access};
 use crate::read::temporary::SessionConnection;
 use crate::runtime::callbacks::Action;
 use crate::runtime::error;
-use crate::sql::{identifier, tokens};
+use crate::sql::{identifier, is_one_of, starts_with, tokens};
 
 /// What a connection is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -412,14 +412,6 @@ const SCHEMA_CHANGES: &[c_int] = &[
     ffi::SQLITE_REINDEX,
     ffi::SQLITE_ANALYZE,
 ];
-
-pub(crate) fn starts_with(name: &str, prefix: &str) -> bool {
-    name.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix))
-}
-
-pub(crate) fn is_one_of(name: &str, names: &[&str]) -> bool {
-    names.iter().any(|n| n.eq_ignore_ascii_case(name))
-}
 
 fn user_table(name: &str) -> Result<(), Denial> {
     if starts_with(name, INTERNAL_PREFIX) { Err(internal_table_denial()) } else { Ok(()) }

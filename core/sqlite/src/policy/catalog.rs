@@ -18,7 +18,7 @@ use rusqlite::{Connection, Result, ffi};
 use crate::policy::authorizer::INTERNAL_PREFIX;
 use crate::runtime::memory;
 use crate::sql;
-use crate::sql::{after_blanks, first_keyword};
+use crate::sql::{after_blanks, first_keyword, is_name, offset_in, quote};
 
 /// The names of SQLite's own tables, and those that a query is compiled with.
 const NAMES: [(&str, &str); 2] =
@@ -68,16 +68,16 @@ pub fn rewrite(sql: &str) -> Cow<'_, str> {
     let mut copied = 0;
     let mut before = ["", ""];
     for token in sql::tokens(sql) {
-        let name = unquoted(token);
-        let found = NAMES.iter().find(|(theirs, _)| name.eq_ignore_ascii_case(theirs));
-        let of_temporary = before[1] == "." && unquoted(before[0]).eq_ignore_ascii_case("temp");
+        let found = NAMES.iter().find(|(theirs, _)| is_name(token, theirs));
+        let of_temporary = before[1] == "." && is_name(before[0], "temp");
         if let Some((_, ours)) = found
             && !of_temporary
         {
-            let at = name.as_ptr().addr() - sql.as_ptr().addr();
+            // Quotes stay, and both names have the same length.
+            let at = offset_in(sql, token) + (token.len() - ours.len()) / 2;
             text += &sql[copied..at];
             text += ours;
-            copied = at + name.len();
+            copied = at + ours.len();
         }
         before = [before[1], token];
     }
@@ -90,8 +90,8 @@ pub fn rewrite(sql: &str) -> Cow<'_, str> {
 /// the file is another place on each node, and 0 here.
 pub(crate) fn rewrite_in_transaction(sql: &str) -> Cow<'_, str> {
     let keyword = first_keyword(sql);
-    let begins_with = |word: &str| keyword.eq_ignore_ascii_case(word);
-    if !may_name_schema(sql.as_bytes()) || !(begins_with("SELECT") || begins_with("WITH")) {
+    let is_keyword = |word: &str| keyword.eq_ignore_ascii_case(word);
+    if !may_name_schema(sql.as_bytes()) || !(is_keyword("SELECT") || is_keyword("WITH")) {
         return Cow::Borrowed(sql);
     }
     let mut text = String::with_capacity(sql.len());
@@ -99,24 +99,23 @@ pub(crate) fn rewrite_in_transaction(sql: &str) -> Cow<'_, str> {
     let mut copied = 0;
     let mut before = ["", ""];
     for token in sql::tokens(sql) {
-        let name = unquoted(token);
-        let found = NAMES.iter().position(|(theirs, _)| name.eq_ignore_ascii_case(theirs));
-        let schema = if before[1] == "." { unquoted(before[0]) } else { "" };
+        let found = NAMES.iter().position(|(theirs, _)| is_name(token, theirs));
+        let schema = if before[1] == "." { before[0] } else { "" };
         if let Some(found) = found
-            && !schema.eq_ignore_ascii_case("temp")
+            && !is_name(schema, "temp")
         {
             named[found] = true;
             // The name alone is that of the expression.
-            if schema.eq_ignore_ascii_case("main") {
-                text += &sql[copied..offset(sql, before[0])];
-                copied = offset(sql, token);
+            if is_name(schema, "main") {
+                text += &sql[copied..offset_in(sql, before[0])];
+                copied = offset_in(sql, token);
             }
         }
         before = [before[1], token];
     }
     text += &sql[copied..];
     // A name that only a table has.
-    let asks = |name: &str| sql::tokens(sql).any(|t| unquoted(t).eq_ignore_ascii_case(name));
+    let asks = |name: &str| sql::tokens(sql).any(|t| is_name(t, name));
     let rowid = if ["rowid", "oid", "_rowid_"].into_iter().any(asks) { ", rowid" } else { "" };
     let expressions: Vec<String> = (NAMES.iter().zip(named).filter(|(_, named)| *named))
         .map(|((name, _), _)| {
@@ -130,7 +129,7 @@ pub(crate) fn rewrite_in_transaction(sql: &str) -> Cow<'_, str> {
     if expressions.is_empty() {
         return Cow::Borrowed(sql);
     }
-    if begins_with("SELECT") {
+    if is_keyword("SELECT") {
         return Cow::Owned(format!("WITH {expressions} {text}"));
     }
     let with = text.len() - after_blanks(&text).len() + keyword.len();
@@ -141,10 +140,6 @@ pub(crate) fn rewrite_in_transaction(sql: &str) -> Cow<'_, str> {
         return Cow::Owned(format!("{with} {recursive} {expressions}, {rest}"));
     }
     Cow::Owned(format!("{with} {expressions}, {rest}"))
-}
-
-fn offset(sql: &str, token: &str) -> usize {
-    token.as_ptr().addr() - sql.as_ptr().addr()
 }
 
 /// A name or a message with the names that were asked for.
@@ -172,19 +167,11 @@ fn may_name_schema(sql: &[u8]) -> bool {
 fn answered(rest: &str) -> Option<&'static str> {
     let mut tokens = sql::tokens(rest).filter(|token| *token != ";");
     let mut name = tokens.next()?;
-    if unquoted(name).eq_ignore_ascii_case("main") {
+    if is_name(name, "main") {
         name = tokens.next().filter(|token| *token == ".").and_then(|_| tokens.next())?;
     }
-    let (_, query) = PRAGMAS.iter().find(|(of, _)| unquoted(name).eq_ignore_ascii_case(of))?;
+    let (_, query) = PRAGMAS.iter().find(|(of, _)| is_name(name, of))?;
     tokens.next().is_none().then_some(query)
-}
-
-/// A name without its quotes; no quote is doubled in those that matter here.
-fn unquoted(token: &str) -> &str {
-    match token.as_bytes() {
-        [b'"', .., b'"'] | [b'`', .., b'`'] | [b'[', .., b']'] => &token[1..token.len() - 1],
-        _ => token,
-    }
 }
 
 fn is_internal(name: &Value) -> bool {
@@ -308,7 +295,7 @@ impl Listing {
                 // No text of SQL can name it, and no table has such a name.
                 return Ok(Vec::new());
             }
-            sql += &format!("(\"{}\")", name.replace('"', "\"\""));
+            sql += &format!("({})", quote(name));
         }
         let mut rows = rows(self.db, &sql, |row| {
             let ours = |name: &Value| NAMES.iter().any(|(_, n)| *name == Value::Text((*n).into()));

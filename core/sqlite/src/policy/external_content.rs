@@ -16,7 +16,7 @@ use crate::runtime::budget::Budget;
 use crate::runtime::error::{Failure, is_of_statement};
 use crate::runtime::memory::MemoryLimit;
 use crate::runtime::{budget, error, internal};
-use crate::sql::{identifier, tokens};
+use crate::sql::{identifier, quote, tokens};
 
 /// What compiling it may take, in bytes: less than a statement is charged for.
 const MOST_BYTES: i64 = 1 << 20;
@@ -105,14 +105,14 @@ fn indexes(conn: &Connection) -> Result<Vec<Index>> {
             Err(error) if is_of_statement(&error) => continue,
             Err(error) => return Err(error),
         };
-        let quoted = |name: &str| format!("\"{}\"", name.replace('"', "\"\""));
-        let column = |name: &str| format!("T.{}", quoted(name));
+
+        let column = |name: &str| format!("T.{}", quote(name));
         let (columns, rowid): (Vec<_>, _) =
             (columns.iter().map(|name| column(name)).collect(), column(&rowid));
         let select = format!(
             "SELECT {rowid}, {} FROM main.{} AS T WHERE {rowid} >= ?1 AND {rowid} <= ?2 ORDER BY {rowid}",
             columns.join(", "),
-            quoted(&content),
+            quote(&content),
         );
         indexes.push(Index { name, select });
     }

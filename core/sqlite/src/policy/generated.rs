@@ -7,7 +7,7 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use rusqlite::{Connection, OptionalExtension};
 
 use crate::runtime::internal;
-use crate::sql::tokens;
+use crate::sql::{has_keyword, tokens};
 
 /// The longest definition of a table with virtual columns, in bytes: each may take some hundred bytes of the
 /// stack, of which a read has 1 MiB at least.
@@ -24,7 +24,7 @@ pub(crate) fn check_text(sql: &str) -> Result<()> {
     // Only a table may have its columns listed; one that is made of a SELECT begins with AS.
     let mut rest =
         tokens(sql).skip_while(|token| *token != "(" && !token.eq_ignore_ascii_case("AS"));
-    let lists_columns = tokens(sql).any(|token| token.eq_ignore_ascii_case("TABLE"));
+    let lists_columns = has_keyword(sql, "TABLE");
     if !lists_columns || rest.next() != Some("(") {
         return Ok(());
     }

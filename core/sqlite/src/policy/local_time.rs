@@ -4,7 +4,7 @@
 use quorumlite_base::error::{Error, ErrorKind};
 
 use crate::sql;
-use crate::sql::{after_blanks, first_keyword};
+use crate::sql::{after_blanks, first_keyword, is_name, unquote};
 
 /// The functions that take the modifier.
 const FUNCTIONS: &[&str] = &["date", "time", "datetime", "julianday", "unixepoch", "strftime"];
@@ -29,13 +29,12 @@ pub(crate) fn is_kept(sql: &str) -> bool {
     let mut open: Vec<Call> = Vec::new();
     for token in tokens {
         match token {
-            "(" if FUNCTIONS.iter().any(|name| is(unquoted(before), name)) => {
-                open.push(Call::OfTime)
-            }
+            "(" if FUNCTIONS.iter().any(|name| is_name(before, name)) => open.push(Call::OfTime),
             "(" => open.push(Call::Other),
             ")" => drop(open.pop()),
             _ if token.starts_with('\'') => {
-                let argument = token.trim_matches('\'').trim();
+                let argument = unquote(token);
+                let argument = argument.trim();
                 match open.last_mut() {
                     Some(call @ Call::OfTime) if is(argument, "now") => *call = Call::OfNow,
                     Some(Call::OfTime) if is(argument, "localtime") || is(argument, "utc") => {
@@ -59,11 +58,6 @@ enum Call {
     /// The same, of the time that it is.
     OfNow,
     Other,
-}
-
-/// A name as it is written, without the quotes that it may have.
-fn unquoted(name: &str) -> &str {
-    name.trim_matches(['"', '`', '[', ']'])
 }
 
 pub fn refusal() -> Error {

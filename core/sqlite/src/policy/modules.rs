@@ -9,7 +9,7 @@ use quorumlite_base::error::{Error, ErrorKind};
 use rusqlite::{Connection, ffi};
 
 use crate::runtime::error;
-use crate::sql::{after_blanks, first_keyword, identifier, tokens};
+use crate::sql::{after_blanks, first_keyword, has_keyword, identifier, tokens};
 
 /// What is kept; `json_each` and its like, and the table-valued pragmas, come when they are named.
 const KEPT: [&CStr; 5] = [c"fts5", c"fts5vocab", c"rtree", c"rtree_i32", c"dbstat"];
@@ -33,7 +33,7 @@ pub(crate) fn check_text(sql: &str) -> quorumlite_base::error::Result<()> {
             ),
         ));
     }
-    let has = |option: &str| tokens(sql).any(|token| token.eq_ignore_ascii_case(option));
+    let has = |option: &str| has_keyword(sql, option);
     if !has("contentless_unindexed") || !has("locale") {
         return Ok(());
     }

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use rusqlite::ffi;
 
-use crate::policy::authorizer::{Request, is_one_of};
+use crate::policy::authorizer::Request;
 use crate::policy::pragmas;
 use crate::runtime::budget;
+use crate::sql::is_one_of;
 
 /// What a write did that has to be looked at once it has run.
 #[derive(Default)]

@@ -1,7 +1,8 @@
 //! Which pragmas a statement may use, and what the refusal of the others advises.
 
-use super::authorizer::{Role, Stage, is_one_of};
+use super::authorizer::{Role, Stage};
 use super::refusals::Denial;
+use crate::sql::is_one_of;
 
 /// About the schema: the same on each replica, with or without an argument.
 const SCHEMA_PRAGMAS: &[&str] =

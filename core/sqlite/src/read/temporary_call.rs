@@ -31,7 +31,7 @@ use crate::runtime::error::Failure;
 use crate::runtime::internal::node_error;
 use crate::runtime::{error, internal};
 use crate::speculative::read_set::ReadSet;
-use crate::sql::verb;
+use crate::sql::{Verb, is_query};
 use crate::vfs::disk_full;
 
 /// See the module's documentation.
@@ -166,7 +166,7 @@ impl Run<'_> {
     fn all(&mut self, content: &mut Content) -> Result<Vec<ExecuteResult>, Failure> {
         let TemporaryCall { statements, depth, foreign_keys, .. } = self.call;
         if let Some(depth) = depth
-            && !statements.iter().all(|statement| only_reads(&statement.sql))
+            && !statements.iter().all(|statement| Verb::of(&statement.sql) == Verb::Read)
         {
             content.mark(*depth).map_err(Failure::Statement)?;
         }
@@ -224,7 +224,7 @@ impl Run<'_> {
                 self.admit(conn, scope, sql).map_err(located)?;
             }
             results.push(self.one(conn, statement, &mut counted).map_err(located)?);
-            if !only_reads(sql) && !changes_rows(sql) {
+            if Verb::of(sql) == Verb::Other {
                 (*changed, admitted) = (Some(Names::of(conn).map_err(Failure::Node)?), None);
             }
         }
@@ -269,7 +269,7 @@ impl Run<'_> {
             failure => failure,
         })?;
         let mut result = ExecuteResult { rows, ..ExecuteResult::default() };
-        if changes_rows(&statement.sql) {
+        if Verb::of(&statement.sql) == Verb::Change {
             (result.rows_affected, result.last_insert_rowid) = (changes, rowid);
             counted.changes = changes;
             counted.total_changes += changes;
@@ -285,7 +285,7 @@ fn check(scope: Scope, sql: &str, changed_schema: bool) -> Result<(), Failure> {
     let error = match scope {
         Scope::Temporary => return Ok(()),
         Scope::Refused => in_replicated_write(),
-        Scope::Replicated if !has_verb(sql, &["SELECT", "VALUES"]) => in_replicated_write(),
+        Scope::Replicated if !is_query(sql) => in_replicated_write(),
         _ if changed_schema => after_replicated_write(),
         _ => return Ok(()),
     };
@@ -297,17 +297,4 @@ fn connection(pages: &Pages) -> Result<&Connection, Failure> {
         Pages::Open(own) => Ok(&own.conn),
         _ => Err(Failure::Node(Error::closed())),
     }
-}
-
-fn only_reads(sql: &str) -> bool {
-    has_verb(sql, &["SELECT", "VALUES", "EXPLAIN", "PRAGMA"])
-}
-
-fn changes_rows(sql: &str) -> bool {
-    has_verb(sql, &["INSERT", "REPLACE", "UPDATE", "DELETE"])
-}
-
-fn has_verb(sql: &str, verbs: &[&str]) -> bool {
-    let verb = verb(sql);
-    verbs.iter().any(|one| one.eq_ignore_ascii_case(verb))
 }

@@ -2,9 +2,10 @@
 
 use quorumlite_base::error::{Error, ErrorKind};
 use quorumlite_base::host::disk;
+use quorumlite_base::statement::Statement;
 use rusqlite::ffi;
 
-use crate::sql::beginning;
+use crate::sql::multiple_statements;
 use crate::vfs::memory::quota;
 use crate::vfs::open_files;
 
@@ -49,16 +50,6 @@ pub(crate) fn failure(error: rusqlite::Error) -> Failure {
             .with_retryable(false),
         ),
     }
-}
-
-/// The error of a text with more than one statement.
-pub fn multiple_statements() -> Error {
-    Error::new(
-        ErrorKind::Sql,
-        "SQL_MULTIPLE_STATEMENTS",
-        "the text holds more than one SQL statement: send them one at a time, or together with \
-         execute_batch()",
-    )
 }
 
 /// Makes an [`Error`] of what rusqlite says, where there is no statement of a user's behind it.
@@ -194,6 +185,15 @@ code_names! {
     SQLITE_CONSTRAINT_ROWID, SQLITE_CONSTRAINT_PINNED, SQLITE_CONSTRAINT_DATATYPE,
     SQLITE_NOTICE_RECOVER_WAL, SQLITE_NOTICE_RECOVER_ROLLBACK, SQLITE_NOTICE_RBU,
     SQLITE_WARNING_AUTOINDEX, SQLITE_AUTH_USER, SQLITE_OK_LOAD_PERMANENTLY, SQLITE_OK_SYMLINK,
+}
+
+/// As much of `text` as takes no more than `bytes`.
+pub fn beginning(text: &str, bytes: usize) -> &str {
+    let mut end = text.len().min(bytes);
+    while !text.is_char_boundary(end) {
+        end -= 1;
+    }
+    &text[..end]
 }
 
 #[cfg(test)]

@@ -29,7 +29,7 @@ use crate::runtime::error::Failure;
 use crate::runtime::{command_context, error, internal};
 use crate::speculative::dirty_pages::DirtyPages;
 use crate::speculative::recording;
-use crate::sql::{first_keyword, only_statement, trim, verb};
+use crate::sql::{begins_with, first_keyword, is_query, only_statement, trim};
 use crate::state::settings;
 use crate::state::settings::{Request, Switches};
 use crate::storage::database;
@@ -383,14 +383,8 @@ pub(crate) const RELEASE_SAVEPOINT: &str = "RELEASE quorumlite_nested";
 /// Whether what is compiled from here on may lack checks of foreign keys, or have more.
 fn switches_keys(statement: &Statement) -> bool {
     matches!(directive(statement), Some(Directive::ForeignKeys(_)))
-        || (first_keyword(&statement.sql).eq_ignore_ascii_case("PRAGMA")
+        || (begins_with(&statement.sql, &["PRAGMA"])
             && statement.sql.to_ascii_lowercase().contains("defer_foreign_keys"))
-}
-
-/// Whether `sql` only reads rows, also where it does not compile.
-fn is_query(sql: &str) -> bool {
-    let verb = verb(sql);
-    ["SELECT", "VALUES"].iter().any(|word| verb.eq_ignore_ascii_case(word))
 }
 
 /// Whether a statement may write, as far as it compiles.
@@ -400,7 +394,7 @@ fn writes(conn: &Connection, statement: &Statement) -> bool {
     }
     let Ok(sql) = only_statement(trim(&statement.sql)) else { return false };
     // It is compiled as no other.
-    if first_keyword(sql).eq_ignore_ascii_case("ANALYZE") {
+    if begins_with(sql, &["ANALYZE"]) {
         return true;
     }
     // The text that is run.
@@ -410,7 +404,7 @@ fn writes(conn: &Connection, statement: &Statement) -> bool {
     let writes = !prepared.readonly();
     // It stays in the cache, where it is found again when it runs; but what has to be looked at after these is
     // told when they are compiled.
-    if ["CREATE", "PRAGMA"].iter().any(|word| first_keyword(sql).eq_ignore_ascii_case(word)) {
+    if begins_with(sql, &["CREATE", "PRAGMA"]) {
         prepared.discard();
     }
     writes

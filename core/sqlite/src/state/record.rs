@@ -7,7 +7,7 @@ use quorumlite_base::statement::{ExecuteResult, Rows};
 use quorumlite_base::value::Value;
 
 use crate::apply::command::CommandResult;
-use crate::sql::beginning;
+use crate::runtime::error::beginning;
 use crate::state::dedup::{CommandPosition, RequestId};
 
 /// RETURNING rows of a command that take more bytes than this, column names included, are not kept.

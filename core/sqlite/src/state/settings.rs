@@ -12,7 +12,7 @@ use rusqlite::config::DbConfig;
 
 use crate::runtime::budget::DEFAULT_STEPS;
 use crate::runtime::error;
-use crate::sql::{after_blanks, first_keyword, only_statement, trim};
+use crate::sql::{after_blanks, first_keyword, is_one_of, only_statement, trim};
 use crate::state::meta;
 
 /// What the names of all begin with, in lower case.
@@ -142,7 +142,7 @@ impl Setting {
     }
 
     fn parse(self, text: &str) -> Option<i64> {
-        let is = |words: [&str; 4]| words.iter().any(|word| text.eq_ignore_ascii_case(word));
+        let is = |words: [&str; 4]| is_one_of(text, &words);
         match self {
             Setting::WriteSteps => text.parse().ok().filter(|n| STEPS.contains(n)),
             Setting::Switch(_) if is(["on", "1", "true", "yes"]) => Some(1),

@@ -6,6 +6,7 @@ use sha2::{Digest, Sha256};
 
 use crate::policy::authorizer::INTERNAL_PREFIX;
 use crate::runtime::error;
+use crate::sql::quote;
 
 /// What is hashed, so that a later way of hashing never equals this one by chance.
 const FORMAT: &[u8] = b"quorumlite content 1";
@@ -156,11 +157,6 @@ pub(crate) fn rowid_name<'a>(
         !columns.clone().any(|column| column.eq_ignore_ascii_case(name))
             && conn.prepare(&sql).is_ok()
     })
-}
-
-/// A name as SQL has it.
-pub fn quote(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 fn hash_rows(conn: &Connection, sql: &str, hash: &mut Sha256) -> rusqlite::Result<()> {

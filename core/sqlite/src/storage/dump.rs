@@ -17,8 +17,8 @@ use rusqlite::{Connection, OptionalExtension, Row};
 use crate::functions;
 use crate::policy::modules;
 use crate::runtime::internal;
-use crate::sql::{identifier, tokens};
-use crate::storage::content_hash::{quote, rowid_name};
+use crate::sql::{identifier, quote, tokens};
+use crate::storage::content_hash::rowid_name;
 use crate::storage::copy::{check_cancelled, on_copy};
 
 /// Writes what is in `copy`, which nobody has open, to `out`; `to` is its name in errors. Where there are patterns in

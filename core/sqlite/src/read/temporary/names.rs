@@ -9,9 +9,8 @@ use std::collections::HashMap;
 use quorumlite_base::error::Result;
 use rusqlite::Connection;
 
-use crate::exec::describe::first_statement;
 use crate::runtime::internal;
-use crate::sql::{first_keyword, identifier, mentions, tokens, verb};
+use crate::sql::{begins_with, first_statement, identifier, mentions, offset_in, tokens, verb};
 
 /// The pragmas whose argument is a table or an index.
 const OF_OBJECTS: &str = "table_info table_xinfo table_list index_list index_info index_xinfo \
@@ -52,7 +51,7 @@ struct Name<'a> {
 impl Scope {
     /// That of `sql` in a session without temporary objects.
     pub fn of_first(sql: &str) -> Scope {
-        if !first_keyword(sql).eq_ignore_ascii_case("CREATE") || !mentions(sql, "temp") {
+        if !begins_with(sql, &["CREATE"]) || !mentions(sql, "temp") {
             return Scope::Replicated;
         }
         Names::default().scope(sql)
@@ -88,7 +87,7 @@ impl Names {
             let Some(first) = explained.first().filter(|word| !is(word, "EXPLAIN")) else {
                 return Scope::Replicated;
             };
-            return self.scope(&sql[first.as_ptr().addr() - sql.as_ptr().addr()..]);
+            return self.scope(&sql[offset_in(sql, first)..]);
         }
         let verb = verb(sql);
         let at = words.iter().position(|word| word.as_ptr() == verb.as_ptr());
@@ -252,7 +251,7 @@ fn plain(sql: &str) -> String {
     let mut plain = String::with_capacity(sql.len());
     let (mut end, mut before) = (0, "");
     for token in tokens(sql) {
-        let start = token.as_ptr().addr() - sql.as_ptr().addr();
+        let start = offset_in(sql, token);
         plain.push_str(&sql[end..start]);
         let word = token.trim_start_matches(|letter: char| letter.is_ascii_digit());
         if token == "\x0b" {

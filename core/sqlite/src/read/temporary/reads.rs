@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 use rusqlite::Connection;
 
 use crate::exec::compile::with_deep_stack;
-use crate::exec::describe::first_statement;
 use crate::exec::with_callbacks::{CallbackScope, Purpose};
 use crate::policy::catalog;
 use crate::runtime::budget::Budget;
@@ -17,7 +16,7 @@ use crate::runtime::callbacks::Callbacks;
 use crate::runtime::error::Failure;
 use crate::runtime::memory::MemoryLimit;
 use crate::runtime::{error, internal};
-use crate::sql::first_keyword;
+use crate::sql::{begins_with, first_statement, quote};
 
 /// Stands in for what depends on the schema.
 const SCHEMA: &str = "SELECT 1 FROM sqlite_schema LIMIT 1";
@@ -47,7 +46,7 @@ pub(crate) fn proxy_reads(
     callbacks: &Callbacks,
 ) -> Result<BTreeSet<String>, Failure> {
     let (sql, _) = first_statement(sql);
-    if first_keyword(sql).eq_ignore_ascii_case("EXPLAIN") {
+    if begins_with(sql, &["EXPLAIN"]) {
         return Ok(BTreeSet::new());
     }
     let compile = || opened_by(conn, sql).map_err(error::failure);
@@ -57,7 +56,7 @@ pub(crate) fn proxy_reads(
         let table = "SELECT tbl_name FROM main.sqlite_schema WHERE rootpage = ?";
         let table = internal::with(conn, table, |s| s.query_row([page], |row| row.get(0)));
         let table: String = table.map_err(Failure::Node)?;
-        found.insert(format!("SELECT 1 FROM \"{}\" LIMIT 1", table.replace('"', "\"\"")));
+        found.insert(format!("SELECT 1 FROM {} LIMIT 1", quote(&table)));
     }
     let are_harmless = |all: Opened| opened.virtual_tables.is_subset(&all.virtual_tables);
     if !opened.virtual_tables.is_empty() && !opened_by(conn, HARMLESS).is_ok_and(are_harmless) {

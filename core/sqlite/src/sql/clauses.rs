@@ -1,14 +1,12 @@
 //! The clauses of a statement, as far as its text tells where they begin.
 
-use quorumlite_sqlite::{split_first, tokens, verb};
-
-/// Where `part`, which is a slice of `sql`, begins in it.
-pub(super) fn place(sql: &str, part: &str) -> usize {
-    part.as_ptr().addr() - sql.as_ptr().addr()
-}
+use super::classify::verb;
+use super::names::is_one_of;
+use super::split::split_first;
+use super::tokenizer::tokens;
 
 /// The tokens of one statement that are in no parentheses; none where these do not match.
-pub(super) fn outermost(sql: &str) -> Option<Vec<&str>> {
+pub fn outermost(sql: &str) -> Option<Vec<&str>> {
     let (mut depth, mut found) = (0_usize, Vec::new());
     for token in tokens(sql) {
         match token {
@@ -25,7 +23,7 @@ pub(super) fn outermost(sql: &str) -> Option<Vec<&str>> {
 /// `None` for other statements, and for one that has a LIMIT or can have none.
 pub fn first_row_only(sql: &str) -> Option<String> {
     let (sql, _) = split_first(sql);
-    let hinders = |token: &&str| ["LIMIT", "VALUES"].iter().any(|w| token.eq_ignore_ascii_case(w));
+    let hinders = |token: &&str| is_one_of(token, &["LIMIT", "VALUES"]);
     let takes_it = verb(sql).eq_ignore_ascii_case("SELECT") && !outermost(sql)?.iter().any(hinders);
     // On a line of its own, as a comment may come last.
     takes_it.then(|| format!("{sql}\nLIMIT 1"))

@@ -1,0 +1,159 @@
+//! Classifies a statement by its text, without a schema.
+
+use quorumlite_base::statement::Statement;
+
+use super::names::{identifier, is_one_of};
+use super::tokenizer::{after_blanks, tokens};
+
+/// What a statement does, as far as its text tells.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verb {
+    Read,
+    /// It changes rows, which `changes()` counts.
+    Change,
+    /// It changes the schema, or something else.
+    Other,
+}
+
+impl Verb {
+    pub fn of(sql: &str) -> Verb {
+        match verb(sql) {
+            verb if is_one_of(verb, &["SELECT", "VALUES", "EXPLAIN", "PRAGMA"]) => Verb::Read,
+            verb if is_one_of(verb, &["INSERT", "REPLACE", "UPDATE", "DELETE"]) => Verb::Change,
+            _ => Verb::Other,
+        }
+    }
+}
+
+/// Whether a query cannot depend on what the transaction has written, or is refused within one: what it asks is about
+/// the build, or about a plan.
+pub fn is_independent_of_transaction(sql: &str) -> bool {
+    let keyword = first_keyword(sql);
+    if keyword.eq_ignore_ascii_case("EXPLAIN") {
+        return true;
+    }
+    // `x IN t` reads a table, too.
+    let names = |token: &str| is_one_of(token, &["FROM", "IN"]);
+    keyword.eq_ignore_ascii_case("SELECT") && !tokens(sql).any(names)
+}
+
+/// The table that `sql` drops, if it drops one.
+pub fn dropped_table(sql: &str) -> Option<String> {
+    let mut tokens = tokens(after_blanks(sql)).peekable();
+    tokens.next_if(|t| t.eq_ignore_ascii_case("DROP"))?;
+    tokens.next_if(|t| t.eq_ignore_ascii_case("TABLE"))?;
+    if tokens.next_if(|t| t.eq_ignore_ascii_case("IF")).is_some() {
+        tokens.next();
+    }
+    let mut name = tokens.next()?;
+    if tokens.next_if_eq(&".").is_some() {
+        name = tokens.next()?;
+    }
+    identifier(name)
+}
+
+/// The word with which the statement begins, past blanks, comments and empty statements.
+pub fn first_keyword(sql: &str) -> &str {
+    let rest = after_blanks(sql);
+    let end = rest.bytes().position(|b| !b.is_ascii_alphabetic()).unwrap_or(rest.len());
+    &rest[..end]
+}
+
+/// The keyword that says what a statement does: its first one, or the one after the common tables of a WITH.
+pub fn verb(sql: &str) -> &str {
+    let keyword = first_keyword(sql);
+    if !keyword.eq_ignore_ascii_case("WITH") {
+        return keyword;
+    }
+    // A table may be called like a verb; after a closing parenthesis comes no name.
+    let (mut depth, mut before) = (0, "");
+    let verb = tokens(sql).find(|token| {
+        let follows = std::mem::replace(&mut before, token) == ")" && depth == 0;
+        depth += i64::from(*token == "(") - i64::from(*token == ")");
+        follows && *token != "," && !token.eq_ignore_ascii_case("AS")
+    });
+    verb.unwrap_or("SELECT")
+}
+
+/// Whether `sql` contains `word`, given in lower case, in upper or lower case.
+pub fn mentions(sql: &str, word: &str) -> bool {
+    let (sql, word) = (sql.as_bytes(), word.as_bytes());
+    let mut from = 0;
+    while let Some(at) = sql[from..].iter().position(|b| b | 0x20 == word[0]) {
+        from += at + 1;
+        let rest = &sql[from - 1..];
+        if rest.get(..word.len()).is_some_and(|w| w.eq_ignore_ascii_case(word)) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Whether a statement is nothing but blanks and comments.
+pub(crate) fn is_blank(statement: &Statement) -> bool {
+    after_blanks(&statement.sql).is_empty() && statement.params.is_empty()
+}
+
+/// `statements` without those that have the text of the one before them: many rows often come with one text.
+pub(crate) fn distinct_texts(statements: &[Statement]) -> impl Iterator<Item = &Statement> {
+    let repeats = |i: usize| i > 0 && statements[i - 1].sql == statements[i].sql;
+    statements.iter().enumerate().filter(move |(i, _)| !repeats(*i)).map(|(_, statement)| statement)
+}
+
+/// Whether `sql` only reads rows, also where it does not compile.
+pub(crate) fn is_query(sql: &str) -> bool {
+    is_one_of(verb(sql), &["SELECT", "VALUES"])
+}
+
+/// Whether the first keyword of `sql` is one of `keywords`.
+pub(crate) fn begins_with(sql: &str, keywords: &[&str]) -> bool {
+    is_one_of(first_keyword(sql), keywords)
+}
+
+/// Whether `sql` is a SELECT, or inserts, updates or deletes rows.
+pub(crate) fn is_dml(sql: &str) -> bool {
+    begins_with(sql, &["INSERT", "UPDATE", "DELETE", "REPLACE", "WITH", "SELECT"])
+}
+
+/// Whether `keyword` is a token of `sql`.
+pub(crate) fn has_keyword(sql: &str, keyword: &str) -> bool {
+    tokens(sql).any(|token| token.eq_ignore_ascii_case(keyword))
+}
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn statements_are_told_apart_by_their_verb() {
+        for (sql, verb) in [
+            ("select 1", Verb::Read),
+            ("EXPLAIN DELETE FROM t", Verb::Read),
+            (" /* x */ Replace INTO t VALUES (1)", Verb::Change),
+            ("WITH a AS (SELECT 1) INSERT INTO t SELECT * FROM a", Verb::Change),
+            ("WITH a AS (SELECT replace('x', 'y', 'z')) SELECT * FROM a", Verb::Read),
+            ("WITH pragma(a) AS (SELECT 1), explain AS (SELECT 2) DELETE FROM t", Verb::Change),
+            ("WITH replace AS (SELECT 1) SELECT * FROM replace", Verb::Read),
+            ("CREATE TABLE t(a)", Verb::Other),
+        ] {
+            assert_eq!(Verb::of(sql), verb, "{sql}");
+        }
+    }
+
+    #[test]
+    fn what_reads_no_table_need_not_see_the_transaction() {
+        for sql in ["SELECT sqlite_version()", "EXPLAIN SELECT * FROM t"] {
+            assert!(is_independent_of_transaction(sql), "{sql}");
+        }
+        for sql in ["SELECT * FROM t", "SELECT 5 IN t", "VALUES (1)", "DELETE FROM t"] {
+            assert!(!is_independent_of_transaction(sql), "{sql}");
+        }
+    }
+
+    #[test]
+    fn dropped_tables_are_named() {
+        let of = |sql| dropped_table(sql);
+        assert_eq!(of("DROP TABLE IF EXISTS main.\"my t\"").as_deref(), Some("my t"));
+        assert_eq!(of("drop table [t]").as_deref(), Some("t"));
+        assert_eq!(of("DROP INDEX t"), None);
+    }
+}

@@ -1,0 +1,125 @@
+//! The SQL tokenizer. It accepts any text and takes linear time.
+//!
+//! Quotes, comments and parameters end where SQLite ends them. Operators are split into single
+//! characters, and numbers at their point and sign.
+
+/// The lexical class of a token.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum TokenKind {
+    Space,
+    Comment,
+    /// A keyword, a bare name or a run of digits.
+    Word,
+    String,
+    QuotedName,
+    Parameter,
+    Punctuation,
+}
+
+impl TokenKind {
+    pub(super) fn is_blank(self) -> bool {
+        matches!(self, TokenKind::Space | TokenKind::Comment)
+    }
+}
+
+/// The words, literals and punctuation of `sql` as written, without whitespace and comments.
+pub fn tokens(sql: &str) -> impl Iterator<Item = &str> {
+    lex(sql).filter(|(kind, _)| !kind.is_blank()).map(|(_, token)| token)
+}
+
+/// All tokens of `sql`. An unterminated quote or comment runs to the end of the text.
+pub(super) fn lex(mut sql: &str) -> impl Iterator<Item = (TokenKind, &str)> {
+    std::iter::from_fn(move || {
+        let (kind, length) = next_token(sql.as_bytes())?;
+        // All non-ASCII bytes are word bytes, so no token ends inside a character.
+        let (token, rest) = sql.split_at(length);
+        sql = rest;
+        Some((kind, token))
+    })
+}
+
+fn next_token(rest: &[u8]) -> Option<(TokenKind, usize)> {
+    let through = |close: u8, from: usize| {
+        memchr::memchr(close, &rest[from..]).map_or(rest.len(), |end| from + end + 1)
+    };
+    Some(match *rest {
+        [] => return None,
+        [b' ' | b'\t' | b'\n' | b'\r' | b'\x0c', ..] => (TokenKind::Space, 1),
+        // A byte order mark.
+        [0xef, 0xbb, 0xbf, ..] => (TokenKind::Space, 3),
+        [b'-', b'-', ..] => (TokenKind::Comment, through(b'\n', 2)),
+        [b'/', b'*', ..] => {
+            let end = rest[2..].windows(2).position(|pair| pair == b"*/");
+            (TokenKind::Comment, end.map_or(rest.len(), |end| end + 4))
+        }
+        [quote @ (b'\'' | b'"' | b'`'), ..] => {
+            let mut end = through(quote, 1);
+            // A doubled quote is an escaped one.
+            while rest.get(end) == Some(&quote) {
+                end = through(quote, end + 1);
+            }
+            (if quote == b'\'' { TokenKind::String } else { TokenKind::QuotedName }, end)
+        }
+        [b'[', ..] => (TokenKind::QuotedName, through(b']', 1)),
+        [b'?', ..] => (TokenKind::Parameter, 1),
+        [b'$' | b'@' | b':' | b'#', ..] => (TokenKind::Parameter, variable(rest)),
+        [first, ..] if is_word(first) => {
+            (TokenKind::Word, rest.iter().position(|b| !is_word(*b)).unwrap_or(rest.len()))
+        }
+        _ => (TokenKind::Punctuation, 1),
+    })
+}
+
+/// The byte offset in `sql` of `part`, which must be a slice of it.
+pub fn offset_in(sql: &str, part: &str) -> usize {
+    part.as_ptr().addr() - sql.as_ptr().addr()
+}
+
+/// `sql` without its leading whitespace, comments and empty statements.
+pub fn after_blanks(sql: &str) -> &str {
+    if sql.as_bytes().first().is_some_and(u8::is_ascii_alphabetic) {
+        return sql;
+    }
+    tokens(sql).find(|token| *token != ";").map_or("", |first| &sql[offset_in(sql, first)..])
+}
+
+/// The length of a parameter's name with its prefix. As SQLite takes it from Tcl, `::` may be in it,
+/// and at its end a part in parentheses: of anything but blanks, quotes and semicolons too.
+fn variable(rest: &[u8]) -> usize {
+    let mut at = 1;
+    let mut letters = 0;
+    while let Some(&byte) = rest.get(at) {
+        if is_word(byte) {
+            letters += 1;
+        } else if byte == b'(' && letters > 0 {
+            let blank = |b: &u8| matches!(b, b'\t'..=b'\r' | b' ');
+            let inner = &rest[at + 1..];
+            let end = inner.iter().position(|b| *b == b')' || blank(b)).unwrap_or(inner.len());
+            let closed = usize::from(inner.get(end) == Some(&b')'));
+            return at + 1 + end + closed;
+        } else if byte == b':' && rest.get(at + 1) == Some(&b':') {
+            at += 1;
+        } else {
+            break;
+        }
+        at += 1;
+    }
+    at
+}
+
+fn is_word(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$') || byte >= 0x80
+}
+
+/// What SQLite takes for blanks.
+const BLANKS: [char; 5] = [' ', '\t', '\n', '\x0c', '\r'];
+
+/// `sql` without the blanks around it.
+pub fn trim(sql: &str) -> &str {
+    sql.trim_matches(BLANKS)
+}
+
+/// Whether `sql` ends with what looks like a blank and is none to SQLite.
+pub(crate) fn ends_with_no_blank(sql: &str) -> bool {
+    sql.trim_end_matches(BLANKS).ends_with(char::is_whitespace)
+}
