@@ -1,7 +1,6 @@
 //! What decides what a command does, beside the command: two builds that differ in it could compute
 //! different rows, so nodes compare it before they replicate.
 
-use std::collections::HashSet;
 use std::sync::OnceLock;
 
 use quorumlite_base::host::fork;
@@ -12,7 +11,7 @@ use crate::exec::connection;
 use crate::functions;
 use crate::functions::{regexp, zones};
 use crate::levels::FIRST_LEVEL;
-use crate::policy::modules;
+use crate::policy::modules::known_functions;
 use crate::runtime::allocator;
 
 /// Compile options of SQLite's that decide what a statement does. The others name the compiler or the
@@ -48,18 +47,6 @@ pub fn fingerprint() -> &'static str {
         }
         hash.finalize().iter().take(8).map(|byte| format!("{byte:02x}")).collect()
     })
-}
-
-/// The functions of which the fingerprint speaks, as a writer has them.
-pub(crate) fn known_functions() -> Option<&'static HashSet<String>> {
-    static KNOWN: OnceLock<Option<HashSet<String>>> = OnceLock::new();
-    fork::once(&KNOWN, || {
-        let conn = Connection::open_in_memory().ok()?;
-        functions::install(&conn).ok()?;
-        modules::install(&conn).ok()?;
-        modules::functions(&conn).ok()
-    })
-    .as_ref()
 }
 
 fn parts() -> Vec<String> {

@@ -25,27 +25,27 @@ mod watchdog;
 #[cfg(test)]
 mod tests;
 
-pub use apply::command::{Command, CommandResult};
+pub use apply::command::Command;
+pub use apply::entry::{Entry, EntryKind};
 pub use apply::import::content;
-pub use apply::load::{CHUNK as LOAD_CHUNK, LoadAction, LoadStep};
+pub use apply::load_step::{CHUNK as LOAD_CHUNK, LoadAction, LoadStep};
 pub use apply::step::{Observed, Step, StepKind, digest, digest_error};
-pub use apply::writer::{Entry, EntryKind, Writer};
+pub use apply::writer::Writer;
 pub use build::{fingerprint, version};
-pub use exec::compile::{DEEP_STACK, too_complex};
+pub use exec::compile::too_complex;
+pub use exec::cursor::{StatementOutcome, lossy_text};
 pub use exec::describe::{ColumnInfo, StatementInfo};
 pub use exec::directives::{
     DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, last_insert_rowid_is, location,
 };
-pub use exec::execute::StatementOutcome;
 pub use exec::foreign_keys::FOREIGN_KEYS_HOLD;
 pub use exec::leases;
-pub use exec::lossy::Lossy;
 pub use exec::precheck::refuse_early;
 pub use exec::recorded_calls::RecordedCalls;
 pub use exec::with_callbacks::CallbackEffect;
-pub use functions::counters::ChangeCounters;
 pub use levels::{FIRST_LEVEL, Levels};
 pub use policy::catalog::journal_mode;
+pub use read::admission::ReadKind;
 pub use read::permits::Permit;
 pub use read::readers::Readers;
 pub use read::snapshot::{Snapshot, SnapshotReader};
@@ -55,7 +55,9 @@ pub use read::temporary::tables::TemporaryTables;
 pub use read::temporary_call::{TemporaryCall, TemporaryOutcome};
 pub use runtime::active_read::ActiveRead;
 pub use runtime::callbacks;
+pub use runtime::context::ChangeCounters;
 pub use runtime::limits::limit;
+pub use runtime::stack::DEEP_STACK;
 pub use speculative::executor::SpeculativeOutcome;
 pub use speculative::read_set::ReadSet;
 pub use sql::{
@@ -65,7 +67,7 @@ pub use sql::{
 };
 pub use state::keys::Key;
 pub use state::meta::{Applied, Position};
-pub use state::record::result_dropped;
+pub use state::record::{CommandResult, result_dropped};
 pub use storage::check::check_database;
 pub use storage::checkpoint_policy::{CheckpointPolicy, INTERVAL as CHECKPOINT_INTERVAL};
 pub use storage::copy::{check_copy, check_free_space, vacuum_copy};
@@ -73,4 +75,5 @@ pub use storage::database::Database;
 pub use storage::dump::dump;
 pub use storage::image::{Image, verify_image};
 pub use watchdog::commit_guard::Hold;
-pub use watchdog::crash_marker::{ApplyMonitor, CommandTimer, halted_in};
+pub use watchdog::crash_marker::halted_in;
+pub use watchdog::monitor::{ApplyMonitor, CommandTimer};

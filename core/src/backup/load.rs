@@ -113,7 +113,11 @@ impl Load {
     }
 
     /// Sends all pieces, each until its deadline, and says what comes after them.
-    async fn send(&self, prepared: &Prepared, deadline: impl Fn() -> Instant) -> Result<LoadAction> {
+    async fn send(
+        &self,
+        prepared: &Prepared,
+        deadline: impl Fn() -> Instant,
+    ) -> Result<LoadAction> {
         let mut number = 0;
         let mut on_the_way = FuturesUnordered::new();
         loop {

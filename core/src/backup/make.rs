@@ -12,8 +12,7 @@ use quorumlite_base::host::files;
 use quorumlite_base::host::memory_folder::MemoryFolder;
 use quorumlite_cluster::backup_file::gzip::pack;
 use quorumlite_cluster::backup_file::target::{SparingFile, Target};
-use quorumlite_sqlite::{Database, check_copy, vacuum_copy};
-use quorumlite_sqlite::storage::dump;
+use quorumlite_sqlite::{Database, check_copy, dump, vacuum_copy};
 
 use crate::local::LocalNode;
 

@@ -14,7 +14,7 @@ use quorumlite_base::host::floats::StandardFloats;
 use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_cluster::ClusterCore;
 use quorumlite_sqlite::callbacks::Callbacks;
-use quorumlite_sqlite::{ChangeCounters, Lossy, StreamTimeouts, StatementInfo};
+use quorumlite_sqlite::{ChangeCounters, ReadKind, StatementInfo, StreamTimeouts, lossy_text};
 
 use super::{LocalNode, ReadOptions};
 use crate::row_stream::RowStream;
@@ -199,7 +199,8 @@ impl LocalNode {
         }
         let readers = core.consensus.database().readers();
         let cancel = options.cancel.as_ref().unwrap_or(&self.handle.closing);
-        let answer = match readers.try_read_inline(statement, self.timeout(options.timeout), cancel) {
+        let answer = match readers.try_read_inline(statement, self.timeout(options.timeout), cancel)
+        {
             Some(answer) => Ok(answer),
             None if !may_take_long => return Ok(None),
             None => {
@@ -228,7 +229,7 @@ impl LocalNode {
         let read = self.begin_read(&options);
         let (deadline, kept) = (read.deadline, self.reads().token());
         let statement = Arc::new(statement);
-        let calling = core.consensus.database().readers().callbacks_permit(deadline);
+        let calling = core.consensus.database().readers().admit(ReadKind::Callbacks, deadline);
         let _calling = match callbacks.is_empty() {
             true => None,
             false => Some(read.cancel.unless(calling).await?),
@@ -236,7 +237,7 @@ impl LocalNode {
         let work = self.read_as_new(core, &read, &options, || {
             let (statement, callbacks) = (statement.clone(), callbacks.clone());
             core.on_reader(deadline, &read.cancel, kept.clone(), move |readers, cancel, place| {
-                let _lossy = lossy.then(Lossy::begin);
+                let _lossy = lossy.then(lossy_text);
                 readers.read_for_session(&statement, counted, &callbacks, deadline, cancel, place)
             })
         });

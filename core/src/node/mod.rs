@@ -9,10 +9,9 @@ mod status;
 mod transactions;
 mod writes;
 
-pub use members::AdminCommand;
-
 use std::sync::Arc;
 
+pub use members::AdminCommand;
 use quorumlite_base::error::Result;
 
 use crate::local::LocalNode;

@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use quorumlite_base::boxed::boxed;
 use quorumlite_base::cancel::Cancel;
+use quorumlite_base::env;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::status::ContentHash;
+use quorumlite_sqlite::ReadKind;
 
 use super::Node;
 
@@ -85,7 +87,9 @@ impl Node {
             let cancel = Cancel::child([self.local.closing()]);
             let kept = self.local.reads().token();
             let work = async {
-                let place = database.readers().hash_permit().await;
+                // After an hour of waiting, the hash runs without a permit.
+                let deadline = env::now() + Duration::from_secs(3600);
+                let place = database.readers().admit(ReadKind::ContentHash, deadline).await.ok();
                 let (_on_drop, cancel) = (cancel.on_drop(), cancel.clone());
                 let hash = blocking::run(move || {
                     let hash = database.content_hash_unless(&cancel);

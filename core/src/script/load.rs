@@ -13,10 +13,9 @@ use quorumlite_cluster::backup_file::Unpacked;
 use quorumlite_cluster::{MAX_COMMAND_BYTES, MAX_STATEMENTS};
 use quorumlite_sqlite::{
     DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, first_keyword, identifier,
-    last_insert_rowid_is, location, tokens,
+    last_insert_rowid_is, location, parameterized, tokens, unquote,
 };
 
-use quorumlite_sqlite::{parameterized, unquote};
 use super::statements::{Found, Statements};
 use super::temporary::TemporaryTables;
 use super::virtual_tables::VirtualTables;
@@ -415,9 +414,7 @@ fn is_about_statistics(sql: &str) -> bool {
     let keyword = first_keyword(sql);
     let is = |words: &[&str]| words.iter().any(|word| keyword.eq_ignore_ascii_case(word));
     let mut tokens = tokens(sql).skip(1).take(3);
-    let names = |token: &str, start: &str| {
-        unquote(token).to_ascii_lowercase().starts_with(start)
-    };
+    let names = |token: &str, start: &str| unquote(token).to_ascii_lowercase().starts_with(start);
     (is(&["INSERT", "DELETE"]) && tokens.any(|token| names(token, "sqlite_stat")))
         || (is(&["ANALYZE"])
             && tokens.any(|t| names(t, "sqlite_schema") || names(t, "sqlite_master")))

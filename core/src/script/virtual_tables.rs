@@ -7,9 +7,7 @@ use std::collections::HashMap;
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{Params, Statement};
-use quorumlite_sqlite::{first_keyword, tokens};
-
-use quorumlite_sqlite::{parameterized, string_literal, unquote};
+use quorumlite_sqlite::{first_keyword, parameterized, string_literal, tokens, unquote};
 
 /// What the tables behind an FTS5 table end with.
 const SHADOWS: [&str; 5] = ["_data", "_idx", "_content", "_docsize", "_config"];
@@ -162,7 +160,9 @@ fn named_by_create(sql: &str) -> Option<String> {
     if !tokens.next()?.eq_ignore_ascii_case("CREATE") {
         return None;
     }
-    tokens.find(|token| !known.iter().any(|word| token.eq_ignore_ascii_case(word))).map(|name| unquote(name).into_owned())
+    tokens
+        .find(|token| !known.iter().any(|word| token.eq_ignore_ascii_case(word)))
+        .map(|name| unquote(name).into_owned())
 }
 
 fn is_sequence(table: &str) -> bool {
@@ -208,7 +208,6 @@ fn arguments(sql: &str) -> Vec<String> {
     found.retain(|argument| !argument.is_empty());
     found
 }
-
 
 fn identifier(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))

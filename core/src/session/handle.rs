@@ -13,8 +13,8 @@ use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_base::sync::Mutex;
 use quorumlite_sqlite::callbacks::{Callbacks, not_in_writes};
 use quorumlite_sqlite::{
-    ChangeCounters, DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, StatementInfo, first_statement,
-    last_insert_rowid_is, mentions,
+    ChangeCounters, DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, StatementInfo, Verb,
+    first_statement, is_independent_of_transaction, last_insert_rowid_is, mentions,
 };
 
 use super::authorize::is_ignored;
@@ -26,7 +26,6 @@ use super::open::{Open, no_savepoint};
 use super::options::SessionOptions;
 use super::pragmas::{Answer, CONTENT_FOREIGN_KEYS, Settings, pragma};
 use super::temporary::Temporary;
-use quorumlite_sqlite::{Verb, is_independent_of_transaction};
 use crate::driver::numbered;
 use crate::local::{LocalNode, ReadOptions, STREAM_IDLE, WriteOptions};
 use crate::row_stream::RowStream;

@@ -4,9 +4,8 @@
 //! so the log has nothing in it that an older member would not understand.
 
 use quorumlite_base::statement::Rows;
-use quorumlite_sqlite::{identifier, mentions, split_first, tokens, verb};
+use quorumlite_sqlite::{identifier, mentions, offset_in, outermost, split_first, tokens, verb};
 
-use quorumlite_sqlite::{outermost, offset_in};
 use crate::driver::is_parameter;
 
 /// The columns of the table `?1`, and before them, with a 1, those of its key if it has no rowid.

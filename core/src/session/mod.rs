@@ -17,10 +17,10 @@ mod pragmas;
 mod temporary;
 mod temporary_calls;
 
-pub use quorumlite_sqlite::first_row_only;
 pub(crate) use control::{Control, control};
 pub use handle::Session;
 pub(crate) use open::{REFERRING, too_late};
 pub use options::SessionOptions;
 pub(crate) use pragmas::{Answer, CONTENT_FOREIGN_KEYS, OWN, Settings, pragma};
+pub use quorumlite_sqlite::first_row_only;
 pub(crate) use quorumlite_sqlite::{Verb, dropped_table};

@@ -3,10 +3,9 @@
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
-use quorumlite_sqlite::last_insert_rowid_is;
+use quorumlite_sqlite::{dropped_table, last_insert_rowid_is};
 
 use super::control::failed;
-use quorumlite_sqlite::dropped_table;
 use crate::transaction::{Transaction, TransactionResult};
 
 /// See the module's documentation.

@@ -317,7 +317,6 @@ pub(crate) fn pragma(sql: &str) -> Option<Result<Pragma>> {
     })
 }
 
-
 /// As `sqlite3GetBoolean()` has it.
 fn switch(value: &str) -> Option<bool> {
     let is = |words: &[&str]| words.iter().any(|word| value.eq_ignore_ascii_case(word));

@@ -8,14 +8,14 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{ErrorKind, Result};
 use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_sqlite::{
-    ChangeCounters, Scope, Snapshot, StatementInfo, TemporaryCall, TemporaryOutcome, TemporaryTables,
+    ChangeCounters, ReadKind, Scope, Snapshot, StatementInfo, TemporaryCall, TemporaryOutcome,
+    TemporaryTables, Verb,
 };
 
 use super::control::Control;
 use super::handle::{Inner, Session, State};
 use super::limited::{COLUMNS, Limited};
 use super::temporary::InUse;
-use quorumlite_sqlite::Verb;
 use crate::driver::numbered;
 use crate::transaction::TransactionResult;
 
@@ -148,9 +148,10 @@ impl Session {
                 open.transaction.own(open.transaction.beside(run)).await?
             }
             _ => {
-                let outcome = self.with_snapshot(reads_replicated, move |snapshot, deadline, cancel| {
-                    run(snapshot, &[], deadline, cancel)
-                });
+                let outcome = self
+                    .with_snapshot(reads_replicated, move |snapshot, deadline, cancel| {
+                        run(snapshot, &[], deadline, cancel)
+                    });
                 match open {
                     Some(open) => open.transaction.own(outcome).await?,
                     None => outcome.await?,
@@ -193,7 +194,13 @@ impl Session {
             }
             let _calling = match self.callbacks().is_empty() {
                 true => None,
-                false => Some(core.consensus.database().readers().callbacks_permit(deadline).await?),
+                false => Some(
+                    core.consensus
+                        .database()
+                        .readers()
+                        .admit(ReadKind::Callbacks, deadline)
+                        .await?,
+                ),
             };
             let kept = node.reads().token();
             core.on_reader(deadline, &read.cancel, kept, move |readers, cancel, place| {

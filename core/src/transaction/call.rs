@@ -6,7 +6,7 @@ use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_sqlite::callbacks::Callbacks;
-use quorumlite_sqlite::{StepKind, CallbackEffect, Snapshot, StatementOutcome};
+use quorumlite_sqlite::{CallbackEffect, Snapshot, StatementOutcome, StepKind};
 
 use super::record::{Recorded, TransactionResult};
 
@@ -106,7 +106,8 @@ impl Attempt<'_> {
             match outcome {
                 Err(error) => {
                     // What was refused before it ran says nothing of the data.
-                    if !(reads && tried.writes || tried.callback_effect == CallbackEffect::Stopped) {
+                    if !(reads && tried.writes || tried.callback_effect == CallbackEffect::Stopped)
+                    {
                         tried.outcome = Err(error.clone());
                         done.recorded.push(Recorded::read(statement, &tried, at));
                     }

@@ -150,7 +150,7 @@ impl Inner {
             let kept = self.node.reads().token();
             let work = blocking::run(move || {
                 let _kept = kept;
-                read_set.advance(&database, deadline, &cancel)
+                database.validate(read_set, deadline, &cancel)
             });
             work.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))
         };

@@ -15,7 +15,9 @@ use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_base::sync::Mutex;
 use quorumlite_cluster::{ClusterCore, Turn, check_size};
 use quorumlite_sqlite::callbacks::Callbacks;
-use quorumlite_sqlite::{StepKind, SnapshotReader, Key, Snapshot, StatementInfo, refuse_early};
+use quorumlite_sqlite::{
+    Key, ReadKind, Snapshot, SnapshotReader, StatementInfo, StepKind, refuse_early,
+};
 
 use super::call::{Attempt, Broken, Kind};
 use super::clock::Clock;
@@ -340,7 +342,7 @@ impl Transaction {
                     lone.filter(|_| inner.key.is_none()).and_then(at_once).map(Arc::new);
                 match progress.snapshot {
                     Some(_) => None,
-                    None => Some(readers.snapshot_permit(deadline).await?),
+                    None => Some(readers.admit(ReadKind::Snapshot, deadline).await?),
                 }
             }
         };

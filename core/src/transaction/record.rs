@@ -7,7 +7,8 @@ use std::sync::{Arc, OnceLock};
 
 use quorumlite_base::statement::{ExecuteResult, Rows, Statement};
 use quorumlite_sqlite::{
-    StepKind, CallbackEffect, Observed, StatementOutcome, Step, SpeculativeOutcome, digest, digest_error,
+    CallbackEffect, Observed, SpeculativeOutcome, StatementOutcome, Step, StepKind, digest,
+    digest_error,
 };
 
 /// What one write of a transaction did.
@@ -148,7 +149,11 @@ impl Recorded {
     }
 
     /// A statement whose rows the caller gets as they are.
-    pub(super) fn read(statement: Statement, tried: &SpeculativeOutcome, at: (i64, u64)) -> Recorded {
+    pub(super) fn read(
+        statement: Statement,
+        tried: &SpeculativeOutcome,
+        at: (i64, u64),
+    ) -> Recorded {
         let seen = match &tried.outcome {
             Ok(outcome) => {
                 Observed { rows: Some(digest(&statement, &outcome.rows)), ..Observed::default() }
@@ -187,7 +192,8 @@ impl Recorded {
         let tables = tried.tables.read.union(&tried.tables.written).cloned().collect();
         let is_local = tried.callback_effect != CallbackEffect::None;
         // Where the replicas do run it, nothing that they find is equal to that.
-        let seen = if is_local { Observed { rows: Some([0; 16]), ..Observed::default() } } else { seen };
+        let seen =
+            if is_local { Observed { rows: Some([0; 16]), ..Observed::default() } } else { seen };
         let answers = tried.answers.clone();
         let step = Step { timestamp_us, seed, seen, tables, answers, ..Step::default() };
         let SpeculativeOutcome { writes, query_steps, .. } = *tried;

@@ -42,7 +42,8 @@ impl Transaction {
         let pace = StreamTimeouts { batch, idle: inner.options.idle_timeout };
         let statement = Statement::new(sql, params);
         let readers = core.consensus.database().readers();
-        let opened = readers.stream(statement, Some(snapshot_reader), pace, deadline, &inner.cancel, kept);
+        let opened =
+            readers.stream(statement, Some(snapshot_reader), pace, deadline, &inner.cancel, kept);
         let rows = inner.cancel.unless(opened).await;
         core.counters.read(&rows);
         rows.map(RowStream::new)

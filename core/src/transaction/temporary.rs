@@ -10,7 +10,8 @@ use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::floats::StandardFloats;
 use quorumlite_base::statement::Statement;
 use quorumlite_sqlite::{
-    FOREIGN_KEYS_ON, CallbackEffect, Snapshot, StatementOutcome, TemporaryOutcome, SpeculativeOutcome,
+    CallbackEffect, FOREIGN_KEYS_ON, Snapshot, SpeculativeOutcome, StatementOutcome,
+    TemporaryOutcome,
 };
 
 use super::call::{Kind, is_gone};

@@ -11,7 +11,7 @@ use quorumlite_base::env;
 use quorumlite_base::env::{Mistake, blocking};
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_base::statement::{Rows, Statement};
-use quorumlite_sqlite::{Permit, Readers};
+use quorumlite_sqlite::{ReadKind, Permit, Readers};
 
 use super::leader::{Request, remaining_ms};
 use crate::ClusterCore;
@@ -101,7 +101,7 @@ impl ClusterCore {
             .clone()
             .unless(async move {
                 // No thread waits for its turn.
-                let place = readers.permit(deadline).await?;
+                let place = readers.admit(ReadKind::Query, deadline).await?;
                 let _on_drop = cancel.on_drop();
                 let read = blocking::run(move || {
                     let result = work(&readers, &cancel, place);

@@ -109,11 +109,11 @@ impl ClusterCore {
         deadline: Instant,
     ) -> Result<()> {
         let database = self.consensus.database();
-        let unknown = database.unknown_texts(texts.clone());
+        let unknown = database.preflight().unknown_texts(texts.clone());
         if !unknown.is_empty() {
             self.compile(unknown, deadline).await?;
         }
-        database.check_time_for_all(texts)
+        database.preflight().check_time_for_all(texts)
     }
 
     fn compile(&self, unknown: Vec<(u64, String)>, deadline: Instant) -> Boxed<'_, Result<()>> {
@@ -122,7 +122,7 @@ impl ClusterCore {
             let patience = PREFLIGHT + PREFLIGHT_TEXT.saturating_mul(unknown.len() as u32);
             let (begin, begun) = oneshot::channel();
             let compiled = blocking::run(move || {
-                database.preflight(&unknown, deadline, || _ = begin.send(()))
+                database.preflight().check(&unknown, deadline, || _ = begin.send(()))
             });
             // What goes before it does not count; where its turn does not come, the other side says so.
             _ = begun.await;

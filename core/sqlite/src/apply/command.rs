@@ -17,11 +17,12 @@ use crate::policy::analyze;
 use crate::runtime::budget::Budget;
 use crate::runtime::command_context::CommandContext;
 use crate::runtime::error::Failure;
-use crate::runtime::internal::node_error;
-use crate::runtime::{command_context, internal};
+use crate::runtime::internal::transaction_lost;
+use crate::runtime::{command_context, internal, limits};
 use crate::sql;
 use crate::sql::distinct_texts;
 use crate::state::keys::Key;
+use crate::state::record::CommandResult;
 
 /// Statements that are applied all or not at all, exactly once.
 #[derive(Debug, Clone)]
@@ -48,10 +49,6 @@ impl Command {
         sql::distinct_texts(&self.statements).any(|s| sql::mentions(&s.sql, word))
     }
 }
-
-/// What came of a [`Command`]: one result per statement, or an error, the same on every node, and
-/// then nothing of the command was applied.
-pub type CommandResult = Result<Vec<ExecuteResult>, Error>;
 
 /// How one command ended.
 pub enum Outcome {
@@ -233,7 +230,7 @@ impl CommandRun<'_> {
     fn run_each(&self) -> Result<CommandResult> {
         let CommandRun { conn, index, timestamp_us, command, .. } = *self;
         let mut results = Vec::with_capacity(command.statements.len());
-        let mut result_left = execute::COMMAND_RESULT_LIMIT;
+        let mut result_left = limits::COMMAND_RESULT_LIMIT;
         let _context = command_context::enter(CommandContext { timestamp_us, seed: command.seed });
         let all_blank = command.statements.iter().all(sql::is_blank);
         let mut last: Option<(&str, bool)> = None;
@@ -285,10 +282,6 @@ impl CommandRun<'_> {
         }
         Ok(Ok(results))
     }
-}
-
-pub(crate) fn transaction_lost() -> Error {
-    node_error("TRANSACTION_LOST", "a statement ended the transaction without an error")
 }
 
 /// Whether a foreign key is violated that would only be checked at COMMIT.

@@ -17,9 +17,11 @@ use crate::exec::directives::{Directive, directive};
 use crate::exec::plain_dml::is_plain_dml;
 use crate::policy::analyze;
 use crate::policy::modules::makes_virtual_table;
+use crate::runtime::error::is_damage;
 use crate::runtime::internal;
 use crate::sql::{distinct_texts, is_dml};
-use crate::state::dedup::{Known, RequestId};
+use crate::state::dedup::Known;
+use crate::state::record::RequestId;
 use crate::state::{dedup, keys, settings};
 
 impl Writer {
@@ -189,11 +191,6 @@ fn may_touch_virtual_table(conn: &Connection, statements: &[Statement]) -> Resul
         }
     }
     Ok(texts.next().is_some())
-}
-
-/// Whether an index may not match its table.
-pub(crate) fn is_damage(error: &Error) -> bool {
-    matches!(error.code(), "SQLITE_CORRUPT" | "SQLITE_CORRUPT_INDEX")
 }
 
 fn damages_an_index() -> Error {

@@ -16,26 +16,26 @@ use quorumlite_base::host::files::File;
 use rusqlite::{Connection, OpenFlags, OptionalExtension};
 
 use crate::apply::command::Command;
+use crate::apply::entry::{Entry, EntryKind};
 use crate::apply::step::Step;
-use crate::apply::writer::{Entry, EntryKind};
-use crate::exec::compile::{reload_schema, with_deep_stack};
 use crate::exec::connection;
+use crate::exec::connection::prepare_to_check;
 use crate::exec::recorded_calls::RecordedCalls;
 use crate::functions;
 use crate::policy::analyze::read_statistics;
-use crate::policy::authorizer::INTERNAL_PREFIX;
 use crate::policy::modules;
 use crate::runtime::callbacks::missing_function;
+use crate::runtime::internal::{INTERNAL_PREFIX, reload_schema};
 use crate::runtime::limits::LONGEST_VALUE;
+use crate::runtime::stack::with_deep_stack;
 use crate::runtime::{error, internal};
 use crate::sql::{identifier, quote, tokens};
 use crate::state::meta::{Applied, Position};
 use crate::storage::content_hash::rowid_name;
-use crate::storage::copy::{
-    INSTRUCTIONS, beside, check_free_space, keep_journal, on_copy, vacuum_into,
-};
-use crate::storage::database::{Database, Files, disk_error};
-use crate::storage::image::{open_immutable, open_immutable_for, open_to_read, prepare_to_check};
+use crate::storage::copy::{INSTRUCTIONS, check_free_space, keep_journal, on_copy, vacuum_into};
+use crate::storage::database::Database;
+use crate::storage::image::{open_immutable, open_immutable_for, open_to_read};
+use crate::vfs::paths::{Files, beside, disk_error};
 
 /// Where such a database stands in the log: behind an entry that nobody has, so that members who join are sent a copy.
 pub(crate) const FIRST: Position = Position { term: 1, index: 1 };

@@ -9,16 +9,17 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::files;
 use quorumlite_base::host::memory_folder::MemoryFolder;
 
+use crate::apply::open;
 use crate::apply::writer::Writer;
-use crate::policy::analyze;
+use crate::policy::{analyze, schema};
 use crate::speculative::write_history::WriteHistory;
 use crate::state::meta::Applied;
 use crate::state::settings::Switches;
-use crate::storage::checkpoint::Checkpointer;
-use crate::storage::database::disk_error;
+use crate::storage::checkpointer::Checkpointer;
+use crate::storage::image;
 use crate::storage::image::verify_image;
-use crate::storage::{database, image};
 use crate::vfs::file_lock::FileLock;
+use crate::vfs::paths::disk_error;
 
 /// How often a swap is tried while reads are in the way.
 const ATTEMPTS: u32 = 30;
@@ -106,7 +107,7 @@ impl Writer {
         if let Some(image) = shared.image().filter(|_| is_written) {
             image.end();
         }
-        if !checkpointer.truncate(&shared, &gate)? {
+        if !shared.truncate(&checkpointer, &gate)? {
             return Err(Error::new(
                 ErrorKind::Busy,
                 "BUSY_CHECKPOINT",
@@ -149,13 +150,13 @@ impl Writer {
 
     fn reopen(&mut self, checkpointer: &mut Checkpointer) -> Result<()> {
         let shared = self.shared.clone();
-        let (conn, applied, dedup) = database::open_writer(&shared.files, self.dedup.limits())?;
+        let (conn, applied, dedup) = open::open_writer(&shared.files, self.dedup.limits())?;
         *checkpointer = Checkpointer::open(&shared.files.main)?;
         shared.files.sync_dir()?;
         shared.names.renew(&shared.files.main, &shared.files.wal)?;
-        self.uses_changes = database::uses_changes(&conn)?;
-        self.virtual_tables = database::has_virtual_tables(&conn)?;
-        self.references = database::has_references(&conn)?;
+        self.uses_changes = schema::uses_changes(&conn)?;
+        self.virtual_tables = schema::has_virtual_tables(&conn)?;
+        self.references = schema::has_references(&conn)?;
         self.stale_statistics = analyze::read_statistics(&conn)?;
         (self.conn, self.applied, self.dedup) = (Some(conn), applied, dedup);
         self.switches = Switches::default();

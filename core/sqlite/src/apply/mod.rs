@@ -3,9 +3,12 @@
 
 pub(crate) mod command;
 pub(crate) mod dispatch;
+pub(crate) mod entry;
 pub(crate) mod import;
 pub(crate) mod install;
 pub(crate) mod load;
+pub(crate) mod load_step;
+pub(crate) mod open;
 pub(crate) mod repair;
 pub(crate) mod replay;
 pub(crate) mod step;

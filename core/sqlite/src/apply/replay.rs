@@ -7,36 +7,19 @@
 
 use quorumlite_base::env::Mistake;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::statement::{ExecuteResult, Statement};
-use rusqlite::Connection;
+use quorumlite_base::statement::ExecuteResult;
 
-use crate::apply::command::{CommandResult, CommandRun, transaction_lost};
+use crate::apply::command::CommandRun;
 use crate::apply::step::{Step, StepKind};
+use crate::exec::compile;
 use crate::exec::directives::directive;
-use crate::exec::execute::{COMMAND_RESULT_LIMIT, StatementOutcome};
+use crate::exec::execute::{RELEASE_SAVEPOINT, RETURN_TO_SAVEPOINT, SAVEPOINT, run_in_transaction};
 use crate::exec::stale_caches::StaleCaches;
-use crate::exec::{compile, execute};
-use crate::policy::authorizer::InTransaction;
 use crate::runtime::command_context::CommandContext;
 use crate::runtime::error::Failure;
+use crate::runtime::internal::transaction_lost;
 use crate::runtime::{command_context, internal};
-use crate::speculative::executor::{RELEASE_SAVEPOINT, RETURN_TO_SAVEPOINT, SAVEPOINT};
-
-/// Runs one statement of a transaction, on trial and when it is applied. Virtual tables write what they hold back:
-/// otherwise that would count as what a later statement did, or fail at a savepoint.
-pub(crate) fn run_in_transaction(
-    conn: &Connection,
-    statement: &Statement,
-    virtual_tables: bool,
-) -> Result<StatementOutcome, Failure> {
-    let in_transaction = InTransaction::begin();
-    let outcome = execute::run(conn, statement, COMMAND_RESULT_LIMIT)?;
-    drop(in_transaction);
-    if virtual_tables && !conn.is_autocommit() {
-        compile::flush_virtual_tables(conn)?;
-    }
-    Ok(outcome)
-}
+use crate::state::record::CommandResult;
 
 impl CommandRun<'_> {
     /// Runs the steps of a transaction up to the first that differs. The results are without rows, which the caller

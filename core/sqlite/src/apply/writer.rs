@@ -3,21 +3,20 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use quorumlite_base::env::simulation::simulator;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use rusqlite::Connection;
 
-use crate::apply::command::{Command, CommandResult, Outcome, Verdict};
-use crate::apply::load::LoadStep;
+use crate::apply::command::{Outcome, Verdict};
+use crate::apply::entry::{Entry, EntryKind};
 use crate::levels;
 use crate::levels::Levels;
 use crate::policy::analyze;
 use crate::runtime::internal;
 use crate::runtime::internal::node_error;
 use crate::state::dedup::DedupTable;
-use crate::state::meta::{Applied, Owner, Position, Raised};
-use crate::state::record::{result_dropped, size_of_rows};
+use crate::state::meta::{Applied, Owner, Raised};
+use crate::state::record::{CommandResult, result_dropped, size_of_rows};
 use crate::state::settings::Switches;
 use crate::state::{meta, settings};
 use crate::storage::database::Shared;
@@ -25,54 +24,6 @@ use crate::storage::integrity::IntegrityCache;
 use crate::vfs::file_lock::FileLock;
 use crate::watchdog::commit_guard::RolledBack;
 use crate::watchdog::crash_marker::CrashMarker;
-
-/// A committed entry of the log.
-#[derive(Debug, Clone)]
-pub struct Entry {
-    /// Where it stands in the log.
-    pub position: Position,
-    /// What it carries.
-    pub kind: EntryKind,
-}
-
-/// What an [`Entry`] carries.
-#[derive(Debug, Clone)]
-pub enum EntryKind {
-    /// Nothing: a new leader's first entry.
-    Blank,
-    /// A membership, opaque here.
-    Membership(Bytes),
-    /// Commands, applied in order.
-    Commands {
-        /// The leader's clock when it proposed, in microseconds since 1970 (UTC).
-        timestamp_us: i64,
-        /// The commands.
-        commands: Vec<Command>,
-    },
-    /// The commands of the entry with this index, which stands before it, were taken back: nobody
-    /// has applied them. With 0 it was decided to take nothing back.
-    Void(u64),
-    /// The time of the commands after it begins here, whatever it was before.
-    ResetClock(i64),
-    /// What the entries after it mean; see [`Levels`].
-    Level(u32),
-    /// The content is replaced by that of a file, or comes nearer to it.
-    Load(LoadStep),
-}
-
-impl Entry {
-    fn commands(&self) -> &[Command] {
-        match &self.kind {
-            EntryKind::Commands { commands, .. } => commands,
-            EntryKind::Blank
-            | EntryKind::Membership(_)
-            | EntryKind::Void(_)
-            | EntryKind::ResetClock(_)
-            | EntryKind::Level(_)
-            | EntryKind::Load(_) => &[],
-        }
-    }
-}
 
 /// The only one who changes the database.
 ///
@@ -433,7 +384,8 @@ impl Writer {
                 EntryKind::Commands { timestamp_us, commands } => {
                     applied.timestamp_us = applied.timestamp_us.max(*timestamp_us);
                     answers.reserve(commands.len());
-                    self.shared.written.lock().note(at.index, commands);
+                    let statements = commands.iter().flat_map(|command| command.statements.iter());
+                    self.shared.written.lock().note(at.index, statements);
                     for (slot, command) in commands.iter().enumerate() {
                         let verdict = voided.as_ref().or_else(|| verdicts.get(&(i, slot)));
                         let now = levels::time_at(applied.level(), applied.timestamp_us);

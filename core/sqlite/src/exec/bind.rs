@@ -9,8 +9,8 @@ use quorumlite_base::value::Value;
 use rusqlite::types::{Assign, ValueRef};
 use rusqlite::{CachedStatement, ToSql};
 
-use crate::exec::diagnostics::too_long;
 use crate::runtime::budget;
+use crate::runtime::budget::too_long;
 
 /// So many names are passed by in the time of an instruction.
 const NAMES_PER_STEP: u64 = 16;

@@ -6,11 +6,14 @@ use rusqlite::{CachedStatement, Connection};
 
 use crate::exec::diagnostics::{check_memory, explain};
 use crate::policy::analyze;
-use crate::policy::authorizer::{Role, UserStatement};
+use crate::policy::authorizer::UserStatement;
 use crate::policy::compile_cost::CompileCost;
-use crate::policy::table_access::{TableRecorder, Tables};
+use crate::policy::request::Role;
+use crate::policy::table_access::TableRecorder;
 use crate::runtime::budget::Budget;
+use crate::runtime::context::Tables;
 use crate::runtime::error::Failure;
+use crate::runtime::internal::reload_schema;
 use crate::runtime::memory::MemoryLimit;
 use crate::runtime::{budget, error, internal};
 use crate::sql;
@@ -65,41 +68,6 @@ pub fn compile<'conn>(
         }
         Role::Writer => result,
     }
-}
-
-/// What SQLite may need of the stack to compile a write: some calls for each trigger that fires another one,
-/// down to the limit of their depth, and up to 91 KB for each of a thousand views or common tables that hold each other
-/// within deep expressions. Only the pages that are used take memory.
-pub const DEEP_STACK: usize = 128 << 20;
-
-/// Runs `work` with that.
-///
-/// # Errors
-/// The process has no room for it among its addresses.
-pub(crate) fn with_deep_stack<T>(work: impl FnOnce() -> T) -> rusqlite::Result<T> {
-    if stacker::remaining_stack().is_some_and(|left| left >= DEEP_STACK * 3 / 4) {
-        return Ok(work());
-    }
-    // stacker would panic. Nothing of this is touched.
-    let mut room = Vec::<u8>::new();
-    if room.try_reserve_exact(DEEP_STACK + (1 << 20)).is_err() {
-        let message = format!(
-            "the process has no {} MiB of address space left, which compiling a statement may need for its stack: \
-             raise its limit (ulimit -v)",
-            DEEP_STACK >> 20
-        );
-        let code = rusqlite::ffi::Error::new(rusqlite::ffi::SQLITE_NOMEM);
-        return Err(rusqlite::Error::SqliteFailure(code, Some(message)));
-    }
-    drop(std::hint::black_box(room));
-    Ok(stacker::grow(DEEP_STACK, work))
-}
-
-/// Notices that another connection changed the schema. A SELECT does so by itself; a PRAGMA or EXPLAIN
-/// answers from the schema that this connection read last.
-pub(crate) fn reload_schema(conn: &Connection) -> quorumlite_base::error::Result<()> {
-    internal::with(conn, "SELECT 1 FROM sqlite_schema LIMIT 1", |statement| statement.exists([]))
-        .map(drop)
 }
 
 /// Goes back to a savepoint with a statement of ours, and forgets the schema that was taken back with the rest: SQLite

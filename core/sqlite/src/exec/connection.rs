@@ -1,23 +1,26 @@
 //! The two ways to open the database file: one writer, many readers.
 
 use std::ffi::CStr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+use std::ptr;
 use std::time::Duration;
 
-use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::memory_folder::MemoryFolder;
 use rusqlite::config::DbConfig;
-use rusqlite::{Connection, OpenFlags};
+use rusqlite::{Connection, OpenFlags, ffi};
 
-use crate::exec::{compile, rowids};
+use crate::exec::rowids;
+use crate::functions;
 use crate::functions::{count, counters, full_text, patterns, substring};
-use crate::policy::authorizer::Role;
+use crate::policy::request::Role;
 use crate::policy::{authorizer, catalog, modules, planner};
+use crate::runtime::error::bad_image;
+use crate::runtime::internal::sqlite_io_error;
 use crate::runtime::limits::LIMITS;
-use crate::runtime::{budget, error};
-use crate::storage::image::prepare_to_check;
-use crate::vfs::{disk, memory};
-use crate::{build, functions};
+use crate::runtime::{budget, error, internal};
+use crate::vfs::memory::vfs::vfs_of;
+use crate::vfs::paths::absolute;
 
 /// Statements that each connection keeps compiled.
 const STATEMENT_CACHE: usize = 256;
@@ -26,9 +29,6 @@ const STATEMENT_CACHE: usize = 256;
 pub(crate) const SPECULATIVE_PAGES: u32 = 16 << 10;
 /// What such a connection may keep in memory of what is not changed, in KiB.
 pub(crate) const SPECULATIVE_CACHE: usize = 4096;
-
-/// SQLite's `MAX_PATHNAME`, less what it adds for the names of other files.
-const LONGEST_PATH: usize = 512 - 8;
 
 /// Also for those who only read, which `query_only` and the authorizer see to: the locks of a file that
 /// is opened read-only are the system's, not those within this process.
@@ -66,7 +66,7 @@ pub(crate) fn open_writer(path: &Path) -> quorumlite_base::error::Result<Connect
     // the planner asks for that mark even where it disregards the samples.
     planner::install(&conn);
     // Not before that: a query may read the schema.
-    if let Some(known) = build::known_functions() {
+    if let Some(known) = modules::known_functions() {
         modules::check(&conn, known)?;
     }
     conn.busy_timeout(Duration::from_secs(5)).map_err(error::internal)?;
@@ -229,7 +229,7 @@ fn make_reader(conn: &Connection, path: &Path) -> quorumlite_base::error::Result
     counters::install(conn)?;
     authorizer::install(conn, Role::Reader)?;
     // A large schema would count as what the first query takes to compile.
-    compile::reload_schema(conn)
+    internal::reload_schema(conn)
 }
 
 /// Opens a connection that asks whether the pages of the database are sound, and runs nothing of users'.
@@ -245,34 +245,6 @@ pub(crate) fn open_checker(path: &Path) -> quorumlite_base::error::Result<Connec
     .map_err(error::internal)?;
     prepare_to_check(&conn)?;
     Ok(conn)
-}
-
-/// The path as SQLite is to be given it: absolute, since it takes a name that begins with `file:` for a
-/// URI.
-///
-/// # Errors
-/// `Config` (`CONFIG_DIRECTORY`) where it is longer than SQLite can use.
-pub fn absolute(path: &Path) -> quorumlite_base::error::Result<PathBuf> {
-    let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    if absolute.as_os_str().len() > LONGEST_PATH {
-        return Err(Error::config(
-            "CONFIG_DIRECTORY",
-            format!(
-                "the path of the database, {}, is longer than the {LONGEST_PATH} bytes that SQLite \
-                 can use; name a data directory with a shorter one",
-                absolute.display()
-            ),
-        ));
-    }
-    Ok(absolute)
-}
-
-/// The name of the VFS through which the database at `path` is used.
-///
-/// # Errors
-/// It cannot be registered.
-pub(crate) fn vfs_of(path: &Path) -> quorumlite_base::error::Result<&'static CStr> {
-    if MemoryFolder::holds(path) { memory::vfs::name() } else { disk::name() }
 }
 
 fn open(path: &Path, flags: OpenFlags) -> quorumlite_base::error::Result<Connection> {
@@ -304,4 +276,29 @@ fn open_unread(
     functions::install(&conn).map_err(|e| e.context(path.display()))?;
     modules::install(&conn).map_err(|e| e.context(path.display()))?;
     Ok(conn)
+}
+
+/// Makes a connection that was just opened one on which `PRAGMA quick_check` asks for the soundness
+/// of pages, and nothing of users' is run.
+///
+/// # Errors
+/// SQLite refuses: the file may be damaged.
+pub(crate) fn prepare_to_check(conn: &Connection) -> Result<()> {
+    // SAFETY: the handle is that of the connection just opened; NULL means all modules.
+    let rc = unsafe { ffi::sqlite3_drop_modules(conn.handle(), ptr::null_mut()) };
+    if rc != ffi::SQLITE_OK {
+        return Err(sqlite_io_error("cannot open the image", rc));
+    }
+    // The database and its write-ahead log are to stay as they are.
+    conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)
+        .map_err(error::internal)?;
+    // Indexes and columns may be made of them.
+    functions::install(conn)?;
+    // Whether pages are sound is asked here, not whether users keep their own promises: a CHECK
+    // may fail, or a full-text index lag behind, in a replica as good as all others.
+    conn.execute_batch(
+        "PRAGMA trusted_schema = OFF; PRAGMA ignore_check_constraints = ON;
+         PRAGMA cell_size_check = ON;",
+    )
+    .map_err(|e| bad_image("it cannot be opened").with_source(e))
 }

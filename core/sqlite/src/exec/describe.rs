@@ -4,17 +4,19 @@ use quorumlite_base::error::Result;
 use quorumlite_base::statement::Rows;
 use rusqlite::Connection;
 
-use crate::exec::compile::{reload_schema, with_deep_stack};
 use crate::exec::diagnostics::explain;
 use crate::exec::foreign_keys;
-use crate::exec::with_callbacks::{CallbackScope, Purpose};
-use crate::policy::authorizer::{Role, UserStatement};
+use crate::policy::authorizer::UserStatement;
 use crate::policy::catalog;
+use crate::policy::request::Role;
 use crate::runtime::budget::Budget;
 use crate::runtime::callbacks::Callbacks;
+use crate::runtime::context::{CallbackScope, Purpose};
 use crate::runtime::error;
 use crate::runtime::error::Failure;
+use crate::runtime::internal::reload_schema;
 use crate::runtime::memory::MemoryLimit;
+use crate::runtime::stack::with_deep_stack;
 use crate::sql::{first_keyword, first_statement};
 
 /// What a statement takes and gives: `Session::describe`.

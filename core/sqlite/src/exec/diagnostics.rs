@@ -3,12 +3,13 @@
 use quorumlite_base::error::{Error, ErrorKind};
 use rusqlite::ffi;
 
-use crate::exec::execute::{COMMAND_RESULT_LIMIT, RESULT_LIMIT};
-use crate::policy::authorizer::{Role, UserStatement};
+use crate::policy::authorizer::UserStatement;
+use crate::policy::request::Role;
 use crate::policy::{catalog, local_time};
 use crate::runtime::active_read::ActiveRead;
-use crate::runtime::budget::Budget;
+use crate::runtime::budget::{Budget, too_long};
 use crate::runtime::error::Failure;
+use crate::runtime::limits::{COMMAND_RESULT_LIMIT, RESULT_LIMIT};
 use crate::runtime::{allocator, command_context, error, limits, memory};
 use crate::vfs::{disk, disk_full};
 
@@ -103,16 +104,6 @@ pub(crate) fn rowid_exhausted() -> Error {
         "SQL_ROWID_EXHAUSTED",
         "a row would get the largest rowid there is (9223372036854775807), after which SQLite picks \
          rowids at random: use a smaller one",
-    )
-}
-
-pub fn too_long() -> Error {
-    Error::new(
-        ErrorKind::Sql,
-        "SQL_TOO_LONG",
-        "the write takes longer than a replicated one may: split it into several, let it work on \
-         fewer or smaller values, read with query() and write the result, or allow more with PRAGMA \
-         quorumlite_write_steps",
     )
 }
 

@@ -1,14 +1,12 @@
 //! What a session brings along into a command, as statements that go before its own: that foreign keys are not
 //! checked, and which rowid was inserted last. Both hold for the one command, equally on every node.
 
-use std::cell::Cell;
-
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::Statement;
 use rusqlite::config::DbConfig;
 use rusqlite::{Connection, ffi};
 
-use crate::runtime::{error, internal};
+use crate::runtime::{context, error, internal};
 
 /// Foreign keys are neither checked nor acted upon by what follows in the command.
 ///
@@ -21,11 +19,6 @@ pub const FOREIGN_KEYS_ON: &str = "PRAGMA quorumlite_command_foreign_keys = ON";
 pub const DEFER_FOREIGN_KEYS: &str = "PRAGMA quorumlite_command_defer_foreign_keys = ON";
 
 const LAST_INSERT_ROWID: &str = "PRAGMA quorumlite_command_last_insert_rowid = ";
-
-thread_local! {
-    /// The command that this thread applies has switched foreign keys.
-    static SWITCHED: Cell<bool> = const { Cell::new(false) };
-}
 
 /// What makes `last_insert_rowid()` answer `rowid` until the command inserts something.
 pub fn last_insert_rowid_is(rowid: i64) -> String {
@@ -83,7 +76,7 @@ impl Directive {
     pub fn apply(self, conn: &Connection) -> Result<()> {
         match self {
             Directive::ForeignKeys(on) => {
-                SWITCHED.set(true);
+                context::with(|c| c.foreign_keys_overridden.set(true));
                 switch(conn, on)
             }
             Directive::DeferForeignKeys => internal::batch(conn, "PRAGMA defer_foreign_keys = ON"),
@@ -98,7 +91,7 @@ impl Directive {
 
 /// A command begins on this thread.
 pub fn begin() {
-    SWITCHED.set(false);
+    context::with(|c| c.foreign_keys_overridden.set(false));
 }
 
 /// It has ended: foreign keys are checked again as the content has it.
@@ -106,7 +99,11 @@ pub fn begin() {
 /// # Errors
 /// This node's own.
 pub fn end(conn: &Connection, foreign_keys: bool) -> Result<()> {
-    if SWITCHED.take() { switch(conn, foreign_keys) } else { Ok(()) }
+    if context::with(|c| c.foreign_keys_overridden.take()) {
+        switch(conn, foreign_keys)
+    } else {
+        Ok(())
+    }
 }
 
 fn switch(conn: &Connection, on: bool) -> Result<()> {

@@ -5,8 +5,9 @@ use quorumlite_base::error::{Error, ErrorKind};
 use quorumlite_base::statement::{Rows, Statement};
 use rusqlite::{Connection, ffi};
 
-use crate::exec::execute;
-use crate::exec::execute::StatementOutcome;
+use crate::exec::cursor;
+use crate::exec::cursor::StatementOutcome;
+use crate::policy::request::Role;
 use crate::runtime::error::Failure;
 use crate::runtime::internal;
 use crate::sql::{quote, tokens};
@@ -31,7 +32,7 @@ pub(crate) fn is_check_of_all(statement: &Statement) -> bool {
 /// Checks one table after the other, by their names.
 ///
 /// # Errors
-/// As [`execute::run`], for the first table of which something is wrong.
+/// As [`cursor::step_all`], for the first table of which something is wrong.
 pub(crate) fn check_all(
     conn: &Connection,
     result_limit: usize,
@@ -44,9 +45,15 @@ pub(crate) fn check_all(
     let (mut rows, mut result_bytes) = (Vec::new(), 0);
     for name in names.map_err(Failure::Node)? {
         let sql = format!("PRAGMA foreign_key_check({})", quote(&name));
-        let outcome = execute::run(conn, &sql.into(), result_limit - result_bytes)?;
-        result_bytes += outcome.result_bytes;
-        rows.extend(outcome.rows.into_values());
+        let (found, bytes) = cursor::step_all(
+            conn,
+            &sql.into(),
+            Role::Writer,
+            result_limit - result_bytes,
+            &mut None,
+        )?;
+        result_bytes += bytes;
+        rows.extend(found.into_values());
     }
     let rows = Rows::new(COLUMNS.map(String::from).to_vec(), rows);
     Ok(StatementOutcome { rows, result_bytes, ..StatementOutcome::default() })

@@ -8,7 +8,7 @@ use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_base::value::Value;
 use rusqlite::{Connection, OptionalExtension};
 
-use crate::exec::execute::StatementOutcome;
+use crate::exec::cursor::StatementOutcome;
 use crate::runtime::error::Failure;
 use crate::runtime::internal;
 use crate::sql::identifier;

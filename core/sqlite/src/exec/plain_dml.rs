@@ -1,22 +1,18 @@
 //! Most commands have one statement, and the text of the one before. What they are to be looked through for is decided
 //! once for such a text.
 
-use std::cell::RefCell;
-
-use crate::exec::execute::CACHED_SQL;
 use crate::policy::analyze;
+use crate::runtime::context::CACHE;
+use crate::runtime::limits::CACHED_SQL;
 use crate::sql::{first_keyword, is_one_of, mentions};
 
 /// They change neither the schema nor a setting.
 const WORDS: [&str; 5] = ["INSERT", "UPDATE", "DELETE", "REPLACE", "SELECT"];
 
-thread_local! {
-    static LAST: RefCell<(String, bool)> = const { RefCell::new((String::new(), false)) };
-}
-
 /// Whether `sql` only reads or writes rows, and names neither `changes()` nor the planner's statistics.
 pub(crate) fn is_plain_dml(sql: &str) -> bool {
-    LAST.with_borrow_mut(|(last, is_plain_dml)| {
+    CACHE.with(|c| {
+        let (last, is_plain_dml) = &mut *c.last_classified.borrow_mut();
         if last != sql {
             *is_plain_dml = look(sql);
             last.clear();

@@ -8,7 +8,7 @@ use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::Statement;
 
 use crate::exec::{directives, foreign_keys, leases};
-use crate::policy::{local_time, refusals};
+use crate::policy::{local_time, pragmas, refusals};
 use crate::sql::{after_blanks, first_keyword, is_dml, is_one_of, only_statement, trim};
 use crate::state::settings;
 
@@ -85,7 +85,7 @@ fn pragma(rest: &str) -> Option<Error> {
         Some(b'=' | b'(') => true,
         Some(_) => return None,
     };
-    if name.is_empty() { None } else { refusals::refused_pragma(name, has_value) }
+    if name.is_empty() { None } else { pragmas::refused_pragma(name, has_value) }
 }
 
 #[cfg(test)]

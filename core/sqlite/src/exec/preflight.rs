@@ -5,7 +5,6 @@
 //! Nothing else is decided here: the schema may be older than the one to which the statement will be
 //! applied, so what is wrong with it is said when it is applied, equally on each node.
 
-use std::cell::Cell;
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
@@ -18,15 +17,15 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::{Mutex, MutexGuard};
 use rusqlite::{Connection, ffi};
 
-use crate::exec::execute::CACHED_SQL;
 use crate::exec::{compile, connection};
 use crate::policy::analyze;
 use crate::policy::authorizer::UserStatement;
 use crate::policy::compile_cost::CompileCost;
-use crate::runtime::error;
+use crate::runtime::context::CompileDeadline;
+use crate::runtime::limits::CACHED_SQL;
 use crate::runtime::memory::MemoryLimit;
+use crate::runtime::{context, error, internal, stack};
 use crate::sql::{begins_with, first_keyword};
-use crate::storage::database::Database;
 
 /// How long a processor may work on compiling one statement: the slowest honest one takes some milliseconds.
 const COMPILE_TIME: Duration = Duration::from_secs(1);
@@ -45,18 +44,6 @@ const LOCK_WAIT: Duration = Duration::from_millis(20);
 /// compiled.
 const COMPILED: [&str; 8] =
     ["INSERT", "REPLACE", "UPDATE", "DELETE", "WITH", "SELECT", "VALUES", "CREATE"];
-
-thread_local! {
-    static BOUND: Cell<Option<CompileDeadline>> = const { Cell::new(None) };
-}
-
-/// When a compilation has taken its time.
-#[derive(Clone, Copy)]
-struct CompileDeadline {
-    /// Not before: this clock is the cheap one.
-    earliest: Instant,
-    processor: Duration,
-}
 
 impl CompileDeadline {
     /// For this thread, which had used the processor for so long when it began.
@@ -111,7 +98,8 @@ impl Preflight {
         }))
     }
 
-    fn unknown<'a>(&self, texts: impl Iterator<Item = &'a str>) -> Vec<(u64, String)> {
+    /// The texts that [`Preflight::check`] has to compile, with their hashes. Usually none.
+    pub fn unknown_texts<'a>(&self, texts: impl Iterator<Item = &'a str>) -> Vec<(u64, String)> {
         let mut before = None;
         let hashes = texts
             .filter(|sql| before.replace(*sql) != Some(sql))
@@ -180,13 +168,8 @@ fn is_compiled(sql: &str) -> bool {
     begins_with(sql, &COMPILED)
 }
 
-impl Database {
-    /// Those of `texts` that [`Database::preflight`] should look at: none, for most commands.
-    pub fn unknown_texts<'a>(&self, texts: impl Iterator<Item = &'a str>) -> Vec<(u64, String)> {
-        self.shared.preflight.unknown(texts)
-    }
-
-    /// Whether `texts`, each of which compiles in time, do so together. To be asked after [`Database::preflight`].
+impl Preflight {
+    /// Whether `texts`, each of which compiles in time, do so together. To be asked after [`Preflight::check`].
     ///
     /// # Errors
     /// `Sql` (`SQL_TOO_COMPLEX`).
@@ -194,7 +177,7 @@ impl Database {
         &self,
         texts: impl Iterator<Item = &'a str> + Clone,
     ) -> Result<()> {
-        if self.shared.preflight.time_for_all(texts) < COMPILE_ALL {
+        if self.time_for_all(texts) < COMPILE_ALL {
             return Ok(());
         }
         Err(compile::too_complex().with_message(
@@ -203,23 +186,22 @@ impl Database {
         ))
     }
 
-    /// Compiles what [`Database::unknown_texts`] gave, each of them: nothing is passed for want of time.
+    /// Compiles what [`Preflight::unknown_texts`] gave, each of them: nothing is passed for want of time.
     /// Blocks, and says with `begun` when others that are compiled have made room for it.
     ///
     /// # Errors
     /// `Sql` (`SQL_TOO_COMPLEX`) where one does not end in time, `Timeout` where `deadline` has passed
     /// before it was looked at. Whatever else is wrong with it is not told here.
-    pub fn preflight(
+    pub fn check(
         &self,
         texts: &[(u64, String)],
         deadline: Instant,
         begun: impl FnOnce(),
     ) -> Result<()> {
-        let preflight = &self.shared.preflight;
-        let Some(mut slot) = preflight.connection(deadline) else { return Err(not_compiled()) };
+        let Some(mut slot) = self.connection(deadline) else { return Err(not_compiled()) };
         begun();
         if let Some(connection) = &*slot
-            && compile::reload_schema(connection).is_err()
+            && internal::reload_schema(connection).is_err()
         {
             *slot = None;
         }
@@ -227,10 +209,10 @@ impl Database {
             let connection = match &mut *slot {
                 Some(connection) => connection,
                 // Without one, applying still has its own bounds.
-                none => match open(&preflight.path) {
+                none => match open(&self.path) {
                     Ok(connection) => {
                         // Reading a large schema is no part of compiling.
-                        _ = compile::reload_schema(&connection);
+                        _ = internal::reload_schema(&connection);
                         none.insert(connection)
                     }
                     Err(e) => {
@@ -242,7 +224,7 @@ impl Database {
             if env::now() >= deadline {
                 return Err(not_compiled());
             }
-            let (code, took) = compile::with_deep_stack(|| {
+            let (code, took) = stack::with_deep_stack(|| {
                 let begun = threads::processor_time();
                 let code = compile(connection, sql, CompileDeadline::after(begun));
                 (code, threads::processor_time().saturating_sub(begun))
@@ -253,7 +235,7 @@ impl Database {
                 return Err(compile::too_complex());
             }
             if code == Some(ffi::SQLITE_OK) {
-                preflight.remember(*hash, took);
+                self.remember(*hash, took);
             }
         }
         Ok(())
@@ -270,7 +252,8 @@ fn not_compiled() -> Error {
 
 fn open(path: &Path) -> Result<Connection> {
     let mut conn = connection::open_compiler(path)?;
-    let must_end = || BOUND.get().is_some_and(CompileDeadline::is_reached);
+    let must_end =
+        || context::with(|c| c.compile_deadline.get()).is_some_and(CompileDeadline::is_reached);
     conn.progress_handler(STEPS, Some(must_end)).map_err(error::internal)?;
     Ok(conn)
 }
@@ -283,7 +266,7 @@ fn compile(conn: &Connection, sql: &str, bound: CompileDeadline) -> Option<i32> 
     let compile_cost = CompileCost::begin(sql);
     // While it puts views in their places SQLite asks nobody, neither for the time.
     let memory_limit = MemoryLimit::compiling();
-    BOUND.set(Some(bound));
+    let _deadline = context::scoped(|c| &c.compile_deadline, Some(bound));
     let mut statement = ptr::null_mut();
     // SAFETY: the handle is open and this thread has it to itself; the text has `length` bytes; a
     // statement that was made is finalized, and null is allowed there.
@@ -299,7 +282,7 @@ fn compile(conn: &Connection, sql: &str, bound: CompileDeadline) -> Option<i32> 
         ffi::sqlite3_finalize(statement);
         code
     };
-    BOUND.set(None);
+
     drop(user.denial());
     let is_beyond = compile_cost.is_exceeded() || memory_limit.was_refused();
     if is_beyond { None } else { Some(code & 0xff) }

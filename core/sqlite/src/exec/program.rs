@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 
 use rusqlite::Connection;
 
-use crate::exec::compile::with_deep_stack;
 use crate::runtime::budget::Budget;
 use crate::runtime::memory::MemoryLimit;
+use crate::runtime::stack::with_deep_stack;
 use crate::sql::{begins_with, only_statement, trim};
 
 /// Statements that begin otherwise change more than rows, or act while they are compiled.

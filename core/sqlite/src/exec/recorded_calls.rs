@@ -16,15 +16,15 @@ use rusqlite::types::ValueRef;
 use rusqlite::{Connection, ffi};
 use sha2::{Digest, Sha256};
 
-use crate::apply::replay::run_in_transaction;
-use crate::apply::step::{BLOB, INTEGER, NULL, REAL, TEXT, half, update};
 use crate::exec::compile;
-use crate::exec::execute::StatementOutcome;
+use crate::exec::cursor::StatementOutcome;
+use crate::exec::execute::run_in_transaction;
 use crate::exec::with_callbacks::to_sql;
 use crate::policy::analyze;
 use crate::runtime::error::Failure;
 use crate::runtime::limits::MOST_ARGUMENTS;
 use crate::runtime::{budget, error, internal, memory};
+use crate::state::hashing::{BLOB, INTEGER, NULL, REAL, TEXT, half, update};
 
 /// 128 bits that stand for the name of a function and its arguments. Part of the replicated format.
 pub type CallKey = [u8; 16];
@@ -91,7 +91,7 @@ impl Functions<'_> {
         // SQLite changes no function while a statement is under way, and virtual tables keep theirs so until a savepoint.
         internal::run(conn, "SAVEPOINT quorumlite_answers").map_err(Failure::Node)?;
         // What SQLite makes of an index depends on the functions that it knows when it reads the schema.
-        compile::reload_schema(conn).map_err(Failure::Node)?;
+        internal::reload_schema(conn).map_err(Failure::Node)?;
         let mut names = Vec::new();
         for name in self.0 {
             if is_free(conn, name).map_err(Failure::Node)? {

@@ -1,16 +1,11 @@
 //! [`RowidWatch`]: which rowids a statement writes.
 
-use std::cell::Cell;
 use std::ffi::{c_char, c_int, c_void};
 use std::ptr;
 
 use rusqlite::{Connection, ffi};
 
-thread_local! {
-    /// The rowid that is looked for, and whether a row was inserted there.
-    static INSERTED: Cell<(i64, bool)> = const { Cell::new((0, false)) };
-    static MAXIMUM_SEEN: Cell<bool> = const { Cell::new(false) };
-}
+use crate::runtime::context;
 
 /// What the update hook saw since the watch began.
 pub(crate) struct RowidWatch;
@@ -18,18 +13,18 @@ pub(crate) struct RowidWatch;
 impl RowidWatch {
     /// `before`: the rowid that was inserted last before the watch begins.
     pub(crate) fn begin(before: i64) -> Self {
-        INSERTED.set((before, false));
-        MAXIMUM_SEEN.set(false);
+        context::with(|c| c.watched_rowid.set((before, false)));
+        context::with(|c| c.wrote_max_rowid.set(false));
         RowidWatch
     }
 
     /// Whether another row was inserted at the rowid from before, in whatever table.
     pub(crate) fn inserted_there(&self) -> bool {
-        INSERTED.get().1
+        context::with(|c| c.watched_rowid.get()).1
     }
 
     pub(crate) fn saw_maximum(&self) -> bool {
-        MAXIMUM_SEEN.get()
+        context::with(|c| c.wrote_max_rowid.get())
     }
 }
 
@@ -47,10 +42,10 @@ unsafe extern "C" fn on_update(
     _: *const c_char,
     rowid: ffi::sqlite3_int64,
 ) {
-    if operation == ffi::SQLITE_INSERT && rowid == INSERTED.get().0 {
-        INSERTED.set((rowid, true));
+    if operation == ffi::SQLITE_INSERT && rowid == context::with(|c| c.watched_rowid.get()).0 {
+        context::with(|c| c.watched_rowid.set((rowid, true)));
     }
     if rowid == i64::MAX && operation != ffi::SQLITE_DELETE {
-        MAXIMUM_SEEN.set(true);
+        context::with(|c| c.wrote_max_rowid.set(true));
     }
 }

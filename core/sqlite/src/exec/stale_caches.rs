@@ -8,8 +8,7 @@
 
 use quorumlite_base::statement::Statement;
 
-use crate::functions::full_text;
-use crate::policy::analyze;
+use crate::policy::{analyze, fts_state};
 use crate::sql::{begins_with, has_keyword};
 
 /// See the module's documentation.
@@ -41,7 +40,7 @@ impl StaleCaches {
     /// `statement` has run; `fails`: and was taken back.
     pub(crate) fn ran(&mut self, statement: &Statement, fails: bool) {
         let changes = analyze::changes(statement) || analyze::is_about_statistics(statement);
-        let sets_options = full_text::may_set_options(&statement.sql);
+        let sets_options = fts_state::may_set_options(&statement.sql);
         self.due |= changes || (fails && sets_options);
         self.note(changes || sets_options);
     }

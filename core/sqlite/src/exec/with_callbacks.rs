@@ -7,42 +7,26 @@
 use std::cell::{Cell, RefCell};
 use std::cmp::Ordering;
 use std::ffi::c_int;
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::Result;
 use quorumlite_base::value::Value;
-use rusqlite::functions::{self, Context, FunctionFlags};
+use rusqlite::functions::{Context, FunctionFlags};
 use rusqlite::types::{Value as SqlValue, ValueRef};
-use rusqlite::{Connection, ffi};
+use rusqlite::{Connection, functions};
 
 use crate::policy::authorizer;
-use crate::policy::authorizer::Role;
-use crate::runtime::active_read::{ActiveRead, PROGRESS_INSTRUCTIONS};
-use crate::runtime::budget::INSTRUCTIONS_PER_TICK;
-use crate::runtime::callbacks::{
-    Action, Aggregate, Authorization, Begin, Body, CallbackRegistry, Callbacks, Function, Missing,
-    not_deterministic, not_in_writes,
-};
+use crate::policy::request::Role;
+use crate::runtime::active_read::ActiveRead;
+use crate::runtime::callback_hooks::{interrupted, invoke};
+use crate::runtime::callback_registry::{Aggregate, Begin, Body, Function};
+use crate::runtime::callbacks::{Callbacks, Missing, not_deterministic};
+use crate::runtime::context::{CallbackScope, Purpose};
 use crate::runtime::error::Failure;
 use crate::runtime::limits::MOST_ARGUMENTS;
-use crate::runtime::{error, memory};
-
-thread_local! {
-    static CALLING: RefCell<Option<Rc<CallbackScope>>> = const { RefCell::new(None) };
-}
-
-/// What is done with the statement.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Purpose {
-    /// It does not run: only names matter.
-    Compile,
-    Read,
-    SpeculativeQuery,
-    /// Every replica has to do the same with it.
-    SpeculativeWrite,
-}
+use crate::runtime::{context, error, memory};
 
 /// How callbacks have made a statement do what it would not do without them; the last one that applies.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -57,24 +41,12 @@ pub enum CallbackEffect {
     Masked,
 }
 
-/// See the module's documentation.
-pub struct CallbackScope {
-    all: Arc<CallbackRegistry>,
-    purpose: Purpose,
-    /// The first error of a callback; SQLite would keep only its text.
-    failure: RefCell<Option<Error>>,
-    stopped: Cell<bool>,
-    masked: Cell<bool>,
-    /// Since the progress handler was called.
-    instructions: Cell<u32>,
-}
-
 /// While it lives, [`CALLING`] is set.
 struct Entered;
 
 impl Drop for Entered {
     fn drop(&mut self) {
-        CALLING.take();
+        context::with(|c| c.callbacks.take());
     }
 }
 
@@ -97,7 +69,9 @@ impl CallbackScope {
             masked: Cell::default(),
             instructions: Cell::default(),
         });
-        CALLING.set((purpose != Purpose::Compile).then(|| calling.clone()));
+        context::with(|c| {
+            c.callbacks.replace((purpose != Purpose::Compile).then(|| calling.clone()))
+        });
         let entered = Entered;
         if calling.all.authorizer.is_some() && purpose != Purpose::Compile {
             // SQLite asks only while it compiles. To set the authorizer again has virtual tables compile their statements anew.
@@ -142,47 +116,6 @@ impl CallbackScope {
         (removed.map_err(node_failure).and(result), callback_effect)
     }
 
-    fn current() -> Option<Rc<CallbackScope>> {
-        CALLING.with_borrow(Clone::clone)
-    }
-
-    /// Whether this thread is within such a statement: what is kept for each thread is taken.
-    pub(crate) fn is_active() -> bool {
-        CALLING.with_borrow(Option::is_some)
-    }
-
-    /// The answer to SQLite's question about something that the node allows.
-    pub fn authorize(action: &Action<'_>) -> c_int {
-        let Some(calling) = CallbackScope::current() else { return ffi::SQLITE_OK };
-        let Some(authorize) = &calling.all.authorizer else { return ffi::SQLITE_OK };
-        match invoke(|| Ok(authorize(action))).unwrap_or(Authorization::Deny) {
-            Authorization::Allow => return ffi::SQLITE_OK,
-            Authorization::Ignore if calling.purpose != Purpose::SpeculativeWrite => {
-                calling.masked.set(true);
-                return ffi::SQLITE_IGNORE;
-            }
-            Authorization::Ignore => calling.fail(not_in_writes("what the authorizer ignores")),
-            Authorization::Deny => calling.stopped.set(true),
-        }
-        ffi::SQLITE_DENY
-    }
-
-    /// To be called whenever SQLite asks whether to go on: whether the progress handler says no.
-    pub(crate) fn interrupts() -> bool {
-        let Some(calling) = CallbackScope::current() else { return false };
-        let Some((every, should_continue)) = &calling.all.progress else { return false };
-        let tick = match calling.purpose {
-            Purpose::Read => PROGRESS_INSTRUCTIONS,
-            _ => INSTRUCTIONS_PER_TICK,
-        };
-        let instructions = calling.instructions.take().saturating_add(tick.unsigned_abs());
-        if instructions < every.get() {
-            calling.instructions.set(instructions);
-            return false;
-        }
-        invoke(|| if should_continue() { Ok(()) } else { Err(interrupted()) }).is_err()
-    }
-
     /// Calls the deterministic function `name` for a write, and hands its result to `keep`.
     pub(crate) fn compute(
         name: &str,
@@ -200,18 +133,6 @@ impl CallbackScope {
                 Err(Callbacks::failure(format!("wrong number of arguments to function {name}()")))
             }
         })
-    }
-
-    /// Lets the statement fail with `error`, for a reason that only this node has.
-    pub fn refuse(error: Error) {
-        if let Some(calling) = CallbackScope::current() {
-            calling.fail(error);
-        }
-    }
-
-    fn fail(&self, error: Error) {
-        self.stopped.set(true);
-        self.failure.borrow_mut().get_or_insert(error);
     }
 
     /// What `name` means, for each number of arguments. None is defined for any number: what another session has removed
@@ -297,18 +218,6 @@ impl functions::WindowAggregate<Group, SqlValue> for Groups {
     }
 }
 
-/// Calls the application, unless that has failed already in this statement.
-fn invoke<T>(callback: impl FnOnce() -> Result<T>) -> rusqlite::Result<T> {
-    let failed = || rusqlite::Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_ERROR), None);
-    let calling =
-        CallbackScope::current().filter(|c| c.failure.borrow().is_none()).ok_or_else(failed)?;
-    let panicked = |_| Err(Callbacks::failure("a callback of the application has panicked"));
-    catch_unwind(AssertUnwindSafe(callback)).unwrap_or_else(panicked).map_err(|error| {
-        calling.fail(error);
-        failed()
-    })
-}
-
 fn arguments(context: &Context<'_>) -> Result<Vec<Value>> {
     let no_text = |_| Callbacks::failure("an argument is not valid UTF-8: CAST it AS BLOB");
     let argument = |i| {
@@ -336,9 +245,4 @@ pub(crate) fn to_sql(value: Value) -> SqlValue {
 /// Nobody else may get the connection.
 fn node_failure(error: rusqlite::Error) -> Failure {
     Failure::Node(error::internal(error).context("defining a function or a collation"))
-}
-
-fn interrupted() -> Error {
-    Error::new(ErrorKind::Sql, "SQLITE_INTERRUPT", "interrupted")
-        .with_sqlite_code(ffi::SQLITE_INTERRUPT)
 }

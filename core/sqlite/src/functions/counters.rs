@@ -2,41 +2,18 @@
 //!
 //! A connection of the pool has written nothing and serves everybody: who asks brings the numbers along.
 
-use std::cell::Cell;
 use std::ffi::c_int;
-use std::marker::PhantomData;
 
 use rusqlite::{Connection, ffi};
 
 use crate::functions::define;
-
-/// See the module's documentation.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct ChangeCounters {
-    pub last_insert_rowid: i64,
-    pub changes: u64,
-    pub total_changes: u64,
-}
-
-thread_local! {
-    static COUNTED: Cell<ChangeCounters> = const {
-        Cell::new(ChangeCounters { last_insert_rowid: 0, changes: 0, total_changes: 0 })
-    };
-}
-
-/// While it lives, reads on this thread are answered with the numbers that it was made of.
-pub struct Counting(PhantomData<*const ()>);
+use crate::runtime::context;
+use crate::runtime::context::{ChangeCounters, Scoped};
 
 impl ChangeCounters {
-    pub fn begin(self) -> Counting {
-        COUNTED.set(self);
-        Counting(PhantomData)
-    }
-}
-
-impl Drop for Counting {
-    fn drop(&mut self) {
-        COUNTED.set(ChangeCounters::default());
+    /// Makes reads on this thread return these values until the guard is dropped.
+    pub(crate) fn begin(self) -> Scoped<Option<Self>> {
+        context::scoped(|c| &c.counters, Some(self))
     }
 }
 
@@ -55,7 +32,7 @@ unsafe extern "C" fn last_insert_rowid(
     _: *mut *mut ffi::sqlite3_value,
 ) {
     // SAFETY: `ctx` is the live context of this call.
-    unsafe { ffi::sqlite3_result_int64(ctx, COUNTED.get().last_insert_rowid) }
+    unsafe { ffi::sqlite3_result_int64(ctx, current().last_insert_rowid) }
 }
 
 unsafe extern "C" fn changes(
@@ -64,7 +41,7 @@ unsafe extern "C" fn changes(
     _: *mut *mut ffi::sqlite3_value,
 ) {
     // SAFETY: as above.
-    unsafe { ffi::sqlite3_result_int64(ctx, COUNTED.get().changes.cast_signed()) }
+    unsafe { ffi::sqlite3_result_int64(ctx, current().changes.cast_signed()) }
 }
 
 unsafe extern "C" fn total_changes(
@@ -73,5 +50,9 @@ unsafe extern "C" fn total_changes(
     _: *mut *mut ffi::sqlite3_value,
 ) {
     // SAFETY: as above.
-    unsafe { ffi::sqlite3_result_int64(ctx, COUNTED.get().total_changes.cast_signed()) }
+    unsafe { ffi::sqlite3_result_int64(ctx, current().total_changes.cast_signed()) }
+}
+
+fn current() -> ChangeCounters {
+    context::with(|c| c.counters.get()).unwrap_or_default()
 }

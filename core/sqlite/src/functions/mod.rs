@@ -27,7 +27,6 @@ use std::time::UNIX_EPOCH;
 use quorumlite_base::env;
 use rusqlite::{Connection, ffi};
 
-use crate::functions::{django, json_patch, math, regexp, strings, texts, variance};
 use crate::runtime::{command_context, error};
 
 /// INNOCUOUS, so that DEFAULTs, triggers and views may use them in an untrusted schema as they may

@@ -9,7 +9,6 @@ use quorumlite_base::error::Result;
 use quorumlite_base::statement::Statement;
 use rusqlite::Connection;
 
-use crate::exec::compile;
 use crate::runtime::internal;
 use crate::sql::{begins_with, distinct_texts, quote, tokens, unquote};
 
@@ -118,7 +117,7 @@ pub(crate) fn reload(conn: &Connection) -> Result<()> {
     internal::batch(conn, "PRAGMA writable_schema = RESET")?;
     conn.flush_prepared_statement_cache();
     // Not left to the next statement, whose bound for compiling it would count against.
-    compile::reload_schema(conn)
+    internal::reload_schema(conn)
 }
 
 /// Whether there are statistics. Where SQLite cannot read them with the schema it goes on without, and plans otherwise

@@ -4,144 +4,102 @@
 //! where a look at its text would not. It can only say no, so the reason is kept aside, per thread,
 //! for [`UserStatement::denial`].
 
-use std::borrow::Cow;
-use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::ffi::{CStr, c_char, c_int, c_void};
-use std::marker::PhantomData;
 use std::ptr;
 
-use quorumlite_base::error::Error;
+use quorumlite_base::error::{Error, Result};
 use rusqlite::{Connection, ffi};
 
-use crate::exec::with_callbacks::CallbackScope;
-use crate::functions::full_text;
 use crate::policy::compile_cost::CompileCost;
-use crate::policy::observations::Observations;
 use crate::policy::refusals::{
     Denial, attach_denial, internal_table_denial, temp, transaction_control_denial, write_denial,
 };
+use crate::policy::request::{Request, Role};
 use crate::policy::{catalog, pragmas, table_access};
-use crate::read::temporary::SessionConnection;
-use crate::runtime::callbacks::Action;
-use crate::runtime::error;
+use crate::runtime::callback_registry::Action;
+use crate::runtime::context::{CallbackScope, Scoped, Stage, StatementKind};
+use crate::runtime::internal::INTERNAL_PREFIX;
+use crate::runtime::{context, error};
 use crate::sql::{identifier, is_one_of, starts_with, tokens};
 
-/// What a connection is for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Role {
-    /// Applies commands: only what gives the same result on each replica.
-    Writer,
-    /// Answers queries: whatever reads. It is opened read-only; a statement that would write is
-    /// told so by [`write_in_query`].
-    Reader,
-}
-
-/// The prefix of names that belong to the state machine itself.
-pub(crate) const INTERNAL_PREFIX: &str = "_quorumlite_";
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Stage {
-    /// Statements of our own: everything is allowed.
-    Internal,
-    /// A user's statement is being compiled.
-    Prepare,
-    /// A user's statement runs; what is compiled now comes from virtual tables, from table-valued
-    /// pragmas, or is that statement again after the schema changed.
-    Step,
-}
-
-thread_local! {
-    static IS_DML: Cell<bool> = const { Cell::new(false) };
-    /// The statement is one for which SQLite itself looks up root pages, and that has no expression
-    /// of a user's.
-    static MOVES_PAGES: Cell<bool> = const { Cell::new(false) };
-    /// The statement is an ALTER TABLE, for which SQLite itself checks the rows that there are.
-    static CHECKS_ROWS: Cell<bool> = const { Cell::new(false) };
-    static IN_TRANSACTION: Cell<bool> = const { Cell::new(false) };
-    /// The statement is only explained.
-    static EXPLAINS: Cell<bool> = const { Cell::new(false) };
-    static STAGE: Cell<Stage> = const { Cell::new(Stage::Internal) };
-    static DENIAL: RefCell<Option<Error>> = const { RefCell::new(None) };
-    /// None while nothing was compiled, as for most writes.
-    static SEEN: RefCell<Option<Box<Observations>>> = const { RefCell::new(None) };
-}
-
 /// While it lives, what this thread compiles is a user's and is checked.
-pub struct UserStatement(PhantomData<*const ()>);
+pub struct UserStatement {
+    _stage: Scoped<Stage>,
+    _kind: Scoped<StatementKind>,
+}
 
 impl UserStatement {
     /// `keyword` is the word with which the statement begins.
     pub fn begin(keyword: &str) -> Self {
-        DENIAL.take();
-        SEEN.take();
-        IS_DML.set(is_one_of(keyword, &["INSERT", "REPLACE", "UPDATE", "DELETE", "WITH"]));
-        MOVES_PAGES.set(is_one_of(keyword, &["DROP"]));
-        CHECKS_ROWS.set(is_one_of(keyword, &["ALTER"]));
-        EXPLAINS.set(is_one_of(keyword, &["EXPLAIN"]));
-        STAGE.set(Stage::Prepare);
-        UserStatement(PhantomData)
+        let kind = match keyword {
+            k if is_one_of(k, &["INSERT", "REPLACE", "UPDATE", "DELETE", "WITH"]) => {
+                StatementKind::Dml
+            }
+            k if k.eq_ignore_ascii_case("DROP") => StatementKind::Drop,
+            k if k.eq_ignore_ascii_case("ALTER") => StatementKind::Alter,
+            k if k.eq_ignore_ascii_case("EXPLAIN") => StatementKind::Explain,
+            _ => StatementKind::Other,
+        };
+        Self::clear();
+        UserStatement {
+            _stage: context::scoped(|c| &c.stage, Stage::Prepare),
+            _kind: context::scoped(|c| &c.kind, kind),
+        }
+    }
+
+    fn clear() {
+        context::with(|c| drop((c.denial.take(), c.observations.take())));
     }
 
     /// Says that compiling has ended and running begins.
     pub fn step(&self) {
-        STAGE.set(Stage::Step);
+        context::with(|c| c.stage.set(Stage::Step));
     }
 
     /// Lets statements of our own be compiled until [`UserStatement::resume`].
     pub fn pause(&self) {
-        STAGE.set(Stage::Internal);
+        context::with(|c| c.stage.set(Stage::Internal));
     }
 
     /// Goes on with compiling the user's statement.
     pub(crate) fn resume(&self) {
-        STAGE.set(Stage::Prepare);
+        context::with(|c| c.stage.set(Stage::Prepare));
     }
 
     /// The table that the statement created from a SELECT.
     pub(crate) fn created_from_select(&self) -> Option<String> {
-        SEEN.with_borrow_mut(|seen| seen.as_mut().filter(|seen| seen.selects)?.created.take())
+        context::with(|c| {
+            let seen = &mut *c.observations.borrow_mut();
+            seen.as_mut().filter(|seen| seen.selects)?.created.take()
+        })
     }
 
     /// The tables and views for whose columns the statement asked, in lower case.
     pub(crate) fn asked_columns(&self) -> Option<BTreeSet<String>> {
-        SEEN.with_borrow_mut(|seen| Some(std::mem::take(&mut seen.as_mut()?.asked)))
+        context::with(|c| {
+            let seen = &mut *c.observations.borrow_mut();
+            Some(std::mem::take(&mut seen.as_mut()?.asked))
+        })
     }
 
     /// The tables of which the statement reads a column that is called like them.
     pub(crate) fn named_like_tables(&self) -> Option<BTreeSet<String>> {
-        SEEN.with_borrow_mut(|seen| Some(std::mem::take(&mut seen.as_mut()?.named_like_tables)))
+        context::with(|c| {
+            let seen = &mut *c.observations.borrow_mut();
+            Some(std::mem::take(&mut seen.as_mut()?.named_like_tables))
+        })
     }
 
     /// Why the statement was refused, if it was.
     pub(crate) fn denial(&self) -> Option<Error> {
-        DENIAL.take()
+        context::with(|c| c.denial.take())
     }
 }
 
 impl Drop for UserStatement {
     fn drop(&mut self) {
-        STAGE.set(Stage::Internal);
-    }
-}
-
-/// While it lives, statements on this thread are those of a transaction.
-pub struct InTransaction(PhantomData<*const ()>);
-
-impl InTransaction {
-    pub fn begin() -> InTransaction {
-        IN_TRANSACTION.set(true);
-        InTransaction(PhantomData)
-    }
-
-    pub(crate) fn is_active() -> bool {
-        IN_TRANSACTION.get()
-    }
-}
-
-impl Drop for InTransaction {
-    fn drop(&mut self) {
-        IN_TRANSACTION.set(false);
+        Self::clear();
     }
 }
 
@@ -161,18 +119,6 @@ pub fn install(conn: &Connection, role: Role) -> quorumlite_base::error::Result<
         return Ok(());
     }
     Err(error::internal(rusqlite::Error::SqliteFailure(ffi::Error::new(code), None)))
-}
-
-/// What SQLite asks about: <https://www.sqlite.org/c3ref/c_alter_table.html> says what the two
-/// arguments are for each code. Names that are not UTF-8 are repaired: none of ours looks so.
-pub(crate) struct Request<'a> {
-    pub(crate) code: c_int,
-    pub(crate) first: Cow<'a, str>,
-    pub(crate) second: Option<Cow<'a, str>>,
-    pub(crate) database: Option<Cow<'a, str>>,
-    /// The trigger or view on whose behalf; none for what the statement's text itself does, and for
-    /// what SQLite does by itself because of it.
-    pub(crate) on_behalf: bool,
 }
 
 type Callback = unsafe extern "C" fn(
@@ -215,9 +161,9 @@ unsafe extern "C" fn authorize_reader(
 unsafe fn authorize(role: Role, code: c_int, names: [*const c_char; 4]) -> c_int {
     if code == ffi::SQLITE_READ {
         // SAFETY: promised by the caller.
-        unsafe { full_text::note_read(names[0]) };
+        unsafe { note_read(names[0]) };
     }
-    let stage = STAGE.get();
+    let stage = context::with(|c| c.stage.get());
     if stage == Stage::Internal {
         return ffi::SQLITE_OK;
     }
@@ -240,7 +186,7 @@ unsafe fn authorize(role: Role, code: c_int, names: [*const c_char; 4]) -> c_int
         return ffi::SQLITE_IGNORE;
     }
     if role == Role::Writer {
-        SEEN.with_borrow_mut(|seen| seen.get_or_insert_default().note(&request));
+        context::with(|c| c.observations.borrow_mut().get_or_insert_default().note(&request));
         table_access::note(code, &request.first);
     }
     match check(role, stage, &request) {
@@ -257,7 +203,8 @@ unsafe fn authorize(role: Role, code: c_int, names: [*const c_char; 4]) -> c_int
         Ok(()) => ffi::SQLITE_OK,
         Err(denial) => {
             // The first reason is the one nearest to what the user wrote.
-            DENIAL.with_borrow_mut(|kept| {
+            context::with(|c| {
+                let kept = &mut *c.denial.borrow_mut();
                 kept.get_or_insert_with(|| denial.into_error());
             });
             ffi::SQLITE_DENY
@@ -269,7 +216,7 @@ fn check(role: Role, stage: Stage, request: &Request<'_>) -> Result<(), Denial> 
     let first = &*request.first;
     let second = request.second.as_deref();
     if role == Role::Reader
-        && SessionConnection::is_active()
+        && context::with(|c| c.on_session_connection.get())
         && let Some(verdict) = temporary_schema(request)
     {
         return verdict;
@@ -313,7 +260,9 @@ fn check(role: Role, stage: Stage, request: &Request<'_>) -> Result<(), Denial> 
             // ANALYZE and DROP write there themselves, and SQLite then plans anew. A write of a
             // user's, also one in a trigger that DROP fires, takes effect when the schema is loaded:
             // on each node at another time.
-            if (IS_DML.get() || request.on_behalf) && starts_with(first, "sqlite_stat") {
+            if (statement_is(StatementKind::Dml) || request.on_behalf)
+                && starts_with(first, "sqlite_stat")
+            {
                 return Err(Denial(
                     "FORBIDDEN_INTERNAL_TABLE",
                     format!("{first} holds the query planner's statistics: use ANALYZE"),
@@ -323,7 +272,10 @@ fn check(role: Role, stage: Stage, request: &Request<'_>) -> Result<(), Denial> 
         }
         _ if request.database.as_deref() == Some("temp") => Err(temp()),
         // What is only explained is judged as the write that it would be.
-        code if role == Role::Reader && SCHEMA_CHANGES.contains(&code) && !EXPLAINS.get() => {
+        code if role == Role::Reader
+            && SCHEMA_CHANGES.contains(&code)
+            && !statement_is(StatementKind::Explain) =>
+        {
             Err(write_denial())
         }
         ffi::SQLITE_CREATE_VTABLE => {
@@ -419,7 +371,7 @@ fn user_table(name: &str) -> Result<(), Denial> {
 
 /// Whether SQLite itself asks for the pragma `name`.
 fn checks_rows(name: &str) -> bool {
-    CHECKS_ROWS.get() && name.eq_ignore_ascii_case("quick_check")
+    statement_is(StatementKind::Alter) && name.eq_ignore_ascii_case("quick_check")
 }
 
 /// Tables that show this node's files, not the content. (The others of that kind are taken away: see `modules`.)
@@ -435,7 +387,7 @@ fn read(role: Role, request: &Request<'_>, table: &str, column: &str) -> Result<
     }
     user_table(table)?;
     let is_root_page = column.eq_ignore_ascii_case("rootpage") && is_one_of(table, SCHEMA_TABLES);
-    if is_root_page && (request.on_behalf || !MOVES_PAGES.get()) {
+    if is_root_page && (request.on_behalf || !statement_is(StatementKind::Drop)) {
         return Err(Denial(
             "FORBIDDEN_INTERNAL_TABLE",
             format!(
@@ -548,4 +500,22 @@ fn module(name: &str) -> Result<(), Denial> {
         "FORBIDDEN_MODULE",
         format!("virtual tables of module {name} are not replicated: use fts5 or rtree"),
     ))
+}
+
+/// The table from which an index reads its options when it connects: this, after its name.
+const OPTIONS: &[u8] = b"_config";
+
+/// Takes note of a table that is read, whoever reads it. `table` is null or a terminated name.
+///
+/// # Safety
+/// It lives as long as this call.
+pub(crate) unsafe fn note_read(table: *const c_char) {
+    // SAFETY: promised by the caller.
+    if !table.is_null() && unsafe { CStr::from_ptr(table) }.to_bytes().ends_with(OPTIONS) {
+        context::with(|c| c.fts_connected.set(true));
+    }
+}
+
+fn statement_is(kind: StatementKind) -> bool {
+    context::with(|c| c.kind.get()) == kind
 }

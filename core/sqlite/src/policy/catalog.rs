@@ -15,7 +15,7 @@ use rusqlite::vtab::{
 };
 use rusqlite::{Connection, Result, ffi};
 
-use crate::policy::authorizer::INTERNAL_PREFIX;
+use crate::runtime::internal::INTERNAL_PREFIX;
 use crate::runtime::memory;
 use crate::sql;
 use crate::sql::{after_blanks, first_keyword, is_name, offset_in, quote};

@@ -8,11 +8,10 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 
-use crate::exec::diagnostics::too_long;
-use crate::functions::full_text;
 use crate::policy::authorizer::UserStatement;
 use crate::policy::compile_cost::CompileCost;
-use crate::runtime::budget::Budget;
+use crate::policy::fts_state;
+use crate::runtime::budget::{Budget, too_long};
 use crate::runtime::error::{Failure, is_of_statement};
 use crate::runtime::memory::MemoryLimit;
 use crate::runtime::{budget, error, internal};
@@ -73,7 +72,7 @@ fn check_one(conn: &Connection, index: &Index) -> Result<(), Failure> {
     if bytes > MOST_BYTES || asked > MAX_AUTHORIZER_CALLS {
         return Err(Failure::Statement(too_complex(index)));
     }
-    if full_text::exposes_connection_state(conn, &user).map_err(Failure::Node)? {
+    if fts_state::exposes_connection_state(conn, &user).map_err(Failure::Node)? {
         return Err(Failure::Statement(Error::new(
             ErrorKind::Forbidden,
             "FORBIDDEN_STATEMENT",

@@ -3,8 +3,9 @@
 
 use quorumlite_base::error::Error;
 
-use super::authorizer::{INTERNAL_PREFIX, LOCAL_TABLES, SCHEMA_TABLES, TREES};
+use super::authorizer::{LOCAL_TABLES, SCHEMA_TABLES, TREES};
 use super::refusals::Denial;
+use crate::runtime::internal::INTERNAL_PREFIX;
 use crate::sql::{identifier, is_one_of, starts_with, tokens};
 
 /// After these words of a SELECT come no tables any more. All are reserved: none can be a table's other name.

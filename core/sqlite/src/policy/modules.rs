@@ -4,10 +4,13 @@
 use std::collections::HashSet;
 use std::ffi::{CStr, CString, c_char, c_int};
 use std::ptr;
+use std::sync::OnceLock;
 
 use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::host::fork;
 use rusqlite::{Connection, ffi};
 
+use crate::functions;
 use crate::runtime::error;
 use crate::sql::{after_blanks, first_keyword, has_keyword, identifier, tokens};
 
@@ -171,4 +174,16 @@ fn succeeded(code: c_int) -> quorumlite_base::error::Result<()> {
         return Ok(());
     }
     Err(error::internal(rusqlite::Error::SqliteFailure(ffi::Error::new(code), None)))
+}
+
+/// The functions of which the fingerprint speaks, as a writer has them.
+pub(crate) fn known_functions() -> Option<&'static HashSet<String>> {
+    static KNOWN: OnceLock<Option<HashSet<String>>> = OnceLock::new();
+    fork::once(&KNOWN, || {
+        let conn = Connection::open_in_memory().ok()?;
+        functions::install(&conn).ok()?;
+        install(&conn).ok()?;
+        functions(&conn).ok()
+    })
+    .as_ref()
 }

@@ -1,25 +1,12 @@
 //! [`Observations`]: what a statement was seen to do while it was compiled.
 
-use std::collections::BTreeSet;
-
 use rusqlite::ffi;
 
-use crate::policy::authorizer::Request;
 use crate::policy::pragmas;
+use crate::policy::request::Request;
 use crate::runtime::budget;
+use crate::runtime::context::Observations;
 use crate::sql::is_one_of;
-
-/// What a write did that has to be looked at once it has run.
-#[derive(Default)]
-pub(crate) struct Observations {
-    /// The table that it creates, and whether from a SELECT.
-    pub(crate) created: Option<String>,
-    pub(crate) selects: bool,
-    /// The tables or views whose columns it asked for, in lower case. A write may ask for each of its rows.
-    pub(crate) asked: BTreeSet<String>,
-    /// The tables of which it reads a column that is called like them.
-    pub(crate) named_like_tables: BTreeSet<String>,
-}
 
 /// What it costs to ask for the columns, keys or indexes of a table, in steps: SQLite compiles a statement for it.
 const ASKED: u64 = 250;

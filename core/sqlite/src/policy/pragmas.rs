@@ -1,7 +1,10 @@
 //! Which pragmas a statement may use, and what the refusal of the others advises.
 
-use super::authorizer::{Role, Stage};
+use quorumlite_base::error::Error;
+
 use super::refusals::Denial;
+use super::request::Role;
+use crate::runtime::context::Stage;
 use crate::sql::is_one_of;
 
 /// About the schema: the same on each replica, with or without an argument.
@@ -149,4 +152,11 @@ pub(crate) fn refusal(role: Role, name: &str, has_value: bool) -> Denial {
         }
     };
     Denial("FORBIDDEN_PRAGMA", format!("PRAGMA {name} is not available here: {advice}"))
+}
+
+/// The refusal of a pragma in a write, if it is refused.
+pub(crate) fn refused_pragma(name: &str, has_value: bool) -> Option<Error> {
+    let allowed = allowed(Role::Writer, Stage::Prepare, name, has_value)
+        || name.eq_ignore_ascii_case("foreign_key_check");
+    (!allowed).then(|| refusal(Role::Writer, name, has_value).into_error())
 }

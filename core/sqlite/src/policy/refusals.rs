@@ -2,8 +2,7 @@
 
 use quorumlite_base::error::{Error, ErrorKind};
 
-use crate::policy::authorizer::{INTERNAL_PREFIX, Role, Stage};
-use crate::policy::pragmas;
+use crate::runtime::internal::INTERNAL_PREFIX;
 
 /// A refusal before it becomes an error: code and advice.
 pub(crate) struct Denial(pub(crate) &'static str, pub(crate) String);
@@ -78,13 +77,6 @@ pub(crate) fn attach_denial() -> Denial {
 /// The refusal of temporary tables, views and triggers.
 pub fn temporary() -> Error {
     temp().into_error()
-}
-
-/// The refusal of a pragma in a write, if it is refused.
-pub(crate) fn refused_pragma(name: &str, has_value: bool) -> Option<Error> {
-    let allowed = pragmas::allowed(Role::Writer, Stage::Prepare, name, has_value)
-        || name.eq_ignore_ascii_case("foreign_key_check");
-    (!allowed).then(|| pragmas::refusal(Role::Writer, name, has_value).into_error())
 }
 
 /// The refusal of names that belong to the state machine.

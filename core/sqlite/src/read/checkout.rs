@@ -3,7 +3,6 @@
 use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread::{self, ThreadId};
 use std::time::Instant;
 
 use quorumlite_base::cancel::{Cancel, Listening};
@@ -13,15 +12,13 @@ use quorumlite_base::sync::Mutex;
 use rusqlite::InterruptHandle;
 
 use crate::policy::analyze;
-use crate::read::pool::{Reader, RunningRead, timeout};
+use crate::read::pool::{RunningRead, timeout};
+use crate::read::reader::Reader;
 use crate::read::readers::Readers;
 use crate::runtime::active_read::ActiveRead;
+use crate::runtime::context::CACHE;
 use crate::runtime::error::Failure;
 use crate::state::settings::Switches;
-
-thread_local! {
-    static THREAD: ThreadId = thread::current().id();
-}
 
 /// While it lives, what ends a lease interrupts its statement; never a later one.
 struct InterruptGuard {
@@ -65,15 +62,10 @@ impl Readers {
         let shared = &*self.0;
         let cancel = Cancel::child([cancel, &shared.closing]);
         let mut pool = shared.pool.lock();
-        while pool.gates > 0 && !pool.closed {
+        while !pool.admit(&cancel)? {
             shared.wait(&shared.changed, &mut pool, deadline, &cancel)?;
         }
-        if pool.closed {
-            return Err(Error::closed());
-        }
-        if let Some(error) = cancel.why() {
-            return Err(error);
-        }
+
         pool.running += 1;
         let running_read = RunningRead { shared, has_connection: false };
         let running = ActiveRead::begin(deadline, &cancel);
@@ -107,11 +99,11 @@ impl Readers {
         let shared = &*self.0;
         let switches = Switches(shared.switches.load(Ordering::Acquire));
         let mut pool = shared.pool.lock();
-        if pool.gates > 0 || pool.closed || cancel.ended() || ActiveRead::is_active() {
+        if !pool.admit(cancel).ok()? || ActiveRead::is_active() {
             return None;
         }
         let fits = |idle: &Reader| idle.switches == switches && fits(idle);
-        let thread = THREAD.try_with(|id| *id).ok();
+        let thread = CACHE.try_with(|c| c.thread).ok();
         let own = pool.idle.iter().rposition(|idle| idle.thread == thread && fits(idle));
         let at = own.or_else(|| pool.idle.iter().rposition(fits))?;
         let mut reader = pool.idle.remove(at);

@@ -1,65 +1,32 @@
 //! [`InlineCache`]: the texts whose last read ended at once. To hand such a read to another thread takes longer than the read, so
 //! it is begun where it is asked for, and handed over only if it does not end at once this time.
 
-use std::hash::BuildHasher;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use foldhash::fast::FixedState;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
 use quorumlite_base::host::floats::StandardFloats;
 use quorumlite_base::statement::{Rows, Statement};
 
 use crate::exec::execute;
+use crate::read::admission::ReadKind;
 use crate::read::permits::Permit;
-use crate::read::pool::Reader;
+use crate::read::reader::Reader;
 use crate::read::readers::Readers;
 use crate::runtime::budget::Budget;
+use crate::runtime::context::CACHE;
 use crate::runtime::error::Failure;
 use crate::runtime::internal;
+use crate::runtime::limits::MAX_INLINE_BYTES;
 
-/// A read that takes no longer has ended at once.
-const INLINE_THRESHOLD: Duration = Duration::from_micros(200);
 /// One that was expected to is given up after this, or after so many steps within our functions and for large values.
 const INLINE_TIMEOUT: Duration = Duration::from_micros(500);
 const STEPS: u64 = 4000;
-/// What takes one instruction may take long with more bytes of text and parameters than these.
-pub(crate) const MAX_INLINE_BYTES: usize = 4 << 10;
 
 /// A third of such a read is getting its page from the system. So a few connections keep up to 16 MiB of pages in place of
 /// SQLite's 2 MB, until the next write.
 const LARGE_CACHE: &str = "PRAGMA cache_size = -16384";
-pub(crate) const LARGE_CACHES: usize = 2;
-
-thread_local! {
-    /// Such a read is over too soon to be cancelled, and counting references to what all threads share would slow them down.
-    static NEVER: Cancel = Cancel::new();
-}
-
-/// See the module's documentation. A text has one place, from which it pushes out another one.
-pub(crate) struct InlineCache {
-    hashes: [AtomicU64; 512],
-    /// Not seeded by addresses: which texts meet in a place would differ between two runs of a simulation.
-    hasher: FixedState,
-}
-
-impl InlineCache {
-    pub(crate) fn new() -> InlineCache {
-        InlineCache { hashes: [const { AtomicU64::new(0) }; _], hasher: FixedState::default() }
-    }
-
-    fn slot(&self, sql: &str) -> (&AtomicU64, u64) {
-        let hash = self.hasher.hash_one(sql);
-        (&self.hashes[hash as usize % self.hashes.len()], hash)
-    }
-
-    /// Takes note of how long a read has taken.
-    pub(crate) fn took(&self, statement: &Statement, time: Duration) {
-        let (slot, hash) = self.slot(&statement.sql);
-        slot.store(if time <= INLINE_THRESHOLD { hash } else { 0 }, Ordering::Relaxed);
-    }
-}
 
 impl Readers {
     /// As [`Readers::read`], on a thread that must not wait. None where it would have to, and where the read fails.
@@ -78,11 +45,11 @@ impl Readers {
         }
         let until = env::now() + INLINE_TIMEOUT;
         // It overtakes nobody, and is over too soon to keep a place from anybody.
-        if !self.0.reads.has_capacity() || cancel.ended() {
+        if !self.0.admission.queue(ReadKind::Query).has_capacity() || cancel.ended() {
             return None;
         }
         let mut pooled =
-            NEVER.try_with(|never| self.try_checkout(|_| true, until, never)).ok()??;
+            CACHE.try_with(|c| self.try_checkout(|_| true, until, &c.never_cancelled)).ok()??;
         self.enlarge_cache(&mut pooled.reader);
         let _bounds = (StandardFloats::new(), Budget::begin(STEPS, true));
         let applied = self.0.applied.load(Ordering::Acquire);
@@ -112,6 +79,7 @@ mod tests {
     use super::*;
     use crate::exec::connection::open_writer;
     use crate::read::checkout::PooledConnection;
+    use crate::read::inline_cache::LARGE_CACHES;
 
     const HOUR: Duration = Duration::from_secs(3600);
 

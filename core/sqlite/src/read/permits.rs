@@ -14,6 +14,7 @@ pub struct PermitQueue {
     permits: Arc<Semaphore>,
     /// How many stand there.
     waiting: Arc<AtomicU64>,
+    pub(crate) limit: usize,
 }
 
 /// A place, until it is dropped.
@@ -24,7 +25,11 @@ pub struct Permit {
 
 impl PermitQueue {
     pub(crate) fn new(permits: usize) -> PermitQueue {
-        PermitQueue { permits: Arc::new(Semaphore::new(permits)), waiting: Arc::default() }
+        PermitQueue {
+            permits: Arc::new(Semaphore::new(permits)),
+            waiting: Arc::default(),
+            limit: permits,
+        }
     }
 
     /// A place, if one is free and nobody waits for it.
@@ -50,8 +55,8 @@ impl PermitQueue {
     }
 
     /// How many have one of the `permits` that there are, and how many wait.
-    pub(crate) fn load(&self, permits: usize) -> (u64, u64) {
-        let taken = permits.saturating_sub(self.permits.available_permits());
+    pub(crate) fn load(&self) -> (u64, u64) {
+        let taken = self.limit.saturating_sub(self.permits.available_permits());
         (taken as u64, self.waiting.load(Ordering::Relaxed))
     }
 

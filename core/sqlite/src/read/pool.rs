@@ -4,7 +4,6 @@ use std::mem::ManuallyDrop;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::thread::ThreadId;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::Cancel;
@@ -13,18 +12,19 @@ use quorumlite_base::error::{Error, ErrorKind};
 use quorumlite_base::host::descriptors;
 use quorumlite_base::host::disk::too_many_files;
 use quorumlite_base::host::memory_folder::MemoryFolder;
-use quorumlite_base::statement::Statement;
 use quorumlite_base::sync::{Condvar, Mutex, MutexGuard};
-use rusqlite::{Connection, InterruptHandle};
+use rusqlite::Connection;
 
 use crate::exec::connection::open_reader;
-use crate::read::inline::InlineCache;
-use crate::read::permits::{Permit, PermitQueue};
+use crate::read::admission::Admission;
+use crate::read::inline_cache::InlineCache;
+use crate::read::permits::PermitQueue;
+use crate::read::reader::Reader;
 use crate::read::temporary::tables::AllTemporary;
-use crate::runtime::active_read::{ActiveRead, PROGRESS_INSTRUCTIONS};
+use crate::runtime::active_read::ActiveRead;
 use crate::runtime::error;
+use crate::runtime::limits::PROGRESS_INSTRUCTIONS;
 use crate::speculative::dirty_pages::TotalDirtyPages;
-use crate::speculative::executor::SpeculativeExecutor;
 use crate::state::settings::Switches;
 use crate::vfs::file_names::FileNames;
 
@@ -65,19 +65,11 @@ pub(crate) struct Shared {
     pub(crate) inline_cache: InlineCache,
     /// The connections that may have a large page cache.
     pub(crate) large_caches: PermitQueue,
-    pub(crate) reads: PermitQueue,
-    /// Of the reads, those that may wait for callbacks.
-    pub(crate) calling: PermitQueue,
-    pub(crate) streams: PermitQueue,
-    pub(crate) snapshots: PermitQueue,
+    pub(crate) admission: Admission,
     /// What transactions on trial have changed.
     pub(crate) dirty_pages: TotalDirtyPages,
     /// The connections that sessions have for their temporary tables.
     pub(crate) temporary: AllTemporary,
-    /// One content hash at a time: a second one of the same content would only slow it down.
-    pub(crate) hashes: PermitQueue,
-    /// How many reads there may be, and how many streams, for the messages.
-    pub(crate) permits: usize,
 }
 
 #[derive(Default)]
@@ -117,27 +109,6 @@ pub(crate) struct Shortage {
     /// How many there may be for a while.
     most: usize,
     since: Instant,
-}
-
-/// A connection, and what interrupts it.
-pub(crate) struct Reader {
-    /// Goes first: it reads the state that the connection holds.
-    pub(crate) speculative: Option<Box<SpeculativeExecutor>>,
-    pub(crate) conn: Connection,
-    pub(crate) handle: Arc<InterruptHandle>,
-    /// Those that are in force on it.
-    pub(crate) switches: Switches,
-    /// The thread of its last quick read, whose processor may still have it in its caches.
-    pub(crate) thread: Option<ThreadId>,
-    /// Where it has a large page cache.
-    pub(crate) large_cache: Option<Permit>,
-}
-
-impl Reader {
-    /// Whether it is known that trying `statement` on it ends at once.
-    pub(crate) fn is_brief(&self, statement: &Statement) -> bool {
-        self.speculative.as_ref().is_some_and(|speculative| speculative.is_brief(statement))
-    }
 }
 
 impl Shared {
@@ -242,6 +213,17 @@ impl Shared {
 }
 
 impl Pool {
+    /// Whether a read may start now. False while a gate holds reads back.
+    ///
+    /// # Errors
+    /// `Closed`, or the reason why `cancel` ended.
+    pub(crate) fn admit(&self, cancel: &Cancel) -> quorumlite_base::error::Result<bool> {
+        if self.closed {
+            return Err(Error::closed());
+        }
+        cancel.why().map_or(Ok(self.gates == 0), Err)
+    }
+
     /// An idle connection, the last one used if it does not matter which.
     fn idle(&mut self, speculative: bool) -> Option<Reader> {
         let fits = |reader: &Reader| reader.speculative.is_some() == speculative;

@@ -1,6 +1,7 @@
 //! [`Readers`]: what answers queries, each on a connection of the pool.
 
 use std::path::Path;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::available_parallelism;
@@ -8,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::fork;
 use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_base::sync::{Condvar, Mutex};
@@ -16,14 +17,15 @@ use rusqlite::Connection;
 
 use crate::exec::describe::{StatementInfo, describe};
 use crate::exec::execute;
-use crate::exec::with_callbacks::{CallbackEffect, CallbackScope, Purpose};
-use crate::functions::counters::ChangeCounters;
+use crate::exec::with_callbacks::CallbackEffect;
 use crate::policy::analyze;
-use crate::policy::authorizer::Role;
-use crate::read::inline::{InlineCache, LARGE_CACHES};
+use crate::policy::request::Role;
+use crate::read::admission::{Admission, ReadKind};
+use crate::read::inline_cache::{InlineCache, LARGE_CACHES};
 use crate::read::permits::{Permit, PermitQueue};
 use crate::read::pool::{Pool, Shared};
 use crate::runtime::callbacks::Callbacks;
+use crate::runtime::context::{CallbackScope, ChangeCounters, Purpose};
 use crate::runtime::error::Failure;
 use crate::speculative::dirty_pages::TotalDirtyPages;
 use crate::state::settings::Switches;
@@ -33,8 +35,6 @@ use crate::vfs::file_names::FileNames;
 /// those that take long.
 const PERMITS_PER_CORE: usize = 4;
 const MIN_PERMITS: usize = 16;
-/// Transactions, which mostly wait for their callers.
-pub(crate) const SNAPSHOTS_PER_PERMIT: usize = 4;
 
 /// Answers queries on the calling thread, each on a connection of its own from a pool. Clones share
 /// the pool.
@@ -69,14 +69,9 @@ impl Readers {
             names: OnceLock::new(),
             inline_cache: InlineCache::new(),
             large_caches: PermitQueue::new(LARGE_CACHES),
-            reads: PermitQueue::new(permits),
-            calling: PermitQueue::new(permits.div_ceil(2)),
-            streams: PermitQueue::new(permits),
-            snapshots: PermitQueue::new(permits * SNAPSHOTS_PER_PERMIT),
+            admission: Admission::new(permits),
             dirty_pages: TotalDirtyPages::default(),
             temporary: Default::default(),
-            hashes: PermitQueue::new(1),
-            permits,
         }))
     }
 
@@ -106,58 +101,31 @@ impl Readers {
         if self.0.pool.lock().gates > 0 || CallbackScope::is_active() {
             return None;
         }
-        self.0.reads.try_permit()
+        self.0.admission.queue(ReadKind::Query).try_permit()
     }
 
-    /// Waits for a place among the reads.
+    /// Waits for a permit. If transactions have used up theirs, the oldest idle one is evicted.
     ///
     /// # Errors
-    /// `Busy` (`BUSY_READ_QUEUE`) once `deadline` has passed.
-    pub async fn permit(&self, deadline: Instant) -> quorumlite_base::error::Result<Permit> {
-        self.permit_in(&self.0.reads, deadline).await
-    }
-
-    /// What a read with callbacks needs before its place: they may wait for other reads, which must find room.
-    ///
-    /// # Errors
-    /// As [`Readers::permit`].
-    pub async fn callbacks_permit(
-        &self,
-        deadline: Instant,
-    ) -> quorumlite_base::error::Result<Permit> {
-        self.permit_in(&self.0.calling, deadline).await
-    }
-
-    async fn permit_in(
-        &self,
-        queue: &PermitQueue,
-        deadline: Instant,
-    ) -> quorumlite_base::error::Result<Permit> {
-        queue.permit(deadline).await.ok_or_else(|| {
-            Error::new(
-                ErrorKind::Busy,
-                "BUSY_READ_QUEUE",
-                format!(
-                    "the read waited for its turn until its deadline: {} reads run at once on this \
-                     node, and those before it take long. Send fewer at once, cancel those that \
-                     nobody needs, or allow more time",
-                    self.0.permits
-                ),
-            )
-        })
+    /// `Busy` (`BUSY_READ_QUEUE`, `BUSY_STREAMS`, `BUSY_TRANSACTIONS`) once `deadline` has passed.
+    pub async fn admit(&self, kind: ReadKind, deadline: Instant) -> Result<Permit> {
+        let mut permit = pin!(self.0.admission.acquire(kind, deadline));
+        if kind != ReadKind::Snapshot {
+            return permit.await;
+        }
+        loop {
+            match env::timeout(IDLE, &mut permit).await {
+                Ok(permit) => return permit,
+                Err(_) => self.0.evict_oldest_snapshot(IDLE),
+            }
+        }
     }
 
     /// How many reads and streams run, and how many wait for their turn.
     pub fn load(&self) -> (u64, u64) {
-        let (reads, streams) = (&self.0.reads, &self.0.streams);
-        let (running, waiting) = reads.load(self.0.permits);
-        let (open, coming) = streams.load(self.0.permits);
+        let (running, waiting) = self.0.admission.queue(ReadKind::Query).load();
+        let (open, coming) = self.0.admission.queue(ReadKind::Stream).load();
         (running + open, waiting + coming)
-    }
-
-    /// Waits for the place of the one content hash; an hour is for ever.
-    pub async fn hash_permit(&self) -> Option<Permit> {
-        self.0.hashes.permit(env::now() + Duration::from_secs(3600)).await
     }
 
     /// Runs one statement that reads. The log index that comes with the rows is one that the read
@@ -173,7 +141,7 @@ impl Readers {
         deadline: Instant,
         cancel: &Cancel,
         permit: Permit,
-    ) -> quorumlite_base::error::Result<(Rows, u64)> {
+    ) -> Result<(Rows, u64)> {
         let begun = env::now();
         let answer =
             self.read_by(|conn| execute::read(conn, statement), deadline, cancel, permit)?;
@@ -187,7 +155,7 @@ impl Readers {
         deadline: Instant,
         cancel: &Cancel,
         permit: Permit,
-    ) -> quorumlite_base::error::Result<(Rows, u64)> {
+    ) -> Result<(Rows, u64)> {
         let mut interrupted = false;
         loop {
             let pooled = self.checkout(deadline, cancel)?;
@@ -220,7 +188,7 @@ impl Readers {
         deadline: Instant,
         cancel: &Cancel,
         permit: Permit,
-    ) -> quorumlite_base::error::Result<(Rows, u64)> {
+    ) -> Result<(Rows, u64)> {
         let _counting = counted.begin();
         let read = |conn: &Connection| {
             let (rows, callback_effect) =
@@ -245,7 +213,7 @@ impl Readers {
         callbacks: &Callbacks,
         deadline: Instant,
         cancel: &Cancel,
-    ) -> quorumlite_base::error::Result<StatementInfo> {
+    ) -> Result<StatementInfo> {
         self.with_connection(deadline, cancel, |conn| {
             describe(conn, sql, callbacks, Role::Reader).map_err(Failure::into_error)
         })
@@ -254,16 +222,12 @@ impl Readers {
     /// As [`Readers::permit`], on a thread that waits.
     #[cfg(test)]
     pub(crate) fn wait_for_permit(&self) -> Permit {
-        self.0.reads.wait().expect("nobody closes the queue")
+        self.0.admission.queue(ReadKind::Query).wait().expect("nobody closes the queue")
     }
 
     /// As [`Readers::read`], for tests that need no more.
     #[cfg(test)]
-    pub(crate) fn query(
-        &self,
-        statement: &Statement,
-        deadline: Instant,
-    ) -> quorumlite_base::error::Result<(Rows, u64)> {
+    pub(crate) fn query(&self, statement: &Statement, deadline: Instant) -> Result<(Rows, u64)> {
         self.read(statement, deadline, &Cancel::new(), self.wait_for_permit())
     }
 
@@ -277,8 +241,8 @@ impl Readers {
         &self,
         deadline: Instant,
         cancel: &Cancel,
-        work: impl FnOnce(&Connection) -> quorumlite_base::error::Result<T>,
-    ) -> quorumlite_base::error::Result<T> {
+        work: impl FnOnce(&Connection) -> Result<T>,
+    ) -> Result<T> {
         let pooled = self.checkout(deadline, cancel)?;
         let result = work(&pooled.reader.conn);
         let why = pooled.why();
@@ -313,3 +277,6 @@ pub fn interrupted() -> Error {
          is written",
     )
 }
+
+/// How long is waited for the place of others before one that lies idle gives way.
+const IDLE: Duration = Duration::from_secs(1);

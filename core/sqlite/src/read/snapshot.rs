@@ -3,10 +3,9 @@
 //! A state that is held keeps SQLite's write-ahead log from being emptied. So it gives way, as streams do, when
 //! a checkpoint or a copy for another node cannot wait any longer, at once where nothing runs on it.
 
-use std::pin::pin;
 use std::sync::atomic::{Ordering, fence};
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use quorumlite_base::cancel::{Cancel, Listening};
 use quorumlite_base::env;
@@ -19,11 +18,13 @@ use crate::exec::connection::open_snapshot_reader;
 use crate::exec::describe::{StatementInfo, describe};
 use crate::exec::execute;
 use crate::policy::analyze;
-use crate::policy::authorizer::Role;
+use crate::policy::request::Role;
+use crate::read::admission::ReadKind;
 use crate::read::checkout::PooledConnection;
 use crate::read::permits::Permit;
-use crate::read::pool::{LastUsed, Reader, Shared};
-use crate::read::readers::{Readers, SNAPSHOTS_PER_PERMIT};
+use crate::read::pool::{LastUsed, Shared};
+use crate::read::reader::Reader;
+use crate::read::readers::Readers;
 use crate::runtime::active_read::ActiveRead;
 use crate::runtime::callbacks::Callbacks;
 use crate::runtime::command_context::CommandContext;
@@ -34,9 +35,6 @@ use crate::speculative::executor::{SpeculativeExecutor, SpeculativeOutcome};
 use crate::state::keys::Key;
 use crate::vfs::overlay;
 use crate::vfs::wal_index::LogState;
-
-/// How long is waited for the place of others before one that lies idle gives way.
-const IDLE: Duration = Duration::from_secs(1);
 
 /// See the module's documentation. Dropping it lets the state go.
 pub struct Snapshot(Arc<SnapshotInner>);
@@ -86,32 +84,6 @@ struct PinnedConnection {
 }
 
 impl Readers {
-    /// Waits for the place of one more snapshot. Where none is free for a while, the oldest one on which nothing runs gives
-    /// way: nobody is shut out by transactions that lie idle.
-    ///
-    /// # Errors
-    /// `Busy` (`BUSY_TRANSACTIONS`) once `deadline` has passed.
-    pub async fn snapshot_permit(&self, deadline: Instant) -> Result<Permit> {
-        let mut permit = pin!(self.0.snapshots.permit(deadline));
-        let permit = loop {
-            match env::timeout(IDLE, &mut permit).await {
-                Ok(permit) => break permit,
-                Err(_) => self.0.evict_oldest_snapshot(IDLE),
-            }
-        };
-        permit.ok_or_else(|| {
-            Error::new(
-                ErrorKind::Busy,
-                "BUSY_TRANSACTIONS",
-                format!(
-                    "{} transactions are under way on this node, which is the most, and none of them ended \
-                     before the deadline: keep them short, and commit or roll back those that nobody uses",
-                    self.0.permits * SNAPSHOTS_PER_PERMIT
-                ),
-            )
-        })
-    }
-
     /// To be called before a transaction writes.
     ///
     /// # Errors
@@ -144,7 +116,7 @@ impl Readers {
         deadline: Instant,
         cancel: &Cancel,
     ) -> Option<Snapshot> {
-        let permit = self.0.snapshots.try_permit()?;
+        let permit = self.0.admission.queue(ReadKind::Snapshot).try_permit()?;
         let held = self.register(cancel);
         let pooled = self.try_checkout(|reader| reader.is_brief(first), deadline, &held.cancel)?;
         self.hold(held, pooled, true, permit).ok()

@@ -17,7 +17,8 @@ use quorumlite_base::value::Value;
 use rusqlite::Connection;
 use tokio::sync::mpsc;
 
-use crate::exec::execute;
+use crate::exec::{cursor, execute};
+use crate::read::admission::ReadKind;
 use crate::read::permits::Permit;
 use crate::read::pool::timeout;
 use crate::read::readers::Readers;
@@ -78,8 +79,7 @@ impl Readers {
         cancel: &Cancel,
         kept: impl Send + 'static,
     ) -> Result<RowSource> {
-        let permit = self.0.streams.permit(deadline).await;
-        let permit = permit.ok_or_else(|| too_many(self.0.permits))?;
+        let permit = self.admit(ReadKind::Stream, deadline).await?;
         let cancel = Cancel::child(
             std::iter::once(cancel)
                 .chain(snapshot_reader.as_ref().map(SnapshotReader::cancel_readers)),
@@ -164,17 +164,6 @@ fn ended_badly() -> Error {
         "the thread of the read ended without a word; please report this with the node's log",
     )
     .with_retryable(false)
-}
-
-fn too_many(max: usize) -> Error {
-    Error::new(
-        ErrorKind::Busy,
-        "BUSY_STREAMS",
-        format!(
-            "{max} streams are open on this node, which is the most, and none of them ended before \
-             the deadline: read them to their end or close them, or use query() for small results"
-        ),
-    )
 }
 
 fn no_thread(e: &std::io::Error) -> Error {
@@ -335,7 +324,7 @@ impl Producer {
             pending.bytes += size;
             if pending.is_full() {
                 if head.is_none() {
-                    let columns = execute::columns(statement);
+                    let columns = cursor::columns(statement);
                     head = Some(head_of(columns.map_err(crate::runtime::error::failure)?));
                 }
                 let rows = std::mem::take(&mut pending.rows);
@@ -370,6 +359,6 @@ impl Producer {
     }
 }
 
-fn head_of((names, types): execute::Columns) -> Rows {
+fn head_of((names, types): cursor::Columns) -> Rows {
     Rows::new(names, Vec::new()).with_types(types)
 }

@@ -11,25 +11,26 @@ use rusqlite::{Connection, TransactionState, ffi};
 
 use super::temporary::names::{Names, Scope};
 use super::temporary::reads::proxy_reads;
-use super::temporary::tables::{Content, Pages, TemporaryTables};
-use super::temporary::{SessionConnection, after_replicated_write, in_replicated_write, too_large};
-use crate::exec::compile::with_deep_stack;
+use super::temporary::tables::{Content, Pages, TemporaryTables, too_large};
+use crate::exec::connection::open_snapshot_reader;
+use crate::exec::cursor::lossy_text;
 use crate::exec::describe::{StatementInfo, describe};
 use crate::exec::execute;
-use crate::exec::lossy::Lossy;
-use crate::exec::with_callbacks::{CallbackEffect, CallbackScope, Purpose};
-use crate::functions::counters::ChangeCounters;
+use crate::exec::with_callbacks::CallbackEffect;
 use crate::policy::analyze;
-use crate::policy::authorizer::Role;
+use crate::policy::request::Role;
+use crate::read::admission::ReadKind;
 use crate::read::permits::Permit;
 use crate::read::pool::timeout;
 use crate::read::readers::{Readers, interrupted};
 use crate::read::snapshot::Snapshot;
 use crate::runtime::active_read::ActiveRead;
 use crate::runtime::callbacks::Callbacks;
+use crate::runtime::context::{CallbackScope, ChangeCounters, Purpose};
 use crate::runtime::error::Failure;
 use crate::runtime::internal::node_error;
-use crate::runtime::{error, internal};
+use crate::runtime::stack::with_deep_stack;
+use crate::runtime::{context, error, internal};
 use crate::speculative::read_set::ReadSet;
 use crate::sql::{Verb, is_query};
 use crate::vfs::disk_full;
@@ -74,7 +75,7 @@ impl Readers {
         let is_gone = |error: &Error| error.code() == "CONFLICT_SNAPSHOT_GONE";
         let result = match attempt(permit) {
             Err(error) if is_gone(&error) => {
-                self.0.snapshots.try_permit().map_or(Err(error), attempt)
+                self.0.admission.queue(ReadKind::Snapshot).try_permit().map_or(Err(error), attempt)
             }
             result => result,
         };
@@ -144,8 +145,14 @@ impl TemporaryTables {
             if matches!(content.pages, Pages::Closed(_)) {
                 shared.temporary.add(self);
             }
-            content.connect(shared, host, state).map_err(Failure::Node)?;
-            let _own = SessionConnection::begin();
+            content
+                .connect(
+                    |prepare| shared.connect_by(false, |path| open_snapshot_reader(path, prepare)),
+                    host,
+                    state,
+                )
+                .map_err(Failure::Node)?;
+            let _own = context::scoped(|c| &c.on_session_connection, true);
             work(&mut content, &host.conn)
         })
     }
@@ -209,7 +216,7 @@ impl Run<'_> {
         changed: &mut Option<Names>,
     ) -> Result<Vec<ExecuteResult>, Failure> {
         let TemporaryCall { statements, lossy, counted, .. } = self.call;
-        let _lossy = lossy.then(Lossy::begin);
+        let _lossy = lossy.then(lossy_text);
         let (mut counted, mut results, mut admitted) = (*counted, Vec::new(), None);
         for (i, statement) in statements.iter().enumerate() {
             let sql = &*statement.sql;
@@ -297,4 +304,25 @@ fn connection(pages: &Pages) -> Result<&Connection, Failure> {
         Pages::Open(own) => Ok(&own.conn),
         _ => Err(Failure::Node(Error::closed())),
     }
+}
+
+/// The refusal of a write that other nodes could not repeat.
+fn in_replicated_write() -> Error {
+    Error::new(
+        ErrorKind::Forbidden,
+        "FORBIDDEN_TEMP_IN_WRITE",
+        "a write to what is replicated runs on every node, and only this session has its temporary tables and views: it \
+         cannot read them, nor be in one batch with statements about them. Read the rows first and pass them as parameters, \
+         or send the statements one by one",
+    )
+}
+
+/// The refusal of a statement that would not see what its transaction has written.
+fn after_replicated_write() -> Error {
+    Error::new(
+        ErrorKind::Forbidden,
+        "FORBIDDEN_TEMP_AFTER_WRITE",
+        "a statement with temporary tables or views cannot read what the open transaction may have changed of the replicated \
+         tables or of their schema: commit first, or send it before those writes",
+    )
 }

@@ -1,34 +1,17 @@
 //! [`ActiveRead`]: what may end the read that a thread carries out, asked by SQLite while it does.
 
-use std::cell::{Cell, RefCell};
 use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
 
-use crate::exec::with_callbacks::CallbackScope;
+use crate::runtime::context;
+use crate::runtime::context::{CallbackScope, ReadState};
 
-/// Virtual machine instructions between two looks: few, since one of them may take long.
-pub(crate) const PROGRESS_INSTRUCTIONS: i32 = 200;
 /// Steps of work within instructions between two looks: less than a millisecond.
 const STEPS_PER_CHECK: u64 = 20_000;
 /// How often is asked whether to go on.
 const ASK: Duration = Duration::from_millis(50);
-
-thread_local! {
-    static RUNNING: RefCell<Option<ReadState>> = const { RefCell::new(None) };
-    /// Steps since the last look.
-    static STEPS: Cell<u64> = const { Cell::new(0) };
-    /// See [`ActiveRead::was_aborted`].
-    static CUT_SHORT: Cell<bool> = const { Cell::new(false) };
-}
-
-struct ReadState {
-    deadline: Instant,
-    cancel: Cancel,
-    /// When to ask next, where somebody wants to be asked.
-    ask: Option<Instant>,
-}
 
 /// While it lives, what SQLite does on this thread is one read.
 pub struct ActiveRead {
@@ -47,12 +30,16 @@ impl ActiveRead {
     pub fn begin(deadline: Instant, cancel: &Cancel) -> ActiveRead {
         let ask = cancel.asks().then(|| env::now() + ASK);
         let read = ReadState { deadline, cancel: cancel.clone(), ask };
-        ActiveRead { before: RUNNING.replace(Some(read)), before_was_aborted: CUT_SHORT.take() }
+        ActiveRead {
+            before: context::with(|c| c.read.replace(Some(read))),
+            before_was_aborted: context::with(|c| c.aborted.take()),
+        }
     }
 
     /// Sets another deadline.
     pub(crate) fn until(deadline: Instant) {
-        RUNNING.with_borrow_mut(|read| {
+        context::with(|c| {
+            let read = &mut *c.read.borrow_mut();
             if let Some(read) = read {
                 read.deadline = deadline;
             }
@@ -61,13 +48,13 @@ impl ActiveRead {
 
     /// Whether this thread is within a read.
     pub(crate) fn is_active() -> bool {
-        RUNNING.with_borrow(Option::is_some)
+        context::with(|c| c.read.borrow().is_some())
     }
 
     /// As [`ActiveRead::must_end`], without asking anybody.
     pub fn has_ended() -> bool {
         let has_ended = |read: &ReadState| env::now() >= read.deadline || read.cancel.ended();
-        RUNNING.with_borrow(|read| read.as_ref().is_some_and(has_ended))
+        context::with(|c| c.read.borrow().as_ref().is_some_and(has_ended))
     }
 
     /// Whether the read of this thread must end.
@@ -78,25 +65,25 @@ impl ActiveRead {
     /// Whether the read of this thread, if there is one, goes on after `steps` more within one instruction. May run the
     /// caller's code.
     pub(crate) fn goes_on_after(steps: u64) -> bool {
-        let steps = STEPS.get().saturating_add(steps);
+        let steps = context::with(|c| c.steps_since_check.get()).saturating_add(steps);
         let is_due = steps >= STEPS_PER_CHECK;
-        STEPS.set(if is_due { 0 } else { steps });
+        context::with(|c| c.steps_since_check.set(if is_due { 0 } else { steps }));
         if is_due && ActiveRead::is_over() {
-            CUT_SHORT.set(true);
+            context::with(|c| c.aborted.set(true));
         }
-        !CUT_SHORT.get()
+        !context::with(|c| c.aborted.get())
     }
 
     /// Whether the read of this thread was told within an instruction that it does not go on. SQLite passes over some
     /// failures there, and goes on with less: whatever it answers afterwards counts for nothing.
     pub(crate) fn was_aborted() -> bool {
-        CUT_SHORT.get()
+        context::with(|c| c.aborted.get())
     }
 
     fn is_over() -> bool {
-        match RUNNING
-            .with_borrow_mut(|read| read.as_mut().map_or(Check::Continue, ReadState::check))
-        {
+        match context::with(|c| {
+            c.read.borrow_mut().as_mut().map_or(Check::Continue, ReadState::check)
+        }) {
             Check::Continue => false,
             Check::End => true,
             Check::Ask(cancel) => {
@@ -109,8 +96,8 @@ impl ActiveRead {
 
 impl Drop for ActiveRead {
     fn drop(&mut self) {
-        RUNNING.replace(self.before.take());
-        CUT_SHORT.set(self.before_was_aborted);
+        context::with(|c| c.read.replace(self.before.take()));
+        context::with(|c| c.aborted.set(self.before_was_aborted));
     }
 }
 

@@ -6,14 +6,13 @@
 //! as was asked for, so all systems count alike.
 
 use std::alloc::{GlobalAlloc, Layout, System};
-use std::cell::Cell;
 use std::ffi::{c_int, c_uint, c_void};
 use std::sync::OnceLock;
 
 use quorumlite_base::host::fork;
 use rusqlite::ffi;
 
-use crate::runtime::memory;
+use crate::runtime::{accounts, context, memory};
 
 /// Precedes each piece.
 #[repr(C, align(8))]
@@ -28,12 +27,6 @@ type FetchPage =
 
 /// What the page cache had to get a page with; none where the allocator could not be put in place.
 static FETCH_PAGE: OnceLock<Option<FetchPage>> = OnceLock::new();
-
-thread_local! {
-    /// How many of SQLite's calls are under way on this thread that take memory for no statement: the page cache's,
-    /// and those that go on as well without, which are for tables over that.
-    static UNTRACKED_DEPTH: Cell<u32> = const { Cell::new(0) };
-}
 
 /// Puts the allocator in place; to be called before every first use of SQLite, since SQLite takes one
 /// only until it is initialized. Where somebody else in this process has done that already,
@@ -91,11 +84,11 @@ pub(crate) fn is_bounded() -> bool {
 }
 
 extern "C" fn begin_untracked() {
-    UNTRACKED_DEPTH.set(UNTRACKED_DEPTH.get() + 1);
+    context::with(|c| c.untracked_depth.update(|depth| depth + 1));
 }
 
 extern "C" fn end_untracked() {
-    UNTRACKED_DEPTH.set(UNTRACKED_DEPTH.get().saturating_sub(1));
+    context::with(|c| c.untracked_depth.update(|depth| depth.saturating_sub(1)));
 }
 
 unsafe extern "C" fn fetch_page(
@@ -104,7 +97,8 @@ unsafe extern "C" fn fetch_page(
     create: c_int,
 ) -> *mut ffi::sqlite3_pcache_page {
     let Some(Some(original)) = FETCH_PAGE.get() else { return std::ptr::null_mut() };
-    UNTRACKED_DEPTH.with(|calls| {
+    context::with(|c| {
+        let calls = &c.untracked_depth;
         calls.set(calls.get() + 1);
         // SAFETY: as SQLite calls us.
         let page = unsafe { original(cache, key, create) };
@@ -115,7 +109,11 @@ unsafe extern "C" fn fetch_page(
 
 /// The account that `bytes` are taken from; none where it refuses them.
 fn take(bytes: c_int) -> Option<u32> {
-    if UNTRACKED_DEPTH.get() > 0 { Some(memory::UNTRACKED) } else { memory::take(bytes) }
+    if context::with(|c| c.untracked_depth.get()) > 0 {
+        Some(accounts::UNTRACKED)
+    } else {
+        memory::take(bytes)
+    }
 }
 
 fn layout(bytes: c_int) -> Option<Layout> {

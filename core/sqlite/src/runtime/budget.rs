@@ -15,16 +15,13 @@
 //! run on a connection that remembers nothing, with all of it, and that run decides (`command.rs`): nodes
 //! that differ by less than half of the budget decide alike.
 
-use std::cell::Cell;
-use std::marker::PhantomData;
-
+use quorumlite_base::error::{Error, ErrorKind};
 use rusqlite::{Connection, Statement, StatementStatus};
 
 use crate::runtime::active_read::ActiveRead;
-use crate::runtime::{error, memory};
-
-/// Instructions from one look at the budget to the next.
-pub(crate) const INSTRUCTIONS_PER_TICK: i32 = 1000;
+use crate::runtime::context::{BudgetState, Scoped};
+use crate::runtime::limits::INSTRUCTIONS_PER_TICK;
+use crate::runtime::{context, error};
 
 /// What one command may use unless the content says otherwise: some seconds.
 pub(crate) const DEFAULT_STEPS: u64 = 250_000_000;
@@ -32,36 +29,9 @@ pub(crate) const DEFAULT_STEPS: u64 = 250_000_000;
 /// About what is looked at in the time of an instruction.
 pub(crate) const BYTES_PER_STEP: u64 = 16;
 
-#[derive(Clone, Copy)]
-struct BudgetState {
-    left: u64,
-    /// The budget was overdrawn, not only used up.
-    spent: bool,
-    /// Another bound was near that does not follow from the statement alone.
-    near_limit: bool,
-    /// What this run comes to counts.
-    decisive: bool,
-}
-
-thread_local! {
-    static PURSE: Cell<Option<BudgetState>> = const { Cell::new(None) };
-    #[cfg(test)]
-    static PRETEND: Cell<Option<u64>> = const { Cell::new(None) };
-    #[cfg(all(test, not(debug_assertions)))]
-    static USED: Cell<u64> = const { Cell::new(0) };
-}
-
 /// While it lives, what this thread runs is charged.
 pub struct Budget {
-    previous: Option<BudgetState>,
-    not_send: PhantomData<*const ()>,
-}
-
-/// While it lives, what this thread runs is not charged: compiling, which some nodes have done
-/// before, and what the node itself asks.
-pub struct Free {
-    previous: Option<BudgetState>,
-    not_send: PhantomData<*const ()>,
+    _scope: Scoped<Option<BudgetState>>,
 }
 
 /// Makes the statements that `conn` runs under a [`Budget`] stop when they have used it, or when
@@ -76,13 +46,13 @@ pub fn install(
 
 /// Takes steps from the budget of this thread, if there is one; false where it has too few.
 pub(crate) fn charge(steps: u64) -> bool {
-    let Some(mut state) = PURSE.get() else { return true };
+    let Some(mut state) = context::with(|c| c.budget.get()) else { return true };
     #[cfg(all(test, not(debug_assertions)))]
-    USED.set(USED.get() + steps);
+    context::with(|c| c.steps_used.update(|used| used + steps));
     let enough = state.left >= steps;
     state.left = state.left.saturating_sub(steps);
     state.spent |= !enough;
-    PURSE.set(Some(state));
+    context::with(|c| c.budget.set(Some(state)));
     enough
 }
 
@@ -99,8 +69,8 @@ pub(crate) fn charge_bytes(bytes: i32) -> bool {
 
 /// Says that the command of this thread may have met another bound on another node.
 pub(crate) fn mark_near_limit() {
-    if let Some(state) = PURSE.get() {
-        PURSE.set(Some(BudgetState { near_limit: true, ..state }));
+    if let Some(state) = context::with(|c| c.budget.get()) {
+        context::with(|c| c.budget.set(Some(BudgetState { near_limit: true, ..state })));
     }
 }
 
@@ -109,10 +79,10 @@ impl Budget {
     /// to a bound.
     pub fn begin(steps: u64, decisive: bool) -> Self {
         #[cfg(test)]
-        let steps = PRETEND.get().unwrap_or(steps);
+        let steps = context::with(|c| c.injected_budget.get()).unwrap_or(steps);
         let state = BudgetState { left: steps, spent: false, near_limit: false, decisive };
-        memory::begin_command();
-        Budget { previous: PURSE.replace(Some(state)), not_send: PhantomData }
+        context::with(|c| c.accounts.borrow_mut().begin_command());
+        Budget { _scope: context::scoped(|c| &c.budget, Some(state)) }
     }
 
     /// Begins to charge for `statement`, which is about to run. SQLite's ticks go on from where a
@@ -123,51 +93,49 @@ impl Budget {
 
     /// Whether more was wanted than there was.
     pub(crate) fn is_spent() -> bool {
-        PURSE.get().is_some_and(|state| state.spent)
+        context::with(|c| c.budget.get()).is_some_and(|state| state.spent)
     }
 
     /// Whether the command came to the end of it, or so near to another bound that another node may have
     /// met that.
     pub(crate) fn was_near_limit() -> bool {
-        PURSE.get().is_some_and(|state| state.near_limit || state.spent)
+        context::with(|c| c.budget.get()).is_some_and(|state| state.near_limit || state.spent)
     }
 
     /// What is left of it.
     pub fn left() -> u64 {
-        PURSE.get().map_or(0, |state| state.left)
+        context::with(|c| c.budget.get()).map_or(0, |state| state.left)
     }
 
     /// Whether nothing will run again that comes near to a bound now.
     pub(crate) fn is_decisive() -> bool {
-        PURSE.get().is_none_or(|state| state.decisive)
+        context::with(|c| c.budget.get()).is_none_or(|state| state.decisive)
     }
 
     /// Lets nothing count while it lives.
-    pub(crate) fn free() -> Free {
-        Free { previous: PURSE.take(), not_send: PhantomData }
+    pub(crate) fn free() -> Self {
+        Budget { _scope: context::scoped(|c| &c.budget, None) }
     }
 
     /// Gives the commands of this thread another budget.
     #[cfg(test)]
     pub(crate) fn pretend(steps: Option<u64>) {
-        PRETEND.set(steps);
+        context::with(|c| c.injected_budget.set(steps));
     }
 
     /// What this thread has used since the last call.
     #[cfg(all(test, not(debug_assertions)))]
     pub fn used() -> u64 {
-        USED.take()
+        context::with(|c| c.steps_used.take())
     }
 }
 
-impl Drop for Budget {
-    fn drop(&mut self) {
-        PURSE.set(self.previous);
-    }
-}
-
-impl Drop for Free {
-    fn drop(&mut self) {
-        PURSE.set(self.previous);
-    }
+pub fn too_long() -> Error {
+    Error::new(
+        ErrorKind::Sql,
+        "SQL_TOO_LONG",
+        "the write takes longer than a replicated one may: split it into several, let it work on \
+         fewer or smaller values, read with query() and write the result, or allow more with PRAGMA \
+         quorumlite_write_steps",
+    )
 }

@@ -5,8 +5,13 @@ use std::fmt;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, Result};
 use quorumlite_base::value::Value;
+
+use crate::runtime::active_read::ActiveRead;
+use crate::runtime::callback_registry;
+pub use crate::runtime::callback_registry::{Action, Aggregate, Authorization, not_in_writes};
+use crate::runtime::callback_registry::{Body, CallbackRegistry, Function};
 
 /// Functions, collations, an authorizer and a progress handler, for `Session::set_callbacks`.
 ///
@@ -27,88 +32,6 @@ use quorumlite_base::value::Value;
 /// All are called on a thread of the node's, maybe more often than the result shows, and must not wait for their own session.
 #[derive(Clone, Default)]
 pub struct Callbacks(#[doc(hidden)] pub Option<Arc<CallbackRegistry>>);
-
-#[derive(Clone, Default)]
-pub struct CallbackRegistry {
-    /// Of two with the same name and arity the later one counts.
-    pub functions: Vec<Function>,
-    pub collations: Vec<(String, Arc<Compare>)>,
-    pub authorizer: Option<Arc<Authorize>>,
-    pub progress: Option<(NonZeroU32, Arc<Progress>)>,
-}
-
-impl CallbackRegistry {
-    /// What `name` means with so many arguments.
-    pub(crate) fn function(&self, name: &str, arguments: u8) -> Option<&Function> {
-        let of = |arity| {
-            self.functions.iter().rfind(|f| f.arity == arity && f.name.eq_ignore_ascii_case(name))
-        };
-        of(Some(arguments)).or_else(|| of(None))
-    }
-}
-
-type Compute = dyn Fn(Vec<Value>) -> Result<Value> + Send + Sync;
-pub type Begin = dyn Fn() -> Result<Box<dyn Aggregate>> + Send + Sync;
-type Compare = dyn Fn(&str, &str) -> Result<Ordering> + Send + Sync;
-type Authorize = dyn Fn(&Action<'_>) -> Authorization + Send + Sync;
-type Progress = dyn Fn() -> bool + Send + Sync;
-
-#[derive(Clone)]
-pub struct Function {
-    pub name: String,
-    pub arity: Option<u8>,
-    pub body: Body,
-}
-
-#[derive(Clone)]
-pub enum Body {
-    Scalar { compute: Arc<Compute>, deterministic: bool },
-    Aggregate { begin: Arc<Begin>, window: bool, also_empty: bool },
-}
-
-/// The state of an aggregate function for one group of rows (<https://www.sqlite.org/windowfunctions.html#udfwinfunc>). An
-/// error is that of the statement.
-pub trait Aggregate: Send {
-    /// Adds a row.
-    fn step(&mut self, arguments: Vec<Value>) -> Result<()>;
-
-    /// The result; nothing is called after it.
-    fn finalize(&mut self) -> Result<Value>;
-
-    /// Of a window function: takes out the oldest row.
-    fn inverse(&mut self, _arguments: Vec<Value>) -> Result<()> {
-        Err(Callbacks::failure("the window function has no inverse()"))
-    }
-
-    /// Of a window function: the result so far.
-    fn value(&mut self) -> Result<Value> {
-        Err(Callbacks::failure("the window function has no value()"))
-    }
-}
-
-/// What an authorizer is asked about (<https://www.sqlite.org/c3ref/c_alter_table.html>).
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Action<'a> {
-    /// SQLite's number for it.
-    pub code: i32,
-    /// What they name depends on the code: a table and its column, for example.
-    pub names: [Option<&'a str>; 2],
-    /// `main`, where it concerns a database.
-    pub database: Option<&'a str>,
-    /// The trigger or view that does it.
-    pub on_behalf_of: Option<&'a str>,
-}
-
-/// The answer of an authorizer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Authorization {
-    /// It may be done, unless the node itself refuses it.
-    Allow,
-    /// The statement fails with `SQLITE_AUTH`.
-    Deny,
-    /// The column reads as NULL. A statement that writes is refused (`FORBIDDEN_CALLBACK`).
-    Ignore,
-}
 
 impl Callbacks {
     /// Adds a function of `arity` arguments, or of any number. `deterministic`: SQLite may use a result more than once,
@@ -186,12 +109,12 @@ impl Callbacks {
 
     /// For a callback that waits for something: whether its statement was cancelled, or has passed its deadline.
     pub fn must_end() -> bool {
-        crate::ActiveRead::has_ended()
+        ActiveRead::has_ended()
     }
 
     /// The error with which SQLite reports that a function has failed.
     pub fn failure(message: impl Into<String>) -> Error {
-        Error::new(ErrorKind::Sql, "SQLITE_ERROR", message).with_sqlite_code(1)
+        callback_registry::failure(message)
     }
 
     fn with(mut self, change: impl FnOnce(&mut CallbackRegistry)) -> Self {
@@ -267,17 +190,6 @@ pub(crate) fn not_deterministic(name: &str) -> Error {
         error.message()
     );
     error.with_message(message)
-}
-
-pub fn not_in_writes(what: &str) -> Error {
-    Error::new(
-        ErrorKind::Forbidden,
-        "FORBIDDEN_CALLBACK",
-        format!(
-            "{what} is known to this connection only, and a write runs on every node: use it in a SELECT, \
-             and write what that gives as parameters"
-        ),
-    )
 }
 
 impl fmt::Debug for Callbacks {

@@ -2,12 +2,10 @@
 
 use quorumlite_base::error::{Error, ErrorKind};
 use quorumlite_base::host::disk;
-use quorumlite_base::statement::Statement;
 use rusqlite::ffi;
 
+use crate::runtime::{context, limits};
 use crate::sql::multiple_statements;
-use crate::vfs::memory::quota;
-use crate::vfs::open_files;
 
 /// Why a statement did not succeed.
 #[derive(Debug)]
@@ -58,11 +56,11 @@ pub(crate) fn internal(error: rusqlite::Error) -> Error {
 }
 
 fn from_code(code: i32, message: String) -> Failure {
-    if let Some(error) = quota::quota_error(code) {
+    if let Some(error) = limits::quota_error(code) {
         return Failure::Statement(error);
     }
     let opens = matches!(code & 0xff, ffi::SQLITE_CANTOPEN | ffi::SQLITE_IOERR);
-    if opens && open_files::too_many() {
+    if opens && context::with(|c| c.too_many_files.take()) {
         return Failure::Node(disk::too_many_files(message).with_sqlite_code(code));
     }
     let kind = kind_of(code);
@@ -194,6 +192,19 @@ pub fn beginning(text: &str, bytes: usize) -> &str {
         end -= 1;
     }
     &text[..end]
+}
+
+/// Whether an index may not match its table.
+pub(crate) fn is_damage(error: &Error) -> bool {
+    matches!(error.code(), "SQLITE_CORRUPT" | "SQLITE_CORRUPT_INDEX")
+}
+
+pub(crate) fn bad_image(why: &str) -> Error {
+    Error::new(
+        ErrorKind::Corruption,
+        "BAD_IMAGE",
+        format!("the page image of the database is damaged: {why}; it has to be sent again"),
+    )
 }
 
 #[cfg(test)]

@@ -6,9 +6,9 @@ use std::ffi::c_int;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use rusqlite::{CachedStatement, Connection, ffi};
 
-use crate::exec::execute::INTERNAL_MARK;
 use crate::runtime::budget::Budget;
 use crate::runtime::error;
+use crate::runtime::error::code_name;
 use crate::runtime::memory::MemoryLimit;
 
 /// Runs `f` on the cached statement `sql`, marked so that no text of a user's ever finds it in the
@@ -75,4 +75,31 @@ pub(crate) fn status(conn: &Connection, what: c_int) -> Result<c_int> {
 /// A failure of this node itself, never a result of a command.
 pub(crate) fn node_error(code: &'static str, message: impl Into<String>) -> Error {
     Error::new(ErrorKind::Unavailable, code, message).with_retryable(false)
+}
+
+/// How every statement of our own that is compiled with `prepare_cached` must begin.
+///
+/// A compiled statement keeps its permission, and the cache knows it by its text: a user's text
+/// must never find one of ours, so [`run`] refuses texts that begin like this.
+pub(crate) const INTERNAL_MARK: &str = "/* quorumlite */";
+
+/// The prefix of names that belong to the state machine itself.
+pub(crate) const INTERNAL_PREFIX: &str = "_quorumlite_";
+
+/// Notices that another connection changed the schema. A SELECT does so by itself; a PRAGMA or EXPLAIN
+/// answers from the schema that this connection read last.
+pub(crate) fn reload_schema(conn: &Connection) -> quorumlite_base::error::Result<()> {
+    with(conn, "SELECT 1 FROM sqlite_schema LIMIT 1", |statement| statement.exists([])).map(drop)
+}
+
+pub(crate) fn transaction_lost() -> Error {
+    node_error("TRANSACTION_LOST", "a statement ended the transaction without an error")
+}
+
+pub(crate) fn sqlite_io_error(what: &str, rc: c_int) -> Error {
+    let advice = match rc & 0xff {
+        ffi::SQLITE_FULL => ": the disk is full: free space on the disk of the data directory",
+        _ => "",
+    };
+    node_error(code_name(rc), format!("{what}: {}{advice}", code_name(rc))).with_sqlite_code(rc)
 }

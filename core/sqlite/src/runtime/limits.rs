@@ -1,7 +1,10 @@
 //! SQLite's limits, equal on all nodes: what one refuses, all refuse
 //! (<https://www.sqlite.org/limits.html>).
 
-use quorumlite_base::error::Error;
+use std::ffi::c_int;
+
+use quorumlite_base::error::{Error, ErrorKind};
+use rusqlite::ffi;
 use rusqlite::limits::Limit;
 
 /// The most bytes that a value, or a whole row, may have.
@@ -72,3 +75,54 @@ pub(crate) fn name_in(error: Error) -> Error {
     let most = LIMITS.iter().find(|(l, _)| *l as i32 == *limit as i32).map_or(0, |(_, most)| *most);
     error.with_advice(format_args!("at most {most} {of_what}"))
 }
+
+/// The most bytes of values that one read may return.
+pub(crate) const RESULT_LIMIT: usize = 64 << 20;
+
+/// The most bytes of values that all statements of one command may return. Less than a message
+/// between nodes can carry: the answer of a write that was applied must always arrive.
+pub(crate) const COMMAND_RESULT_LIMIT: usize = 16 << 20;
+
+/// Texts longer than this are compiled each time: 256 of them would be too much memory.
+pub(crate) const CACHED_SQL: usize = 16 << 10;
+
+/// What takes one instruction may take long with more bytes of text and parameters than these.
+pub(crate) const MAX_INLINE_BYTES: usize = 4 << 10;
+
+/// Virtual machine instructions between two looks: few, since one of them may take long.
+pub(crate) const PROGRESS_INSTRUCTIONS: i32 = 200;
+
+/// Instructions from one look at the budget to the next.
+pub(crate) const INSTRUCTIONS_PER_TICK: i32 = 1000;
+
+/// What one statement may hold, in bytes.
+pub(crate) const TEMP_BYTES_PER_STATEMENT: u64 = 512 << 20;
+
+/// What all statements of a process may hold together, in bytes.
+pub(crate) const TEMP_BYTES_PER_PROCESS: u64 = 1 << 30;
+
+/// What a write beyond that is answered: extended codes of our own. This one ends the statement and nothing else, as a
+/// value that is too large does...
+pub(crate) const QUOTA_EXCEEDED: c_int = ffi::SQLITE_TOOBIG | (0x51 << 8);
+
+/// ...and after this one SQLite rolls back what it must: a journal is written in the middle of a change.
+pub(crate) const JOURNAL_QUOTA_EXCEEDED: c_int = ffi::SQLITE_FULL | (0x51 << 8);
+
+/// The error of a statement that failed with `code`, if it had no room.
+pub fn quota_error(code: c_int) -> Option<Error> {
+    if code != QUOTA_EXCEEDED && code != JOURNAL_QUOTA_EXCEEDED {
+        return None;
+    }
+    let message = format!(
+        "the statement sorts, or sets aside, more than a node in memory has room for ({} MiB, and {} MiB for all that \
+         run in this process): let it work on fewer rows or columns at once, give it an index, or open a directory, \
+         where this goes to the disk",
+        TEMP_BYTES_PER_STATEMENT >> 20,
+        TEMP_BYTES_PER_PROCESS >> 20
+    );
+    let error = Error::new(ErrorKind::Sql, "SQL_TOO_MUCH_MEMORY", message);
+    Some(error.with_sqlite_code(ffi::SQLITE_TOOBIG))
+}
+
+/// So much stays free on the disk where a copy is made: it may be the node's own, which stops where that is full.
+pub(crate) const LEFT: u64 = 64 << 20;

@@ -1,14 +1,20 @@
 //! What every statement runs within: its context, step budget, memory limit, deadline and
 //! callbacks, and the conversion of SQLite errors.
 
+pub(crate) mod accounts;
 pub(crate) mod active_read;
 pub(crate) mod allocator;
 pub(crate) mod budget;
+pub(crate) mod callback_hooks;
+pub(crate) mod callback_registry;
 pub mod callbacks;
 pub(crate) mod command_context;
+pub(crate) mod context;
 pub(crate) mod error;
 #[cfg(unix)]
 pub(crate) mod fork;
+pub(crate) mod generator;
 pub(crate) mod internal;
 pub(crate) mod limits;
 pub(crate) mod memory;
+pub(crate) mod stack;

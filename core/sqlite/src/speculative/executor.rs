@@ -7,32 +7,31 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::Statement;
 use rusqlite::{Connection, ffi};
 
-use crate::apply::dispatch::is_damage;
-use crate::apply::replay::run_in_transaction;
 use crate::exec::connection::{SPECULATIVE_CACHE, SPECULATIVE_PAGES};
+use crate::exec::cursor::StatementOutcome;
 use crate::exec::directives::{Directive, directive};
-use crate::exec::execute::{CACHED_SQL, StatementOutcome};
+use crate::exec::execute::{RELEASE_SAVEPOINT, RETURN_TO_SAVEPOINT, SAVEPOINT, run_in_transaction};
 use crate::exec::program::Program;
 use crate::exec::recorded_calls::RecordedCalls;
 use crate::exec::stale_caches::StaleCaches;
-use crate::exec::with_callbacks::{CallbackEffect, CallbackScope, Purpose};
+use crate::exec::with_callbacks::CallbackEffect;
 use crate::exec::{compile, connection, execute};
-use crate::functions::full_text;
-use crate::policy::authorizer::{Role, UserStatement};
-use crate::policy::table_access::{TableRecorder, Tables};
-use crate::policy::{analyze, catalog, refusals};
-use crate::read::inline::MAX_INLINE_BYTES;
+use crate::policy::authorizer::UserStatement;
+use crate::policy::request::Role;
+use crate::policy::table_access::TableRecorder;
+use crate::policy::{analyze, catalog, fts_state, refusals, schema};
 use crate::runtime::budget::Budget;
 use crate::runtime::callbacks::Callbacks;
 use crate::runtime::command_context::CommandContext;
-use crate::runtime::error::Failure;
-use crate::runtime::{command_context, error, internal};
+use crate::runtime::context::{CallbackScope, Purpose, Tables};
+use crate::runtime::error::{Failure, is_damage};
+use crate::runtime::limits::{CACHED_SQL, MAX_INLINE_BYTES};
+use crate::runtime::{command_context, error, internal, stack};
 use crate::speculative::dirty_pages::DirtyPages;
 use crate::speculative::recording;
 use crate::sql::{begins_with, first_keyword, is_query, only_statement, trim};
 use crate::state::settings;
 use crate::state::settings::{Request, Switches};
-use crate::storage::database;
 use crate::vfs::overlay;
 use crate::vfs::wal_index::LogState;
 
@@ -172,7 +171,7 @@ impl SpeculativeExecutor {
             // New statistics have no version.
             analyze::reload(&self.conn)?;
             self.touched.clear();
-            self.virtual_tables = database::has_virtual_tables(&self.conn)?;
+            self.virtual_tables = schema::has_virtual_tables(&self.conn)?;
         }
         Ok(())
     }
@@ -216,9 +215,9 @@ impl SpeculativeExecutor {
         let run = || self.run_here(statement, only_reads, callbacks, forgets, context);
         // The thread may be anybody's, and compiling takes much of its stack.
         if is_compiled || is_brief {
-            execute::with_stack(run)
+            stack::with_stack(run)
         } else {
-            compile::with_deep_stack(run).map_err(error::failure)?
+            stack::with_deep_stack(run).map_err(error::failure)?
         }
     }
 
@@ -312,7 +311,7 @@ impl SpeculativeExecutor {
             self.virtual_tables = true;
             self.schema = None;
         }
-        if full_text::may_set_options(&statement.sql) {
+        if fts_state::may_set_options(&statement.sql) {
             self.schema = None;
         }
         self.undone.ran(statement, outcome.is_err());
@@ -374,11 +373,6 @@ impl SpeculativeExecutor {
         known.tables.clone()
     }
 }
-
-/// The same on trial and when a transaction is applied.
-pub const SAVEPOINT: &str = "SAVEPOINT quorumlite_nested";
-pub(crate) const RETURN_TO_SAVEPOINT: &str = "ROLLBACK TO quorumlite_nested";
-pub(crate) const RELEASE_SAVEPOINT: &str = "RELEASE quorumlite_nested";
 
 /// Whether what is compiled from here on may lack checks of foreign keys, or have more.
 fn switches_keys(statement: &Statement) -> bool {

@@ -3,21 +3,18 @@
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
-use std::time::Instant;
 
-use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env::Mistake;
 use quorumlite_base::error::Result;
 use quorumlite_base::statement::Statement;
 use rusqlite::Connection;
 
-use crate::exec::compile::reload_schema;
 use crate::exec::directives::{Directive, directive};
 use crate::exec::program::Program;
-use crate::exec::with_callbacks::{CallbackScope, Purpose};
 use crate::runtime::callbacks::Callbacks;
+use crate::runtime::context::{CallbackScope, Purpose};
+use crate::runtime::internal::reload_schema;
 use crate::runtime::{error, internal};
-use crate::storage::database::Database;
 
 /// See the module's documentation.
 pub struct ReadSet {
@@ -71,34 +68,21 @@ impl ReadSet {
         self.index
     }
 
-    /// Goes on to what is applied by now; none where one of its tables may have been written. Blocks.
-    ///
-    /// # Errors
-    /// As a read.
-    pub fn advance(
-        mut self,
-        database: &Database,
-        deadline: Instant,
-        cancel: &Cancel,
-    ) -> Result<Option<ReadSet>> {
-        // First: the texts are at least as new.
-        let applied = database.applied_index();
-        let Some(mut written) = database.shared.written.lock().since(self.index) else {
-            return Ok(None);
-        };
+    /// Drops the texts from `written` that are already known not to affect the read set.
+    pub(crate) fn skip_known(&self, written: &mut Vec<Arc<str>>) {
         written.retain(|sql| !self.harmless.contains(sql) && !Mistake::SkipFootprint.is_made());
-        // Had the schema changed up to `applied`, one of the texts would say so. Where it has since, the answer is of no
-        // use to anybody: it is for a commit that comes right after `applied`.
-        let look = |conn: &Connection| {
-            reload_schema(conn)?;
-            Ok(self.find_pages(conn)? && written.iter().all(|sql| self.is_unaffected_by(conn, sql)))
-        };
-        if !written.is_empty() && !database.readers().with_connection(deadline, cancel, look)? {
-            return Ok(None);
-        }
+    }
+
+    /// Whether none of `written` changes a table of the read set.
+    pub(crate) fn survives(&mut self, conn: &Connection, written: &[Arc<str>]) -> Result<bool> {
+        reload_schema(conn)?;
+        Ok(self.find_pages(conn)? && written.iter().all(|sql| self.is_unaffected_by(conn, sql)))
+    }
+
+    /// Records that the read set survived `written`, the writes up to the log index `index`.
+    pub(crate) fn advance(&mut self, written: Vec<Arc<str>>, index: u64) {
         self.harmless.extend(written);
-        self.index = applied;
-        Ok(Some(self))
+        self.index = index;
     }
 
     /// False where they cannot be told.

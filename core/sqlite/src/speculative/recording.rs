@@ -11,12 +11,12 @@ use quorumlite_base::value::Value;
 use rusqlite::Connection;
 use rusqlite::functions::Context;
 
-use crate::apply::replay::run_in_transaction;
 use crate::exec::compile;
-use crate::exec::execute::StatementOutcome;
+use crate::exec::cursor::StatementOutcome;
+use crate::exec::execute::run_in_transaction;
 use crate::exec::recorded_calls::{ANSWER_SIZE, CallKey, Functions, RecordedCalls, is_free};
-use crate::exec::with_callbacks::CallbackScope;
 use crate::runtime::callbacks::Callbacks;
+use crate::runtime::context::CallbackScope;
 use crate::runtime::error::Failure;
 use crate::sql::{identifier, tokens, verb};
 

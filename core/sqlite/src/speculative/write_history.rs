@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use foldhash::fast::FixedState;
+use quorumlite_base::statement::Statement;
 
-use crate::apply::command::Command;
 use crate::exec::directives::{Directive, directive};
-use crate::exec::execute::CACHED_SQL;
+use crate::runtime::limits::CACHED_SQL;
 
 /// When the texts have so many bytes, all are forgotten.
 const MOST_BYTES: usize = 128 << 10;
@@ -30,9 +30,9 @@ impl WriteHistory {
     }
 
     /// To be called before the entry at `index` is published as applied.
-    pub fn note(&mut self, index: u64, commands: &[Command]) {
+    pub fn note<'a>(&mut self, index: u64, statements: impl Iterator<Item = &'a Statement>) {
         let mut before = "";
-        for statement in commands.iter().flat_map(|command| command.statements.iter()) {
+        for statement in statements {
             let sql = &*statement.sql;
             if std::mem::replace(&mut before, sql) == sql || sql.is_empty() {
                 continue;

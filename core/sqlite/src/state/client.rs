@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::state::dedup::CommandPosition;
+use crate::state::record::CommandPosition;
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Client {

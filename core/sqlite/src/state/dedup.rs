@@ -24,12 +24,13 @@ use quorumlite_base::env::Mistake;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use rusqlite::{Connection, OptionalExtension, params};
 
-use crate::apply::command::CommandResult;
 use crate::runtime::{error, internal};
 use crate::state::client::{Client, Results};
 use crate::state::keys::KeyLimits;
-use crate::state::meta::{Applied, Position, not_a_replica, to_integer};
-use crate::state::record::{RecordMessage, RowHeads, RowMessage};
+use crate::state::meta::{Applied, damaged_dedup_row, not_a_replica, to_integer};
+use crate::state::record::{
+    CommandPosition, CommandResult, RecordMessage, RequestId, RowHeads, RowMessage,
+};
 
 /// Rows without a kept result are deleted once there are so many, since they lie at one end of the
 /// table and new rows at the other: a page less for most transactions.
@@ -52,21 +53,6 @@ impl Default for Limits {
     fn default() -> Self {
         Limits { clients: 10_000, results_per_client: 16_384, keys: KeyLimits::default() }
     }
-}
-
-/// Where in the log a command stands: the entry's index and the command's number in the entry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct CommandPosition {
-    pub index: u64,
-    pub slot: u32,
-}
-
-/// Who sent a command.
-#[derive(Debug, Clone, Copy)]
-pub struct RequestId {
-    pub client: u128,
-    pub sequence: u64,
-    pub acked_below: u64,
 }
 
 /// What is known about an identity.
@@ -142,8 +128,8 @@ impl DedupTable {
             let index =
                 u64::try_from(index).map_err(|_| not_a_replica("a log index in it is negative"))?;
             let bytes = row.get_ref(1).map_err(error::internal)?;
-            let bytes = bytes.as_blob().map_err(|_| damaged(index))?;
-            let heads = RowHeads::decode(bytes).map_err(|_| damaged(index))?;
+            let bytes = bytes.as_blob().map_err(|_| damaged_dedup_row(index))?;
+            let heads = RowHeads::decode(bytes).map_err(|_| damaged_dedup_row(index))?;
             on_disk.insert(index);
             if bytes.len() > LARGE_ROW {
                 large.insert(index);
@@ -236,13 +222,16 @@ impl DedupTable {
             known.filter(|(index, row)| *index == position.index && slot < row.records.len());
         let row = match (known, self.pending.get(&position.index)) {
             (Some((_, row)), _) => row,
-            (None, Some(pending)) => {
-                RowMessage::decode(&pending.records[..]).map_err(|_| damaged(position.index))?
-            }
+            (None, Some(pending)) => RowMessage::decode(&pending.records[..])
+                .map_err(|_| damaged_dedup_row(position.index))?,
             (None, None) => read_row(conn, position.index)?,
         };
         let (_, row) = self.looked_up.insert((position.index, row));
-        Ok(row.records.get(slot).ok_or_else(|| damaged(position.index))?.to_result(position.index))
+        Ok(row
+            .records
+            .get(slot)
+            .ok_or_else(|| damaged_dedup_row(position.index))?
+            .to_result(position.index))
     }
 
     /// Records a command that [`DedupTable::known`] called new, and drops what it acknowledges.
@@ -506,27 +495,11 @@ pub(crate) fn expired() -> Error {
     )
 }
 
-/// How far the database has come by what the last row says, and the time then; none where the last
-/// entries had no row.
-pub fn position_in_dedup_table(conn: &Connection) -> Result<Option<(Position, i64)>> {
-    let sql = "SELECT log_index, results FROM _quorumlite_recent ORDER BY log_index DESC LIMIT 1";
-    let row: Option<(i64, Vec<u8>)> =
-        internal::with(conn, sql, |s| s.query_row([], |r| Ok((r.get(0)?, r.get(1)?))).optional())?;
-    let Some((index, bytes)) = row else { return Ok(None) };
-    let index = u64::try_from(index).map_err(|_| not_a_replica("a log index in it is negative"))?;
-    let heads = RowHeads::decode(&bytes[..]).map_err(|_| damaged(index))?;
-    let position = Position { term: heads.term, index };
-    Ok((heads.term > 0).then_some((position, heads.timestamp_us)))
-}
-
 fn read_row(conn: &Connection, index: u64) -> Result<RowMessage> {
     let key = to_integer(index)?;
     let sql = "SELECT results FROM _quorumlite_recent WHERE log_index = ?1";
     let bytes: Option<Vec<u8>> =
         internal::with(conn, sql, |s| s.query_row([key], |r| r.get(0)).optional())?;
-    RowMessage::decode(&bytes.ok_or_else(|| damaged(index))?[..]).map_err(|_| damaged(index))
-}
-
-fn damaged(index: u64) -> Error {
-    not_a_replica(&format!("the record of recent commands of entry {index} is damaged"))
+    RowMessage::decode(&bytes.ok_or_else(|| damaged_dedup_row(index))?[..])
+        .map_err(|_| damaged_dedup_row(index))
 }

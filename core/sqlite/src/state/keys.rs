@@ -11,12 +11,10 @@ use quorumlite_base::statement::{Params, Statement};
 use rusqlite::{Connection, OptionalExtension, params};
 use sha2::{Digest, Sha256};
 
-use crate::apply::command::CommandResult;
-use crate::apply::step;
 use crate::runtime::internal;
-use crate::state::dedup::RequestId;
+use crate::state::hashing;
 use crate::state::meta::{not_a_replica, to_integer};
-use crate::state::record::RecordMessage;
+use crate::state::record::{CommandResult, RecordMessage, RequestId};
 
 /// How long a key is kept, in microseconds of the log's time.
 const RETENTION_US: i64 = 24 * 3600 * 1_000_000;
@@ -82,11 +80,11 @@ impl Key {
     pub fn of_write(key: &str, statements: &[Statement]) -> Result<Key> {
         let mut hash = Sha256::new();
         for Statement { sql, params } in statements {
-            step::update(&mut hash, step::TEXT, sql.as_bytes());
+            hashing::update(&mut hash, hashing::TEXT, sql.as_bytes());
             match params {
-                Params::Positional(values) => hash.update(step::hash_row(values)),
+                Params::Positional(values) => hash.update(hashing::hash_row(values)),
                 // As none at all.
-                Params::Named(values) if values.is_empty() => hash.update(step::hash_row(&[])),
+                Params::Named(values) if values.is_empty() => hash.update(hashing::hash_row(&[])),
                 Params::Named(values) => {
                     // Some languages give them in an order of chance, with or without their prefix.
                     let name = |name: &str| name.trim_start_matches([':', '@', '$']).to_owned();
@@ -94,13 +92,13 @@ impl Key {
                         values.iter().map(|(n, value)| (name(n), value)).collect();
                     named.sort_by(|(a, _), (b, _)| a.cmp(b));
                     for (name, value) in named {
-                        step::update(&mut hash, step::TEXT, name.as_bytes());
-                        hash.update(step::hash_row(std::slice::from_ref(value)));
+                        hashing::update(&mut hash, hashing::TEXT, name.as_bytes());
+                        hash.update(hashing::hash_row(std::slice::from_ref(value)));
                     }
                 }
             }
         }
-        Ok(Key { request: step::half(hash), ..Key::of_transaction(key)? })
+        Ok(Key { request: hashing::half(hash), ..Key::of_transaction(key)? })
     }
 
     /// Of a transaction.
@@ -117,7 +115,7 @@ impl Key {
                 ),
             ));
         }
-        let name = step::half(Sha256::new_with_prefix(key.as_bytes()));
+        let name = hashing::half(Sha256::new_with_prefix(key.as_bytes()));
         Ok(Key { name, request: [0; 16] })
     }
 

@@ -2,6 +2,7 @@
 //! last row of recent commands, or in `_quorumlite_meta` where the last entry has no such row.
 
 use bytes::Bytes;
+use prost::Message;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use rusqlite::types::Value as SqlValue;
 use rusqlite::{Connection, OptionalExtension, ToSql, params};
@@ -9,7 +10,7 @@ use rusqlite::{Connection, OptionalExtension, ToSql, params};
 use crate::levels::FIRST_LEVEL;
 use crate::runtime::internal;
 use crate::runtime::internal::node_error;
-use crate::state::dedup;
+use crate::state::record::RowHeads;
 
 /// The layout of the internal tables that this version writes.
 pub(crate) const FORMAT_VERSION: i64 = 1;
@@ -149,7 +150,7 @@ impl Applied {
             Some(_) => return Err(not_a_replica("its membership is not a BLOB")),
         };
         let mut timestamp_us = integer(conn, "timestamp_us")?.unwrap_or(0);
-        if let Some((at, time)) = dedup::position_in_dedup_table(conn)?
+        if let Some((at, time)) = position_in_dedup_table(conn)?
             && position.is_none_or(|p| at.index > p.index)
         {
             position = Some(at);
@@ -276,4 +277,21 @@ pub(crate) fn not_a_replica(why: &str) -> Error {
              directory and let it join again"
         ),
     )
+}
+
+/// How far the database has come by what the last row says, and the time then; none where the last
+/// entries had no row.
+pub fn position_in_dedup_table(conn: &Connection) -> Result<Option<(Position, i64)>> {
+    let sql = "SELECT log_index, results FROM _quorumlite_recent ORDER BY log_index DESC LIMIT 1";
+    let row: Option<(i64, Vec<u8>)> =
+        internal::with(conn, sql, |s| s.query_row([], |r| Ok((r.get(0)?, r.get(1)?))).optional())?;
+    let Some((index, bytes)) = row else { return Ok(None) };
+    let index = u64::try_from(index).map_err(|_| not_a_replica("a log index in it is negative"))?;
+    let heads = RowHeads::decode(&bytes[..]).map_err(|_| damaged_dedup_row(index))?;
+    let position = Position { term: heads.term, index };
+    Ok((heads.term > 0).then_some((position, heads.timestamp_us)))
+}
+
+pub(crate) fn damaged_dedup_row(index: u64) -> Error {
+    not_a_replica(&format!("the record of recent commands of entry {index} is damaged"))
 }

@@ -3,6 +3,7 @@
 
 pub(crate) mod client;
 pub(crate) mod dedup;
+pub(crate) mod hashing;
 pub(crate) mod keys;
 pub(crate) mod meta;
 pub(crate) mod record;

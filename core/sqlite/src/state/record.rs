@@ -2,13 +2,11 @@
 //! log entry. Part of the replicated format: tags are never used again for something else.
 
 use prost::Message;
-use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{ExecuteResult, Rows};
 use quorumlite_base::value::Value;
 
-use crate::apply::command::CommandResult;
 use crate::runtime::error::beginning;
-use crate::state::dedup::{CommandPosition, RequestId};
 
 /// RETURNING rows of a command that take more bytes than this, column names included, are not kept.
 const MAX_KEPT_ROWS: usize = 4096;
@@ -304,4 +302,23 @@ impl ErrorMessage {
         }
         error
     }
+}
+
+/// What came of a [`Command`]: one result per statement, or an error, the same on every node, and
+/// then nothing of the command was applied.
+pub type CommandResult = Result<Vec<ExecuteResult>, Error>;
+
+/// Where in the log a command stands: the entry's index and the command's number in the entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CommandPosition {
+    pub index: u64,
+    pub slot: u32,
+}
+
+/// Who sent a command.
+#[derive(Debug, Clone, Copy)]
+pub struct RequestId {
+    pub client: u128,
+    pub sequence: u64,
+    pub acked_below: u64,
 }

@@ -5,16 +5,15 @@ use std::path::Path;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use rusqlite::OpenFlags;
 
-use crate::exec::connection::absolute;
+use crate::exec::connection::prepare_to_check;
 use crate::runtime::error;
 use crate::state::dedup::{DedupTable, Limits};
 use crate::state::meta;
 use crate::state::meta::{Applied, Owner};
-use crate::storage::database::Files;
-use crate::storage::image::prepare_to_check;
 use crate::storage::integrity;
 use crate::vfs::disk;
 use crate::vfs::file_lock::FileLock;
+use crate::vfs::paths::{Files, absolute};
 
 /// The most problems that one check lists.
 const PROBLEMS: usize = 100;

@@ -4,8 +4,8 @@ use rusqlite::types::ValueRef;
 use rusqlite::{Connection, OptionalExtension};
 use sha2::{Digest, Sha256};
 
-use crate::policy::authorizer::INTERNAL_PREFIX;
 use crate::runtime::error;
+use crate::runtime::internal::INTERNAL_PREFIX;
 use crate::sql::quote;
 
 /// What is hashed, so that a later way of hashing never equals this one by chance.

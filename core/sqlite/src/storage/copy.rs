@@ -4,8 +4,9 @@
 //! which another node is being sent: as long as an image lives, the log only grows, and SQLite takes from it what is
 //! complete.
 
-use std::ffi::{OsString, c_int};
-use std::io::{self, Read, Write};
+use std::ffi::c_int;
+use std::io;
+use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 
 use quorumlite_base::cancel::Cancel;
@@ -18,15 +19,17 @@ use rusqlite::config::DbConfig;
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, OpenFlags};
 
-use crate::exec::connection::vfs_of;
-use crate::policy::authorizer::INTERNAL_PREFIX;
-use crate::runtime::internal::node_error;
+use crate::exec::connection::prepare_to_check;
+use crate::runtime::internal::{INTERNAL_PREFIX, node_error};
+use crate::runtime::limits::LEFT;
 use crate::runtime::{error, internal};
 use crate::state::meta::Applied;
-use crate::storage::database::{Database, Files};
-use crate::storage::image::{Image, prepare_to_check};
+use crate::storage::database::Database;
+use crate::storage::image::Image;
 use crate::storage::integrity;
 use crate::storage::placeholders::with_placeholders;
+use crate::vfs::memory::vfs::vfs_of;
+use crate::vfs::paths::{Files, beside};
 use crate::vfs::temporary::TemporaryFiles;
 
 /// So many bytes are copied at once.
@@ -252,9 +255,6 @@ fn open(copy: &Path, cancel: &Cancel) -> Result<Connection> {
     Ok(conn)
 }
 
-/// So much stays free on the disk where a copy is made: it may be the node's own, which stops where that is full.
-pub(crate) const LEFT: u64 = 64 << 20;
-
 /// # Errors
 /// There are not `bytes` more to be had without that.
 pub fn check_free_space(file: &File, bytes: u64) -> io::Result<()> {
@@ -274,13 +274,6 @@ fn create(path: &Path) -> Result<File> {
 
 pub fn check_cancelled(cancel: &Cancel) -> Result<()> {
     cancel.why().map_or(Ok(()), Err)
-}
-
-/// The file that SQLite calls like `path`, with `ending`.
-pub fn beside(path: &Path, ending: &str) -> PathBuf {
-    let mut name = OsString::from(path);
-    name.push(ending);
-    name.into()
 }
 
 fn damaged(problem: &str) -> Error {

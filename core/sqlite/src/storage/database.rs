@@ -1,53 +1,35 @@
 //! [`Database`]: the replica's SQLite database, as everybody but the writer sees it.
 
-use std::collections::BTreeSet;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
-use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::host::disk::Cause;
+use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::memory_folder::MemoryFolder;
 use quorumlite_base::host::{disk, files, system};
 use quorumlite_base::status::Halted;
 use quorumlite_base::sync::Mutex;
 use rusqlite::Connection;
 
-use crate::apply::writer::Writer;
-use crate::exec::connection;
 use crate::exec::preflight::Preflight;
-use crate::levels::Levels;
-use crate::policy::analyze;
 use crate::read::readers;
 use crate::read::readers::Readers;
-use crate::runtime::internal::node_error;
-use crate::runtime::{budget, internal};
+use crate::runtime::limits::LEFT;
+use crate::speculative::read_set::ReadSet;
 use crate::speculative::write_history::WriteHistory;
-use crate::state::dedup::{DedupTable, Limits};
-use crate::state::meta;
 use crate::state::meta::{Applied, Position};
-use crate::state::settings::Switches;
-use crate::storage::checkpoint::Checkpointer;
+use crate::storage::checkpointer::Checkpointer;
 use crate::storage::content_hash;
-use crate::storage::copy::{LEFT, beside};
-use crate::storage::image::ImageFile;
-use crate::storage::integrity::IntegrityCache;
+use crate::storage::image_file::ImageFile;
 use crate::vfs::file_lock::FileLock;
 use crate::vfs::file_names::FileNames;
+use crate::vfs::paths::Files;
 use crate::watchdog::commit_guard::{ApplyWatchdog, Hold};
-use crate::watchdog::crash_marker::{ApplyMonitor, CrashMarker};
-
-/// The folder of the database within a node's directory.
-const FOLDER: &str = "state";
-/// Not called `.db`: other SQLite libraries cannot open it while the node is open, and shall not be
-/// tempted.
-const FILE: &str = "quorumlite.replica";
-/// A page image that is being received.
-const INCOMING: &str = "incoming.image";
+use crate::watchdog::crash_marker::CrashMarker;
+use crate::watchdog::monitor::ApplyMonitor;
 
 /// The longest that hashing the content may take.
 const HASH_TIME: Duration = Duration::from_secs(3600);
@@ -101,84 +83,41 @@ impl Database {
         files::exists(&Files::in_directory(dir).main)
     }
 
-    /// Opens the database in `dir`, a node's directory, and creates it if there is none. The caller
-    /// holds the directory's lock: a database must be open only once.
-    ///
-    /// # Errors
-    /// `Corruption` where the file is damaged or not ours, `Unavailable` where the disk refuses.
-    pub fn open(dir: &Path) -> Result<(Database, Writer)> {
-        Database::open_with(dir, Limits::default())
-    }
-
-    pub(crate) fn open_with(dir: &Path, limits: Limits) -> Result<(Database, Writer)> {
-        let files = Files::prepare(dir)?;
-        let lock = Arc::new(FileLock::take(&files.main)?);
-        files.forget_index()?;
-        let (conn, applied, dedup) = open_writer(&files, limits)?;
-        let owner = meta::load_owner(&conn)?;
-        let virtual_tables = has_virtual_tables(&conn)?;
-        let references = has_references(&conn)?;
-        let uses_changes = uses_changes(&conn)?;
-        let stale_statistics = analyze::read_statistics(&conn)?;
-        let checkpointer = Checkpointer::open(&files.main)?;
-        files.sync_dir()?;
-        let names = Arc::new(FileNames::of(&files.main, &files.wal)?);
-        let mark = CrashMarker::open(dir, applied.index());
-        let preflight = Preflight::new(&files.main);
-        let applied_index = Arc::new(AtomicU64::new(applied.index()));
-        let shared = Arc::new(Shared {
-            readers: Readers::new(&files.main, applied_index.clone()),
-            files,
-            names,
-            applied_index,
-            committing_index: AtomicU64::new(0),
-            level: Arc::new(applied.position.map_or(0, |_| applied.level()).into()),
-            applied: Mutex::new(applied.clone()),
-            durable: Mutex::new(None),
-            write_lock: Mutex::new(()),
-            checkpointer: Mutex::new(checkpointer),
-            image: Mutex::default(),
-            failed: Mutex::new(None),
-            has_failed: AtomicBool::new(false),
-            halted: Mutex::new(None),
-            halted_index: AtomicU64::new(0),
-            void_hints: Mutex::default(),
-            monitor: Arc::downgrade(&mark.monitor()),
-            watchdog: ApplyWatchdog::default(),
-            preflight,
-            written: Mutex::new(WriteHistory::after(applied.index())),
-            lock: Mutex::new(Some(lock.clone())),
-        });
-        shared.readers.require_files(shared.names.clone());
-        let mut writer = Writer {
-            shared: shared.clone(),
-            conn: Some(conn),
-            dedup,
-            applied,
-            stale_statistics,
-            new_statistics: false,
-            virtual_tables,
-            references,
-            uses_changes,
-            savepoint_countdown: 0,
-            budget: budget::DEFAULT_STEPS,
-            stale_settings: true,
-            switches: Switches::default(),
-            mark,
-            voids: BTreeSet::new(),
-            owner,
-            levels: Levels::default(),
-            lock,
-            integrity_cache: IntegrityCache::default(),
-        };
-        writer.publish_halted();
-        writer.publish_settings()?;
-        Ok((Database { shared }, writer))
-    }
-
     /// Whether nothing of it need survive.
     pub fn is_in_memory(&self) -> bool {
         MemoryFolder::holds(&self.shared.files.main)
+    }
+
+    /// Validates `reads` up to the applied index. `None` if one of its tables may have been
+    /// written. Blocks.
+    ///
+    /// # Errors
+    /// As [`Readers::read`].
+    pub fn validate(
+        &self,
+        mut reads: ReadSet,
+        deadline: Instant,
+        cancel: &Cancel,
+    ) -> Result<Option<ReadSet>> {
+        // Load the index first, so that the history is at least as new.
+        let applied = self.applied_index();
+        let Some(mut written) = self.shared.written.lock().since(reads.index()) else {
+            return Ok(None);
+        };
+        reads.skip_known(&mut written);
+        // A schema change up to `applied` is in `written`. A later one does not matter, because the
+        // result only counts for a commit that directly follows `applied`.
+        let survives = |conn: &Connection| reads.survives(conn, &written);
+        if !written.is_empty() && !self.readers().with_connection(deadline, cancel, survives)? {
+            return Ok(None);
+        }
+        reads.advance(written, applied);
+        Ok(Some(reads))
+    }
+
+    /// Compiles statements before they are proposed.
+    pub fn preflight(&self) -> &Preflight {
+        &self.shared.preflight
     }
 
     /// The pool of read connections.
@@ -342,7 +281,7 @@ impl Database {
 
     /// Where a test puts a page image for [`Writer::install`]. Removed when the database is opened.
     #[cfg(test)]
-    pub(crate) fn incoming_path(&self) -> PathBuf {
+    pub(crate) fn incoming_path(&self) -> std::path::PathBuf {
         self.shared.files.incoming.clone()
     }
 
@@ -397,6 +336,41 @@ impl Database {
 }
 
 impl Shared {
+    pub(crate) fn new(
+        files: Files,
+        names: Arc<FileNames>,
+        checkpointer: Checkpointer,
+        applied: &Applied,
+        mark: &CrashMarker,
+        lock: &Arc<FileLock>,
+    ) -> Shared {
+        let preflight = Preflight::new(&files.main);
+        let applied_index = Arc::new(AtomicU64::new(applied.index()));
+        Shared {
+            readers: Readers::new(&files.main, applied_index.clone()),
+            files,
+            names,
+            applied_index,
+            committing_index: AtomicU64::new(0),
+            level: Arc::new(applied.position.map_or(0, |_| applied.level()).into()),
+            applied: Mutex::new(applied.clone()),
+            durable: Mutex::new(None),
+            write_lock: Mutex::new(()),
+            checkpointer: Mutex::new(checkpointer),
+            image: Mutex::default(),
+            failed: Mutex::new(None),
+            has_failed: AtomicBool::new(false),
+            halted: Mutex::new(None),
+            halted_index: AtomicU64::new(0),
+            void_hints: Mutex::default(),
+            monitor: Arc::downgrade(&mark.monitor()),
+            watchdog: ApplyWatchdog::default(),
+            preflight,
+            written: Mutex::new(WriteHistory::after(applied.index())),
+            lock: Mutex::new(Some(lock.clone())),
+        }
+    }
+
     /// The page image that is being read, if there is one.
     pub(crate) fn image(&self) -> Option<Arc<ImageFile>> {
         self.image.lock().upgrade()
@@ -463,143 +437,4 @@ impl Shared {
             *durable = position;
         }
     }
-}
-
-/// Opens the write connection and reads what the node keeps in the database.
-pub(crate) fn open_writer(
-    files: &Files,
-    limits: Limits,
-) -> Result<(Connection, Applied, DedupTable)> {
-    let conn = connection::open_writer(&files.main)?;
-    if !Applied::exists(&conn)? {
-        internal::run(&conn, "BEGIN IMMEDIATE")?;
-        Applied::create(&conn)?;
-        internal::run(&conn, "COMMIT")?;
-    }
-    let applied = Applied::load(&conn)?;
-    let dedup = DedupTable::load(&conn, limits)?;
-    Ok((conn, applied, dedup))
-}
-
-/// Whether there are virtual tables, other than those that SQLite makes up.
-pub(crate) fn has_virtual_tables(conn: &Connection) -> Result<bool> {
-    let sql = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND rootpage = 0";
-    internal::with(conn, sql, |s| s.exists([]))
-}
-
-/// Whether there may be foreign keys.
-pub(crate) fn has_references(conn: &Connection) -> Result<bool> {
-    let sql = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND sql LIKE '%references%'";
-    internal::with(conn, sql, |s| s.exists([]))
-}
-
-/// Whether a trigger, a view or another part of the schema may ask for `changes()`.
-pub(crate) fn uses_changes(conn: &Connection) -> Result<bool> {
-    let sql = "SELECT 1 FROM sqlite_schema WHERE sql LIKE '%changes%'";
-    internal::with(conn, sql, |s| s.exists([]))
-}
-
-/// The paths of the database.
-#[derive(Debug, Clone)]
-pub(crate) struct Files {
-    folder: PathBuf,
-    pub main: PathBuf,
-    pub wal: PathBuf,
-    shm: PathBuf,
-    /// Where an image is put together, or received.
-    pub incoming: PathBuf,
-}
-
-impl Files {
-    /// Makes the folder and removes what an interrupted transfer left.
-    pub(crate) fn prepare(dir: &Path) -> Result<Files> {
-        let files = Files::in_directory(dir);
-        if !files.folder.is_dir() {
-            files::create_dir_all(&files.folder)
-                .map_err(|e| disk_error("create", &files.folder, e))?;
-            sync_dir(dir)?;
-        }
-        remove_with_journals(&files.incoming)?;
-        files.make_main()?;
-        Ok(files)
-    }
-
-    /// Makes the database's file where it is missing, empty: SQLite would let others read it, and
-    /// gives the files beside it the permissions of this one. Nobody can have it open yet.
-    fn make_main(&self) -> Result<()> {
-        match files::create_new(&self.main) {
-            Ok(true) => self.sync_dir(),
-            Ok(false) => Ok(()),
-            Err(e) => Err(disk_error("create", &self.main, e)),
-        }
-    }
-
-    /// Where the files are within `dir`, a node's directory.
-    pub(crate) fn in_directory(dir: &Path) -> Files {
-        let folder = dir.join(FOLDER);
-        Files {
-            main: folder.join(FILE),
-            wal: folder.join(format!("{FILE}-wal")),
-            shm: folder.join(format!("{FILE}-shm")),
-            incoming: folder.join(INCOMING),
-            folder,
-        }
-    }
-
-    /// Removes the index of the write-ahead log that an older version, or another user of SQLite, left:
-    /// ours is in memory.
-    fn forget_index(&self) -> Result<()> {
-        if cfg!(unix) { remove(&self.shm) } else { Ok(()) }
-    }
-
-    pub(crate) fn sync_dir(&self) -> Result<()> {
-        sync_dir(&self.folder)
-    }
-
-    /// Puts `image` in the place of the database, which nobody has open and whose write-ahead log
-    /// holds nothing that the main file lacks.
-    ///
-    /// The old log goes, durably, before the new file comes: after a crash there is the old
-    /// database or the new one, never the new one with the old log.
-    pub(crate) fn replace_main(&self, image: &Path) -> Result<()> {
-        remove(&self.wal)?;
-        remove(&self.shm)?;
-        self.sync_dir()?;
-        files::rename(image, &self.main).map_err(|e| disk_error("rename", image, e))?;
-        self.sync_dir()
-    }
-}
-
-fn remove(path: &Path) -> Result<()> {
-    match files::remove_file(path) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(disk_error("remove", path, e)),
-        _ => Ok(()),
-    }
-}
-
-/// Removes a database that nobody has open, and all that SQLite would put over the next one of that name.
-pub(crate) fn remove_with_journals(path: &Path) -> Result<()> {
-    for ending in ["-journal", "-wal", "-shm"] {
-        remove(&beside(path, ending))?;
-    }
-    remove(path)
-}
-
-/// Makes the names in a folder durable.
-pub(crate) fn sync_dir(path: &Path) -> Result<()> {
-    files::sync_dir(path).map_err(|e| disk_error("sync", path, e))
-}
-
-pub(crate) fn disk_error(verb: &str, path: &Path, e: io::Error) -> Error {
-    let text = format!("cannot {verb} {}: {e}", path.display());
-    let cause = Cause::of(&e);
-    let advised = format!("{text}; {}", cause.advice());
-    match cause {
-        Cause::TooManyFiles => disk::too_many_files(text),
-        Cause::Permission | Cause::NoDirectory => {
-            Error::new(ErrorKind::Config, "DATA_DIRECTORY", advised)
-        }
-        _ => node_error("DISK_ERROR", advised),
-    }
-    .with_source(e)
 }

@@ -1,13 +1,11 @@
 //! [`Image`]: the pages of the database at one position of the log, for a node that needs all of
 //! it; and the checks of one that was received.
 
-use std::ffi::c_int;
 use std::fmt::Write as _;
 use std::io::Read;
-use std::path::{Path, PathBuf};
-use std::ptr;
+use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorumlite_base::cancel::Cancel;
@@ -16,21 +14,21 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::files;
 use quorumlite_base::host::files::File;
 use quorumlite_base::host::memory_folder::MemoryFolder;
-use quorumlite_base::sync::Mutex;
-use rusqlite::config::DbConfig;
-use rusqlite::{Connection, OpenFlags, ffi};
+use rusqlite::{Connection, OpenFlags};
 
-use crate::exec::connection;
-use crate::functions;
+use crate::exec::connection::prepare_to_check;
+use crate::runtime::error::bad_image;
 use crate::runtime::internal::node_error;
 use crate::runtime::{allocator, error};
 use crate::state::dedup::{DedupTable, Limits};
 use crate::state::meta;
 use crate::state::meta::{Applied, Owner};
-use crate::storage::checkpoint::{Mode, sqlite_io_error};
-use crate::storage::database::{Database, Files, disk_error};
+use crate::storage::checkpointer::Mode;
+use crate::storage::database::Database;
+use crate::storage::image_file::{HEADER, ImageFile, check_header, read_pages};
 use crate::storage::integrity;
-use crate::vfs::memory;
+use crate::vfs::paths::disk_error;
+use crate::vfs::{memory, paths};
 
 /// How long reads and writes may hold up an image, each time that it tries.
 const PATIENCE: Duration = Duration::from_millis(100);
@@ -47,20 +45,6 @@ const HELD_UP: u64 = 1 << 30;
 /// write-ahead log only and no checkpoint is made, so do not keep it for longer than needed.
 #[derive(Clone)]
 pub struct Image(Arc<ImageFile>);
-
-pub struct ImageFile {
-    /// Only its file is used. Opened through SQLite, since opening and closing the file by any
-    /// other means would drop the locks that SQLite holds on it in this process.
-    conn: Mutex<Option<Connection>>,
-    applied: Applied,
-    len: u64,
-    page_size: u32,
-    wal: PathBuf,
-    /// It may not be read any more once the write-ahead log is longer than this.
-    held_up: u64,
-    /// The file has changed since.
-    is_over: AtomicBool,
-}
 
 impl Database {
     /// The database as a page image. Completes a checkpoint, for which reads and writes wait a
@@ -112,7 +96,7 @@ impl Database {
         if let Some(image) = shared.image() {
             return Ok(Some(Image(image)));
         }
-        let image = checkpointer.emptied(shared, Mode::Truncate, PATIENCE, interrupt, || {
+        let image = shared.empty_wal(&checkpointer, Mode::Truncate, PATIENCE, interrupt, || {
             let image = ImageFile::open(&shared.files, self.applied(), bytes)?;
             shared.names.check().map_err(|e| shared.fail(e))?;
             Ok(Arc::new(image))
@@ -191,52 +175,6 @@ impl Image {
     }
 }
 
-impl ImageFile {
-    fn open(files: &Files, applied: Applied, held_up: u64) -> Result<ImageFile> {
-        let conn = connection::open_reader(&files.main)?;
-        let len = main_size(&conn)?;
-        let mut header = [0; HEADER];
-        read_main(&conn, 0, &mut header)?;
-        let page_size = check_header(&header, len)?;
-        let (wal, held_up) = (files.wal.clone(), held_up.max(len));
-        let (conn, is_over) = (Mutex::new(Some(conn)), AtomicBool::new(false));
-        Ok(ImageFile { conn, applied, len, page_size, wal, held_up, is_over })
-    }
-
-    /// The file is about to change: returns when nobody reads it, and nobody will.
-    pub fn end(&self) {
-        let _nobody_reads = self.conn.lock();
-        self.is_over.store(true, Ordering::Release);
-    }
-
-    /// As [`ImageFile::end`], and does not keep the file open.
-    pub fn close(&self) {
-        self.end();
-        *self.conn.lock() = None;
-    }
-
-    /// What it contains.
-    pub fn applied(&self) -> &Applied {
-        &self.applied
-    }
-}
-
-/// As [`read_main`], into zeros, from anywhere in a file that is locked.
-fn read_pages(conn: &Connection, offset: u64, bytes: &mut [u8]) -> Result<()> {
-    #[cfg(windows)]
-    {
-        use crate::vfs::file_lock::LOCKED_BYTE;
-
-        if (offset..offset + bytes.len() as u64).contains(&LOCKED_BYTE) {
-            let (before, after) = bytes.split_at_mut((LOCKED_BYTE - offset) as usize);
-            let parts = [(offset, before), (LOCKED_BYTE + 1, &mut after[1..])];
-            let mut parts = parts.into_iter().filter(|(_, part)| !part.is_empty());
-            return parts.try_for_each(|(offset, part)| read_main(conn, offset, part));
-        }
-    }
-    read_main(conn, offset, bytes)
-}
-
 /// Checks a page image in a file of its own that nobody has open, and says what it contains.
 ///
 /// # Errors
@@ -276,9 +214,9 @@ pub fn verify_image(path: &Path) -> Result<Applied> {
 pub(crate) fn change_owner(path: &Path, owner: Owner) -> Result<()> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let conn = Connection::open_with_flags_and_vfs(
-        connection::absolute(path)?,
+        paths::absolute(path)?,
         flags,
-        connection::vfs_of(path)?,
+        memory::vfs::vfs_of(path)?,
     )
     .map_err(error::internal)?;
     prepare_to_check(&conn)?;
@@ -330,114 +268,6 @@ pub(crate) fn open_to_read(name: &Path, flags: OpenFlags, copy: &Path) -> Result
         false => Connection::open_with_flags(name, flags),
     };
     opened.map_err(error::internal)
-}
-
-/// Makes a connection that was just opened one on which `PRAGMA quick_check` asks for the soundness
-/// of pages, and nothing of users' is run.
-///
-/// # Errors
-/// SQLite refuses: the file may be damaged.
-pub(crate) fn prepare_to_check(conn: &Connection) -> Result<()> {
-    // SAFETY: the handle is that of the connection just opened; NULL means all modules.
-    let rc = unsafe { ffi::sqlite3_drop_modules(conn.handle(), ptr::null_mut()) };
-    if rc != ffi::SQLITE_OK {
-        return Err(sqlite_io_error("cannot open the image", rc));
-    }
-    // The database and its write-ahead log are to stay as they are.
-    conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)
-        .map_err(error::internal)?;
-    // Indexes and columns may be made of them.
-    functions::install(conn)?;
-    // Whether pages are sound is asked here, not whether users keep their own promises: a CHECK
-    // may fail, or a full-text index lag behind, in a replica as good as all others.
-    conn.execute_batch(
-        "PRAGMA trusted_schema = OFF; PRAGMA ignore_check_constraints = ON;
-         PRAGMA cell_size_check = ON;",
-    )
-    .map_err(|e| bad_image("it cannot be opened").with_source(e))
-}
-
-/// The size of SQLite's header, <https://www.sqlite.org/fileformat2.html#the_database_header>.
-const HEADER: usize = 100;
-
-/// Checks the header of a database file of `len` bytes and gives its page size.
-fn check_header(header: &[u8; HEADER], len: u64) -> Result<u32> {
-    if !header.starts_with(b"SQLite format 3\0") {
-        return Err(bad_image("it is not an SQLite database"));
-    }
-    let page_size = match u16::from_be_bytes([header[16], header[17]]) {
-        1 => 65_536,
-        n => u32::from(n),
-    };
-    if !page_size.is_power_of_two() || page_size < 512 {
-        return Err(bad_image("its page size is wrong"));
-    }
-    if header[18] != 2 || header[19] != 2 {
-        return Err(bad_image("it is not in WAL mode"));
-    }
-    let pages = u32::from_be_bytes([header[28], header[29], header[30], header[31]]);
-    if u64::from(pages) * u64::from(page_size) != len {
-        return Err(bad_image("its size is not what its header says"));
-    }
-    Ok(page_size)
-}
-
-fn bad_image(why: &str) -> Error {
-    Error::new(
-        ErrorKind::Corruption,
-        "BAD_IMAGE",
-        format!("the page image of the database is damaged: {why}; it has to be sent again"),
-    )
-}
-
-fn main_size(conn: &Connection) -> Result<u64> {
-    let mut size = 0;
-    with_main_file(conn, |file, methods| {
-        // SAFETY: `file` is open and these are its methods, see `with_main_file`.
-        methods.xFileSize.map(|f| unsafe { f(file, &mut size) })
-    })?;
-    u64::try_from(size).map_err(|_| node_error("SQLITE_MISUSE", "a file of negative size"))
-}
-
-/// Fills `bytes` from the main database file of `conn`.
-fn read_main(conn: &Connection, offset: u64, bytes: &mut [u8]) -> Result<()> {
-    let (Ok(offset), Ok(len)) = (i64::try_from(offset), c_int::try_from(bytes.len())) else {
-        return Err(node_error("SQLITE_MISUSE", "reading beyond what SQLite can address"));
-    };
-    with_main_file(conn, |file, methods| {
-        // SAFETY: `file` is open and these are its methods, see `with_main_file`; the buffer has
-        // `len` bytes.
-        methods.xRead.map(|f| unsafe { f(file, bytes.as_mut_ptr().cast(), len, offset) })
-    })
-}
-
-fn with_main_file(
-    conn: &Connection,
-    f: impl FnOnce(*mut ffi::sqlite3_file, &ffi::sqlite3_io_methods) -> Option<c_int>,
-) -> Result<()> {
-    let mut file: *mut ffi::sqlite3_file = ptr::null_mut();
-    // SAFETY: the handle is that of an open connection that the caller has to itself. FILE_POINTER
-    // stores a `sqlite3_file*` through its argument; the main file stays open, with the same
-    // methods, for as long as the connection.
-    let (rc, methods) = unsafe {
-        let rc = ffi::sqlite3_file_control(
-            conn.handle(),
-            c"main".as_ptr(),
-            ffi::SQLITE_FCNTL_FILE_POINTER,
-            (&raw mut file).cast(),
-        );
-        (rc, if file.is_null() { None } else { (*file).pMethods.as_ref() })
-    };
-    let rc = match (rc, methods) {
-        (ffi::SQLITE_OK, Some(methods)) => f(file, methods).unwrap_or(ffi::SQLITE_MISUSE),
-        (ffi::SQLITE_OK, None) => ffi::SQLITE_MISUSE,
-        (rc, _) => rc,
-    };
-    if rc == ffi::SQLITE_OK {
-        Ok(())
-    } else {
-        Err(sqlite_io_error("reading the database file", rc))
-    }
 }
 
 #[cfg(all(test, windows))]

@@ -3,10 +3,12 @@
 pub(crate) mod check;
 pub(crate) mod checkpoint;
 pub(crate) mod checkpoint_policy;
+pub(crate) mod checkpointer;
 pub(crate) mod content_hash;
 pub(crate) mod copy;
 pub(crate) mod database;
 pub(crate) mod dump;
 pub(crate) mod image;
+pub(crate) mod image_file;
 pub(crate) mod integrity;
 pub(crate) mod placeholders;

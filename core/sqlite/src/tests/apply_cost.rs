@@ -11,7 +11,7 @@ use rusqlite::Connection;
 
 use super::state_support::*;
 use crate::apply::command::Command;
-use crate::apply::writer::{Entry, EntryKind};
+use crate::apply::entry::{Entry, EntryKind};
 use crate::runtime::budget::Budget;
 
 /// Rounds take turns, so that a noisy machine disturbs both alike.

@@ -2,6 +2,8 @@
 //! failure, never the node's.
 
 use super::*;
+use crate::exec::execute;
+use crate::runtime::{budget, limits, stack};
 
 /// Each doubles what SQLite compiles, `depth` times over: what it needs, and the statement.
 fn doubling(depth: usize) -> Vec<(&'static str, Vec<String>, String)> {
@@ -497,8 +499,7 @@ fn out_of_memory_is_the_nodes_own_only_where_the_system_has_none() {
     let text = Value::from("x".repeat(9_000_000));
     let statement =
         Statement::new(format!("INSERT INTO t VALUES (concat_ws({columns}))"), vec![text]);
-    let failure =
-        execute::run(&engine.conn, &statement, execute::COMMAND_RESULT_LIMIT).unwrap_err();
+    let failure = execute::run(&engine.conn, &statement, limits::COMMAND_RESULT_LIMIT).unwrap_err();
     assert!(matches!(failure, Failure::Statement(_)), "{failure:?}");
 }
 
@@ -531,7 +532,7 @@ fn a_chain_of_deep_tables_does_not_overflow_the_stack() {
     for sql in [chained.as_str(), "SELECT * FROM v119"] {
         assert_eq!(read_error(&engine, sql).code(), "SQL_TOO_COMPLEX");
         let write = format!("INSERT INTO t {sql}");
-        let written = compile::with_deep_stack(|| engine.refused(write.as_str())).unwrap();
+        let written = stack::with_deep_stack(|| engine.refused(write.as_str())).unwrap();
         assert_eq!(written.code(), "SQLITE_ERROR", "{written}");
     }
 }

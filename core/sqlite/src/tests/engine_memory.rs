@@ -1,9 +1,10 @@
 //! What a statement holds is counted, whatever it is, and at the bound it is the statement that fails.
 
 use super::*;
-use crate::apply::command::CommandResult;
+use crate::exec::execute;
 use crate::runtime::memory;
 use crate::runtime::memory::MemoryLimit;
+use crate::state::record::CommandResult;
 
 const MANY: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT";
 

@@ -10,6 +10,7 @@ use quorumlite_base::error::ErrorKind;
 use quorumlite_base::statement::Rows;
 
 use super::*;
+use crate::read::admission::ReadKind;
 use crate::read::readers::Readers;
 use crate::read::stream::{RowSource, StreamTimeouts};
 
@@ -224,7 +225,7 @@ async fn streams_have_places_of_their_own_and_say_when_there_is_none() {
     assert_eq!((error.kind(), error.code()), (ErrorKind::Busy, "BUSY_STREAMS"));
     assert!(error.message().starts_with("2 streams are open"), "{error}");
     // Everybody else goes on.
-    let permit = readers.permit(soon()).await.unwrap();
+    let permit = readers.admit(ReadKind::Query, soon()).await.unwrap();
     readers.read(&"SELECT 1".into(), soon(), &Cancel::new(), permit).unwrap();
     let waiting = tokio::spawn({
         let readers = readers.clone();
@@ -245,7 +246,10 @@ async fn reads_wait_for_a_place_and_the_first_to_come_is_the_first_to_go() {
     let readers = readers(&engine, 2);
     let held = vec![readers.try_permit().unwrap(), readers.try_permit().unwrap()];
     assert!(readers.try_permit().is_none());
-    let error = readers.permit(Instant::now() + Duration::from_millis(20)).await.unwrap_err();
+    let error = readers
+        .admit(ReadKind::Query, Instant::now() + Duration::from_millis(20))
+        .await
+        .unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Busy, "BUSY_READ_QUEUE"));
     assert!(error.retryable() && error.message().contains("2 reads run at once"), "{error}");
     let order = Arc::new(AtomicU64::new(0));
@@ -253,7 +257,7 @@ async fn reads_wait_for_a_place_and_the_first_to_come_is_the_first_to_go() {
     for i in 0..20 {
         let mut permit = Box::pin({
             let readers = readers.clone();
-            async move { readers.permit(soon()).await }
+            async move { readers.admit(ReadKind::Query, soon()).await }
         });
         // In line now.
         assert!(futures_util::poll!(&mut permit).is_pending());

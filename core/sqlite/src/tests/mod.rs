@@ -1,6 +1,7 @@
 //! Tests of the state machine, by concern: `engine_*` for connections and statements,
 //! `state_*` for applying, checkpoints and images.
 
+use crate::runtime::limits;
 #[cfg(not(debug_assertions))]
 mod apply_cost;
 mod engine_bounds;
@@ -50,10 +51,11 @@ use quorumlite_base::value::Value;
 use rusqlite::Connection;
 
 use crate::exec::connection::{open_reader, open_writer};
-use crate::exec::execute::{Failure, StatementOutcome};
+use crate::exec::cursor::StatementOutcome;
 use crate::exec::{compile, execute, precheck};
 use crate::runtime::budget::Budget;
 use crate::runtime::command_context::CommandContext;
+use crate::runtime::error::Failure;
 use crate::runtime::{budget, command_context};
 
 /// A writer and a directory that lives as long.
@@ -82,7 +84,7 @@ impl Engine {
 
     fn try_run(&self, statement: impl Into<Statement>) -> Result<StatementOutcome, Failure> {
         let _budget = Budget::begin(budget::DEFAULT_STEPS, true);
-        execute::run(&self.conn, &statement.into(), execute::COMMAND_RESULT_LIMIT)
+        execute::run(&self.conn, &statement.into(), limits::COMMAND_RESULT_LIMIT)
     }
 
     /// Runs a statement that must succeed.

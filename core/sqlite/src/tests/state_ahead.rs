@@ -4,8 +4,8 @@ use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
 
 use super::state_support::*;
-use crate::apply::command::CommandResult;
-use crate::apply::writer::Entry;
+use crate::apply::entry::Entry;
+use crate::state::record::CommandResult;
 
 fn with_table() -> Replica {
     let mut replica = Replica::new();

@@ -5,7 +5,7 @@ use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
 
 use super::state_support::*;
-use crate::apply::writer::{Entry, EntryKind};
+use crate::apply::entry::{Entry, EntryKind};
 use crate::runtime::budget::Budget;
 use crate::state::dedup::Limits;
 use crate::state::meta::Position;

@@ -7,7 +7,7 @@ use quorumlite_base::value::Value;
 
 use super::state_support::*;
 use super::text;
-use crate::apply::writer::Entry;
+use crate::apply::entry::Entry;
 
 /// 2001-02-03 04:05:06.789 UTC, the time of every command here.
 const TIME_US: i64 = 981_173_106_789_000;

@@ -10,7 +10,7 @@ use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
 
 use super::state_support::*;
-use crate::apply::writer::{Entry, EntryKind};
+use crate::apply::entry::{Entry, EntryKind};
 use crate::state::dedup::Limits;
 use crate::storage::database::Database;
 use crate::storage::image::{Image, verify_image};

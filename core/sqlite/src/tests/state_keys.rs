@@ -4,10 +4,11 @@ use quorumlite_base::statement::{Params, Statement};
 use quorumlite_base::value::Value;
 
 use super::state_support::*;
-use crate::apply::command::{Command, CommandResult};
+use crate::apply::command::Command;
 use crate::apply::step::Step;
 use crate::state::dedup::Limits;
 use crate::state::keys::{Key, KeyLimits};
+use crate::state::record::CommandResult;
 
 const SECOND: i64 = 1_000_000;
 const HOUR: i64 = 3600 * SECOND;

@@ -6,7 +6,7 @@ use quorumlite_base::error::ErrorKind;
 
 use super::state_support::{Replica, at, entry};
 use crate::Levels;
-use crate::apply::writer::{Entry, EntryKind};
+use crate::apply::entry::{Entry, EntryKind};
 use crate::levels::FIRST_LEVEL;
 
 fn raise(index: u64, level: u32) -> Entry {

@@ -8,11 +8,12 @@ use quorumlite_base::statement::{Params, Statement};
 use quorumlite_base::value::Value;
 
 use super::state_support::*;
-use crate::apply::command::{Command, CommandResult};
+use crate::apply::command::Command;
+use crate::apply::entry::{Entry, EntryKind};
 use crate::apply::step::{Observed, Step, StepKind, digest_error};
-use crate::apply::writer::{Entry, EntryKind};
 use crate::state::dedup::Limits;
 use crate::state::keys::{Key, KeyLimits};
+use crate::state::record::CommandResult;
 
 /// Small, so that a few commands reach them.
 const LIMITS: Limits =

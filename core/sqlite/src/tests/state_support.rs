@@ -9,11 +9,13 @@ use quorumlite_base::value::Value;
 use rusqlite::Connection;
 use tempfile::TempDir;
 
-use crate::apply::command::{Command, CommandResult};
-use crate::apply::writer::{Entry, EntryKind, Writer};
+use crate::apply::command::Command;
+use crate::apply::entry::{Entry, EntryKind};
+use crate::apply::writer::Writer;
 use crate::exec::connection;
 use crate::state::dedup::{DedupTable, Limits};
 use crate::state::meta::{Applied, Position};
+use crate::state::record::CommandResult;
 use crate::storage::database::Database;
 
 pub(super) struct Replica {

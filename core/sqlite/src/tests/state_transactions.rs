@@ -15,6 +15,7 @@ use super::state_splits::{SCHEMA, statement};
 use super::state_support::*;
 use crate::apply::command::Command;
 use crate::apply::step::{Observed, Step, StepKind, digest, digest_error};
+use crate::read::admission::ReadKind;
 use crate::read::readers::Readers;
 use crate::read::snapshot::Snapshot;
 use crate::speculative::executor::SpeculativeOutcome;
@@ -26,7 +27,7 @@ fn soon() -> Instant {
 
 pub(super) fn begin(db: &Database) -> Result<Snapshot> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
-    let permit = runtime.block_on(db.readers().snapshot_permit(soon()))?;
+    let permit = runtime.block_on(db.readers().admit(ReadKind::Snapshot, soon()))?;
     db.readers().snapshot(true, soon(), &Cancel::new(), permit)
 }
 
@@ -496,7 +497,7 @@ fn a_transaction_whose_state_was_given_up_is_in_nobodys_way() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     let permit = || {
         let deadline = Instant::now() + Duration::from_millis(50);
-        runtime.block_on(readers.snapshot_permit(deadline))
+        runtime.block_on(readers.admit(ReadKind::Snapshot, deadline))
     };
     let mut held = Vec::new();
     let error = loop {
@@ -511,7 +512,7 @@ fn a_transaction_whose_state_was_given_up_is_in_nobodys_way() {
     held[0].end(Error::closed());
     held[0] = readers.snapshot(true, soon(), &Cancel::new(), permit().unwrap()).unwrap();
     // Nor is one that lies idle in the way for long.
-    runtime.block_on(readers.snapshot_permit(soon())).unwrap();
+    runtime.block_on(readers.admit(ReadKind::Snapshot, soon())).unwrap();
     let gone: Vec<_> = held.iter().filter_map(|s| run(s, &"SELECT 1".into()).err()).collect();
     assert_eq!((gone.len(), gone[0].code()), (1, "CONFLICT_SNAPSHOT_GONE"));
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use quorumlite_base::error::ErrorKind;
 
 use super::state_support::*;
-use crate::apply::writer::{Entry, EntryKind};
+use crate::apply::entry::{Entry, EntryKind};
 
 const BAD: u128 = 7 << 64;
 
@@ -81,15 +81,16 @@ fn a_replica_that_has_applied_what_is_voided_stops() {
 }
 
 fn preflight(replica: &Replica, sql: &[&str]) -> quorumlite_base::error::Result<()> {
-    let texts = replica.db.unknown_texts(sql.iter().copied());
-    replica.db.preflight(&texts, Instant::now() + Duration::from_secs(60), || ())
+    let texts = replica.db.preflight().unknown_texts(sql.iter().copied());
+    replica.db.preflight().check(&texts, Instant::now() + Duration::from_secs(60), || ())
 }
 
 #[test]
 fn a_text_is_compiled_once_until_the_schema_changes() {
     let mut replica = Replica::new();
     replica.execute(&["CREATE TABLE t(v)"]).unwrap();
-    let unknown = |replica: &Replica, sql| replica.db.unknown_texts([sql, sql].into_iter()).len();
+    let unknown =
+        |replica: &Replica, sql| replica.db.preflight().unknown_texts([sql, sql].into_iter()).len();
     let sql = "INSERT INTO t VALUES (?)";
     assert_eq!(unknown(&replica, sql), 1);
     preflight(&replica, &[sql]).unwrap();
@@ -139,7 +140,7 @@ fn a_write_whose_statements_take_too_long_together_is_refused() {
     let change = "CREATE TABLE IF NOT EXISTS t(a)";
     preflight(&replica, &[long, same, change]).unwrap();
     let check = |texts: [&'static str; 2]| {
-        replica.db.check_time_for_all(texts.into_iter().cycle().take(200_000))
+        replica.db.preflight().check_time_for_all(texts.into_iter().cycle().take(200_000))
     };
     check([long, same]).unwrap();
     assert_eq!(check([long, change]).unwrap_err().code(), "SQL_TOO_COMPLEX");
@@ -154,8 +155,8 @@ fn nothing_is_proposed_that_was_not_compiled_first() {
     std::thread::scope(|scope| {
         let one = |n: usize| {
             let sql = format!("INSERT INTO t SELECT a + {n} FROM v14");
-            let texts = db.unknown_texts([&*sql].into_iter());
-            db.preflight(&texts, Instant::now() + Duration::from_secs(300), || ())
+            let texts = db.preflight().unknown_texts([&*sql].into_iter());
+            db.preflight().check(&texts, Instant::now() + Duration::from_secs(300), || ())
         };
         let all: Vec<_> = (0..5).map(|n| scope.spawn(move || one(n))).collect();
         for compiled in all {
@@ -163,7 +164,7 @@ fn nothing_is_proposed_that_was_not_compiled_first() {
         }
     });
     // Nor because its own time is up.
-    let texts = db.unknown_texts(["INSERT INTO t VALUES (1)"].into_iter());
-    let error = db.preflight(&texts, Instant::now(), || ()).unwrap_err();
+    let texts = db.preflight().unknown_texts(["INSERT INTO t VALUES (1)"].into_iter());
+    let error = db.preflight().check(&texts, Instant::now(), || ()).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Timeout);
 }

@@ -2,7 +2,6 @@
 //!
 //! SQLite would hand over megabytes with one sync, and the syncs of the log, with every write, would wait behind them.
 
-use std::cell::Cell;
 use std::ffi::{c_int, c_void};
 use std::fs::File;
 use std::io;
@@ -10,26 +9,18 @@ use std::io;
 use quorumlite_base::host::write_back::Trickle;
 use rusqlite::ffi;
 
+use crate::runtime::context;
+use crate::runtime::context::Scoped;
 use crate::vfs::disk_full;
 
-thread_local! {
-    /// None unless this thread works in the background.
-    static TRICKLE: Cell<Option<Trickle>> = const { Cell::new(None) };
-}
-
 /// While it lives, nobody waits for what this thread writes and syncs.
-pub(crate) struct Background(());
+pub(crate) struct Background {
+    _scope: Scoped<Option<Trickle>>,
+}
 
 impl Background {
     pub(crate) fn begin() -> Background {
-        TRICKLE.set(Some(Trickle::begin()));
-        Background(())
-    }
-}
-
-impl Drop for Background {
-    fn drop(&mut self) {
-        TRICKLE.set(None);
+        Background { _scope: context::scoped(|c| &c.write_pacing, Some(Trickle::begin())) }
     }
 }
 
@@ -45,9 +36,13 @@ pub(crate) unsafe extern "C" fn write(
 ) -> c_int {
     // SAFETY: promised by the caller.
     let code = unsafe { disk_full::write(file, data, length, offset) };
-    let Some(mut trickle) = TRICKLE.get().filter(|_| code == ffi::SQLITE_OK) else { return code };
+    let Some(mut trickle) =
+        context::with(|c| c.write_pacing.get()).filter(|_| code == ffi::SQLITE_OK)
+    else {
+        return code;
+    };
     let is_due = trickle.wrote(length.unsigned_abs().into());
-    TRICKLE.set(Some(trickle));
+    context::with(|c| c.write_pacing.set(Some(trickle)));
     if !is_due {
         return ffi::SQLITE_OK;
     }
@@ -60,7 +55,7 @@ pub(crate) unsafe extern "C" fn write(
 /// # Safety
 /// The default VFS has opened `file`.
 pub(crate) unsafe fn before_sync(file: *mut ffi::sqlite3_file) -> c_int {
-    let Some(trickle) = TRICKLE.get() else { return ffi::SQLITE_OK };
+    let Some(trickle) = context::with(|c| c.write_pacing.get()) else { return ffi::SQLITE_OK };
     // SAFETY: promised by the caller.
     unsafe { send(file, |file| trickle.send_range(file, file.metadata()?.len())) }
 }

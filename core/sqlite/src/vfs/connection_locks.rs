@@ -19,8 +19,8 @@ use rusqlite::ffi;
 
 #[cfg(unix)]
 use crate::vfs::descriptors;
-use crate::vfs::disk_full::WrappedMethods;
-use crate::vfs::{background, disk_full, new_files};
+use crate::vfs::wrapped_file::WrappedMethods;
+use crate::vfs::{background, new_files, wrapped_file};
 
 const NONE: c_int = ffi::SQLITE_LOCK_NONE;
 const SHARED: c_int = ffi::SQLITE_LOCK_SHARED;
@@ -58,7 +58,7 @@ impl ConnectionLock {
     /// # Errors
     /// The file is gone.
     pub fn of(name: &CStr) -> io::Result<ConnectionLock> {
-        let id = FileId::inner_file(new_files::path(name).ok_or(io::ErrorKind::InvalidInput)?)?;
+        let id = FileId::behind(new_files::path(name).ok_or(io::ErrorKind::InvalidInput)?)?;
         let _whole = Whole::new();
         let mut files = FILES.lock();
         files.retain(|(_, file)| file.strong_count() > 0);
@@ -143,7 +143,7 @@ pub(crate) fn methods(methods: ffi::sqlite3_io_methods) -> ffi::sqlite3_io_metho
     }
 }
 
-/// What [`disk_full::wrap`] was given for `file`, and the methods of the VFS below.
+/// What [`disk::wrap`] was given for `file`, and the methods of the VFS below.
 ///
 /// # Safety
 /// `file` is the open main file of a database, with the [`methods`] above, and nobody else uses it during
@@ -154,7 +154,7 @@ unsafe fn parts<'a>(
     // SAFETY: `wrap` put both there, and `close` takes the lock away.
     unsafe {
         let methods = &*(*(*file).pMethods.cast::<WrappedMethods>()).original;
-        (&mut **disk_full::file_state::<ConnectionLock>(file), methods)
+        (&mut **wrapped_file::file_state::<ConnectionLock>(file), methods)
     }
 }
 
@@ -219,7 +219,7 @@ unsafe extern "C" fn close(file: *mut ffi::sqlite3_file) -> c_int {
         #[cfg(unix)]
         descriptors::forget(file);
         let original = (*(*file).pMethods.cast::<WrappedMethods>()).original;
-        let slot = disk_full::file_state::<ConnectionLock>(file);
+        let slot = wrapped_file::file_state::<ConnectionLock>(file);
         drop(Box::from_raw(*slot));
         *slot = std::ptr::null_mut();
         match (*original).xClose {

@@ -28,7 +28,7 @@ use quorumlite_base::host::fork::{Own, Whole};
 use quorumlite_base::host::memory_folder::MemoryFolder;
 use quorumlite_base::sync::Mutex;
 
-use crate::storage::database::disk_error;
+use crate::vfs::paths::disk_error;
 
 /// Held as long as it lives.
 #[derive(Debug)]

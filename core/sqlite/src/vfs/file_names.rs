@@ -14,9 +14,9 @@ use quorumlite_base::host::folder::{Place, as_replaced};
 use quorumlite_base::host::memory_folder::MemoryFolder;
 use quorumlite_base::sync::Mutex;
 
-use crate::storage::database::disk_error;
 #[cfg(unix)]
 use crate::vfs::descriptors;
+use crate::vfs::paths::disk_error;
 
 /// The main file and the write-ahead log that SQLite has open; none in memory, where nobody can replace them.
 #[derive(Debug)]

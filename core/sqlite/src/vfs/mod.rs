@@ -13,6 +13,8 @@ pub(crate) mod memory;
 pub(crate) mod new_files;
 pub(crate) mod open_files;
 pub(crate) mod overlay;
+pub(crate) mod paths;
 pub(crate) mod temporary;
 pub(crate) mod wal_index;
 pub(crate) mod wal_writes;
+pub(crate) mod wrapped_file;

@@ -1,31 +1,22 @@
 //! Telling that the process has too many files open: SQLite only says that it cannot open one.
 
-use std::cell::Cell;
 use std::ffi::{c_int, c_void};
 use std::io;
 
 use quorumlite_base::host::disk::is_too_many_files;
 use rusqlite::ffi;
 
-use crate::vfs::disk_full::WrappedMethods;
-
-thread_local! {
-    static TOO_MANY: Cell<bool> = const { Cell::new(false) };
-}
+use crate::runtime::context;
+use crate::vfs::wrapped_file::WrappedMethods;
 
 /// Remembers why a file could not be opened just now, on this thread.
 pub fn note(reason: Option<i32>) {
-    TOO_MANY.set(reason.is_some_and(is_too_many_files));
+    context::with(|c| c.too_many_files.set(reason.is_some_and(is_too_many_files)));
 }
 
 /// As [`note`], with the reason that the operating system gave last: what SQLite itself would tell.
 pub(crate) fn note_last() {
     note(io::Error::last_os_error().raw_os_error());
-}
-
-/// Whether the last file that could not be opened was one too many. Forgets it.
-pub(crate) fn too_many() -> bool {
-    TOO_MANY.take()
 }
 
 /// Maps shared memory as the default VFS does; the first time opens a file for it.

@@ -5,7 +5,6 @@
 //! succeed, as the connection is alone with it, but for those of a recovery and of a checkpoint: these would
 //! work on the files.
 
-use std::cell::Cell;
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::path::Path;
 use std::sync::OnceLock;
@@ -16,8 +15,10 @@ use quorumlite_base::host::fork;
 use quorumlite_base::host::memory_folder::MemoryFolder;
 use rusqlite::{Connection, ffi};
 
-use super::wal_index::{self, WalIndex};
-use crate::exec::connection::vfs_of;
+use super::wal_index;
+use super::wal_index::WalIndex;
+use crate::runtime::context;
+use crate::vfs::memory::vfs::vfs_of;
 
 /// The places of the locks that a checkpoint and a recovery take.
 const CHECKPOINT_LOCK: c_int = 1;
@@ -30,14 +31,10 @@ struct Overlay {
     below: *mut ffi::sqlite3_vfs,
 }
 
-thread_local! {
-    static REFUSED: Cell<bool> = const { Cell::new(false) };
-}
-
 /// Whether SQLite wanted to write to a file on this thread since the last call: a transaction has changed more
 /// than its page cache may hold.
 pub(crate) fn was_refused() -> bool {
-    REFUSED.take()
+    context::with(|c| c.overlay_write_refused.take())
 }
 
 /// What SQLite sees of a file. Behind it lies the file of the VFS below.
@@ -211,7 +208,7 @@ unsafe extern "C" fn read(
 
 /// SQLite wants to write before a commit only where the page cache is full.
 unsafe extern "C" fn write(_: *mut ffi::sqlite3_file, _: *const c_void, _: c_int, _: i64) -> c_int {
-    REFUSED.set(true);
+    context::with(|c| c.overlay_write_refused.set(true));
     ffi::SQLITE_IOERR_WRITE
 }
 

@@ -3,7 +3,6 @@
 //! SQLite opens them without a name. They are unlinked as soon as they are open, so one name for each
 //! folder is enough; it is kept for ever, as the file object points to it.
 
-use std::cell::Cell;
 use std::collections::HashMap;
 use std::ffi::CStr;
 #[cfg(unix)]
@@ -15,14 +14,11 @@ use quorumlite_base::host::fork::Whole;
 use quorumlite_base::sync::Mutex;
 use rusqlite::{Connection, ffi};
 
+use crate::runtime::context;
+use crate::runtime::context::Scoped;
 use crate::vfs::new_files;
 
 const NAME: &str = "temporary";
-
-thread_local! {
-    /// The connection that runs a statement on this thread.
-    static RUNNING: Cell<*mut ffi::sqlite3> = const { Cell::new(std::ptr::null_mut()) };
-}
 
 #[cfg(unix)]
 static NAMES: Mutex<Option<HashMap<PathBuf, &'static CStr>>> = Mutex::new(None);
@@ -31,24 +27,18 @@ static NAMES: Mutex<Option<HashMap<PathBuf, &'static [u8]>>> = Mutex::new(None);
 
 /// While it lives, what this thread opens without a name belongs to one connection.
 pub struct TemporaryFiles {
-    previous: *mut ffi::sqlite3,
+    _scope: Scoped<*mut ffi::sqlite3>,
 }
 
 impl TemporaryFiles {
     pub fn of(conn: &Connection) -> Self {
         // SAFETY: the handle is only compared and asked for its file's name while it is open.
-        TemporaryFiles { previous: RUNNING.replace(unsafe { conn.handle() }) }
+        TemporaryFiles { _scope: context::scoped(|c| &c.connection, unsafe { conn.handle() }) }
     }
 
     /// Whether one lives on this thread.
     pub(crate) fn are_of_a_statement() -> bool {
-        !RUNNING.get().is_null()
-    }
-}
-
-impl Drop for TemporaryFiles {
-    fn drop(&mut self) {
-        RUNNING.set(self.previous);
+        !context::with(|c| c.connection.get()).is_null()
     }
 }
 
@@ -100,7 +90,7 @@ pub fn open(open: impl FnOnce(ffi::sqlite3_filename) -> i32) -> i32 {
 }
 
 fn folder() -> Option<PathBuf> {
-    let conn = RUNNING.get();
+    let conn = context::with(|c| c.connection.get());
     if conn.is_null() {
         return None;
     }

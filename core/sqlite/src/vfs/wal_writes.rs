@@ -15,8 +15,8 @@ use rusqlite::ffi;
 
 #[cfg(unix)]
 use crate::vfs::descriptors;
-use crate::vfs::disk_full::WrappedMethods;
-use crate::vfs::{background, disk_full};
+use crate::vfs::wrapped_file::WrappedMethods;
+use crate::vfs::{background, disk_full, wrapped_file};
 
 /// The length of a frame's header.
 const HEADER: usize = 24;
@@ -58,14 +58,14 @@ pub(crate) fn methods(methods: ffi::sqlite3_io_methods) -> ffi::sqlite3_io_metho
     }
 }
 
-/// What waits for `file`, which [`disk_full::wrap`] was told to be a write-ahead log.
+/// What waits for `file`, which [`disk::wrap`] was told to be a write-ahead log.
 ///
 /// # Safety
 /// `file` is such a file, is open, and nobody else uses it during this call, nor during the life of
 /// the answer: SQLite uses a file from one thread at a time.
 unsafe fn buffer<'a>(file: *mut ffi::sqlite3_file) -> &'a mut WalBuffer {
     // SAFETY: `wrap` put the box there, and `close` takes it away.
-    unsafe { &mut **disk_full::file_state::<WalBuffer>(file) }
+    unsafe { &mut **wrapped_file::file_state::<WalBuffer>(file) }
 }
 
 /// The methods of the default VFS.
@@ -219,7 +219,7 @@ unsafe extern "C" fn close(file: *mut ffi::sqlite3_file) -> c_int {
     unsafe {
         #[cfg(unix)]
         descriptors::forget(file);
-        let slot = disk_full::file_state::<WalBuffer>(file);
+        let slot = wrapped_file::file_state::<WalBuffer>(file);
         drop(Box::from_raw(*slot));
         *slot = std::ptr::null_mut();
         match original(file).xClose {

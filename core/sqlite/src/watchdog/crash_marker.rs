@@ -19,34 +19,24 @@
 //!   disk, damage.
 //! * Where the machine was started anew meanwhile, nothing is counted.
 
-use std::fs::File;
 use std::io::Read;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use quorumlite_base::env::threads::ProcessorTime;
 use quorumlite_base::error::Error;
 use quorumlite_base::host::descriptors::open_above;
-use quorumlite_base::host::folder::{FileId, check_descriptor};
+use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::memory_folder::MemoryFolder;
 use quorumlite_base::host::private;
-use quorumlite_base::host::system::FileExt;
 use quorumlite_base::status::Halted;
 
-const FILE: &str = "applying";
-const MAGIC: [u8; 8] = *b"QLAPPLY1";
-
-/// What counts, with its checksum.
-const CHECKED: usize = 56;
-/// What is written for each transaction.
-const HEAD: usize = 64;
-const SLOW_AT: u64 = 60;
-const RUNNING_AT: u64 = 61;
-const FAILED_AT: u64 = 62;
-const REASON_AT: u64 = 64;
-const LENGTH: usize = 512;
+use crate::watchdog::marker_file::{
+    FAILED_AT, FILE, Found, HEAD, LENGTH, MarkFile, REASON_AT, RUNNING_AT, Record, Suspect, decode,
+    write,
+};
+use crate::watchdog::monitor::ApplyMonitor;
 
 /// Points of an error, of a death in a statement that ran by itself, and of any other death.
 const ERROR: u32 = 3;
@@ -56,70 +46,6 @@ const HALF: u32 = 1;
 const HALT: u32 = 5;
 
 const DIED: &str = "the process ended while it was applied";
-
-/// Entries that were being applied when the process ended, all of them or one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct Suspect {
-    first: u64,
-    last: u64,
-    crashes: u32,
-    points: u32,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct Record {
-    /// What is being applied; 0 where nothing is.
-    first: u64,
-    last: u64,
-    boot: u64,
-    suspect: Suspect,
-}
-
-/// What a file says.
-#[derive(Debug, Default)]
-struct Found {
-    record: Record,
-    slow: bool,
-    running: bool,
-    failed: bool,
-    reason: String,
-}
-
-impl Record {
-    fn encode(&self) -> [u8; HEAD] {
-        let mut out = [0; HEAD];
-        let Suspect { first, last, crashes, points } = self.suspect;
-        out[..8].copy_from_slice(&MAGIC);
-        for (i, word) in [self.first, self.last, self.boot, first, last].into_iter().enumerate() {
-            out[8 + 8 * i..16 + 8 * i].copy_from_slice(&word.to_le_bytes());
-        }
-        out[48..52].copy_from_slice(&crashes.to_le_bytes());
-        out[52..56].copy_from_slice(&points.to_le_bytes());
-        let crc = crc32c::crc32c(&out[..CHECKED]);
-        out[CHECKED..CHECKED + 4].copy_from_slice(&crc.to_le_bytes());
-        out
-    }
-}
-
-fn decode(bytes: &[u8]) -> Option<Found> {
-    let word = |at: usize| Some(u64::from_le_bytes(bytes.get(at..at + 8)?.try_into().ok()?));
-    let half = |at: usize| Some(u32::from_le_bytes(bytes.get(at..at + 4)?.try_into().ok()?));
-    if bytes.get(..8)? != MAGIC || half(CHECKED)? != crc32c::crc32c(bytes.get(..CHECKED)?) {
-        return None;
-    }
-    let suspect =
-        Suspect { first: word(32)?, last: word(40)?, crashes: half(48)?, points: half(52)? };
-    let flag = |at: u64| bytes.get(at as usize).is_some_and(|b| *b != 0);
-    let reason = bytes.get(REASON_AT as usize..).unwrap_or_default();
-    let end = reason.iter().position(|b| *b == 0).unwrap_or(reason.len());
-    Some(Found {
-        record: Record { first: word(8)?, last: word(16)?, boot: word(24)?, suspect },
-        slow: flag(SLOW_AT),
-        running: flag(RUNNING_AT),
-        failed: flag(FAILED_AT),
-        reason: String::from_utf8_lossy(&reason[..end]).into_owned(),
-    })
-}
 
 impl Found {
     /// The suspect there is now, if the database has come as far as `applied`.
@@ -142,92 +68,6 @@ impl Found {
         } else {
             Suspect { first, last, crashes: 1, points }
         }
-    }
-}
-
-/// No command is taken back that has used less.
-const LEAST: Duration = Duration::from_secs(30);
-
-/// What a step of a command's budget stands for at most, on a slow machine: some seconds are two minutes
-/// there.
-const STEP: Duration = Duration::from_nanos(480);
-
-/// What the apply thread and the one who watches its pace share.
-#[derive(Debug)]
-pub struct ApplyMonitor {
-    file: Option<MarkFile>,
-    /// The number of the transaction that is applied, 0 where none is.
-    busy: AtomicU64,
-    /// The entry whose command runs, 0 where none does, and how many have begun to.
-    entry: AtomicU64,
-    commands: AtomicU64,
-    /// What a command may use, in steps.
-    steps: AtomicU64,
-    /// That of the apply thread.
-    time: OnceLock<ProcessorTime>,
-    after_reboot: bool,
-}
-
-/// The longest that one command was seen to run.
-#[derive(Debug, Default)]
-pub struct CommandTimer {
-    command: u64,
-    /// What the apply thread had used when it was first seen.
-    since: Duration,
-}
-
-impl ApplyMonitor {
-    fn new(file: Option<MarkFile>, after_reboot: bool) -> ApplyMonitor {
-        ApplyMonitor {
-            file,
-            busy: AtomicU64::new(0),
-            entry: AtomicU64::new(0),
-            commands: AtomicU64::new(0),
-            steps: AtomicU64::new(0),
-            time: OnceLock::new(),
-            after_reboot,
-        }
-    }
-
-    /// The entry whose command runs.
-    pub fn applying(&self) -> Option<u64> {
-        Some(self.entry.load(Ordering::Acquire)).filter(|entry| *entry > 0)
-    }
-
-    /// Whether a transaction is being applied, also between two of its commands.
-    pub fn is_busy(&self) -> bool {
-        self.busy.load(Ordering::Acquire) != 0
-    }
-
-    /// Whether the machine was started anew since the node was open the last time.
-    pub fn is_after_reboot(&self) -> bool {
-        self.after_reboot
-    }
-
-    /// The entry whose command has used far more of a processor than its budget stands for, or more than
-    /// `bound`. `seen` is the caller's, from call to call.
-    pub fn runaway(&self, seen: &mut CommandTimer, bound: Option<Duration>) -> Option<u64> {
-        let command = self.commands.load(Ordering::Acquire);
-        let entry = self.entry.load(Ordering::Acquire);
-        let used = self.time.get()?.used();
-        if entry == 0 || command != seen.command {
-            *seen = CommandTimer { command, since: used };
-            return None;
-        }
-        let steps = u32::try_from(self.steps.load(Ordering::Relaxed)).unwrap_or(u32::MAX);
-        let bound = bound.unwrap_or(STEP.saturating_mul(steps).max(LEAST));
-        (used.saturating_sub(seen.since) > bound).then_some(entry)
-    }
-
-    /// To be called twice a second: notes where one transaction takes long. `seen` is what the call
-    /// before returned.
-    pub fn watch(&self, seen: u64) -> u64 {
-        let busy = self.busy.load(Ordering::Acquire);
-        if busy != 0 && busy == seen {
-            // At worst this falls on the next transaction, which then counts for less.
-            write(self.file.as_ref(), SLOW_AT, &[1]);
-        }
-        busy
     }
 }
 
@@ -415,28 +255,15 @@ fn boot_id() -> u64 {
     if id.is_empty() { 0 } else { id.iter().fold(0xcbf2_9ce4_8422_2325, hash) }
 }
 
-/// The file, and which one it was when it was opened: the application may have closed its number, and another file may
-/// have got that.
-#[derive(Debug)]
-struct MarkFile {
-    file: File,
-    id: FileId,
-}
-
-fn write(file: Option<&MarkFile>, at: u64, bytes: &[u8]) {
-    let Some(MarkFile { file, id }) = file else { return };
-    let written =
-        check_descriptor(file, *id, Path::new(FILE)).and_then(|()| file.write_all_at(bytes, at));
-    if let Err(e) = written {
-        tracing::debug!(error = %e, "the mark of what is being applied was not written");
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use quorumlite_base::error::ErrorKind;
 
     use super::*;
+    use crate::watchdog::marker_file::CHECKED;
+    use crate::watchdog::monitor::CommandTimer;
 
     /// What a process leaves that dies in `f`, and what the next one finds.
     fn die(dir: &Path, applied: u64, f: impl FnOnce(&mut CrashMarker)) -> CrashMarker {

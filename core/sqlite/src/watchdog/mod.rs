@@ -2,3 +2,5 @@
 
 pub(crate) mod commit_guard;
 pub(crate) mod crash_marker;
+pub(crate) mod marker_file;
+pub(crate) mod monitor;

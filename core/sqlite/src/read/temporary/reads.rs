@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 
 use rusqlite::Connection;
 
-use crate::exec::compile::with_deep_stack;
-use crate::exec::with_callbacks::{CallbackScope, Purpose};
 use crate::policy::catalog;
 use crate::runtime::budget::Budget;
 use crate::runtime::callbacks::Callbacks;
+use crate::runtime::context::{CallbackScope, Purpose};
 use crate::runtime::error::Failure;
 use crate::runtime::memory::MemoryLimit;
+use crate::runtime::stack::with_deep_stack;
 use crate::runtime::{error, internal};
 use crate::sql::{begins_with, first_statement, quote};
 

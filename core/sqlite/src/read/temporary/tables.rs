@@ -5,18 +5,16 @@
 
 use std::sync::{Arc, Weak};
 
-use quorumlite_base::error::{Error, Result};
+use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
 use rusqlite::Connection;
 
 use super::image::Image;
 use super::names::{Names, Scope};
-use super::{MOST_KEPT_PAGES, MOST_PAGES, too_large};
-use crate::exec::compile::reload_schema;
-use crate::exec::connection::open_snapshot_reader;
 use crate::policy::analyze;
-use crate::read::pool::{Reader, Shared};
+use crate::read::reader::Reader;
 use crate::runtime::internal;
+use crate::runtime::internal::reload_schema;
 use crate::vfs::overlay;
 use crate::vfs::wal_index::LogState;
 
@@ -110,13 +108,13 @@ impl Content {
     /// The connection, on the `state` that `host` holds.
     pub(crate) fn connect(
         &mut self,
-        shared: &Shared,
+        open: impl FnOnce(&dyn Fn(&mut Connection) -> Result<()>) -> Result<Reader>,
         host: &Reader,
         state: &LogState,
     ) -> Result<&mut Reader> {
         let show = |conn: &mut Connection| overlay::index_of(conn)?.copy_state(&host.conn, state);
         if let Pages::Closed(image) = &self.pages {
-            let own = shared.connect_by(false, |path| open_snapshot_reader(path, show))?;
+            let own = open(&show)?;
             // Pages that never leave the cache need no file. With `temp_store` large sorts would be in memory too.
             let settings = format!(
                 "PRAGMA query_only = OFF; PRAGMA temp.journal_mode = MEMORY; PRAGMA cache_spill = OFF; \
@@ -200,4 +198,14 @@ impl AllTemporary {
             }
         }
     }
+}
+
+/// The most that the temporary objects of a session may take, in pages: 64 MiB.
+const MOST_PAGES: u32 = 16 << 10;
+
+/// The same for all copies that its open transaction may go back to.
+const MOST_KEPT_PAGES: u32 = 4 * MOST_PAGES;
+
+pub(crate) fn too_large(message: &str) -> Error {
+    Error::new(ErrorKind::Busy, "BUSY_TEMP_TOO_LARGE", message).with_retryable(false)
 }

@@ -8,28 +8,13 @@ use std::ffi::c_int;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use quorumlite_base::error::{Error, ErrorKind};
-use rusqlite::ffi;
-
+use crate::runtime::context::CACHE;
+use crate::runtime::limits::{
+    JOURNAL_QUOTA_EXCEEDED, QUOTA_EXCEEDED, TEMP_BYTES_PER_PROCESS, TEMP_BYTES_PER_STATEMENT,
+};
 use crate::vfs::temporary::TemporaryFiles;
 
-/// What one statement may hold, in bytes.
-const TEMP_BYTES_PER_STATEMENT: u64 = 512 << 20;
-/// What all statements of a process may hold together, in bytes.
-const TEMP_BYTES_PER_PROCESS: u64 = 1 << 30;
-
-/// What a write beyond that is answered: extended codes of our own. This one ends the statement and nothing else, as a
-/// value that is too large does...
-const QUOTA_EXCEEDED: c_int = ffi::SQLITE_TOOBIG | (0x51 << 8);
-/// ...and after this one SQLite rolls back what it must: a journal is written in the middle of a change.
-const JOURNAL_QUOTA_EXCEEDED: c_int = ffi::SQLITE_FULL | (0x51 << 8);
-
 static HELD_BY_PROCESS: AtomicU64 = AtomicU64::new(0);
-
-thread_local! {
-    /// A statement has its thread to itself, and its temporary files end with it.
-    static HELD_BY_THREAD: Arc<AtomicU64> = Arc::default();
-}
 
 /// The share of one file; given back when it goes.
 pub(super) struct TempQuota {
@@ -41,7 +26,7 @@ pub(super) struct TempQuota {
 impl TempQuota {
     /// None yet, for the statement that runs on this thread.
     pub(super) fn new() -> TempQuota {
-        let statement = HELD_BY_THREAD.try_with(Arc::clone).unwrap_or_default();
+        let statement = CACHE.try_with(|c| c.temp_bytes.clone()).unwrap_or_default();
         TempQuota { statement, bytes: 0, is_journal: false }
     }
 
@@ -83,22 +68,6 @@ impl Drop for TempQuota {
     fn drop(&mut self) {
         self.give_back(self.bytes);
     }
-}
-
-/// The error of a statement that failed with `code`, if it had no room.
-pub fn quota_error(code: c_int) -> Option<Error> {
-    if code != QUOTA_EXCEEDED && code != JOURNAL_QUOTA_EXCEEDED {
-        return None;
-    }
-    let message = format!(
-        "the statement sorts, or sets aside, more than a node in memory has room for ({} MiB, and {} MiB for all that \
-         run in this process): let it work on fewer rows or columns at once, give it an index, or open a directory, \
-         where this goes to the disk",
-        TEMP_BYTES_PER_STATEMENT >> 20,
-        TEMP_BYTES_PER_PROCESS >> 20
-    );
-    let error = Error::new(ErrorKind::Sql, "SQL_TOO_MUCH_MEMORY", message);
-    Some(error.with_sqlite_code(ffi::SQLITE_TOOBIG))
 }
 
 #[cfg(test)]

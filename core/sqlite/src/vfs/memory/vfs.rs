@@ -149,3 +149,11 @@ unsafe extern "C" fn full_pathname(
     }
     ffi::SQLITE_CANTOPEN
 }
+
+/// The name of the VFS through which the database at `path` is used.
+///
+/// # Errors
+/// It cannot be registered.
+pub(crate) fn vfs_of(path: &Path) -> quorumlite_base::error::Result<&'static CStr> {
+    if MemoryFolder::holds(path) { name() } else { disk::name() }
+}

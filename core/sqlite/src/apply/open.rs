@@ -1,0 +1,95 @@
+//! Opens a [`Database`] together with its [`Writer`].
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+
+use quorumlite_base::error::Result;
+use rusqlite::Connection;
+
+use crate::apply::writer::Writer;
+use crate::exec::connection;
+use crate::levels::Levels;
+use crate::policy::analyze;
+use crate::policy::schema::{has_references, has_virtual_tables, uses_changes};
+use crate::runtime::{budget, internal};
+use crate::state::dedup::{DedupTable, Limits};
+use crate::state::meta;
+use crate::state::meta::Applied;
+use crate::state::settings::Switches;
+use crate::storage::checkpointer::Checkpointer;
+use crate::storage::database::{Database, Shared};
+use crate::storage::integrity::IntegrityCache;
+use crate::vfs::file_lock::FileLock;
+use crate::vfs::file_names::FileNames;
+use crate::vfs::paths::Files;
+use crate::watchdog::crash_marker::CrashMarker;
+
+impl Database {
+    /// Opens the database in `dir`, a node's directory, and creates it if there is none. The caller
+    /// holds the directory's lock: a database must be open only once.
+    ///
+    /// # Errors
+    /// `Corruption` where the file is damaged or not ours, `Unavailable` where the disk refuses.
+    pub fn open(dir: &Path) -> Result<(Database, Writer)> {
+        Database::open_with(dir, Limits::default())
+    }
+
+    pub(crate) fn open_with(dir: &Path, limits: Limits) -> Result<(Database, Writer)> {
+        let files = Files::prepare(dir)?;
+        let lock = Arc::new(FileLock::take(&files.main)?);
+        files.forget_index()?;
+        let (conn, applied, dedup) = open_writer(&files, limits)?;
+        let owner = meta::load_owner(&conn)?;
+        let virtual_tables = has_virtual_tables(&conn)?;
+        let references = has_references(&conn)?;
+        let uses_changes = uses_changes(&conn)?;
+        let stale_statistics = analyze::read_statistics(&conn)?;
+        let checkpointer = Checkpointer::open(&files.main)?;
+        files.sync_dir()?;
+        let names = Arc::new(FileNames::of(&files.main, &files.wal)?);
+        let mark = CrashMarker::open(dir, applied.index());
+        let shared = Arc::new(Shared::new(files, names, checkpointer, &applied, &mark, &lock));
+        shared.readers.require_files(shared.names.clone());
+        let mut writer = Writer {
+            shared: shared.clone(),
+            conn: Some(conn),
+            dedup,
+            applied,
+            stale_statistics,
+            new_statistics: false,
+            virtual_tables,
+            references,
+            uses_changes,
+            savepoint_countdown: 0,
+            budget: budget::DEFAULT_STEPS,
+            stale_settings: true,
+            switches: Switches::default(),
+            mark,
+            voids: BTreeSet::new(),
+            owner,
+            levels: Levels::default(),
+            lock,
+            integrity_cache: IntegrityCache::default(),
+        };
+        writer.publish_halted();
+        writer.publish_settings()?;
+        Ok((Database { shared }, writer))
+    }
+}
+
+/// Opens the write connection and reads what the node keeps in the database.
+pub(crate) fn open_writer(
+    files: &Files,
+    limits: Limits,
+) -> Result<(Connection, Applied, DedupTable)> {
+    let conn = connection::open_writer(&files.main)?;
+    if !Applied::exists(&conn)? {
+        internal::run(&conn, "BEGIN IMMEDIATE")?;
+        Applied::create(&conn)?;
+        internal::run(&conn, "COMMIT")?;
+    }
+    let applied = Applied::load(&conn)?;
+    let dedup = DedupTable::load(&conn, limits)?;
+    Ok((conn, applied, dedup))
+}

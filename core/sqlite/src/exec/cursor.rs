@@ -1,0 +1,306 @@
+//! The loop that every user statement goes through, read or write: check, compile, bind, step.
+
+use std::borrow::Cow;
+
+use quorumlite_base::error::{Error, ErrorKind};
+use quorumlite_base::statement::{DeclaredTypes, Rows, Statement};
+use quorumlite_base::value::Value;
+use rusqlite::types::ValueRef;
+use rusqlite::{CachedStatement, Connection};
+
+use crate::exec::bind::{BindError, bind};
+use crate::exec::compile::compile;
+use crate::exec::diagnostics::{check_memory, check_not_aborted, explain, result_too_large};
+use crate::exec::plain_dml::is_plain_dml;
+use crate::exec::text_checks::check;
+use crate::exec::{alter, compile};
+use crate::policy::authorizer::UserStatement;
+use crate::policy::planner::Sampling;
+use crate::policy::request::Role;
+use crate::policy::{
+    analyze, catalog, column_names, external_content, fts_state, generated, refusals, shadow,
+};
+use crate::runtime::budget::Budget;
+use crate::runtime::context::{CACHE, Scoped};
+use crate::runtime::error::Failure;
+use crate::runtime::internal::reload_schema;
+use crate::runtime::limits::CACHED_SQL;
+use crate::runtime::memory::MemoryLimit;
+use crate::runtime::stack::with_deep_stack;
+use crate::runtime::{budget, context, error, memory};
+use crate::sql::{first_keyword, trim};
+use crate::vfs::temporary::TemporaryFiles;
+
+/// What a row and a value count towards [`RESULT_LIMIT`] beside their bytes: about the memory that
+/// they take. Fixed numbers, as each node must come to the same sum.
+const ROW_SIZE: usize = 24;
+
+const VALUE_SIZE: usize = 32;
+
+/// What one statement did.
+#[derive(Debug, Default)]
+pub struct StatementOutcome {
+    /// `sqlite3_changes()` for INSERT, UPDATE and DELETE, 0 for all others.
+    pub rows_affected: u64,
+    /// The rowid of the last row that this statement inserted, else 0.
+    pub last_insert_rowid: i64,
+    /// The rows of SELECT or RETURNING.
+    pub rows: Rows,
+    /// What the rows count towards [`COMMAND_RESULT_LIMIT`].
+    pub result_bytes: usize,
+}
+
+/// What is compiled of a text that comes again at once. To put it into the cache and find it there takes half as long as
+/// to insert a row.
+pub(crate) type Held<'conn> = Option<CachedStatement<'conn>>;
+
+/// The names of a result's columns, and the types that they were declared with.
+pub type Columns = (Vec<String>, DeclaredTypes);
+
+/// Takes a row, and the statement that it comes from.
+pub type EachRow<'a> =
+    &'a mut dyn FnMut(&rusqlite::Statement<'_>, Vec<Value>, usize) -> Result<(), Failure>;
+
+pub(crate) fn step_all<'conn>(
+    conn: &'conn Connection,
+    statement: &Statement,
+    role: Role,
+    result_limit: usize,
+    held: &mut Held<'conn>,
+) -> Result<(Rows, usize), Failure> {
+    let mut values = Vec::new();
+    let mut size = 0;
+    let (columns, types) =
+        step_each(conn, statement, role, result_limit, held, &mut |_, line, bytes| {
+            size += bytes;
+            if size > result_limit {
+                return Err(Failure::Statement(result_too_large(role)));
+            }
+            values.push(line);
+            Ok(())
+        })?;
+    if columns.is_empty() && values.is_empty() {
+        return Ok((Rows::default(), 0));
+    }
+    // The names too: a table may have long ones, and each result holds them.
+    size += columns.iter().map(|name| VALUE_SIZE + name.len()).sum::<usize>();
+    if size > result_limit {
+        return Err(Failure::Statement(result_too_large(role)));
+    }
+    Ok((Rows::new(columns, values).with_types(types), size))
+}
+
+/// Keeps nothing compiled: SQLite asks about a statement only when it is compiled.
+struct FlushCacheOnDrop<'conn>(&'conn Connection);
+
+impl Drop for FlushCacheOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.flush_prepared_statement_cache();
+    }
+}
+
+pub(crate) fn step_each<'conn>(
+    conn: &'conn Connection,
+    statement: &Statement,
+    role: Role,
+    row_limit: usize,
+    held: &mut Held<'conn>,
+    each: EachRow<'_>,
+) -> Result<Columns, Failure> {
+    let sql = trim(&statement.sql);
+    let keyword = first_keyword(sql);
+    let is_checked = role == Role::Writer
+        && !sql.is_empty()
+        && CACHE.with(|c| {
+            let checked = &*c.last_checked.borrow();
+            checked == sql
+        });
+    let sql =
+        if is_checked { sql } else { check(sql, keyword, role).map_err(Failure::Statement)? };
+    let shown = match role {
+        Role::Reader => catalog::rewrite(sql),
+        Role::Writer if context::with(|c| c.in_transaction.get()) => {
+            catalog::rewrite_in_transaction(sql)
+        }
+        Role::Writer => Cow::Borrowed(sql),
+    };
+    let sql = &*shown;
+    let keyword = if is_checked { keyword } else { first_keyword(sql) };
+    let looks = |word: &str| role == Role::Reader && keyword.eq_ignore_ascii_case(word);
+    if looks("EXPLAIN") {
+        // One that was compiled with an older schema would go on showing the plan of then: nothing
+        // makes SQLite compile it again.
+        conn.flush_prepared_statement_cache();
+    }
+    // Which names are taken SQLite asks of the schema in its memory, which a rollback may have emptied.
+    let names = role == Role::Writer && keyword.eq_ignore_ascii_case("CREATE");
+    if names || looks("PRAGMA") || looks("EXPLAIN") {
+        reload_schema(conn).map_err(Failure::Node)?;
+    }
+    if looks("PRAGMA") && sql.to_ascii_lowercase().contains("_check") {
+        // A full-text index would be compared with what this connection has read of it last.
+        fts_state::read_options(conn)?;
+    }
+    let user = UserStatement::begin(keyword);
+    let fail = |error: rusqlite::Error| explain(&user, error);
+
+    // From compiling on: what ANALYZE compiles without samples does not count the rows that it would
+    // run over with them, and writes past its memory if it gets them.
+    let analyzes = role == Role::Writer && keyword.eq_ignore_ascii_case("ANALYZE");
+    let _sampling = analyzes.then(|| {
+        conn.flush_prepared_statement_cache();
+        Sampling::begin(conn)
+    });
+    let mut forgetting = None;
+    let mut prepared = match held.take() {
+        Some(prepared) => prepared,
+        None => compile(conn, sql, role, &user)?,
+    };
+    if role == Role::Writer
+        && fts_state::exposes_connection_state(conn, &user).map_err(Failure::Node)?
+    {
+        if !Budget::is_decisive() {
+            // The whole command runs again, on a connection that remembers nothing.
+            prepared.discard();
+            budget::mark_near_limit();
+            return Err(Failure::Statement(compile::too_complex()));
+        }
+        forgetting = Some(FlushCacheOnDrop(conn));
+    }
+    // EXPLAIN only shows the program. Of the pragmas the authorizer lets through those that look;
+    // SQLite says of some of them that they could write.
+    let only_looks = prepared.is_explain() != 0 || looks("PRAGMA");
+    if role == Role::Reader
+        && !only_looks
+        && !prepared.readonly()
+        && !context::with(|c| c.on_session_connection.get())
+    {
+        return Err(Failure::Statement(refusals::write_in_query()));
+    }
+    match bind(&mut prepared, &statement.params) {
+        Ok(()) => {}
+        Err(BindError::Parameters(error)) => {
+            // A statement from this node's cache may no longer compile, and another node, without
+            // it in its cache, would say so instead.
+            prepared.discard();
+            with_deep_stack(|| compile(conn, sql, role, &user).map(drop))
+                .map_err(error::failure)??;
+            return Err(Failure::Statement(error));
+        }
+        Err(BindError::Sqlite(error)) => return Err(fail(error)),
+    }
+    let _memory_limit = MemoryLimit::running(role == Role::Writer);
+    let _temporary = TemporaryFiles::of(conn);
+    if analyzes && analyze::is_of_all_tables(sql) {
+        user.pause();
+        analyze::all_tables(conn).map_err(fail)?;
+        return Ok(Columns::default());
+    }
+    if role == Role::Writer && keyword.eq_ignore_ascii_case("ALTER") {
+        user.pause();
+        alter::check_index(conn, sql)?;
+        alter::charge(conn, sql)?;
+    }
+    if role == Role::Writer {
+        fts_state::begin(conn, &user)?;
+        Budget::of(&prepared);
+    }
+    user.step();
+
+    let mut cursor = prepared.raw_query();
+    while let Some(row) = cursor.next().map_err(fail)? {
+        check_not_aborted()?;
+        // Stepping may have compiled the statement again, with other columns: count them now.
+        let columns = row.as_ref().column_count();
+        let mut line = Vec::with_capacity(columns);
+        let mut size = ROW_SIZE + columns * VALUE_SIZE;
+        for column in 0..columns {
+            let value = memory::granted(|| row.get_ref(column)).map_err(fail)?;
+            let value = self::value(value, column)?;
+            size += value.size();
+            line.push(value);
+            if size > row_limit {
+                return Err(Failure::Statement(result_too_large(role)));
+            }
+        }
+        each(row.as_ref(), line, size)?;
+    }
+    drop(cursor);
+    check_memory()?;
+    let (columns, types) = self::columns(&prepared).map_err(fail)?;
+    // A pragma in the cache would not ask the authorizer again.
+    if sql.len() > CACHED_SQL || keyword.eq_ignore_ascii_case("PRAGMA") {
+        prepared.discard();
+    } else if role == Role::Writer && forgetting.is_none() && is_plain_dml(&statement.sql) {
+        *held = Some(prepared);
+    }
+    if role == Role::Writer {
+        user.pause();
+        let defines = names || keyword.eq_ignore_ascii_case("ALTER");
+        let mut refusal = column_names::check(conn, &user, &columns)?;
+        if refusal.is_none() && defines && shadow::may_concern(sql) {
+            refusal = shadow::check(conn).map_err(Failure::Node)?;
+        }
+        if refusal.is_none() && keyword.eq_ignore_ascii_case("ALTER") {
+            refusal = generated::check(conn).map_err(Failure::Node)?;
+            if let Some(sql) = alter::reindex(conn, sql).map_err(Failure::Node)? {
+                conn.execute_batch(&sql).map_err(fail)?;
+            }
+        }
+        if let Some(error) = refusal {
+            return Err(Failure::Statement(error));
+        }
+        if keyword.eq_ignore_ascii_case("ALTER") {
+            alter::check_added(conn, sql, &user)?;
+        }
+        if defines {
+            external_content::check(conn)?;
+        }
+    }
+    Ok((columns, types))
+}
+
+pub fn columns(prepared: &rusqlite::Statement<'_>) -> rusqlite::Result<Columns> {
+    if prepared.column_count() == 0 {
+        return Ok(Columns::default());
+    }
+    let name = |name: &str| catalog::restored(name).unwrap_or_else(|| name.to_string());
+    let names = (0..prepared.column_count()).map(|i| prepared.column_name(i).map(name));
+    let names = names.collect::<rusqlite::Result<Vec<String>>>()?;
+    let mut types = DeclaredTypes::default();
+    // Not before all names are known to be there: it panics where one is not.
+    prepared.columns().enumerate().for_each(|(i, column)| types.add(i, column.decl_type()));
+    Ok((names, types))
+}
+
+fn value(value: ValueRef<'_>, column: usize) -> Result<Value, Failure> {
+    Ok(match value {
+        ValueRef::Null => Value::Null,
+        ValueRef::Integer(v) => Value::Integer(v),
+        ValueRef::Real(v) => Value::Real(v),
+        ValueRef::Blob(v) => Value::Blob(v.to_vec()),
+        ValueRef::Text(v) => match std::str::from_utf8(v) {
+            Ok(text) => Value::Text(text.to_string()),
+            Err(_) if context::with(|c| c.lossy_text.get()) => {
+                Value::Text(String::from_utf8_lossy(v).into_owned())
+            }
+            Err(_) => {
+                return Err(Failure::Statement(Error::new(
+                    ErrorKind::Sql,
+                    "SQL_INVALID_UTF8",
+                    format!(
+                        "the TEXT in column {} of the result is not valid UTF-8: read it \
+                         with CAST(... AS BLOB)",
+                        column + 1
+                    ),
+                )));
+            }
+        },
+    })
+}
+
+/// Makes reads on this thread replace invalid UTF-8 with U+FFFD until the guard is dropped.
+/// Not for writes or speculative execution, whose results are compared between nodes.
+pub fn lossy_text() -> Scoped<bool> {
+    context::scoped(|c| &c.lossy_text, true)
+}

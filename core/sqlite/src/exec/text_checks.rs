@@ -1,0 +1,92 @@
+//! Checks on a statement's text before SQLite compiles it.
+
+use quorumlite_base::error::{Error, ErrorKind};
+
+use crate::exec::alter;
+use crate::policy::request::Role;
+use crate::policy::{generated, joins, local_time, modules, refusals};
+use crate::runtime::context::CACHE;
+use crate::runtime::internal;
+use crate::runtime::internal::INTERNAL_MARK;
+use crate::runtime::limits::CACHED_SQL;
+use crate::sql::{after_blanks, only_statement, tokens};
+
+/// The most of them in what the schema keeps: each ALTER TABLE works them out again, which nothing bounds.
+const NATURAL_JOINS: usize = 8;
+
+/// The one statement in `sql`.
+pub(crate) fn check<'a>(sql: &'a str, keyword: &str, role: Role) -> Result<&'a str, Error> {
+    check_text(sql, keyword, role)?;
+    let only = only_statement(sql)?;
+    if role == Role::Writer && only == sql && sql.len() <= CACHED_SQL {
+        CACHE.with(|c| {
+            let checked = &mut *c.last_checked.borrow_mut();
+            sql.clone_into(checked)
+        });
+    }
+    Ok(only)
+}
+
+/// What can be said about a text before SQLite sees it.
+fn check_text(sql: &str, keyword: &str, role: Role) -> Result<(), Error> {
+    if sql.as_bytes().contains(&0) {
+        return Err(Error::new(
+            ErrorKind::Sql,
+            "SQL_NUL",
+            "the SQL text holds a NUL character, at which SQLite would stop reading: pass it in a \
+             parameter",
+        ));
+    }
+    if sql.starts_with(INTERNAL_MARK) {
+        return Err(Error::new(
+            ErrorKind::Forbidden,
+            "FORBIDDEN_STATEMENT",
+            format!("a statement may not begin with the comment {INTERNAL_MARK}"),
+        ));
+    }
+    if keyword.is_empty() && after_blanks(sql).is_empty() {
+        return Err(Error::new(
+            ErrorKind::Sql,
+            "SQL_EMPTY",
+            "the text holds no SQL statement, only blanks or comments",
+        ));
+    }
+    if keyword.eq_ignore_ascii_case("VACUUM") {
+        return Err(refusals::vacuum());
+    }
+    if role == Role::Writer && keyword.eq_ignore_ascii_case("EXPLAIN") {
+        return Err(refusals::explain_in_write());
+    }
+    if role == Role::Writer && local_time::is_kept(sql) {
+        return Err(local_time::refusal());
+    }
+    if role == Role::Writer && keyword.eq_ignore_ascii_case("CREATE") {
+        generated::check_text(sql)?;
+        modules::check_text(sql)?;
+        let joins = tokens(sql).filter(|token| token.eq_ignore_ascii_case("NATURAL")).count();
+        if joins > NATURAL_JOINS {
+            return Err(Error::new(
+                ErrorKind::Sql,
+                "SQL_TOO_COMPLEX",
+                format!(
+                    "more than {NATURAL_JOINS} NATURAL joins: SQLite compares all columns of all tables each \
+                     time. Name the columns, with USING"
+                ),
+            ));
+        }
+    }
+    if role == Role::Writer {
+        joins::check(sql)?;
+    }
+    if role == Role::Writer && keyword.eq_ignore_ascii_case("ALTER") {
+        alter::check_text(sql)?;
+    }
+    // A foreign key or a new name that refers to our tables is nothing that the authorizer sees.
+    if role == Role::Writer
+        && (keyword.eq_ignore_ascii_case("CREATE") || keyword.eq_ignore_ascii_case("ALTER"))
+        && sql.to_ascii_lowercase().contains(internal::INTERNAL_PREFIX)
+    {
+        return Err(refusals::internal_table());
+    }
+    Ok(())
+}

@@ -1,0 +1,76 @@
+//! Keeps FTS5's per-connection state out of replicated data.
+//!
+//! FTS5 numbers a connection's cursors and returns the number in the column named after the table;
+//! a search for `*reads` returns the connection's read count. A newly connected index has not yet
+//! read its configuration version, and would write it as 0. All of these depend on when the node
+//! started.
+
+use quorumlite_base::error::Result;
+use rusqlite::Connection;
+
+use crate::functions::full_text;
+use crate::policy::authorizer::UserStatement;
+use crate::runtime::error::Failure;
+use crate::runtime::internal::transaction_lost;
+use crate::runtime::{context, internal};
+use crate::sql::{begins_with, identifier, mentions, quote, tokens};
+
+/// Whether `sql` may set an option of an index: it names the column `rank`, which has the value.
+/// <https://www.sqlite.org/fts5.html#configuration_options>
+pub(crate) fn may_set_options(sql: &str) -> bool {
+    let writes = ["INSERT", "REPLACE", "WITH"];
+    begins_with(sql, &writes)
+        && mentions(sql, "rank")
+        && tokens(sql).filter_map(identifier).any(|name| name.eq_ignore_ascii_case("rank"))
+}
+
+/// Whether `user`'s statement, which was just compiled, reads the column of an index that is called like it. It needs
+/// a connection that remembered nothing when its command began.
+pub(crate) fn exposes_connection_state(conn: &Connection, user: &UserStatement) -> Result<bool> {
+    let Some(names) = user.named_like_tables().filter(|names| !names.is_empty()) else {
+        return Ok(false);
+    };
+    user.pause();
+    let sql = "SELECT 1 FROM sqlite_schema WHERE name = ?1 COLLATE NOCASE AND type = 'table' AND rootpage = 0";
+    let found = names.iter().try_fold(false, |found, name| {
+        Ok(found || internal::with(conn, sql, |statement| statement.exists([name]))?)
+    });
+    user.resume();
+    found
+}
+
+/// To be called before a statement of a write begins to run, on a connection with no other under way.
+///
+/// # Errors
+/// Only this node's own trouble.
+pub fn begin(conn: &Connection, user: &UserStatement) -> Result<(), Failure> {
+    if context::with(|c| c.fts_connected.get()) {
+        user.pause();
+        let in_transaction = !conn.is_autocommit();
+        read_options(conn)?;
+        if in_transaction && conn.is_autocommit() {
+            // SQLite has rolled everything back, and would commit what comes now by itself.
+            return Err(Failure::Node(transaction_lost()));
+        }
+        context::with(|c| c.fts_connected.set(false));
+    }
+    full_text::reset_cursor_numbers(conn);
+    Ok(())
+}
+
+/// Has each index read how often its options were changed, as every search does first, and with that what others have
+/// written since.
+pub fn read_options(conn: &Connection) -> Result<(), Failure> {
+    let indexes = "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage = 0 \
+                   AND sql LIKE '%fts5%' ORDER BY name";
+    let names = internal::with(conn, indexes, |statement| {
+        statement.query_map([], |row| row.get(0))?.collect::<rusqlite::Result<Vec<String>>>()
+    });
+    for name in names.map_err(Failure::Node)? {
+        // Not for a row: its content may be a view of the user's, which runs for as long as it likes. An index that is
+        // damaged says so to whoever uses it.
+        let look = format!("SELECT 1 FROM main.{}('\"\"')", quote(&name));
+        let _ = internal::with(conn, &look, |statement| statement.exists([]));
+    }
+    Ok(())
+}

@@ -1,0 +1,24 @@
+//! Schema features that need extra care when a command is applied.
+
+use quorumlite_base::error::Result;
+use rusqlite::Connection;
+
+use crate::runtime::internal;
+
+/// Whether there are virtual tables, other than those that SQLite makes up.
+pub(crate) fn has_virtual_tables(conn: &Connection) -> Result<bool> {
+    let sql = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND rootpage = 0";
+    internal::with(conn, sql, |s| s.exists([]))
+}
+
+/// Whether there may be foreign keys.
+pub(crate) fn has_references(conn: &Connection) -> Result<bool> {
+    let sql = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND sql LIKE '%references%'";
+    internal::with(conn, sql, |s| s.exists([]))
+}
+
+/// Whether a trigger, a view or another part of the schema may ask for `changes()`.
+pub(crate) fn uses_changes(conn: &Connection) -> Result<bool> {
+    let sql = "SELECT 1 FROM sqlite_schema WHERE sql LIKE '%changes%'";
+    internal::with(conn, sql, |s| s.exists([]))
+}

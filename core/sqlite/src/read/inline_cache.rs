@@ -1,0 +1,37 @@
+//! [`InlineCache`]: the SQL texts whose last read was fast enough to run on the calling thread.
+
+use std::hash::BuildHasher;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use foldhash::fast::FixedState;
+use quorumlite_base::statement::Statement;
+
+/// A read that takes no longer has ended at once.
+const INLINE_THRESHOLD: Duration = Duration::from_micros(200);
+
+pub(crate) const LARGE_CACHES: usize = 2;
+
+/// See the module's documentation. A text has one place, from which it pushes out another one.
+pub(crate) struct InlineCache {
+    hashes: [AtomicU64; 512],
+    /// Not seeded by addresses: which texts meet in a place would differ between two runs of a simulation.
+    hasher: FixedState,
+}
+
+impl InlineCache {
+    pub(crate) fn new() -> InlineCache {
+        InlineCache { hashes: [const { AtomicU64::new(0) }; _], hasher: FixedState::default() }
+    }
+
+    pub(crate) fn slot(&self, sql: &str) -> (&AtomicU64, u64) {
+        let hash = self.hasher.hash_one(sql);
+        (&self.hashes[hash as usize % self.hashes.len()], hash)
+    }
+
+    /// Takes note of how long a read has taken.
+    pub(crate) fn took(&self, statement: &Statement, time: Duration) {
+        let (slot, hash) = self.slot(&statement.sql);
+        slot.store(if time <= INLINE_THRESHOLD { hash } else { 0 }, Ordering::Relaxed);
+    }
+}

@@ -1,0 +1,32 @@
+//! [`Reader`]: a read connection and the state that stays with it.
+
+use std::sync::Arc;
+use std::thread::ThreadId;
+
+use quorumlite_base::statement::Statement;
+use rusqlite::{Connection, InterruptHandle};
+
+use crate::read::permits::Permit;
+use crate::speculative::executor::SpeculativeExecutor;
+use crate::state::settings::Switches;
+
+/// A connection, and what interrupts it.
+pub(crate) struct Reader {
+    /// Goes first: it reads the state that the connection holds.
+    pub(crate) speculative: Option<Box<SpeculativeExecutor>>,
+    pub(crate) conn: Connection,
+    pub(crate) handle: Arc<InterruptHandle>,
+    /// Those that are in force on it.
+    pub(crate) switches: Switches,
+    /// The thread of its last quick read, whose processor may still have it in its caches.
+    pub(crate) thread: Option<ThreadId>,
+    /// Where it has a large page cache.
+    pub(crate) large_cache: Option<Permit>,
+}
+
+impl Reader {
+    /// Whether it is known that trying `statement` on it ends at once.
+    pub(crate) fn is_brief(&self, statement: &Statement) -> bool {
+        self.speculative.as_ref().is_some_and(|speculative| speculative.is_brief(statement))
+    }
+}

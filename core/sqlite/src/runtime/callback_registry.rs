@@ -1,0 +1,110 @@
+//! [`CallbackRegistry`]: a session's user-defined functions, collations and hooks.
+
+use std::cmp::Ordering;
+use std::num::NonZeroU32;
+use std::sync::Arc;
+
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::value::Value;
+
+#[derive(Clone, Default)]
+pub struct CallbackRegistry {
+    /// Of two with the same name and arity the later one counts.
+    pub functions: Vec<Function>,
+    pub collations: Vec<(String, Arc<Compare>)>,
+    pub authorizer: Option<Arc<Authorize>>,
+    pub progress: Option<(NonZeroU32, Arc<Progress>)>,
+}
+
+impl CallbackRegistry {
+    /// What `name` means with so many arguments.
+    pub(crate) fn function(&self, name: &str, arguments: u8) -> Option<&Function> {
+        let of = |arity| {
+            self.functions.iter().rfind(|f| f.arity == arity && f.name.eq_ignore_ascii_case(name))
+        };
+        of(Some(arguments)).or_else(|| of(None))
+    }
+}
+
+type Compute = dyn Fn(Vec<Value>) -> Result<Value> + Send + Sync;
+
+pub type Begin = dyn Fn() -> Result<Box<dyn Aggregate>> + Send + Sync;
+
+type Compare = dyn Fn(&str, &str) -> Result<Ordering> + Send + Sync;
+
+type Authorize = dyn Fn(&Action<'_>) -> Authorization + Send + Sync;
+
+type Progress = dyn Fn() -> bool + Send + Sync;
+
+#[derive(Clone)]
+pub struct Function {
+    pub name: String,
+    pub arity: Option<u8>,
+    pub body: Body,
+}
+
+#[derive(Clone)]
+pub enum Body {
+    Scalar { compute: Arc<Compute>, deterministic: bool },
+    Aggregate { begin: Arc<Begin>, window: bool, also_empty: bool },
+}
+
+/// The state of an aggregate function for one group of rows (<https://www.sqlite.org/windowfunctions.html#udfwinfunc>). An
+/// error is that of the statement.
+pub trait Aggregate: Send {
+    /// Adds a row.
+    fn step(&mut self, arguments: Vec<Value>) -> Result<()>;
+
+    /// The result; nothing is called after it.
+    fn finalize(&mut self) -> Result<Value>;
+
+    /// Of a window function: takes out the oldest row.
+    fn inverse(&mut self, _arguments: Vec<Value>) -> Result<()> {
+        Err(failure("the window function has no inverse()"))
+    }
+
+    /// Of a window function: the result so far.
+    fn value(&mut self) -> Result<Value> {
+        Err(failure("the window function has no value()"))
+    }
+}
+
+/// What an authorizer is asked about (<https://www.sqlite.org/c3ref/c_alter_table.html>).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Action<'a> {
+    /// SQLite's number for it.
+    pub code: i32,
+    /// What they name depends on the code: a table and its column, for example.
+    pub names: [Option<&'a str>; 2],
+    /// `main`, where it concerns a database.
+    pub database: Option<&'a str>,
+    /// The trigger or view that does it.
+    pub on_behalf_of: Option<&'a str>,
+}
+
+/// The answer of an authorizer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Authorization {
+    /// It may be done, unless the node itself refuses it.
+    Allow,
+    /// The statement fails with `SQLITE_AUTH`.
+    Deny,
+    /// The column reads as NULL. A statement that writes is refused (`FORBIDDEN_CALLBACK`).
+    Ignore,
+}
+
+pub fn not_in_writes(what: &str) -> Error {
+    Error::new(
+        ErrorKind::Forbidden,
+        "FORBIDDEN_CALLBACK",
+        format!(
+            "{what} is known to this connection only, and a write runs on every node: use it in a SELECT, \
+             and write what that gives as parameters"
+        ),
+    )
+}
+
+/// The error with which SQLite reports a failed function.
+pub(crate) fn failure(message: impl Into<String>) -> Error {
+    Error::new(ErrorKind::Sql, "SQLITE_ERROR", message).with_sqlite_code(1)
+}

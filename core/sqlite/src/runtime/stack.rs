@@ -1,0 +1,40 @@
+//! Gives SQLite enough stack on any thread.
+
+/// What SQLite may need of the stack to compile a write: some calls for each trigger that fires another one,
+/// down to the limit of their depth, and up to 91 KB for each of a thousand views or common tables that hold each other
+/// within deep expressions. Only the pages that are used take memory.
+pub const DEEP_STACK: usize = 128 << 20;
+
+/// Runs `work` with that.
+///
+/// # Errors
+/// The process has no room for it among its addresses.
+pub(crate) fn with_deep_stack<T>(work: impl FnOnce() -> T) -> rusqlite::Result<T> {
+    if stacker::remaining_stack().is_some_and(|left| left >= DEEP_STACK * 3 / 4) {
+        return Ok(work());
+    }
+    // stacker would panic. Nothing of this is touched.
+    let mut room = Vec::<u8>::new();
+    if room.try_reserve_exact(DEEP_STACK + (1 << 20)).is_err() {
+        let message = format!(
+            "the process has no {} MiB of address space left, which compiling a statement may need for its stack: \
+             raise its limit (ulimit -v)",
+            DEEP_STACK >> 20
+        );
+        let code = rusqlite::ffi::Error::new(rusqlite::ffi::SQLITE_NOMEM);
+        return Err(rusqlite::Error::SqliteFailure(code, Some(message)));
+    }
+    drop(std::hint::black_box(room));
+    Ok(stacker::grow(DEEP_STACK, work))
+}
+
+/// A read that finds less than this of its thread's stack left, in bytes, gets one of its own. SQLite takes
+/// more where it is not optimized.
+const STACK: usize = if cfg!(debug_assertions) { 3 << 20 } else { 1 << 20 };
+
+const NEW_STACK: usize = 4 << 20;
+
+/// Runs `work`, which runs what is compiled already, on a thread that may be anybody's.
+pub(crate) fn with_stack<T>(work: impl FnOnce() -> T) -> T {
+    stacker::maybe_grow(STACK, NEW_STACK, work)
+}

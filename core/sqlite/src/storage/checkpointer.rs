@@ -1,0 +1,124 @@
+//! [`Checkpointer`]: the connection that runs checkpoints and syncs.
+
+use std::ffi::c_int;
+use std::path::Path;
+use std::ptr;
+
+use quorumlite_base::error::{Error, Result};
+use rusqlite::{Connection, ffi};
+
+use crate::exec::connection;
+use crate::runtime::internal::sqlite_io_error;
+
+/// What a checkpoint achieved.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct CheckpointOutcome {
+    /// Frames (pages) in the write-ahead log.
+    pub wal_frames: u32,
+    /// How many of them are in the main file, too.
+    pub checkpointed_frames: u32,
+    /// Whether all that was committed when the checkpoint began is in the main file, durably. Long
+    /// reads and page images hold checkpoints up.
+    pub complete: bool,
+}
+
+/// Owns the connection that makes checkpoints.
+pub struct Checkpointer {
+    conn: Option<Connection>,
+}
+
+/// What a checkpoint may do (<https://www.sqlite.org/c3ref/wal_checkpoint_v2.html>).
+#[derive(Clone, Copy)]
+pub enum Mode {
+    /// Only looks.
+    Noop,
+    /// Waits for nobody, moves what it can.
+    Passive,
+    /// Moves everything, so that the next transaction writes over the log from its beginning, or
+    /// fails.
+    Restart,
+    /// As `Restart`, and cuts the file.
+    Truncate,
+}
+
+impl Checkpointer {
+    pub fn open(path: &Path) -> Result<Checkpointer> {
+        let conn = connection::open_checkpointer(path)?;
+        Ok(Checkpointer { conn: Some(conn) })
+    }
+
+    pub fn close(&mut self) {
+        self.conn = None;
+    }
+
+    /// # Errors
+    /// `Closed` after [`Checkpointer::close`].
+    pub fn check_open(&self) -> Result<()> {
+        self.connection().map(|_| ())
+    }
+
+    pub(crate) fn connection(&self) -> Result<&Connection> {
+        self.conn.as_ref().ok_or_else(Error::closed)
+    }
+
+    /// None where others were in the way (`SQLITE_BUSY`).
+    pub(crate) fn run(&self, mode: Mode) -> Result<Option<CheckpointOutcome>> {
+        let mode = match mode {
+            Mode::Noop => ffi::SQLITE_CHECKPOINT_NOOP,
+            Mode::Passive => ffi::SQLITE_CHECKPOINT_PASSIVE,
+            Mode::Restart => ffi::SQLITE_CHECKPOINT_RESTART,
+            Mode::Truncate => ffi::SQLITE_CHECKPOINT_TRUNCATE,
+        };
+        let (mut frames, mut done): (c_int, c_int) = (-1, -1);
+        // SAFETY: the handle is that of an open connection, which the caller's `&self`, behind the
+        // checkpointer's mutex, has to itself; the name is a C string.
+        let rc = unsafe {
+            ffi::sqlite3_wal_checkpoint_v2(
+                self.connection()?.handle(),
+                c"main".as_ptr(),
+                mode,
+                &mut frames,
+                &mut done,
+            )
+        };
+        match rc & 0xff {
+            ffi::SQLITE_OK => Ok(Some(CheckpointOutcome {
+                wal_frames: u32::try_from(frames).unwrap_or(0),
+                checkpointed_frames: u32::try_from(done).unwrap_or(0),
+                complete: frames >= 0 && frames == done,
+            })),
+            ffi::SQLITE_BUSY => Ok(None),
+            _ => Err(sqlite_io_error("a checkpoint failed", rc)),
+        }
+    }
+}
+
+/// Syncs a file of `conn`: the one that `pointer`, SQLITE_FCNTL_JOURNAL_POINTER (the write-ahead
+/// log) or SQLITE_FCNTL_FILE_POINTER (the main file), names.
+pub(crate) fn sync(conn: &Connection, pointer: c_int) -> Result<()> {
+    let mut file: *mut ffi::sqlite3_file = ptr::null_mut();
+    // SAFETY: the handle is that of an open connection, which this thread has to itself. Both
+    // operations store a `sqlite3_file*` through their argument; the file belongs to the connection
+    // and stays open at least until the connection's next use.
+    let rc = unsafe {
+        let rc = ffi::sqlite3_file_control(
+            conn.handle(),
+            c"main".as_ptr(),
+            pointer,
+            (&raw mut file).cast(),
+        );
+        if rc == ffi::SQLITE_OK && !file.is_null() && !(*file).pMethods.is_null() {
+            match (*(*file).pMethods).xSync {
+                Some(sync) => sync(file, ffi::SQLITE_SYNC_FULL),
+                None => ffi::SQLITE_MISUSE,
+            }
+        } else {
+            ffi::SQLITE_MISUSE
+        }
+    };
+    if rc == ffi::SQLITE_OK {
+        Ok(())
+    } else {
+        Err(sqlite_io_error("syncing the files of SQLite", rc))
+    }
+}

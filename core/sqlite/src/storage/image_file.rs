@@ -1,0 +1,151 @@
+//! [`ImageFile`]: reads the pages of the live database through SQLite's own file handle.
+
+use std::ffi::c_int;
+use std::path::PathBuf;
+use std::ptr;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use quorumlite_base::error::Result;
+use quorumlite_base::sync::Mutex;
+use rusqlite::{Connection, ffi};
+
+use crate::exec::connection;
+use crate::runtime::error::bad_image;
+use crate::runtime::internal::{node_error, sqlite_io_error};
+use crate::state::meta::Applied;
+use crate::vfs::paths::Files;
+
+pub struct ImageFile {
+    /// Only its file is used. Opened through SQLite, since opening and closing the file by any
+    /// other means would drop the locks that SQLite holds on it in this process.
+    pub(crate) conn: Mutex<Option<Connection>>,
+    pub(crate) applied: Applied,
+    pub(crate) len: u64,
+    pub(crate) page_size: u32,
+    pub(crate) wal: PathBuf,
+    /// It may not be read any more once the write-ahead log is longer than this.
+    pub(crate) held_up: u64,
+    /// The file has changed since.
+    pub(crate) is_over: AtomicBool,
+}
+
+impl ImageFile {
+    pub(crate) fn open(files: &Files, applied: Applied, held_up: u64) -> Result<ImageFile> {
+        let conn = connection::open_reader(&files.main)?;
+        let len = main_size(&conn)?;
+        let mut header = [0; HEADER];
+        read_main(&conn, 0, &mut header)?;
+        let page_size = check_header(&header, len)?;
+        let (wal, held_up) = (files.wal.clone(), held_up.max(len));
+        let (conn, is_over) = (Mutex::new(Some(conn)), AtomicBool::new(false));
+        Ok(ImageFile { conn, applied, len, page_size, wal, held_up, is_over })
+    }
+
+    /// The file is about to change: returns when nobody reads it, and nobody will.
+    pub fn end(&self) {
+        let _nobody_reads = self.conn.lock();
+        self.is_over.store(true, Ordering::Release);
+    }
+
+    /// As [`ImageFile::end`], and does not keep the file open.
+    pub fn close(&self) {
+        self.end();
+        *self.conn.lock() = None;
+    }
+
+    /// What it contains.
+    pub fn applied(&self) -> &Applied {
+        &self.applied
+    }
+}
+
+/// As [`read_main`], into zeros, from anywhere in a file that is locked.
+pub(crate) fn read_pages(conn: &Connection, offset: u64, bytes: &mut [u8]) -> Result<()> {
+    #[cfg(windows)]
+    {
+        use crate::vfs::file_lock::LOCKED_BYTE;
+
+        if (offset..offset + bytes.len() as u64).contains(&LOCKED_BYTE) {
+            let (before, after) = bytes.split_at_mut((LOCKED_BYTE - offset) as usize);
+            let parts = [(offset, before), (LOCKED_BYTE + 1, &mut after[1..])];
+            let mut parts = parts.into_iter().filter(|(_, part)| !part.is_empty());
+            return parts.try_for_each(|(offset, part)| read_main(conn, offset, part));
+        }
+    }
+    read_main(conn, offset, bytes)
+}
+
+/// The size of SQLite's header, <https://www.sqlite.org/fileformat2.html#the_database_header>.
+pub(crate) const HEADER: usize = 100;
+
+/// Checks the header of a database file of `len` bytes and gives its page size.
+pub(crate) fn check_header(header: &[u8; HEADER], len: u64) -> Result<u32> {
+    if !header.starts_with(b"SQLite format 3\0") {
+        return Err(bad_image("it is not an SQLite database"));
+    }
+    let page_size = match u16::from_be_bytes([header[16], header[17]]) {
+        1 => 65_536,
+        n => u32::from(n),
+    };
+    if !page_size.is_power_of_two() || page_size < 512 {
+        return Err(bad_image("its page size is wrong"));
+    }
+    if header[18] != 2 || header[19] != 2 {
+        return Err(bad_image("it is not in WAL mode"));
+    }
+    let pages = u32::from_be_bytes([header[28], header[29], header[30], header[31]]);
+    if u64::from(pages) * u64::from(page_size) != len {
+        return Err(bad_image("its size is not what its header says"));
+    }
+    Ok(page_size)
+}
+
+fn main_size(conn: &Connection) -> Result<u64> {
+    let mut size = 0;
+    with_main_file(conn, |file, methods| {
+        // SAFETY: `file` is open and these are its methods, see `with_main_file`.
+        methods.xFileSize.map(|f| unsafe { f(file, &mut size) })
+    })?;
+    u64::try_from(size).map_err(|_| node_error("SQLITE_MISUSE", "a file of negative size"))
+}
+
+/// Fills `bytes` from the main database file of `conn`.
+fn read_main(conn: &Connection, offset: u64, bytes: &mut [u8]) -> Result<()> {
+    let (Ok(offset), Ok(len)) = (i64::try_from(offset), c_int::try_from(bytes.len())) else {
+        return Err(node_error("SQLITE_MISUSE", "reading beyond what SQLite can address"));
+    };
+    with_main_file(conn, |file, methods| {
+        // SAFETY: `file` is open and these are its methods, see `with_main_file`; the buffer has
+        // `len` bytes.
+        methods.xRead.map(|f| unsafe { f(file, bytes.as_mut_ptr().cast(), len, offset) })
+    })
+}
+
+fn with_main_file(
+    conn: &Connection,
+    f: impl FnOnce(*mut ffi::sqlite3_file, &ffi::sqlite3_io_methods) -> Option<c_int>,
+) -> Result<()> {
+    let mut file: *mut ffi::sqlite3_file = ptr::null_mut();
+    // SAFETY: the handle is that of an open connection that the caller has to itself. FILE_POINTER
+    // stores a `sqlite3_file*` through its argument; the main file stays open, with the same
+    // methods, for as long as the connection.
+    let (rc, methods) = unsafe {
+        let rc = ffi::sqlite3_file_control(
+            conn.handle(),
+            c"main".as_ptr(),
+            ffi::SQLITE_FCNTL_FILE_POINTER,
+            (&raw mut file).cast(),
+        );
+        (rc, if file.is_null() { None } else { (*file).pMethods.as_ref() })
+    };
+    let rc = match (rc, methods) {
+        (ffi::SQLITE_OK, Some(methods)) => f(file, methods).unwrap_or(ffi::SQLITE_MISUSE),
+        (ffi::SQLITE_OK, None) => ffi::SQLITE_MISUSE,
+        (rc, _) => rc,
+    };
+    if rc == ffi::SQLITE_OK {
+        Ok(())
+    } else {
+        Err(sqlite_io_error("reading the database file", rc))
+    }
+}

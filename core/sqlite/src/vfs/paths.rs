@@ -1,0 +1,156 @@
+//! [`Files`]: the paths of the database's files, and durable operations on them.
+
+use std::ffi::OsString;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::disk::Cause;
+use quorumlite_base::host::{disk, files};
+
+use crate::runtime::internal::node_error;
+
+/// The folder of the database within a node's directory.
+const FOLDER: &str = "state";
+
+/// Not called `.db`: other SQLite libraries cannot open it while the node is open, and shall not be
+/// tempted.
+const FILE: &str = "quorumlite.replica";
+
+/// A page image that is being received.
+const INCOMING: &str = "incoming.image";
+
+/// The paths of the database.
+#[derive(Debug, Clone)]
+pub(crate) struct Files {
+    pub(crate) folder: PathBuf,
+    pub main: PathBuf,
+    pub wal: PathBuf,
+    pub(crate) shm: PathBuf,
+    /// Where an image is put together, or received.
+    pub incoming: PathBuf,
+}
+
+impl Files {
+    /// Makes the folder and removes what an interrupted transfer left.
+    pub(crate) fn prepare(dir: &Path) -> Result<Files> {
+        let files = Files::in_directory(dir);
+        if !files.folder.is_dir() {
+            files::create_dir_all(&files.folder)
+                .map_err(|e| disk_error("create", &files.folder, e))?;
+            sync_dir(dir)?;
+        }
+        remove_with_journals(&files.incoming)?;
+        files.make_main()?;
+        Ok(files)
+    }
+
+    /// Makes the database's file where it is missing, empty: SQLite would let others read it, and
+    /// gives the files beside it the permissions of this one. Nobody can have it open yet.
+    fn make_main(&self) -> Result<()> {
+        match files::create_new(&self.main) {
+            Ok(true) => self.sync_dir(),
+            Ok(false) => Ok(()),
+            Err(e) => Err(disk_error("create", &self.main, e)),
+        }
+    }
+
+    /// Where the files are within `dir`, a node's directory.
+    pub(crate) fn in_directory(dir: &Path) -> Files {
+        let folder = dir.join(FOLDER);
+        Files {
+            main: folder.join(FILE),
+            wal: folder.join(format!("{FILE}-wal")),
+            shm: folder.join(format!("{FILE}-shm")),
+            incoming: folder.join(INCOMING),
+            folder,
+        }
+    }
+
+    /// Removes the index of the write-ahead log that an older version, or another user of SQLite, left:
+    /// ours is in memory.
+    pub(crate) fn forget_index(&self) -> Result<()> {
+        if cfg!(unix) { remove(&self.shm) } else { Ok(()) }
+    }
+
+    pub(crate) fn sync_dir(&self) -> Result<()> {
+        sync_dir(&self.folder)
+    }
+
+    /// Puts `image` in the place of the database, which nobody has open and whose write-ahead log
+    /// holds nothing that the main file lacks.
+    ///
+    /// The old log goes, durably, before the new file comes: after a crash there is the old
+    /// database or the new one, never the new one with the old log.
+    pub(crate) fn replace_main(&self, image: &Path) -> Result<()> {
+        remove(&self.wal)?;
+        remove(&self.shm)?;
+        self.sync_dir()?;
+        files::rename(image, &self.main).map_err(|e| disk_error("rename", image, e))?;
+        self.sync_dir()
+    }
+}
+
+fn remove(path: &Path) -> Result<()> {
+    match files::remove_file(path) {
+        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(disk_error("remove", path, e)),
+        _ => Ok(()),
+    }
+}
+
+/// Removes a database that nobody has open, and all that SQLite would put over the next one of that name.
+pub(crate) fn remove_with_journals(path: &Path) -> Result<()> {
+    for ending in ["-journal", "-wal", "-shm"] {
+        remove(&beside(path, ending))?;
+    }
+    remove(path)
+}
+
+/// Makes the names in a folder durable.
+pub(crate) fn sync_dir(path: &Path) -> Result<()> {
+    files::sync_dir(path).map_err(|e| disk_error("sync", path, e))
+}
+
+pub(crate) fn disk_error(verb: &str, path: &Path, e: io::Error) -> Error {
+    let text = format!("cannot {verb} {}: {e}", path.display());
+    let cause = Cause::of(&e);
+    let advised = format!("{text}; {}", cause.advice());
+    match cause {
+        Cause::TooManyFiles => disk::too_many_files(text),
+        Cause::Permission | Cause::NoDirectory => {
+            Error::new(ErrorKind::Config, "DATA_DIRECTORY", advised)
+        }
+        _ => node_error("DISK_ERROR", advised),
+    }
+    .with_source(e)
+}
+
+/// The file that SQLite calls like `path`, with `ending`.
+pub fn beside(path: &Path, ending: &str) -> PathBuf {
+    let mut name = OsString::from(path);
+    name.push(ending);
+    name.into()
+}
+
+/// SQLite's `MAX_PATHNAME`, less what it adds for the names of other files.
+const LONGEST_PATH: usize = 512 - 8;
+
+/// The path as SQLite is to be given it: absolute, since it takes a name that begins with `file:` for a
+/// URI.
+///
+/// # Errors
+/// `Config` (`CONFIG_DIRECTORY`) where it is longer than SQLite can use.
+pub fn absolute(path: &Path) -> quorumlite_base::error::Result<PathBuf> {
+    let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    if absolute.as_os_str().len() > LONGEST_PATH {
+        return Err(Error::config(
+            "CONFIG_DIRECTORY",
+            format!(
+                "the path of the database, {}, is longer than the {LONGEST_PATH} bytes that SQLite \
+                 can use; name a data directory with a shorter one",
+                absolute.display()
+            ),
+        ));
+    }
+    Ok(absolute)
+}

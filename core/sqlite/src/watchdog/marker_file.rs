@@ -1,0 +1,108 @@
+//! The format of the file `applying`.
+
+use std::fs::File;
+use std::path::Path;
+
+use quorumlite_base::host::folder::{FileId, check_descriptor};
+use quorumlite_base::host::system::FileExt;
+
+pub(crate) const FILE: &str = "applying";
+
+pub(crate) const MAGIC: [u8; 8] = *b"QLAPPLY1";
+
+/// What counts, with its checksum.
+pub(crate) const CHECKED: usize = 56;
+
+/// What is written for each transaction.
+pub(crate) const HEAD: usize = 64;
+
+pub(crate) const SLOW_AT: u64 = 60;
+
+pub(crate) const RUNNING_AT: u64 = 61;
+
+pub(crate) const FAILED_AT: u64 = 62;
+
+pub(crate) const REASON_AT: u64 = 64;
+
+pub(crate) const LENGTH: usize = 512;
+
+/// Entries that were being applied when the process ended, all of them or one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct Suspect {
+    pub(crate) first: u64,
+    pub(crate) last: u64,
+    pub(crate) crashes: u32,
+    pub(crate) points: u32,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct Record {
+    /// What is being applied; 0 where nothing is.
+    pub(crate) first: u64,
+    pub(crate) last: u64,
+    pub(crate) boot: u64,
+    pub(crate) suspect: Suspect,
+}
+
+/// What a file says.
+#[derive(Debug, Default)]
+pub(crate) struct Found {
+    pub(crate) record: Record,
+    pub(crate) slow: bool,
+    pub(crate) running: bool,
+    pub(crate) failed: bool,
+    pub(crate) reason: String,
+}
+
+impl Record {
+    pub(crate) fn encode(&self) -> [u8; HEAD] {
+        let mut out = [0; HEAD];
+        let Suspect { first, last, crashes, points } = self.suspect;
+        out[..8].copy_from_slice(&MAGIC);
+        for (i, word) in [self.first, self.last, self.boot, first, last].into_iter().enumerate() {
+            out[8 + 8 * i..16 + 8 * i].copy_from_slice(&word.to_le_bytes());
+        }
+        out[48..52].copy_from_slice(&crashes.to_le_bytes());
+        out[52..56].copy_from_slice(&points.to_le_bytes());
+        let crc = crc32c::crc32c(&out[..CHECKED]);
+        out[CHECKED..CHECKED + 4].copy_from_slice(&crc.to_le_bytes());
+        out
+    }
+}
+
+pub(crate) fn decode(bytes: &[u8]) -> Option<Found> {
+    let word = |at: usize| Some(u64::from_le_bytes(bytes.get(at..at + 8)?.try_into().ok()?));
+    let half = |at: usize| Some(u32::from_le_bytes(bytes.get(at..at + 4)?.try_into().ok()?));
+    if bytes.get(..8)? != MAGIC || half(CHECKED)? != crc32c::crc32c(bytes.get(..CHECKED)?) {
+        return None;
+    }
+    let suspect =
+        Suspect { first: word(32)?, last: word(40)?, crashes: half(48)?, points: half(52)? };
+    let flag = |at: u64| bytes.get(at as usize).is_some_and(|b| *b != 0);
+    let reason = bytes.get(REASON_AT as usize..).unwrap_or_default();
+    let end = reason.iter().position(|b| *b == 0).unwrap_or(reason.len());
+    Some(Found {
+        record: Record { first: word(8)?, last: word(16)?, boot: word(24)?, suspect },
+        slow: flag(SLOW_AT),
+        running: flag(RUNNING_AT),
+        failed: flag(FAILED_AT),
+        reason: String::from_utf8_lossy(&reason[..end]).into_owned(),
+    })
+}
+
+/// The file, and which one it was when it was opened: the application may have closed its number, and another file may
+/// have got that.
+#[derive(Debug)]
+pub(crate) struct MarkFile {
+    pub(crate) file: File,
+    pub(crate) id: FileId,
+}
+
+pub(crate) fn write(file: Option<&MarkFile>, at: u64, bytes: &[u8]) {
+    let Some(MarkFile { file, id }) = file else { return };
+    let written =
+        check_descriptor(file, *id, Path::new(FILE)).and_then(|()| file.write_all_at(bytes, at));
+    if let Err(e) = written {
+        tracing::debug!(error = %e, "the mark of what is being applied was not written");
+    }
+}
