@@ -42,7 +42,7 @@ fn every_clock_shows_the_commands_time() {
     };
     assert_eq!(engine.values("SELECT * FROM t"), [row(1, "06"), row(2, "07")]);
     assert_eq!(engine.one("SELECT at FROM log"), Value::Real(981_173_106.789));
-    let _guard = context::enter(CONTEXT);
+    let _guard = command_context::enter(CONTEXT);
     assert_eq!(engine.one("SELECT CURRENT_TIMESTAMP"), text("2001-02-03 04:05:06"));
     assert_eq!(engine.one("SELECT julianday()"), Value::Real(2_451_943.670_217_465));
 }
@@ -79,7 +79,7 @@ fn randomness_comes_from_the_seed_in_the_order_of_execution() {
     let plain = Connection::open_in_memory().unwrap();
     plain.query_row("SELECT random()", [], |_| Ok(())).unwrap();
     for engine in [&one, &other] {
-        let _guard = context::enter(CONTEXT);
+        let _guard = command_context::enter(CONTEXT);
         engine.run("INSERT INTO t(id) VALUES (1), (2), (3)");
         engine.run("INSERT INTO t(id) SELECT abs(random() % 1000000) + 10 FROM t ORDER BY random() LIMIT 2");
     }
@@ -115,7 +115,7 @@ fn randomblob_keeps_sqlites_rules() {
 fn local_time_is_refused_in_a_command_and_fine_elsewhere() {
     let engine = Engine::new();
     {
-        let _guard = context::enter(CONTEXT);
+        let _guard = command_context::enter(CONTEXT);
         for sql in [
             "SELECT datetime('now', 'localtime')",
             "SELECT datetime('2020-01-01', 'utc')",

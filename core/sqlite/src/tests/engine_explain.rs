@@ -14,7 +14,7 @@ fn soon() -> Instant {
 }
 
 /// All that a query answers, as one text.
-fn rewrite(readers: &Readers, sql: &str) -> String {
+fn shown(readers: &Readers, sql: &str) -> String {
     let rows = readers.query(&sql.into(), soon()).unwrap_or_else(|e| panic!("{sql}: {e}")).0;
     format!("{:?}", rows.values())
 }

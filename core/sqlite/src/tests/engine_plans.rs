@@ -36,7 +36,7 @@ fn plans_do_not_depend_on_when_a_statement_was_compiled() {
         "DELETE FROM t WHERE ts BETWEEN unixepoch('now', '-1 day') AND unixepoch('now') AND k = 3",
     ] {
         let programs = [0, 1001, 1005, 5000].map(|now| {
-            let _context = context::enter(at(now));
+            let _context = command_context::enter(at(now));
             engine.conn.flush_prepared_statement_cache();
             program(&engine, sql)
         });

@@ -92,7 +92,7 @@ fn load(text: &Path, to: &Path) {
 }
 
 fn write_dump(copy: &Path, to: &Path) {
-    dump(copy, &[], fs::File::create(to).unwrap(), to, &Cancel::new()).unwrap();
+    dump::dump(copy, &[], fs::File::create(to).unwrap(), to, &Cancel::new()).unwrap();
 }
 
 #[test]
