@@ -17,7 +17,7 @@ use crate::session::SessionOptions;
 /// Opens a node.
 #[napi]
 pub fn open_blocking<'e>(env: &'e Env, options: OpenOptions) -> Result<Object<'e>> {
-    wait(env, async { Node::open(Config::try_from(options)?).await.map(Success::Opened) })
+    wait(env, async { Node::open(Config::try_from(options.config)?).await.map(Success::Opened) })
 }
 
 /// Closes it.

@@ -9,7 +9,7 @@ use napi::{Env, Error, Result};
 use napi_derive::napi;
 use quorumlite::EventStream;
 
-use crate::outcome::event;
+use crate::generated::Event;
 use crate::runtime::runtime;
 
 /// The native half of a stream of events.
@@ -50,7 +50,7 @@ impl NativeEvents {
         match self.events.try_next() {
             Poll::Pending => {}
             Poll::Ready(None) => o.set("value", Null)?,
-            Poll::Ready(Some(next)) => o.set("value", event(env, &next)?)?,
+            Poll::Ready(Some(next)) => o.set("value", Event::from(next))?,
         }
         Ok(o)
     }

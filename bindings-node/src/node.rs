@@ -10,8 +10,9 @@ use crate::backup::{NativeBackup, NativeUpload};
 use crate::config::{OpenOptions, seconds, voter_policy};
 use crate::convert::{Parameters, statement};
 use crate::events::NativeEvents;
+use crate::generated::Status;
 use crate::operation::{Cancel, OnCancel, block, ended, guarded, outcome, start};
-use crate::outcome::{Success, given, status};
+use crate::outcome::{Success, given};
 use crate::runtime::{forget, remember, runtime};
 use crate::session::{NativeSession, SessionOptions};
 use crate::transaction::{NativeAttempts, TransactionOptions};
@@ -20,7 +21,7 @@ use crate::transaction::{NativeAttempts, TransactionOptions};
 #[napi]
 pub fn open<'e>(env: &'e Env, options: OpenOptions, cancel: Cancel<'_>) -> Result<Object<'e>> {
     let bigint = options.bigint.unwrap_or_default();
-    match Config::try_from(options) {
+    match Config::try_from(options.config) {
         Ok(config) => start(env, bigint, cancel, OnCancel::Abandon, async move {
             Node::open(config).await.map(Success::Opened)
         }),
@@ -352,7 +353,7 @@ impl NativeNode {
     #[napi]
     pub fn status<'e>(&self, env: &'e Env) -> Result<Object<'e>> {
         match self.node.status() {
-            Ok(s) => given(env, status(env, &s)?),
+            Ok(s) => given(env, Status::from(s)),
             Err(e) => ended(env, e),
         }
     }

@@ -2,14 +2,14 @@
 //! rejects: it resolves to `{ value }`, `{ failure }` or `{}` (cancelled), because a rejection of
 //! napi could not carry a code of our own. `ts/outcome.ts` takes it apart again.
 
-use napi::bindgen_prelude::{Array, BigInt, BufferSlice, JsObjectValue, Null, Object, ToNapiValue};
+use napi::bindgen_prelude::{BigInt, BufferSlice, JsObjectValue, Null, Object, ToNapiValue};
 use napi::{Env, Result, sys};
 use quorumlite::{
-    BackupSummary, CheckReport, ContentHash, Error, Event, ExecuteResult, Member, Node,
-    QueuedWrite, Recovery, RowStream, Rows, ScriptSummary, SnapshotProgress, StatementInfo, Status,
-    TransactionResult, Value,
+    BackupSummary, CheckReport, ContentHash, Error, ExecuteResult, Member, Node, QueuedWrite,
+    Recovery, RowStream, Rows, ScriptSummary, StatementInfo, TransactionResult, Value,
 };
 
+use crate::generated;
 use crate::lock::{NativeLock, set_holder};
 use crate::node::NativeNode;
 use crate::queue::NativeQueuedWrite;
@@ -131,124 +131,11 @@ fn executed<'e>(env: &'e Env, r: ExecuteResult, bigint: bool) -> Result<Object<'
     Ok(o)
 }
 
-fn members<'e>(env: &'e Env, members: &[Member]) -> Result<Array<'e>> {
-    let mut array = env.create_array(0)?;
-    for m in members {
-        let mut o = Object::new(env)?;
-        o.set("nodeId", m.node_id.as_str())?;
-        o.set("address", m.address.as_str())?;
-        o.set("role", m.role.as_str())?;
-        set_or_null(&mut o, "reachable", m.reachable)?;
-        set_or_null(&mut o, "appliedIndex", m.applied_index.map(|i| i as f64))?;
-        set_or_null(&mut o, "lag", m.lag.map(|n| n as f64))?;
-        set_or_null(&mut o, "roundTripUs", m.round_trip_us.map(|us| us as f64))?;
-        set_or_null(&mut o, "clockOffsetUs", m.clock_offset_us.map(|us| us as f64))?;
-        set_or_null(&mut o, "version", m.version.as_deref())?;
-        progress(env, &mut o, m.snapshot.as_ref())?;
-        array.insert(o)?;
-    }
-    Ok(array)
-}
-
 fn set_or_null(o: &mut Object<'_>, name: &str, v: Option<impl ToNapiValue>) -> Result<()> {
     match v {
         Some(v) => o.set_named_property(name, v),
         None => o.set_named_property(name, Null),
     }
-}
-
-/// Sets `snapshot`.
-fn progress(env: &Env, o: &mut Object<'_>, progress: Option<&SnapshotProgress>) -> Result<()> {
-    let Some(progress) = progress else { return o.set("snapshot", Null) };
-    let mut p = Object::new(env)?;
-    p.set("totalBytes", progress.total_bytes as f64)?;
-    p.set("presentBytes", progress.present_bytes as f64)?;
-    p.set("receivedBytes", progress.received_bytes as f64)?;
-    o.set("snapshot", p)
-}
-
-/// The fields of `Event` in `ts/types.ts`.
-pub(crate) fn event<'e>(env: &'e Env, e: &Event) -> Result<Object<'e>> {
-    let mut o = Object::new(env)?;
-    o.set("kind", e.kind.as_str())?;
-    set_or_null(&mut o, "nodeId", e.node_id.as_deref())?;
-    set_or_null(&mut o, "term", e.term.map(|n| n as f64))?;
-    set_or_null(&mut o, "index", e.index.map(|n| n as f64))?;
-    o.set("missed", e.missed as f64)?;
-    o.set("message", e.message.as_str())?;
-    Ok(o)
-}
-
-/// The fields of `Status` in `ts/types.ts`.
-pub(crate) fn status<'e>(env: &'e Env, s: &Status) -> Result<Object<'e>> {
-    let mut o = Object::new(env)?;
-    o.set("nodeId", s.node_id.as_str())?;
-    o.set("clusterId", s.cluster_id.as_str())?;
-    o.set("role", s.role.as_str())?;
-    o.set("state", s.state)?;
-    set_or_null(&mut o, "leaderId", s.leader_id.as_deref())?;
-    o.set("term", s.term as f64)?;
-    set_or_null(&mut o, "notServing", s.not_serving.as_deref())?;
-    o.set("lastLogIndex", s.last_log_index as f64)?;
-    o.set("commitIndex", s.commit_index as f64)?;
-    o.set("appliedIndex", s.applied_index as f64)?;
-    o.set("durableIndex", s.durable_index as f64)?;
-    o.set("purgedIndex", s.purged_index as f64)?;
-    o.set("logBytes", s.log_bytes as f64)?;
-    o.set("waitingProposals", s.waiting_proposals as f64)?;
-    o.set("waitingEntries", s.waiting_entries as f64)?;
-    o.set("runningReads", s.running_reads as f64)?;
-    o.set("waitingReads", s.waiting_reads as f64)?;
-    set_or_null(&mut o, "address", s.address.as_deref())?;
-    set_or_null(&mut o, "lastRefusal", s.last_refusal.as_deref())?;
-    o.set("checkedIndex", s.checked_index as f64)?;
-    set_or_null(&mut o, "divergence", s.divergence.as_deref())?;
-    set_or_null(&mut o, "clockWarning", s.clock_warning.as_deref())?;
-    o.set("backupIndex", s.backup_index as f64)?;
-    set_or_null(&mut o, "backupError", s.backup_error.as_deref())?;
-    o.set("version", s.version)?;
-    o.set("sqliteVersion", s.sqlite_version)?;
-    o.set("applyLevel", s.apply_level)?;
-    o.set("clusterLevel", s.cluster_level)?;
-    o.set("fingerprint", s.fingerprint.as_str())?;
-    set_or_null(&mut o, "voters", s.voters)?;
-    match &s.halted {
-        None => o.set("halted", Null)?,
-        Some(halted) => {
-            let mut h = Object::new(env)?;
-            h.set("index", halted.index as f64)?;
-            h.set("attempts", halted.attempts)?;
-            h.set("reason", halted.reason.as_str())?;
-            o.set("halted", h)?;
-        }
-    }
-    progress(env, &mut o, s.snapshot.as_ref())?;
-    o.set("members", members(env, &s.members)?)?;
-    Ok(o)
-}
-
-/// The fields of `CheckReport` in `ts/types.ts`.
-fn checked<'e>(env: &'e Env, report: &CheckReport) -> Result<Object<'e>> {
-    let mut findings = env.create_array(0)?;
-    for finding in &report.findings {
-        let mut f = Object::new(env)?;
-        f.set("severity", finding.severity.as_str())?;
-        f.set("code", finding.code.as_str())?;
-        f.set("message", finding.message.as_str())?;
-        findings.insert(f)?;
-    }
-    let mut o = Object::new(env)?;
-    o.set("ok", report.ok)?;
-    o.set("nodeId", report.node_id.as_str())?;
-    o.set("clusterId", report.cluster_id.as_str())?;
-    o.set("term", report.term as f64)?;
-    o.set("lastLogTerm", report.last_log_term as f64)?;
-    o.set("lastLogIndex", report.last_log_index as f64)?;
-    o.set("purgedIndex", report.purged_index as f64)?;
-    o.set("appliedIndex", report.applied_index as f64)?;
-    o.set("members", members(env, &report.members)?)?;
-    o.set("findings", findings)?;
-    Ok(o)
 }
 
 /// The fields of `StatementInfo` in `ts/types.ts`.
@@ -358,23 +245,13 @@ fn success<'e>(env: &'e Env, s: Success, bigint: bool) -> Result<Object<'e>> {
         }
         Success::Next(None) => o.set(value, Null)?,
         Success::Next(Some(r)) => o.set(value, rows(env, r, bigint)?)?,
-        Success::Members(m) => o.set(value, members(env, &m)?)?,
+        Success::Members(m) => {
+            o.set(value, Vec::from_iter(m.into_iter().map(generated::Member::from)))?
+        }
         Success::Text(text) => o.set(value, text)?,
-        Success::Hash(h) => {
-            let mut hash = Object::new(env)?;
-            hash.set("hash", h.hash)?;
-            hash.set("index", h.index as f64)?;
-            o.set(value, hash)?
-        }
-        Success::Checked(report) => o.set(value, checked(env, &report)?)?,
-        Success::Recovered(recovery) => {
-            let mut r = Object::new(env)?;
-            r.set("nodeId", recovery.node_id)?;
-            r.set("clusterId", recovery.cluster_id)?;
-            r.set("lastLogIndex", recovery.last_log_index as f64)?;
-            r.set("removed", recovery.removed)?;
-            o.set(value, r)?
-        }
+        Success::Hash(hash) => o.set(value, generated::ContentHash::from(hash))?,
+        Success::Checked(report) => o.set(value, generated::CheckReport::from(report))?,
+        Success::Recovered(recovery) => o.set(value, generated::Recovery::from(recovery))?,
     };
     Ok(o)
 }

@@ -6,6 +6,7 @@
 import { types } from "node:util";
 import { fileURLToPath } from "node:url";
 import { datesOption, storedDate } from "./dates.js";
+import { OPTIONS } from "./generated/options.js";
 import type { NativeOpenOptions, NativeParams } from "./native.js";
 import type { Dates } from "./types.js";
 
@@ -302,10 +303,6 @@ export function signal(v: unknown): AbortSignal | undefined {
   return s;
 }
 
-function withoutUndefined(o: object): object {
-  return Object.fromEntries(Object.entries(o).filter(([, option]) => option !== undefined));
-}
-
 function texts(v: unknown, name: string): object {
   if (typeof v !== "object" || v === null || Symbol.iterator in v) {
     throw new TypeError(`${name} must be an object of strings, not ${describe(v)}`);
@@ -320,75 +317,39 @@ function date(v: unknown, name: string): number {
   return v.getTime();
 }
 
-const STORE = ["url", "options", "key"] as const;
+type Group = keyof typeof OPTIONS;
 
-function store(o: Partial<Record<(typeof STORE)[number], unknown>>): object {
-  return {
-    url: o.url instanceof URL ? o.url.href : text(o.url, "url"),
-    options: optional(o.options, "options", texts),
-    key: optional(o.key, "key", text),
-  };
+const CHECKS: Record<(typeof OPTIONS)[Group][number][2], (v: unknown, name: string) => unknown> = {
+  addresses,
+  bool: boolean,
+  bytes,
+  duration,
+  enum: text,
+  index: logIndex,
+  map: texts,
+  path,
+  text,
+  time: date,
+  u32: count,
+  url: (v, name) => (v instanceof URL ? v.href : text(v, name)),
+  Backups: (v, name) => checkGroup("Backups", options(v, name, namesOf("Backups"))),
+  Restore: (v, name) => checkGroup("Restore", options(v, name, namesOf("Restore"))),
+};
+
+function namesOf(group: Group): string[] {
+  return OPTIONS[group].map(([name]) => name);
 }
 
-function backups(v: unknown, name: string): object {
-  const more = [
-    "intervalMs",
-    "continuousMs",
-    "keep",
-    "onlyIfChanged",
-    "timestamped",
-    "compress",
-  ] as const;
-  const o = options(v, name, [...STORE, ...more]);
-  return withoutUndefined({
-    ...store(o),
-    interval: duration(o.intervalMs, "intervalMs"),
-    continuous: duration(o.continuousMs, "continuousMs"),
-    keep: optional(o.keep, "keep", count),
-    onlyIfChanged: optional(o.onlyIfChanged, "onlyIfChanged", boolean),
-    timestamped: optional(o.timestamped, "timestamped", boolean),
-    compress: optional(o.compress, "compress", boolean),
-  });
+/** Checks the options that are given, and the required `url`. Durations become seconds. */
+function checkGroup(group: Group, given: Record<string, unknown>): object {
+  const checked: Record<string, unknown> = {};
+  for (const [name, , check] of OPTIONS[group]) {
+    const v = given[name];
+    if ((v === undefined || v === null) && check !== "url") continue;
+    checked[check === "duration" ? name.replace(/Ms$/, "") : name] = CHECKS[check](v, name);
+  }
+  return checked;
 }
-
-function restore(v: unknown, name: string): object {
-  const o = options(v, name, [...STORE, "toIndex", "toTime", "cluster", "orEmpty"]);
-  return withoutUndefined({
-    ...store(o),
-    toIndex: optional(o.toIndex, "toIndex", logIndex),
-    toTime: optional(o.toTime, "toTime", date),
-    cluster: optional(o.cluster, "cluster", text),
-    orEmpty: optional(o.orEmpty, "orEmpty", boolean),
-  });
-}
-
-const OPEN_OPTIONS = [
-  "nodeId",
-  "listen",
-  "advertise",
-  "join",
-  "peers",
-  "secret",
-  "ca",
-  "cert",
-  "key",
-  "insecure",
-  "announce",
-  "socket",
-  "role",
-  "failureDomain",
-  "voters",
-  "timeoutMs",
-  "consistency",
-  "maxLogBytes",
-  "checkIntervalMs",
-  "boot",
-  "backups",
-  "restore",
-  "bigint",
-  "dates",
-  "signal",
-] as const;
 
 /** A data directory. */
 export function directory(dir: unknown): string {
@@ -400,36 +361,11 @@ export function openOptions(
   dir: unknown,
   v: unknown,
 ): { native: NativeOpenOptions; dates: Dates | undefined; signal: AbortSignal | undefined } {
-  const o = options(v, "open", OPEN_OPTIONS);
-  const given = {
-    dir: path(dir, "dir"),
-    nodeId: optional(o.nodeId, "nodeId", text),
-    listen: optional(o.listen, "listen", text),
-    advertise: optional(o.advertise, "advertise", text),
-    join: optional(o.join, "join", addresses),
-    peers: optional(o.peers, "peers", addresses),
-    secret: optional(o.secret, "secret", text),
-    ca: optional(o.ca, "ca", path),
-    cert: optional(o.cert, "cert", path),
-    key: optional(o.key, "key", path),
-    insecure: optional(o.insecure, "insecure", boolean),
-    announce: optional(o.announce, "announce", boolean),
-    socket: optional(o.socket, "socket", boolean),
-    role: optional(o.role, "role", text),
-    failureDomain: optional(o.failureDomain, "failureDomain", text),
-    voters: optional(o.voters, "voters", count),
-    timeout: duration(o.timeoutMs, "timeoutMs"),
-    consistency: optional(o.consistency, "consistency", text),
-    maxLogBytes: optional(o.maxLogBytes, "maxLogBytes", bytes),
-    checkInterval: duration(o.checkIntervalMs, "checkIntervalMs"),
-    boot: optional(o.boot, "boot", path),
-    backups: optional(o.backups, "backups", backups),
-    restore: optional(o.restore, "restore", restore),
-    bigint: optional(o.bigint, "bigint", boolean),
-  };
-  const present = Object.entries(given).filter(([, option]) => option !== undefined);
+  const o = options(v, "open", [...namesOf("Config"), "bigint", "dates", "signal"]);
+  const config = { dir: directory(dir), ...checkGroup("Config", o) };
+  const bigint = optional(o.bigint, "bigint", boolean);
   return {
-    native: Object.fromEntries(present) as unknown as NativeOpenOptions,
+    native: bigint === undefined ? { config } : { config, bigint },
     dates: datesOption(o.dates),
     signal: signal(o.signal),
   };

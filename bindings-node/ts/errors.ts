@@ -1,5 +1,7 @@
 /** What a call may reject with. */
 
+import { OPTIONS } from "./generated/options.js";
+
 /** What to do about a `QuorumliteError`; the README has a table. */
 export type ErrorKind =
   | "Sql"
@@ -28,10 +30,15 @@ export interface Failure {
 const CALLS =
   "execute_batch|execute_script|execute_script_file|query_stream|recover_lost_quorum|remove_member|" +
   "transfer_leadership|keep_voters|void_command|retry_apply|reset_clock|content_hash";
-const OPTIONS = "node_id|failure_domain|max_log_bytes|read_only";
-const DURATIONS =
-  "check_interval|max_staleness|idle_timeout|total_timeout|replace_after|remove_after";
-const NAMES = new RegExp(`(?<![\\w"'/.:])(?:${CALLS}|${OPTIONS}|(${DURATIONS}))(?![\\w"'/])`, "g");
+const OF_OPEN = OPTIONS.Config.filter(([, name]) => name.includes("_"));
+const ofOpen = (durations: boolean) =>
+  OF_OPEN.filter(([, , check]) => (check === "duration") === durations).map(([, name]) => name);
+const PLAIN = [CALLS, "read_only", ...ofOpen(false)].join("|");
+const DURATIONS = [
+  "max_staleness|idle_timeout|total_timeout|replace_after|remove_after",
+  ...ofOpen(true),
+].join("|");
+const NAMES = new RegExp(`(?<![\\w"'/.:])(?:${PLAIN}|(${DURATIONS}))(?![\\w"'/])`, "g");
 /** These tell of tables, columns and parameters, which may have such names too. */
 const ABOUT_USERS_NAMES = /^(SQLITE_|SQL_PARAMETERS$)/;
 

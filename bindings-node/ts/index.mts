@@ -1,6 +1,7 @@
 // For `import`: the same module that `require` gives, so that there is one of each class.
 export {
   AbortError,
+  ErrorCode,
   EventStream,
   Lock,
   Node,

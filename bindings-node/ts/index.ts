@@ -13,5 +13,5 @@ export { RowStream } from "./stream.js";
 export { Transaction } from "./transaction.js";
 export { real } from "./arguments.js";
 export { AbortError, type ErrorKind, QuorumliteError } from "./errors.js";
-export type * from "./stores.js";
+export { ErrorCode } from "./generated/error-code.js";
 export type * from "./types.js";

@@ -52,29 +52,7 @@ export interface NativeResult {
 }
 
 export interface NativeOpenOptions {
-  dir: string;
-  nodeId?: string;
-  listen?: string;
-  advertise?: string;
-  join?: string[];
-  peers?: string[];
-  secret?: string;
-  ca?: string;
-  cert?: string;
-  key?: string;
-  insecure?: boolean;
-  announce?: boolean;
-  socket?: boolean;
-  role?: string;
-  failureDomain?: string;
-  voters?: number;
-  timeout?: number;
-  consistency?: string;
-  maxLogBytes?: number;
-  checkInterval?: number;
-  boot?: string;
-  backups?: object;
-  restore?: object;
+  config: object;
   bigint?: boolean;
 }
 

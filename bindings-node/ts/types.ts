@@ -2,13 +2,12 @@
 
 /// <reference lib="esnext.disposable" preserve="true" />
 
-import type { Backups, Restore } from "./stores.js";
+import type { Backups, Consistency, NodeOptions } from "./generated/types.js";
 
-/** How fresh the answer of a read must be. */
-export type Consistency = "none" | "session" | "weak" | "linearizable" | "strong";
+export type * from "./generated/types.js";
 
-/** Whether a node votes. */
-export type Role = "voter" | "learner";
+/** The location of backups, as `Backups` and `Restore` both name it. */
+export type Store = Pick<Backups, "url" | "options" | "key">;
 
 /**
  * A value that SQLite stores, as it comes out: NULL, INTEGER (a `bigint` where a `number` would
@@ -180,142 +179,6 @@ export interface BackupSummary {
   bytes: number;
 }
 
-/** One member of the cluster. */
-export interface Member {
-  nodeId: string;
-  /** Its address; empty for a standalone node. */
-  address: string;
-  role: Role;
-  /** Whether it answers; `null` where it was not asked. */
-  reachable: boolean | null;
-  /** The index that it has applied, where known. */
-  appliedIndex: number | null;
-  /** How many entries of the leader's log it lacks; only the leader knows. */
-  lag: number | null;
-  /** How long it took to answer, in microseconds. */
-  roundTripUs: number | null;
-  /** How far its clock is ahead of this node's, in microseconds (negative: behind). */
-  clockOffsetUs: number | null;
-  /** The version of the library that it runs, where known. */
-  version: string | null;
-  /** The copy of the database that this node sends it; `null` where it sends none. */
-  snapshot: SnapshotProgress | null;
-}
-
-/** What a node knows about itself and its cluster at one moment. */
-export interface Status {
-  nodeId: string;
-  /** The cluster's id, 32 hexadecimal digits. */
-  clusterId: string;
-  role: Role;
-  state: "leader" | "follower" | "candidate" | "learner" | "stopped";
-  /** The node that leads, as far as this node knows. */
-  leaderId: string | null;
-  /** The current Raft term. */
-  term: number;
-  /** Why writes, and reads that need the leader, fail here now, and what to do about it. */
-  notServing: string | null;
-  /** The index of the last entry in this node's log. */
-  lastLogIndex: number;
-  /** The index up to which this node knows entries to be committed. */
-  commitIndex: number;
-  /** The index up to which entries are applied to this node's database. */
-  appliedIndex: number;
-  /** The index up to which the database survives a power cut without the log. */
-  durableIndex: number;
-  /** The last index that was purged from the log. */
-  purgedIndex: number;
-  /** Bytes of log on disk. */
-  logBytes: number;
-  /** Writes that wait until the leader, if this node is it, puts them into the log. */
-  waitingProposals: number;
-  /** Committed entries that wait until they are applied here. */
-  waitingEntries: number;
-  /** Reads and streams that this node carries out now. */
-  runningReads: number;
-  /** Those that wait in line for their turn. */
-  waitingReads: number;
-  /** The address at which other nodes reach this one; `null` for a standalone node. */
-  address: string | null;
-  /** Why the last peer that was turned away was turned away. */
-  lastRefusal: string | null;
-  /** The latest log index at which this replica was found equal to the others; 0 for never. */
-  checkedIndex: number;
-  /** The first difference between replicas that was found; see the option `checkIntervalMs`. */
-  divergence: string | null;
-  /** That clocks of members, or the time of the last command and this clock, are far apart. */
-  clockWarning: string | null;
-  /** The log index up to which automatic backups can be restored, as seen while this node led. */
-  backupIndex: number;
-  /** Why they fail, while this node leads and they do. */
-  backupError: string | null;
-  /** The version of Quorumlite. */
-  version: string;
-  /** The version of SQLite in it. */
-  sqliteVersion: string;
-  /** The newest apply level that this version knows: what log entries can mean to it. */
-  applyLevel: number;
-  /** What log entries mean in the cluster now; it rises once all members know a newer level. */
-  clusterLevel: number;
-  /**
-   * Of all else that decides what a write does: SQLite, functions, limits, the platform; members
-   * replicate only where this is equal.
-   */
-  fingerprint: string;
-  /** How many voters the cluster keeps by itself, if it does; see `Node.keepVoters`. */
-  voters: number | null;
-  /** Where this node has stopped applying, if it has; see `Node.voidCommand`. */
-  halted: Halted | null;
-  /** The snapshot that this node receives, or the last one; `null` since it was opened. */
-  snapshot: SnapshotProgress | null;
-  /** All members, as they were when last asked; `Node.members` asks them now. */
-  members: Member[];
-}
-
-/** A command that this node does not apply any more, nor anything after it. */
-export interface Halted {
-  /** The index of its entry in the log. */
-  index: number;
-  /** How often it was tried. */
-  attempts: number;
-  /** What came of it. */
-  reason: string;
-}
-
-/** What has happened on a node or in its cluster. */
-export type EventKind =
-  | "leader_changed"
-  | "member_joined"
-  | "member_removed"
-  | "member_changed"
-  | "peer_unreachable"
-  | "peer_reachable"
-  | "stopped"
-  | "halted"
-  | "resumed"
-  | "command_voided"
-  | "diverged"
-  | "snapshot_begun"
-  | "snapshot_installed"
-  | "backup_made"
-  | "backup_failed"
-  | "missed";
-
-/** Something that has happened on a node or in its cluster. */
-export interface Event {
-  kind: EventKind;
-  /** The node that it is about. */
-  nodeId: string | null;
-  /** The Raft term in which a node leads. */
-  term: number | null;
-  /** The log index of the command that is halted or was taken back. */
-  index: number | null;
-  /** How many events were lost, where the kind is `missed`. */
-  missed: number;
-  /** The same in a sentence, for people. */
-  message: string;
-}
-
 /** How much is logged. */
 export type LogLevel = "error" | "warning" | "info" | "debug" | "off";
 
@@ -331,153 +194,8 @@ export interface LogRecord {
   index: number | null;
 }
 
-/** How far a copy of the database is on its way. */
-export interface SnapshotProgress {
-  /** Bytes of the whole database. */
-  totalBytes: number;
-  /** How many of them are there. */
-  presentBytes: number;
-  /** What had to be sent for it: less where this node had an old copy, and it is compressed. */
-  receivedBytes: number;
-}
-
-/** A hash of the logical content, and the applied index that it belongs to. */
-export interface ContentHash {
-  /** SHA-256, 64 hexadecimal digits. */
-  hash: string;
-  index: number;
-}
-
-/** One thing that `check` found. */
-export interface Finding {
-  /** `error`: data is damaged or missing; `note`: worth knowing, and no damage. */
-  severity: "error" | "note";
-  /** A stable code, such as `CORRUPTION_LOG`. */
-  code: string;
-  /** What was found, and what to do. */
-  message: string;
-}
-
-/**
- * What `check` says of a data directory. Of several copies of one cluster, the one with the highest
- * `lastLogTerm`, and among these the highest `lastLogIndex`, knows most.
- */
-export interface CheckReport {
-  /** Whether nothing is damaged: no finding is an error. */
-  ok: boolean;
-  /** The node's id; empty where the directory does not say. */
-  nodeId: string;
-  /** The cluster's id, 32 hexadecimal digits; empty before the node has joined one. */
-  clusterId: string;
-  /** The term of the last vote. */
-  term: number;
-  /** The term of the last entry in the log. */
-  lastLogTerm: number;
-  /** The index of the last entry in the log (0 where it is empty). */
-  lastLogIndex: number;
-  /** The last index that was purged from the log. */
-  purgedIndex: number;
-  /** The index up to which entries are applied to the database. */
-  appliedIndex: number;
-  /** The members that log and database name last; not asked whether they are there. */
-  members: Member[];
-  /** What was found; empty where there is nothing to say. */
-  findings: Finding[];
-}
-
-/** What `recoverLostQuorum` has done. */
-export interface Recovery {
-  /** The node's id, as before. */
-  nodeId: string;
-  /** The id of the new cluster, 32 hexadecimal digits. */
-  clusterId: string;
-  /** The index of the last entry of the old cluster that the new one has. */
-  lastLogIndex: number;
-  /** The members of the old cluster that are none of the new one. */
-  removed: string[];
-}
-
-/** Options of `open`. */
-export interface OpenOptions {
-  /**
-   * The name of this node in its cluster, 1 to 64 of `a-z A-Z 0-9 . _ -`. By default it is made
-   * once and kept in the directory.
-   */
-  nodeId?: string | undefined;
-  /** The address, `"host:port"`, to listen at for other nodes. Without it: no network at all. */
-  listen?: string | undefined;
-  /** The address at which other nodes reach this one; by default `listen`. */
-  advertise?: string | undefined;
-  /**
-   * Addresses of members of the cluster to join. Joining again is harmless; an empty directory with
-   * a `join` list never starts a cluster of its own.
-   */
-  join?: readonly string[] | undefined;
-  /**
-   * The addresses of all first nodes of the cluster, this one's too: the same list on each of them. They
-   * may start in any order, and a new cluster begins once all have met.
-   */
-  peers?: readonly string[] | undefined;
-  /** A secret that all nodes share; it encrypts and authenticates their connections. */
-  secret?: string | undefined;
-  /** PEM file of the authority that signed every node's certificate; instead of `secret`. */
-  ca?: string | URL | undefined;
-  /** PEM file of this node's certificate chain. */
-  cert?: string | URL | undefined;
-  /** PEM file of this node's private key. */
-  key?: string | URL | undefined;
-  /** Allow plain TCP beyond loopback. Anyone who reaches the port can read and write. */
-  insecure?: boolean | undefined;
-  /**
-   * Say on the local network (multicast DNS) where this node is. Others find it there with
-   * `"_quorumlite._tcp.local"` in `join`. Needs `secret`, or `ca`, `cert` and `key`, which decide who
-   * belongs to the cluster.
-   */
-  announce?: boolean | undefined;
-  /**
-   * Let the command line tool attach to the running node, through a socket in its directory that only
-   * this user can use; on by default.
-   */
-  socket?: boolean | undefined;
-  /** `"voter"` by default, or `"learner"` for a copy that does not vote. */
-  role?: Role | undefined;
-  /**
-   * A label for what fails together with this node: its machine, rack or zone. A cluster that keeps
-   * its voters by itself spreads them over the labels.
-   */
-  failureDomain?: string | undefined;
-  /**
-   * How many members vote in the cluster that this node begins (3, 5, 7 or 9); others wait as
-   * learners. By default all vote that are opened as voters. Changes nothing where the cluster is
-   * there already: `Node.keepVoters` does.
-   */
-  voters?: number | undefined;
-  /**
-   * Milliseconds that `open` waits until the node has joined and can serve, and the default deadline of
-   * every call; 10,000 by default.
-   */
-  timeoutMs?: number | undefined;
-  /** The level of reads that do not name one; `"session"` by default. */
-  consistency?: Consistency | undefined;
-  /** Bytes of log after which its applied and durable part is purged; 32 MiB by default. */
-  maxLogBytes?: number | undefined;
-  /**
-   * How often, in milliseconds, this node has all replicas hash their content and compare while it leads
-   * (at least 1,000); by default never. `Status.divergence` says what was found.
-   */
-  checkIntervalMs?: number | undefined;
-  /**
-   * An SQLite file, such as a backup, with whose content an empty directory begins: a standalone database, or a new
-   * cluster, whose other members join this node. A directory that has a database already stays as it is.
-   */
-  boot?: string | URL | undefined;
-  /**
-   * Has the cluster backed up to an object store or a folder while this node leads: give it to every voter.
-   * `Status.backupError` and events say what fails.
-   */
-  backups?: Backups | undefined;
-  /** Backups with whose content an empty directory begins, as with `boot`. */
-  restore?: Restore | undefined;
+/** Options of `open`. The synchronous drivers take only `NodeOptions`. */
+export interface OpenOptions extends NodeOptions {
   /** Give every INTEGER as a `bigint`, also one that a `number` could hold. */
   bigint?: boolean | undefined;
   /** Take a `Date` as a parameter, and store it so. It comes back as what is stored. */
@@ -485,9 +203,6 @@ export interface OpenOptions {
   /** Gives up opening; what was begun is closed again. */
   signal?: AbortSignal | undefined;
 }
-
-/** Those of them that the synchronous drivers take. */
-export type NodeOptions = Omit<OpenOptions, "bigint" | "dates" | "signal">;
 
 /** Options of every call. */
 export interface CallOptions {

@@ -6,10 +6,11 @@ use std::task::Poll;
 
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
-use quorumlite::{Event, EventStream};
+use quorumlite::EventStream;
 
 use crate::calls::{Call, converting};
 use crate::errors::Failure;
+use crate::generated::Event;
 use crate::operation::{Operation, Success};
 use crate::process::Process;
 
@@ -44,17 +45,6 @@ impl Drop for NativeEvents {
     }
 }
 
-fn event_to_py<'py>(py: Python<'py>, event: &Event) -> PyResult<Bound<'py, PyDict>> {
-    let d = PyDict::new(py);
-    d.set_item("kind", event.kind.as_str())?;
-    d.set_item("node_id", &event.node_id)?;
-    d.set_item("term", event.term)?;
-    d.set_item("index", event.index)?;
-    d.set_item("missed", event.missed)?;
-    d.set_item("message", &event.message)?;
-    Ok(d)
-}
-
 #[pymethods]
 impl NativeEvents {
     /// Waits until `take` gives something. Who stops waiting has taken nothing.
@@ -74,7 +64,7 @@ impl NativeEvents {
             Poll::Pending => Ok((false, None)),
             Poll::Ready(None) => Ok((true, None)),
             Poll::Ready(Some(event)) => {
-                converting(py, || Ok((true, Some(event_to_py(py, &event)?))))
+                converting(py, || Ok((true, Some(Event::from(event).into_pyobject(py)?))))
             }
         }
     }

@@ -7,12 +7,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use pyo3::prelude::*;
-use pyo3::types::{PyDict, PyList, PyTuple};
+use pyo3::types::PyDict;
 use quorumlite::host::absolute;
 use quorumlite::{
-    BackupFormat, BackupOptions, Cancel, Config, Consistency, Error, LoadOptions, Member, Node,
-    ReadOptions, Role, SessionOptions, SnapshotProgress, TransactionMode, TransactionOptions,
-    VoterPolicy, WriteOptions,
+    BackupFormat, BackupOptions, Cancel, Consistency, LoadOptions, Node, ReadOptions,
+    SessionOptions, TransactionMode, TransactionOptions, VoterPolicy, WriteOptions,
 };
 
 use crate::backup::{NativeBackup, NativeUpload};
@@ -20,6 +19,7 @@ use crate::calls::Call;
 use crate::convert;
 use crate::errors::{Failure, to_py};
 use crate::events::NativeEvents;
+use crate::generated;
 use crate::lock::lock;
 use crate::operation::{Operation, Outcome, Success};
 use crate::process::Process;
@@ -86,100 +86,10 @@ impl Drop for Handle {
 
 /// Starts to open a node.
 #[pyfunction]
-#[pyo3(signature = (dir, node_id, listen, advertise, join, peers, secret, ca, cert, key, insecure, announce, socket,
-                    role, failure_domain, voters, timeout, consistency, max_log_bytes, check_interval, boot,
-                    backups, restore))]
-#[expect(clippy::too_many_arguments, reason = "one for each option, named by the Python front")]
-pub(crate) fn open(
-    py: Python<'_>,
-    dir: Any<'_, '_>,
-    node_id: Any<'_, '_>,
-    listen: Any<'_, '_>,
-    advertise: Any<'_, '_>,
-    join: Any<'_, '_>,
-    peers: Any<'_, '_>,
-    secret: Any<'_, '_>,
-    ca: Any<'_, '_>,
-    cert: Any<'_, '_>,
-    key: Any<'_, '_>,
-    insecure: Any<'_, '_>,
-    announce: Any<'_, '_>,
-    socket: Any<'_, '_>,
-    role: Any<'_, '_>,
-    failure_domain: Any<'_, '_>,
-    voters: Any<'_, '_>,
-    timeout: Any<'_, '_>,
-    consistency: Any<'_, '_>,
-    max_log_bytes: Any<'_, '_>,
-    check_interval: Any<'_, '_>,
-    boot: Any<'_, '_>,
-    backups: Any<'_, '_>,
-    restore: Any<'_, '_>,
-) -> PyResult<Operation> {
+pub(crate) fn open(py: Python<'_>, options: Any<'_, '_>) -> PyResult<Operation> {
     let process = Process::current();
     let _call = Call::begin(process).map_err(|f| f.into_py(py))?;
-    let mut config = Config::new(convert::path("dir", dir)?)
-        .join(convert::addresses("join", join)?)
-        .peers(convert::addresses("peers", peers)?)
-        .insecure(convert::boolean("insecure", insecure)?)
-        .socket(convert::boolean("socket", socket)?)
-        .announce(convert::boolean("announce", announce)?);
-    if let Some(id) = convert::optional_text("node_id", node_id)? {
-        config = config.node_id(id);
-    }
-    if let Some(address) = convert::optional_text("listen", listen)? {
-        config = config.listen(address);
-    }
-    if let Some(address) = convert::optional_text("advertise", advertise)? {
-        config = config.advertise(address);
-    }
-    let secret = convert::optional_text("secret", secret)?;
-    let ca = convert::optional_path("ca", ca)?;
-    let cert = convert::optional_path("cert", cert)?;
-    let key = convert::optional_path("key", key)?;
-    config = match (secret, ca, cert, key) {
-        (None, None, None, None) => config,
-        (Some(secret), None, None, None) => config.secret(secret),
-        (None, Some(ca), Some(cert), Some(key)) => config.certificates(ca, cert, key),
-        (None, ..) => {
-            let message = "ca, cert and key belong together; give all three, or a secret instead";
-            return Err(to_py(py, Error::config("CONFIG_CERTIFICATES", message)));
-        }
-        (Some(_), ..) => {
-            let message = "secret and ca, cert, key exclude each other; give one or the other";
-            return Err(to_py(py, Error::config("CONFIG_CERTIFICATES", message)));
-        }
-    };
-    if let Some(role) = convert::optional_text("role", role)? {
-        config = config.role(role.parse::<Role>().map_err(|e| to_py(py, e))?);
-    }
-    if let Some(label) = convert::optional_text("failure_domain", failure_domain)? {
-        config = config.failure_domain(label);
-    }
-    if let Some(voters) = convert::count("voters", voters)? {
-        config = config.voters(voters);
-    }
-    if let Some(timeout) = convert::seconds("timeout", timeout)? {
-        config = config.timeout(timeout);
-    }
-    if let Some(level) = consistency_option(py, consistency)? {
-        config = config.consistency(level);
-    }
-    if let Some(bytes) = convert::byte_count("max_log_bytes", max_log_bytes)? {
-        config = config.max_log_bytes(bytes);
-    }
-    if let Some(interval) = convert::seconds("check_interval", check_interval)? {
-        config = config.check_interval(interval);
-    }
-    if let Some(file) = convert::optional_path("boot", boot)? {
-        config = config.boot(file);
-    }
-    if let Some(backups) = crate::stores::backups(backups)? {
-        config = config.backups(backups);
-    }
-    if let Some(restore) = crate::stores::restore(restore)? {
-        config = config.restore(restore);
-    }
+    let config = generated::config(options)?;
     config.validate().map_err(|e| to_py(py, e))?;
     // Given up, it lets go of directory and port.
     Operation::start_abandonable(process, async move {
@@ -214,35 +124,6 @@ fn write_options(timeout: Any<'_, '_>, key: Any<'_, '_>) -> PyResult<WriteOption
         timeout: convert::seconds("timeout", timeout)?,
         key: convert::optional_text("key", key)?,
     })
-}
-
-/// The numbers of `quorumlite.SnapshotProgress`.
-fn progress(p: &SnapshotProgress) -> (u64, u64, u64) {
-    (p.total_bytes, p.present_bytes, p.received_bytes)
-}
-
-fn member_to_py<'py>(py: Python<'py>, m: &Member) -> PyResult<Bound<'py, PyDict>> {
-    let d = PyDict::new(py);
-    d.set_item("node_id", &m.node_id)?;
-    d.set_item("address", &m.address)?;
-    d.set_item("role", m.role.as_str())?;
-    d.set_item("reachable", m.reachable)?;
-    d.set_item("applied_index", m.applied_index)?;
-    d.set_item("lag", m.lag)?;
-    d.set_item("round_trip_us", m.round_trip_us)?;
-    d.set_item("clock_offset_us", m.clock_offset_us)?;
-    d.set_item("version", &m.version)?;
-    d.set_item("snapshot", m.snapshot.as_ref().map(progress))?;
-    Ok(d)
-}
-
-/// A list of dictionaries with the fields of `quorumlite.Member`.
-pub(crate) fn members_to_py(py: Python<'_>, members: &[Member]) -> PyResult<Py<PyAny>> {
-    let list = PyList::empty(py);
-    for m in members {
-        list.append(member_to_py(py, m)?)?;
-    }
-    Ok(list.into_any().unbind())
 }
 
 /// Runs a part of the core on the calling thread, without the GIL.
@@ -578,45 +459,9 @@ impl NativeNode {
         Ok(NativeAttempts::new(node.attempts(options)))
     }
 
-    /// A dictionary with the fields of `quorumlite.Status`, one for each member, the numbers of
-    /// `quorumlite.SnapshotProgress`, and the fields of `quorumlite.Halted`.
-    fn status<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyTuple>> {
+    fn status<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyDict>> {
         let (call, node) = self.begin(py)?;
-        let s = detached(py, &call, || node.status())?;
-        let d = PyDict::new(py);
-        d.set_item("node_id", s.node_id)?;
-        d.set_item("cluster_id", s.cluster_id)?;
-        d.set_item("role", s.role.as_str())?;
-        d.set_item("state", s.state)?;
-        d.set_item("leader_id", s.leader_id)?;
-        d.set_item("term", s.term)?;
-        d.set_item("not_serving", s.not_serving)?;
-        d.set_item("last_log_index", s.last_log_index)?;
-        d.set_item("commit_index", s.commit_index)?;
-        d.set_item("applied_index", s.applied_index)?;
-        d.set_item("durable_index", s.durable_index)?;
-        d.set_item("purged_index", s.purged_index)?;
-        d.set_item("log_bytes", s.log_bytes)?;
-        d.set_item("waiting_proposals", s.waiting_proposals)?;
-        d.set_item("waiting_entries", s.waiting_entries)?;
-        d.set_item("running_reads", s.running_reads)?;
-        d.set_item("waiting_reads", s.waiting_reads)?;
-        d.set_item("address", s.address)?;
-        d.set_item("checked_index", s.checked_index)?;
-        d.set_item("divergence", s.divergence)?;
-        d.set_item("last_refusal", s.last_refusal)?;
-        d.set_item("clock_warning", s.clock_warning)?;
-        d.set_item("backup_index", s.backup_index)?;
-        d.set_item("backup_error", s.backup_error)?;
-        d.set_item("version", s.version)?;
-        d.set_item("sqlite_version", s.sqlite_version)?;
-        d.set_item("apply_level", s.apply_level)?;
-        d.set_item("cluster_level", s.cluster_level)?;
-        d.set_item("fingerprint", s.fingerprint)?;
-        d.set_item("voters", s.voters)?;
-        let snapshot = s.snapshot.as_ref().map(progress);
-        let halted = s.halted.map(|h| (h.index, h.attempts, h.reason));
-        (d, members_to_py(py, &s.members)?, snapshot, halted).into_pyobject(py)
+        generated::Status::from(detached(py, &call, || node.status())?).into_pyobject(py)
     }
 
     fn events(&self, py: Python<'_>) -> PyResult<NativeEvents> {

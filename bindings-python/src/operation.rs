@@ -17,6 +17,7 @@ use tokio::task::AbortHandle;
 use crate::calls::Call;
 use crate::delivery::Target;
 use crate::errors::Failure;
+use crate::generated;
 use crate::lock::lock;
 use crate::locks::NativeLock;
 use crate::node::{Handle, NativeNode};
@@ -96,13 +97,19 @@ impl Success {
             Success::Backup(b) => (b.index, b.bytes).into_pyobject(py)?.into_any().unbind(),
             Success::BackupStep(step) => crate::backup::step_to_py(py, step)?,
             Success::Rows(rows) => Py::new(py, PyRows::new(rows))?.into_any(),
-            Success::Members(members) => crate::node::members_to_py(py, &members)?,
+            Success::Members(members) => {
+                PyList::new(py, members.into_iter().map(generated::Member::from))?
+                    .into_any()
+                    .unbind()
+            }
             Success::Text(text) => text.into_pyobject(py)?.into_any().unbind(),
             Success::Bytes(bytes) => PyBytes::new(py, &bytes).into_any().unbind(),
             Success::Stream(rows) => Py::new(py, NativeStream::new(*rows))?.into_any(),
             Success::Next(None) => py.None(),
             Success::Next(Some(rows)) => Py::new(py, PyRows::new(rows))?.into_any(),
-            Success::Hash(h) => (h.hash, h.index).into_pyobject(py)?.into_any().unbind(),
+            Success::Hash(h) => {
+                generated::ContentHash::from(h).into_pyobject(py)?.into_any().unbind()
+            }
         })
     }
 }

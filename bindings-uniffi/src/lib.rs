@@ -7,6 +7,7 @@ mod config;
 mod directory;
 mod error;
 mod events;
+mod generated;
 mod lock;
 mod logging;
 mod migration;
@@ -15,8 +16,6 @@ mod operation;
 mod queue;
 mod runtime;
 mod session;
-mod status;
-mod stores;
 mod stream;
 mod transaction;
 mod value;
@@ -28,10 +27,11 @@ pub use backup::{
     BackupFormat, BackupOptions, BackupStep, BackupSummary, NativeBackup, NativeUpload,
 };
 pub use cancellation::Cancellation;
-pub use config::{Config, Consistency, ReadOptions, Role};
-pub use directory::{CheckReport, Finding, Recovery, check_directory, recover_lost_quorum};
+pub use config::ReadOptions;
+pub use directory::{check_directory, recover_lost_quorum};
 pub use error::{ErrorInfo, NativeError};
-pub use events::{Event, NativeEvents};
+pub use events::NativeEvents;
+pub use generated::*;
 pub use lock::{LockAttempt, LockHolder, LockState, NativeLock};
 pub use logging::{LogRecord, LogSink, start_logging};
 pub use migration::{Migration, MigrationStep, NativeMigrator};
@@ -39,8 +39,6 @@ pub use node::{NativeNode, open_node};
 pub use queue::NativeQueuedWrite;
 pub use runtime::{close_all, open_nodes};
 pub use session::{ColumnInfo, NativeSession, ScriptSummary, SessionOptions, StatementInfo};
-pub use status::{ContentHash, Halted, Member, SnapshotProgress, Status};
-pub use stores::{Backups, Restore};
 pub use stream::NativeStream;
 pub use transaction::{
     NativeAttempts, NativeTransaction, NativeTransactionResult, TransactionMode, TransactionOptions,

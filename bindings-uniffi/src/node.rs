@@ -9,13 +9,13 @@ use tokio::sync::watch;
 
 use crate::backup::BackupSummary;
 use crate::cancellation::Cancellation;
-use crate::config::{Config, ReadOptions, seconds};
+use crate::config::{ReadOptions, seconds};
 use crate::events::NativeEvents;
+use crate::generated::{Config, ContentHash, Member, Status};
 use crate::operation::{Result, abandonable, detachable};
 use crate::queue::NativeQueuedWrite;
 use crate::runtime::{forget, remember, runtime};
 use crate::session::{NativeSession, ScriptSummary, SessionOptions};
-use crate::status::{ContentHash, Member, Status};
 use crate::stream::NativeStream;
 use crate::transaction::{NativeAttempts, TransactionOptions};
 use crate::value::{ExecuteResult, Rows, Statement};

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use quorumlite::Session;
 
 use crate::cancellation::Cancellation;
-use crate::config::{Consistency, seconds};
+use crate::config::seconds;
+use crate::generated::Consistency;
 use crate::node::NativeNode;
 use crate::operation::{Result, abandonable, detachable};
 use crate::transaction::NativeTransactionResult;

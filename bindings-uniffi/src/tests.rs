@@ -45,31 +45,7 @@ fn until(holds: impl Fn() -> bool) {
 }
 
 fn config(dir: &std::path::Path) -> Config {
-    Config {
-        dir: dir.to_string_lossy().into_owned(),
-        node_id: None,
-        listen: None,
-        advertise: None,
-        join: Vec::new(),
-        peers: Vec::new(),
-        secret: None,
-        ca: None,
-        cert: None,
-        key: None,
-        insecure: false,
-        announce: false,
-        socket: true,
-        role: None,
-        failure_domain: None,
-        voters: None,
-        timeout: Some(30.0),
-        consistency: None,
-        max_log_bytes: None,
-        check_interval: None,
-        boot: None,
-        backups: None,
-        restore: None,
-    }
+    Config { dir: dir.to_string_lossy().into_owned(), timeout: Some(30.0), ..Config::default() }
 }
 
 fn sql(sql: &str, values: Vec<Value>) -> Statement {

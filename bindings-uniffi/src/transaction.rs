@@ -6,7 +6,8 @@ use std::sync::Arc;
 use quorumlite::{Attempts, Transaction, TransactionResult};
 
 use crate::cancellation::Cancellation;
-use crate::config::{Consistency, seconds};
+use crate::config::seconds;
+use crate::generated::Consistency;
 use crate::node::NativeNode;
 use crate::operation::{Result, abandonable, detachable};
 use crate::stream::NativeStream;

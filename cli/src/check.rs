@@ -7,7 +7,8 @@ use quorumlite::{CheckReport, Error, ErrorKind, Severity};
 use serde_json::json;
 
 use crate::failure::{DAMAGED, Failure};
-use crate::overview::{members_json, write_members};
+use crate::generated;
+use crate::overview::write_members;
 use crate::shell::output::Output;
 
 /// Checks the directory `dir`, and says what was found.
@@ -35,25 +36,7 @@ pub fn refuse_damage(report: &CheckReport, expected: &[&str]) -> Result<(), Erro
 /// Writes `report` in lines, or as JSON.
 pub fn write_report(report: &CheckReport, json: bool, out: &mut dyn Write) -> Result<(), Failure> {
     if json {
-        let findings = report.findings.iter().map(|finding| {
-            json!({
-                "severity": finding.severity.as_str(),
-                "code": finding.code,
-                "message": finding.message,
-            })
-        });
-        let report = json!({
-            "ok": report.ok,
-            "node_id": report.node_id,
-            "cluster_id": report.cluster_id,
-            "term": report.term,
-            "last_log_term": report.last_log_term,
-            "last_log_index": report.last_log_index,
-            "purged_index": report.purged_index,
-            "applied_index": report.applied_index,
-            "members": members_json(&report.members),
-            "findings": findings.collect::<Vec<_>>(),
-        });
+        let report = json!(generated::CheckReport::from(report.clone()));
         return Ok(writeln!(out, "{report}")?);
     }
     writeln!(out, "node     {}", report.node_id)?;

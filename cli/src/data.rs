@@ -169,10 +169,10 @@ pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
 
 /// In the place of what is there, for which somebody has to say so. It is in `stream`, or else in the file.
 fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Result<(), Failure> {
-    let is_new = check_there(&args.dir).is_err() && args.node.listen.is_none();
+    let is_new = check_there(&args.dir).is_err() && args.node.flags.listen.is_none();
     if is_new && stream.is_none() {
         // Where that fails the directory is as new as before.
-        args.node.boot = Some(args.file.clone());
+        args.node.flags.boot = Some(args.file.clone());
         let opened = async |node: &Node| Ok(node.status()?.applied_index);
         let index = with_node(&args.dir, &args.node, opened)?;
         let bytes = std::fs::metadata(&args.file).map_or(0, |file| file.len());

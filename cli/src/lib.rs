@@ -8,6 +8,7 @@ mod bench;
 mod check;
 mod data;
 mod failure;
+mod generated;
 mod manual;
 mod membership;
 mod node_options;

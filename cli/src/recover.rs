@@ -8,6 +8,7 @@ use serde_json::json;
 
 use crate::check::{refuse_damage, write_report};
 use crate::failure::Failure;
+use crate::generated;
 use crate::shell::output::Output;
 
 const QUESTION: &str = "\
@@ -36,12 +37,7 @@ pub fn recover(dir: &Path, yes: bool, json: bool) -> Result<(), Failure> {
     let done = recover_lost_quorum(dir)?;
     let mut out = io::stdout();
     if json {
-        let done = json!({
-            "node_id": done.node_id,
-            "cluster_id": done.cluster_id,
-            "last_log_index": done.last_log_index,
-            "removed": done.removed,
-        });
+        let done = json!(generated::Recovery::from(done));
         return Ok(writeln!(out, "{done}")?);
     }
     writeln!(out, "{} is now alone in the cluster {}", done.node_id, done.cluster_id)?;

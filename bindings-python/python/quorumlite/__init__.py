@@ -22,7 +22,8 @@ from collections.abc import Sequence as _Sequence
 from typing import TYPE_CHECKING as _TYPE_CHECKING
 from typing import Any as _Any
 
-from ._directory import CheckReport, Finding, Recovery, check, recover_lost_quorum
+from ._directory import check, recover_lost_quorum
+from ._error_code import ErrorCode
 from ._errors import (
     BusyError,
     ClosedError,
@@ -42,12 +43,26 @@ from ._errors import (
     TimeoutError,
     UnavailableError,
 )
+from ._generated import (
+    Backups,
+    CheckReport,
+    Consistency,
+    ContentHash,
+    Event,
+    Finding,
+    Halted,
+    Member,
+    Recovery,
+    Restore,
+    Role,
+    SnapshotProgress,
+    Status,
+)
 from ._logging import start_logging
 from ._migrations import Migration, MigrationReport
 from ._node import open
 from ._quorumlite import Result, Row, Rows, TransactionResult, __version__
 from ._results import ColumnInfo, LockHolder, ScriptSummary, StatementInfo
-from ._stores import Backups, Restore
 from ._sync.lock import Lock
 from ._sync.node import Node
 from ._sync.queue import QueuedWrite
@@ -58,17 +73,9 @@ from ._types import (
     BackupFormat,
     BackupProgress,
     BackupSummary,
-    Consistency,
-    ContentHash,
-    Event,
-    Halted,
-    Member,
     Params,
     Path,
-    Role,
-    SnapshotProgress,
     Statement,
-    Status,
     TransactionMode,
     Value,
 )
@@ -90,6 +97,7 @@ __all__ = [
     "DataError",
     "DatabaseError",
     "Error",
+    "ErrorCode",
     "Event",
     "EventStream",
     "Finding",

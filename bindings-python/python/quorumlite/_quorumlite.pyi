@@ -1,8 +1,7 @@
 from collections.abc import Iterator, Sequence
-from typing import Any, Generic, Literal, TypedDict, TypeVar, final, overload, type_check_only
+from typing import Any, Generic, TypeVar, final, overload
 
 from ._tasks import Future, Loop
-from ._types import Role
 
 _T = TypeVar("_T")
 
@@ -57,84 +56,7 @@ _ColumnFields = tuple[str, str | None, str | None, str | None, str | None]
 _InfoFields = tuple[tuple[str | None, ...], tuple[_ColumnFields, ...], bool, str]
 _ScriptFields = tuple[int, int, int, int]
 
-@type_check_only
-class _MemberFields(TypedDict):
-    node_id: str
-    address: str
-    role: Role
-    reachable: bool | None
-    applied_index: int | None
-    lag: int | None
-    round_trip_us: int | None
-    clock_offset_us: int | None
-    version: str | None
-    snapshot: tuple[int, int, int] | None
-
-@type_check_only
-class _StatusFields(TypedDict):
-    node_id: str
-    cluster_id: str
-    role: Role
-    state: str
-    leader_id: str | None
-    term: int
-    not_serving: str | None
-    last_log_index: int
-    commit_index: int
-    applied_index: int
-    durable_index: int
-    purged_index: int
-    log_bytes: int
-    waiting_proposals: int
-    waiting_entries: int
-    running_reads: int
-    waiting_reads: int
-    address: str | None
-    checked_index: int
-    divergence: str | None
-    last_refusal: str | None
-    clock_warning: str | None
-    backup_index: int
-    backup_error: str | None
-    version: str
-    sqlite_version: str
-    apply_level: int
-    cluster_level: int
-    fingerprint: str
-    voters: int | None
-
-@type_check_only
-class _EventFields(TypedDict):
-    kind: str
-    node_id: str | None
-    term: int | None
-    index: int | None
-    missed: int
-    message: str
-
-@type_check_only
-class _CheckFields(TypedDict):
-    ok: bool
-    node_id: str
-    cluster_id: str
-    term: int
-    last_log_term: int
-    last_log_index: int
-    purged_index: int
-    applied_index: int
-
-@type_check_only
-class _FindingFields(TypedDict):
-    severity: Literal["error", "note"]
-    code: str
-    message: str
-
-@type_check_only
-class _RecoveryFields(TypedDict):
-    node_id: str
-    cluster_id: str
-    last_log_index: int
-    removed: list[str]
+_Fields = dict[str, Any]  # of a record in _generated.py
 
 # Arguments are `object` where the native side does the checking.
 
@@ -220,23 +142,16 @@ class NativeNode:
     def upload(self) -> NativeUpload: ...
     def serialize(self) -> Operation[bytes]: ...
     def load(self, path: object) -> Operation[tuple[int, int]]: ...
-    def status(
-        self,
-    ) -> tuple[
-        _StatusFields,
-        list[_MemberFields],
-        tuple[int, int, int] | None,
-        tuple[int, int, str] | None,
-    ]: ...
+    def status(self) -> _Fields: ...
     def events(self) -> NativeEvents: ...
     def metrics_text(self) -> str: ...
-    def members(self) -> Operation[list[_MemberFields]]: ...
+    def members(self) -> Operation[list[_Fields]]: ...
     def wait_for_leader(self, timeout: object) -> Operation[str]: ...
     def admin(self, name: str, arguments: dict[str, Any], timeout: object) -> Operation[None]: ...
     def keep_voters(
         self, voters: object, replace_after: object, remove_after: object, timeout: object
     ) -> Operation[None]: ...
-    def content_hash(self) -> Operation[tuple[str, int]]: ...
+    def content_hash(self) -> Operation[_Fields]: ...
     def close(self) -> Operation[None]: ...
 
 @final
@@ -248,7 +163,7 @@ class NativeQueuedWrite:
 @final
 class NativeEvents:
     def ready(self) -> Operation[None]: ...
-    def take(self) -> tuple[bool, _EventFields | None]: ...
+    def take(self) -> tuple[bool, _Fields | None]: ...
     def close(self) -> None: ...
 
 @final
@@ -374,34 +289,10 @@ class NativeAttempts:
     def begin(self) -> NativeTransaction: ...
     def again(self, ended: NativeTransaction) -> Operation[bool]: ...
 
-def open(
-    dir: object,
-    node_id: object,
-    listen: object,
-    advertise: object,
-    join: object,
-    peers: object,
-    secret: object,
-    ca: object,
-    cert: object,
-    key: object,
-    insecure: object,
-    announce: object,
-    socket: object,
-    role: object,
-    failure_domain: object,
-    voters: object,
-    timeout: object,
-    consistency: object,
-    max_log_bytes: object,
-    check_interval: object,
-    boot: object,
-    backups: object,
-    restore: object,
-) -> Operation[NativeNode]: ...
+def open(options: dict[str, object]) -> Operation[NativeNode]: ...
 def are_plain(rows: list[Any], types: tuple[type, ...], /) -> bool: ...
-def check(dir: object) -> tuple[_CheckFields, list[_MemberFields], list[_FindingFields]]: ...
-def recover_lost_quorum(dir: object) -> _RecoveryFields: ...
+def check(dir: object) -> _Fields: ...
+def recover_lost_quorum(dir: object) -> _Fields: ...
 def run_tool(arguments: list[str]) -> int: ...
 def _shutdown() -> None: ...
 def _start_logging(level: object, emit: object) -> None: ...

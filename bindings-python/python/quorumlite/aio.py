@@ -10,7 +10,6 @@ and the write may still be applied. A read ends at once, here or on the leader.
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from . import _exit, _quorumlite
@@ -21,12 +20,14 @@ from ._async.session import AsyncSession
 from ._async.streams import AsyncEventStream, AsyncRowStream
 from ._async.transaction import AsyncTransaction
 from ._errors import Error as Error
+from ._generated import Options, expand_options
 from ._request import Request
-from ._stores import Backups, Restore
 from ._tasks import run
-from ._types import Consistency, Path, Role
+from ._types import Path
 
 if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
     from ._async_connection import Connection as Connection
     from ._async_connection import Cursor as Cursor
     from ._async_connection import connect as connect
@@ -87,64 +88,15 @@ _OF_DBAPI2 = frozenset(
 )
 
 
-def open(
-    dir: Path,
-    *,
-    node_id: str | None = None,
-    listen: str | None = None,
-    advertise: str | None = None,
-    join: Sequence[str] | None = None,
-    peers: Sequence[str] | None = None,
-    secret: str | None = None,
-    ca: Path | None = None,
-    cert: Path | None = None,
-    key: Path | None = None,
-    insecure: bool = False,
-    announce: bool = False,
-    socket: bool = True,
-    role: Role = "voter",
-    failure_domain: str | None = None,
-    voters: int | None = None,
-    timeout: float | None = None,
-    consistency: Consistency = "session",
-    max_log_bytes: int | None = None,
-    check_interval: float | None = None,
-    boot: Path | None = None,
-    backups: Backups | None = None,
-    restore: Restore | None = None,
-) -> Request[AsyncNode]:
-    """Open a node; see ``quorumlite.open`` for the options and the warnings.
+@expand_options
+def open(dir: Path, **options: Unpack[Options]) -> Request[AsyncNode]:
+    """Open a node; see ``quorumlite.open`` for details and errors.
 
     ``node = await aio.open(dir)``, or ``async with aio.open(dir) as node``, which closes it again.
     """
-    options = (
-        dir,
-        node_id,
-        listen,
-        advertise,
-        join,
-        peers,
-        secret,
-        ca,
-        cert,
-        key,
-        insecure,
-        announce,
-        socket,
-        role,
-        failure_domain,
-        voters,
-        timeout,
-        consistency,
-        max_log_bytes,
-        check_interval,
-        boot,
-        backups,
-        restore,
-    )
 
     async def opened() -> AsyncNode:
         _exit.prepare()
-        return AsyncNode._of(await run(_quorumlite.open, *options), os.fspath(dir))
+        return AsyncNode._of(await run(_quorumlite.open, {"dir": dir, **options}), os.fspath(dir))
 
     return Request(opened())

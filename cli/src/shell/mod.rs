@@ -53,7 +53,7 @@ pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
     let (consistency, timeout) = (args.node.consistency, args.node.timeout);
     let mut options = SessionOptions { consistency, timeout, ..SessionOptions::default() };
     let node = Reached::new(&args.dir, &args.node)?;
-    if args.node.listen.is_none() && !node.is_attached() {
+    if args.node.flags.listen.is_none() && !node.is_attached() {
         options.timeout.get_or_insert(AS_LONG_AS_IT_TAKES);
         options.idle_timeout = AS_LONG_AS_IT_TAKES;
         options.total_timeout = AS_LONG_AS_IT_TAKES;

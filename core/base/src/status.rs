@@ -1,4 +1,6 @@
-//! [`Status`], [`Member`] and [`ContentHash`]: what a node says of itself and its cluster.
+//! [`Status`], [`Member`] and [`ContentHash`]: the state of a node and its cluster.
+//!
+//! Every language's types are generated from these structs: run `make generate` after a change.
 
 use crate::error::{Error, ErrorKind};
 use crate::role::Role;
@@ -6,141 +8,142 @@ use crate::role::Role;
 /// The version of this library.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// What a node knows about itself and its cluster at one moment.
+/// The state of a node and its cluster at one moment, as that node sees it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Status {
-    /// This node's id.
+    /// This node's ID.
     pub node_id: String,
-    /// The cluster's id, 32 hexadecimal digits.
+    /// The cluster's ID: 32 hexadecimal digits.
     pub cluster_id: String,
-    /// Whether this node votes.
+    /// Whether this node is a voter or a learner.
     pub role: Role,
-    /// `leader`, `follower`, `candidate`, `learner` or `stopped`.
+    /// The Raft state. One of `leader`, `follower`, `candidate`, `learner` or `stopped`.
     pub state: &'static str,
-    /// The node that leads, as far as this node knows.
+    /// The leader's ID, or `None` if this node knows of no leader.
     pub leader_id: Option<String>,
     /// The current Raft term.
     pub term: u64,
-    /// Why writes, and reads that need the leader, fail on this node now, and what to do about it; none where
-    /// they are served.
+    /// Why writes, and reads that need the leader, currently fail on this node, and what to do.
+    /// `None` if the node serves them.
     pub not_serving: Option<String>,
-    /// The index of the last entry in this node's log (0 where it is empty).
+    /// The index of the last entry in this node's log, or 0 if the log is empty.
     pub last_log_index: u64,
-    /// The index up to which this node knows entries to be committed.
+    /// The highest log index that this node knows to be committed.
     pub commit_index: u64,
-    /// The index up to which entries are applied to this node's database.
+    /// The highest log index applied to this node's database.
     pub applied_index: u64,
-    /// The index up to which the database survives a power cut without the log.
+    /// The highest log index that the database file keeps after a power failure without replaying
+    /// the log.
     pub durable_index: u64,
-    /// The last index that was purged from the log.
+    /// The highest index purged from the log.
     pub purged_index: u64,
-    /// Bytes of log on disk.
+    /// The size of the log on disk, in bytes.
     pub log_bytes: u64,
-    /// Writes that wait until the leader, if this node is it, puts them into the log.
+    /// The number of writes waiting for this node, as leader, to append them to the log.
     pub waiting_proposals: u64,
-    /// Committed entries that wait until they are applied here.
+    /// The number of committed log entries that this node has yet to apply.
     pub waiting_entries: u64,
-    /// Reads and streams that this node carries out now.
+    /// The number of reads and streams running on this node.
     pub running_reads: u64,
-    /// Those that wait in line for their turn.
+    /// The number of reads and streams waiting for a permit to run.
     pub waiting_reads: u64,
-    /// The address at which other nodes reach this one; none for a standalone node.
+    /// The address at which other nodes reach this one, or `None` for a standalone node.
     pub address: Option<String>,
-    /// The latest log index at which this replica was compared with the others and found equal; 0
-    /// where it never was. See `Config::check_interval`.
+    /// The latest log index at which this replica was verified to equal the others, or 0 if it
+    /// never was. See `Config::check_interval`.
     pub checked_index: u64,
-    /// The first difference between replicas that was found, with the log index and the hashes.
-    /// Restore the node that differs from the majority: remove its directory and join again.
+    /// The first difference found between replicas, with the log index and the hashes. To repair
+    /// the node that differs from the majority, remove its directory and join again.
     pub divergence: Option<String>,
-    /// Why the last peer that was turned away at this node's port was turned away: another secret,
-    /// another cluster, no TLS.
+    /// Why this node last rejected a connection, such as a wrong secret, another cluster or missing
+    /// TLS.
     pub last_refusal: Option<String>,
-    /// That this node's clock and those of the members, or the time of the last command, are more than
-    /// ten minutes apart, where they are. See `Node::reset_clock`.
+    /// A warning if this node's clock is more than 10 minutes away from a member's clock or from
+    /// the time of the last command. See `Node::reset_clock`.
     pub clock_warning: Option<String>,
-    /// The log index up to which the automatic backups can be restored, as this node saw last while it led; 0 where it
-    /// never did. See `Config::backups`.
+    /// The highest log index that the automatic backups can restore, as of when this node last led,
+    /// or 0 if it never led. See `Config::backups`.
     pub backup_index: u64,
-    /// Why they fail, while this node leads and they do: the code of the error, and its message.
+    /// The error code and message if this node leads and automatic backups are failing.
     pub backup_error: Option<String>,
     /// The version of Quorumlite.
     pub version: &'static str,
-    /// The version of SQLite in it.
+    /// The version of the bundled SQLite.
     pub sqlite_version: &'static str,
-    /// The newest apply level that this build knows: what entries of the log can mean to it.
+    /// The newest feature version that this build supports.
     pub apply_level: u32,
-    /// The apply level of the cluster: what entries of the log mean now, on all members. The leader raises it
-    /// once all of them know a newer one. 0 while nothing has reached this node.
+    /// The cluster's feature version, which determines how all members apply log entries. The
+    /// leader raises it once every member supports a newer one. It is 0 until this node has
+    /// received an entry.
     pub cluster_level: u32,
-    /// 16 hexadecimal digits: of SQLite's version and options, the functions and limits, the platform. Members
-    /// replicate only where this is equal.
+    /// A hash of SQLite's version and options, the SQL functions, the limits and the platform: 16
+    /// hexadecimal digits. Only members with equal fingerprints replicate to each other.
     pub fingerprint: String,
-    /// Where this node has stopped applying, if it has. See `Node::void_command` and
-    /// `Node::retry_apply`.
-    ///
+    /// The command at which this node stopped applying the log, if any. See `Node::void_command`
+    /// and `Node::retry_apply`.
     pub halted: Option<Halted>,
-    /// How far the snapshot is that this node receives, or how far the last one came; none where it
-    /// received none since it was opened.
+    /// The progress of the current or latest snapshot transfer to this node, or `None` if there was
+    /// none since it was opened.
     pub snapshot: Option<SnapshotProgress>,
-    /// How many voters the cluster keeps by itself; none where that is left to the application. See
-    /// `Node::keep_voters`.
+    /// The number of voters that the cluster maintains automatically, or `None` if the application
+    /// manages them. See `Node::keep_voters`.
     pub voters: Option<u32>,
-    /// All members, with what they said when they were last asked, some seconds ago;
-    /// `Node::members` asks them now.
+    /// All members, as of the last poll a few seconds ago. `Node::members` polls them now.
     pub members: Vec<Member>,
 }
 
-/// A command that this node does not apply any more, nor anything after it, since its process ended
-/// each time it was applied, or the node had to stop.
+/// A command that ended the process or stopped the node at every attempt. The node applies neither
+/// this command nor any later one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Halted {
-    /// The index of its entry in the log.
+    /// The command's log index.
     pub index: u64,
-    /// How often it was tried.
+    /// The number of attempts to apply it.
     pub attempts: u32,
-    /// What came of it.
+    /// How the attempts failed.
     pub reason: String,
 }
 
-/// How far a copy of the database is on its way.
+/// The progress of a snapshot transfer, which copies the database from one node to another.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotProgress {
-    /// Bytes of the whole database.
+    /// The size of the database, in bytes.
     pub total_bytes: u64,
-    /// How many of them are there.
+    /// The number of bytes of the database that the receiver has.
     pub present_bytes: u64,
-    /// What had to be sent for it over the network: fewer where this node had an old copy, or a part
-    /// from a transfer that broke, and since pages are compressed.
+    /// The number of bytes sent over the network. Pages are compressed, and those that the receiver
+    /// already has are skipped.
     pub received_bytes: u64,
 }
 
-/// One member of the cluster.
+/// A member of the cluster.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Member {
-    /// Its id.
+    /// The member's ID.
     pub node_id: String,
-    /// Its address; empty for a standalone node.
+    /// The member's address. It is empty for a standalone node.
     pub address: String,
-    /// Whether it votes.
+    /// Whether the member is a voter or a learner.
     pub role: Role,
-    /// Whether it answers; `None` where it was not asked.
+    /// Whether the member responded, or `None` if it was not polled.
     pub reachable: Option<bool>,
-    /// The index that it has applied, where known.
+    /// The highest log index that the member has applied, if known.
     pub applied_index: Option<u64>,
-    /// How many entries of the leader's log it lacks; only the leader knows.
+    /// The number of log entries by which the member trails the leader. Only the leader reports it.
     pub lag: Option<u64>,
-    /// How long it took to answer, in microseconds; with the connecting, where that was necessary.
+    /// The member's response time in microseconds, including any time to connect.
     pub round_trip_us: Option<u64>,
-    /// How far its clock is ahead of this node's, in microseconds (negative: behind).
+    /// How far the member's clock is ahead of this node's, in microseconds. It is negative if the
+    /// member's clock is behind.
     pub clock_offset_us: Option<i64>,
-    /// The version of the library that it runs, where known.
+    /// The member's version of Quorumlite, if known.
     pub version: Option<String>,
-    /// How far the copy of the database is that this node sends it; none where it sends none.
+    /// The progress of the snapshot that this node is sending to the member, if any.
     pub snapshot: Option<SnapshotProgress>,
 }
 
 impl Member {
-    /// A member that was asked nothing.
+    /// A member that has not been polled.
     #[doc(hidden)]
     pub fn new(node_id: String, address: String, role: Role) -> Member {
         Member {
@@ -158,12 +161,12 @@ impl Member {
     }
 }
 
-/// A hash of the logical content (schema and rows) of a database.
+/// A hash of a database's schema and rows. It is equal on all nodes at the same log index.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContentHash {
-    /// SHA-256, 64 hexadecimal digits.
+    /// The SHA-256 hash: 64 hexadecimal digits.
     pub hash: String,
-    /// The applied index that the hash belongs to.
+    /// The applied log index at which the hash was computed.
     pub index: u64,
 }
 

@@ -1,4 +1,7 @@
 //! [`Config`]: the options of `Node::open` and their validation.
+//!
+//! Each method in the "Options" block is an option in every language and in the command line tool.
+//! Run `make generate` after changing one (see `docs/contributing.md`).
 
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -18,7 +21,7 @@ use quorumlite_transport::srv::is_service;
 
 use crate::archive::{Backups, Restore};
 
-/// The options of `Node::open`. Every default is safe.
+/// The options for opening a node. Every default is safe.
 #[derive(Debug, Clone)]
 pub struct Config {
     #[doc(hidden)]
@@ -36,7 +39,10 @@ pub struct Config {
     pub join: Vec<String>,
     #[doc(hidden)]
     pub peers: Vec<String>,
-    pub(crate) security: Security,
+    security: Security,
+    ca: Option<PathBuf>,
+    cert: Option<PathBuf>,
+    key: Option<PathBuf>,
     pub(crate) insecure: bool,
     pub(crate) announce: bool,
     #[doc(hidden)]
@@ -67,9 +73,175 @@ pub const MAX_TIMEOUT_SECONDS: f64 = 86_400.0;
 /// The longest label of a failure domain, in bytes.
 const MAX_LABEL: usize = 64;
 
+/// # Options
 impl Config {
-    /// A standalone node in `dir`, which is created if it does not exist. A relative path is meant in the working
-    /// directory of this moment.
+    /// The node's name in its cluster: 1 to 64 characters from `a-z A-Z 0-9 . _ -`. By default a
+    /// name is generated once and stored in the data directory.
+    pub fn node_id(mut self, id: impl Into<String>) -> Self {
+        self.node_id = Some(id.into());
+        self
+    }
+
+    /// The address (`host:port`) on which to accept connections from other nodes. Without it, the
+    /// node is standalone and does not use the network.
+    pub fn listen(mut self, address: impl Into<String>) -> Self {
+        self.listen = Some(address.into());
+        self
+    }
+
+    /// The address (`host:port`) at which other nodes reach this one. The default is `listen`.
+    pub fn advertise(mut self, address: impl Into<String>) -> Self {
+        self.advertise = Some(address.into());
+        self
+    }
+
+    /// Addresses of members of the cluster to join. Joining again is harmless, and a node with this
+    /// option never bootstraps a new cluster. A service name such as `_quorumlite._tcp.example.com`
+    /// stands for the nodes in its DNS SRV records.
+    ///
+    /// Service names need the Cargo feature `dns-srv`, which is on by default.
+    pub fn join(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.join = addresses.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// The addresses of all initial nodes of the cluster, including this one. Give each node the
+    /// same list. They may start in any order. The first start needs all of them; later starts need
+    /// only a majority.
+    pub fn peers(mut self, addresses: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.peers = addresses.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// A secret that all nodes share. It encrypts and authenticates their connections.
+    pub fn secret(mut self, secret: impl Into<String>) -> Self {
+        self.security = Security::Secret(secret.into());
+        self
+    }
+
+    /// The PEM file of the certificate authority that signed every node's certificate. Use it with
+    /// `cert` and `key`, instead of `secret`.
+    pub fn ca(mut self, file: impl Into<PathBuf>) -> Self {
+        self.ca = Some(file.into());
+        self
+    }
+
+    /// The PEM file of this node's certificate chain.
+    pub fn cert(mut self, file: impl Into<PathBuf>) -> Self {
+        self.cert = Some(file.into());
+        self
+    }
+
+    /// The PEM file of this node's private key.
+    pub fn key(mut self, file: impl Into<PathBuf>) -> Self {
+        self.key = Some(file.into());
+        self
+    }
+
+    /// Allows unencrypted TCP on addresses other than loopback. Anyone who can reach the port can
+    /// then read and write.
+    pub fn insecure(mut self, insecure: bool) -> Self {
+        self.insecure = insecure;
+        self
+    }
+
+    /// Whether the node is a voter, or a learner that keeps a replica without voting.
+    pub fn role(mut self, role: Role) -> Self {
+        self.role = role;
+        self
+    }
+
+    /// How long opening waits for the node to join and be ready, and the default timeout of every
+    /// call. The default is 10 seconds and the maximum is one day.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    /// The consistency level of reads that do not specify one.
+    pub fn consistency(mut self, consistency: Consistency) -> Self {
+        self.consistency = consistency;
+        self
+    }
+
+    /// The size in bytes that the Raft log may reach before its applied and durable entries are
+    /// purged. The default is 32 MiB and the minimum is 1 MiB.
+    pub fn max_log_bytes(mut self, bytes: u64) -> Self {
+        self.max_log_bytes = bytes;
+        self
+    }
+
+    /// How often this node, while it leads, compares the content hashes of all replicas: from one
+    /// second to one day. By default it never does. Each hash reads the whole database.
+    /// [`Status::divergence`](quorumlite_base::status::Status::divergence) reports any difference.
+    pub fn check_interval(mut self, interval: Duration) -> Self {
+        self.check_interval = Some(interval);
+        self
+    }
+
+    /// A label of at most 64 bytes for the node's machine, rack or zone. A cluster that maintains
+    /// its voters automatically spreads them across the labels.
+    pub fn failure_domain(mut self, label: impl Into<String>) -> Self {
+        self.failure_domain = label.into();
+        self
+    }
+
+    /// The number of voters in a cluster that this node bootstraps: 3, 5, 7 or 9. Further members
+    /// are learners, and one of them replaces a voter that is unreachable for 30 seconds. By
+    /// default every node opened as a voter votes. To change an existing cluster, use
+    /// `Node::keep_voters`.
+    pub fn voters(mut self, count: u32) -> Self {
+        self.voters = Some(count);
+        self
+    }
+
+    /// Announces the node on the local network by multicast DNS once it is a member. Other nodes
+    /// find it with `_quorumlite._tcp.local` in `join`. This requires a secret or certificates.
+    ///
+    /// It needs the Cargo feature `mdns`, which is on by default.
+    pub fn announce(mut self, announce: bool) -> Self {
+        self.announce = announce;
+        self
+    }
+
+    /// Lets the command line tool attach to the running node, through a socket in the data
+    /// directory that only the same user can open. Android and iOS have no such socket. If a
+    /// process opens a directory twice, the first call decides.
+    pub fn socket(mut self, socket: bool) -> Self {
+        self.socket = socket;
+        self
+    }
+
+    /// An SQLite file, such as a backup, that initializes an empty data directory, for a standalone
+    /// node or the first node of a new cluster. It is ignored if the directory already has a
+    /// database. The file is only read, and must not change meanwhile.
+    pub fn boot(mut self, file: impl Into<PathBuf>) -> Self {
+        self.boot = Some(host::absolute(file.into()));
+        self
+    }
+
+    /// Backs up the cluster to an object store or a directory while this node leads, so set it on
+    /// every voter. Writes never wait for a backup. Failures are retried, and reported by
+    /// [`Status::backup_error`](quorumlite_base::status::Status::backup_error) and as events.
+    ///
+    /// It needs the Cargo feature `object-store`, which is on by default.
+    pub fn backups(mut self, backups: Backups) -> Self {
+        self.backups = Some(backups.anchored());
+        self
+    }
+
+    /// Backups that initialize an empty data directory, for a standalone node or the first node of
+    /// a new cluster. They are ignored if the directory already has a database. The time to restore
+    /// does not count towards `timeout`.
+    pub fn restore(mut self, restore: Restore) -> Self {
+        self.restore = Some(restore.anchored());
+        self
+    }
+}
+
+impl Config {
+    /// The options of a standalone node in `dir`, which is created if it does not exist. A relative
+    /// path is resolved against the current working directory now.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         let dir = dir.into();
         Config {
@@ -83,6 +255,9 @@ impl Config {
             join: Vec::new(),
             peers: Vec::new(),
             security: Security::Plain,
+            ca: None,
+            cert: None,
+            key: None,
             insecure: false,
             announce: false,
             socket: true,
@@ -102,7 +277,8 @@ impl Config {
         }
     }
 
-    /// The same node in a directory that is in memory: its log needs little room, as nobody will read it again.
+    /// Moves the node to an in-memory directory. Its log is kept small, because it is never
+    /// replayed.
     #[doc(hidden)]
     pub fn in_memory(mut self, dir: &Path) -> Self {
         self.dir = dir.to_owned();
@@ -121,85 +297,8 @@ impl Config {
         &self.dir
     }
 
-    /// An SQLite file, such as a backup, with whose content an empty directory begins: a
-    /// standalone database, or a new cluster, whose other members join this node and get it from there. A directory
-    /// that has a database already stays as it is, so the option may be left in place. The file is only read; let
-    /// nobody write to it meanwhile.
-    pub fn boot(mut self, file: impl Into<PathBuf>) -> Self {
-        self.boot = Some(host::absolute(file.into()));
-        self
-    }
-
-    /// Has the cluster backed up to an object store or a folder while this node leads: give it to every voter. The whole
-    /// database goes there from time to time, and the log after it all the time. Nothing waits for that; what fails is told
-    /// by [`Status::backup_error`](quorumlite_base::status::Status::backup_error) and as an event, and is tried again. Needs cargo's feature
-    /// `object-store`, on by default.
-    pub fn backups(mut self, backups: Backups) -> Self {
-        self.backups = Some(backups.anchored());
-        self
-    }
-
-    /// Backups with whose content an empty directory begins: a standalone database, or a new cluster, whose other members
-    /// join this node. A directory that has a database already stays as it is, and the store is not asked; so the option
-    /// may be left in place. The time that it takes does not count for [`timeout`](Config::timeout).
-    pub fn restore(mut self, restore: Restore) -> Self {
-        self.restore = Some(restore.anchored());
-        self
-    }
-
-    /// The name of this node in its cluster: 1 to 64 of `a-z A-Z 0-9 . _ -`. By default it is made
-    /// once and kept in the directory.
-    pub fn node_id(mut self, id: impl Into<String>) -> Self {
-        self.node_id = Some(id.into());
-        self
-    }
-
-    /// The address (`host:port`) to listen at for other nodes. Without it the node is standalone
-    /// and opens no network at all.
-    pub fn listen(mut self, address: impl Into<String>) -> Self {
-        self.listen = Some(address.into());
-        self
-    }
-
-    /// The address (`host:port`) at which the other nodes reach this one; by default `listen`.
-    pub fn advertise(mut self, address: impl Into<String>) -> Self {
-        self.advertise = Some(address.into());
-        self
-    }
-
-    /// Addresses of members of the cluster to join. Joining again is harmless; an empty directory
-    /// with a `join` list never starts a cluster of its own.
-    ///
-    /// The name of a service, "_quorumlite._tcp.example.com", stands for all nodes that DNS lists in its SRV
-    /// records (with cargo's feature `dns-srv`, on by default). "_quorumlite._tcp.local" stands for the members that
-    /// [announce](Config::announce) themselves on the local network.
-    pub fn join<I, S>(mut self, addresses: I) -> Self
-    where
-        I: IntoIterator<Item = S>,
-        S: Into<String>,
-    {
-        self.join = addresses.into_iter().map(Into::into).collect();
-        self
-    }
-
-    /// The addresses of all first nodes of the cluster, this one's too: the same list on each of them. They may
-    /// start in any order. A new cluster begins once all have met; later starts need only a majority.
-    pub fn peers<I, S>(mut self, addresses: I) -> Self
-    where
-        I: IntoIterator<Item = S>,
-        S: Into<String>,
-    {
-        self.peers = addresses.into_iter().map(Into::into).collect();
-        self
-    }
-
-    /// Encrypts and authenticates all connections with a secret that every node shares.
-    pub fn secret(mut self, secret: impl Into<String>) -> Self {
-        self.security = Security::Secret(secret.into());
-        self
-    }
-
-    /// Encrypts and authenticates all connections with certificates of one's own (PEM files).
+    /// Encrypts and authenticates all connections with these PEM files, replacing any earlier
+    /// [`secret`](Config::secret).
     pub fn certificates(
         mut self,
         ca: impl Into<PathBuf>,
@@ -211,94 +310,21 @@ impl Config {
         self
     }
 
-    /// Allows plain TCP beyond loopback. Anyone who reaches the port can then read and write.
-    pub fn insecure(mut self, insecure: bool) -> Self {
-        self.insecure = insecure;
-        self
-    }
-
-    /// Says on the local network (multicast DNS) where this node is, once it is a member: others find it with
-    /// "_quorumlite._tcp.local" in [`join`](Config::join). Who belongs to the cluster is still decided by its secret
-    /// or its certificates, without which this is refused. Needs cargo's feature `mdns`, on by default.
-    pub fn announce(mut self, announce: bool) -> Self {
-        self.announce = announce;
-        self
-    }
-
-    /// Whether the command line tool may attach to the running node, through a socket in its directory that only the user
-    /// of this process can use; on by default. Where a directory is opened twice, the first one decides.
-    pub fn socket(mut self, socket: bool) -> Self {
-        self.socket = socket;
-        self
-    }
-
-    /// What the node does in its cluster; by default a voter.
-    pub fn role(mut self, role: Role) -> Self {
-        self.role = role;
-        self
-    }
-
-    /// Opens who is a member already as what it was opened the last time, whatever [`role`](Config::role) says. For
-    /// tools that open a directory for a moment.
+    /// Keeps the role with which an existing member was last opened, ignoring
+    /// [`role`](Config::role). This is for tools that open a directory briefly.
     pub fn keep_role(mut self) -> Self {
         self.keeps_role = true;
         self
     }
 
-    /// A label for what fails together with this node: its machine, rack or zone. Where the cluster keeps its
-    /// voters by itself, it spreads them over the labels. At most 64 bytes.
-    pub fn failure_domain(mut self, label: impl Into<String>) -> Self {
-        self.failure_domain = label.into();
-        self
-    }
-
-    /// How many members vote in the cluster that this node begins: 3, 5, 7 or 9. Further ones are learners,
-    /// and take the place of a voter that is away for 30 seconds. Not set, each member that is opened as a
-    /// voter votes. In a cluster that is there already this changes nothing:
-    /// `Node::keep_voters` does.
-    pub fn voters(mut self, count: u32) -> Self {
-        self.voters = Some(count);
-        self
-    }
-
-    /// How long `open` waits until the node has joined and can serve, and the default deadline of
-    /// every call. 10 seconds unless set.
-    pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.timeout = timeout;
-        self
-    }
-
-    /// The consistency of reads that do not name one.
-    pub fn consistency(mut self, consistency: Consistency) -> Self {
-        self.consistency = consistency;
-        self
-    }
-
-    /// The size in bytes that the Raft log may grow to before its applied and durable part is
-    /// purged; 32 MiB unless set, at least 1 MiB.
-    pub fn max_log_bytes(mut self, bytes: u64) -> Self {
-        self.max_log_bytes = bytes;
-        self
-    }
-
-    /// How often this node, while it leads, has all replicas hash their content at one log index
-    /// and compare; never unless set, at least one second. Every hash reads the whole database once.
-    /// [`Status::divergence`](quorumlite_base::status::Status::divergence) says what was found.
-    pub fn check_interval(mut self, interval: Duration) -> Self {
-        self.check_interval = Some(interval);
-        self
-    }
-
-    /// How many entries of the log this node applies in one transaction at most: for tests, which
-    /// show that it makes no difference.
+    /// For tests: the maximum number of log entries applied in one transaction.
     #[doc(hidden)]
     pub fn transaction_entries(mut self, entries: usize) -> Self {
         self.transaction_entries = Some(entries.max(1));
         self
     }
 
-    /// How much of a processor a command may use before this node, if it leads, has it taken back: for
-    /// tests, which do not wait for minutes.
+    /// For tests: the processor time after which this node, as leader, voids a command.
     #[doc(hidden)]
     pub fn runaway_after(mut self, time: Duration) -> Self {
         self.runaway_after = Some(time);
@@ -331,11 +357,30 @@ impl Config {
         self
     }
 
+    /// How connections are protected.
+    ///
+    /// # Errors
+    /// `CONFIG_CERTIFICATES` if `ca`, `cert` and `key` are incomplete or combined with a secret.
+    pub(crate) fn security(&self) -> Result<Security> {
+        let message = match (&self.security, self.ca.clone(), self.cert.clone(), self.key.clone()) {
+            (security, None, None, None) => return Ok(security.clone()),
+            (Security::Secret(_), ..) => {
+                "secret and ca, cert, key exclude each other; give one or the other"
+            }
+            (_, Some(ca), Some(cert), Some(key)) => {
+                return Ok(Security::Certificates { ca, cert, key });
+            }
+            _ => "ca, cert and key belong together; give all three, or a secret instead",
+        };
+        Err(Error::config("CONFIG_CERTIFICATES", message))
+    }
+
     /// Checks every option by itself and against the others.
     ///
     /// # Errors
-    /// [`ErrorKind::Config`](quorumlite_base::error::ErrorKind::Config) with a message that says how to mend it.
+    /// [`ErrorKind::Config`](quorumlite_base::error::ErrorKind::Config) with a message that says how to fix it.
     pub fn validate(&self) -> Result<()> {
+        let security = self.security()?;
         if self.dir.as_os_str().is_empty() {
             return Err(Error::config(
                 "CONFIG_DIRECTORY",
@@ -369,7 +414,7 @@ impl Config {
                 format!("max_log_bytes must be at least 1048576, not {}", self.max_log_bytes),
             ));
         }
-        match &self.security {
+        match &security {
             Security::Secret(s) if s.is_empty() => {
                 return Err(Error::config(
                     "CONFIG_SECRET",
@@ -419,7 +464,7 @@ impl Config {
                 (self.advertise.is_some(), "advertise"),
                 (!self.join.is_empty(), "join"),
                 (!self.peers.is_empty(), "peers"),
-                (self.security != Security::Plain, "secret or certificates"),
+                (security != Security::Plain, "secret or certificates"),
                 (self.insecure, "insecure"),
                 (self.announce, "announce"),
                 (self.role == Role::Learner, "role=\"learner\""),
@@ -483,7 +528,7 @@ impl Config {
             ));
         }
         let local_network = self.announce || self.join.iter().any(|a| is_local_network(a));
-        if local_network && self.security == Security::Plain {
+        if local_network && security == Security::Plain {
             return Err(Error::config(
                 "CONFIG_INSECURE",
                 "anybody can answer on the local network: to announce this node there, or to look for members, \
@@ -500,7 +545,7 @@ impl Config {
                 ),
             ));
         }
-        if self.security == Security::Plain && !self.insecure && !is_loopback(host) {
+        if security == Security::Plain && !self.insecure && !is_loopback(host) {
             return Err(Error::config(
                 "CONFIG_INSECURE",
                 format!(

@@ -108,7 +108,7 @@ impl ClusterCore {
         let deadline = if is_filled { deadline + env::since(begun) } else { deadline };
         let identities = Identities::new()?;
         let identity = Arc::new(load_identity(config, &directory, identities.instance())?);
-        let tls = Tls::from_config(&config.security)?;
+        let tls = Tls::from_config(&config.security()?)?;
         let local: Arc<dyn Local> = identity.clone();
         let client = Client::new(tls.clone(), local.clone());
         let router = Arc::new(Router::default());

@@ -17,7 +17,7 @@ use quorumlite_cluster::backup_file::{SparingFile, Target};
 use super::connection::{Line, gone, unexpected};
 use super::guest;
 use super::session::ClientSession;
-use super::status::for_ever;
+use super::status::intern;
 use super::wire::{Admin, Ask, BackupStart, FileToLoad, Say, Summary};
 use crate::backup::{
     BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, LoadOptions, Pieces,
@@ -154,7 +154,7 @@ impl Client {
         loop {
             match line.call(Ask::MoreBackup(()), None).await? {
                 Some(Say::Progress(now)) => tell(BackupProgress {
-                    stage: for_ever(now.stage),
+                    stage: intern(now.stage),
                     done: now.done,
                     total: now.total,
                 }),

@@ -19,7 +19,7 @@ use quorumlite_base::status::VERSION;
 use quorumlite_cluster::consensus::codec::{encode, rows_to_proto, statement_from_proto};
 use tokio::io::AsyncReadExt;
 
-use super::status::Members;
+use super::generated::Members;
 use super::wire::{
     Admin, Ask, Changes, FileToLoad, Frames, HELLO, Io, LONGEST_REQUEST, Progress, Reply, Request,
     Say, SessionStart, Summary, frames,

@@ -10,6 +10,7 @@
 mod client;
 mod connection;
 mod door;
+mod generated;
 mod guest;
 mod session;
 mod status;

@@ -9,7 +9,7 @@ use quorumlite_transport::WireError;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::codec::{Framed, LengthDelimitedCodec};
 
-use super::status::{Members, WireStatus};
+use super::generated::{Members, Status as WireStatus};
 
 /// Its last byte is the version, which rises where an older node would misunderstand a request.
 pub(super) const HELLO: &[u8; 12] = b"quorumlite\0\x01";

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from .._generated import ContentHash, Member, Status, make_content_hash, make_member, make_status
 from .._handle import Handle
 from .._quorumlite import NativeNode
 from .._ready import AwaitableStr
 from .._tasks import run
-from .._types import ContentHash, Member, Status, make_members, make_status
 from .streams import AsyncEventStream
 
 
@@ -17,7 +17,7 @@ class AsyncClusterMethods(Handle[NativeNode]):
 
     def status(self) -> Status:
         """Return this node's view of itself and its cluster, without waiting."""
-        return make_status(*self._native.status())
+        return make_status(self._native.status())
 
     def events(self) -> AsyncEventStream:
         """Subscribe to changes of leader, membership, reachability and health.
@@ -33,11 +33,11 @@ class AsyncClusterMethods(Handle[NativeNode]):
 
     async def members(self) -> list[Member]:
         """List the members of the cluster, and check whether each is reachable."""
-        return make_members(await run(self._native.members))
+        return [make_member(fields) for fields in await run(self._native.members)]
 
     async def content_hash(self) -> ContentHash:
         """Hash the local database's logical content. Nodes at the same log index agree."""
-        return ContentHash(*await run(self._native.content_hash))
+        return make_content_hash(await run(self._native.content_hash))
 
     async def wait_for_leader(self, timeout: float | None = None) -> str:
         """Wait up to ``timeout`` seconds for a leader, and return its node ID."""

@@ -6,10 +6,10 @@ import asyncio
 from collections import deque
 from typing import TYPE_CHECKING, TypeVar, final
 
+from .._generated import Event, make_event
 from .._handle import Handle
 from .._quorumlite import NativeEvents, NativeStream, Row
 from .._tasks import IS_ASYNC, run
-from .._types import Event
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -104,7 +104,7 @@ class AsyncEventStream(_AsyncStream[NativeEvents]):
         while True:
             known, fields = self._native.take()
             if fields is not None:
-                return Event(**fields)
+                return make_event(fields)
             if known:
                 raise StopAsyncIteration
             # Waiting is separate from taking, so cancellation loses no event.

@@ -3,9 +3,9 @@
 
 from __future__ import annotations
 
+from .._generated import ContentHash, Member, Status, make_content_hash, make_member, make_status
 from .._handle import Handle
 from .._quorumlite import NativeNode
-from .._types import ContentHash, Member, Status, make_members, make_status
 from .streams import EventStream
 
 
@@ -16,7 +16,7 @@ class ClusterMethods(Handle[NativeNode]):
 
     def status(self) -> Status:
         """Return this node's view of itself and its cluster, without waiting."""
-        return make_status(*self._native.status())
+        return make_status(self._native.status())
 
     def events(self) -> EventStream:
         """Subscribe to changes of leader, membership, reachability and health.
@@ -32,11 +32,11 @@ class ClusterMethods(Handle[NativeNode]):
 
     def members(self) -> list[Member]:
         """List the members of the cluster, and check whether each is reachable."""
-        return make_members(self._native.members().wait())
+        return [make_member(fields) for fields in self._native.members().wait()]
 
     def content_hash(self) -> ContentHash:
         """Hash the local database's logical content. Nodes at the same log index agree."""
-        return ContentHash(*self._native.content_hash().wait())
+        return make_content_hash(self._native.content_hash().wait())
 
     def wait_for_leader(self, timeout: float | None = None) -> str:
         """Wait up to ``timeout`` seconds for a leader, and return its node ID."""

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, TypeVar
 from .. import _quorumlite
 from .._errors import ClosedError, ConflictError
 from .._fastapi import introduce_rows
+from .._generated import Consistency
 from .._migrations import MigrationReport, Migrations, start_migrator
 from .._quorumlite import NativeNode, Result, Rows
 from .._results import LockHolder, ScriptSummary
@@ -17,7 +18,6 @@ from .._types import (
     BackupFormat,
     BackupProgress,
     BackupSummary,
-    Consistency,
     Params,
     Path,
     Statement,

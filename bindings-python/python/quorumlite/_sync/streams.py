@@ -6,9 +6,9 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING, TypeVar, final
 
+from .._generated import Event, make_event
 from .._handle import Handle
 from .._quorumlite import NativeEvents, NativeStream, Row
-from .._types import Event
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -93,7 +93,7 @@ class EventStream(_Stream[NativeEvents]):
         while True:
             known, fields = self._native.take()
             if fields is not None:
-                return Event(**fields)
+                return make_event(fields)
             if known:
                 raise StopIteration
             self._native.ready().wait()

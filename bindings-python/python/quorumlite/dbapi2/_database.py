@@ -17,10 +17,11 @@ Database: TypeAlias = str | bytes | os.PathLike[str] | os.PathLike[bytes] | Node
 """A directory, ``":memory:"``, a URL, or a node that is open."""
 NODES = (Node, AsyncNode)
 
-_NUMBERS = {"check_interval": float, "voters": int, "max_log_bytes": int}
 _FILES = (".db", ".sqlite", ".sqlite3")
-_LISTS = ("join", "peers")
-OPTIONS = frozenset(open.__annotations__) - {"dir", "return", "timeout"}
+_TYPES = {name: text.removesuffix(" | None") for name, text in open.__annotations__.items()}
+_NUMBERS = {"float": float, "int": int}
+_LISTS = [name for name in _TYPES if _TYPES[name] == "Sequence[str]"]
+OPTIONS = frozenset(_TYPES) - {"dir", "return", "timeout"}
 """The options of ``open`` that a URL may have. ``timeout`` is another one in `sqlite3`."""
 
 
@@ -78,11 +79,11 @@ def options_of(query: Mapping[str, str | Iterable[str]]) -> dict[str, Any]:
             options[name] = [address for text in values for address in text.split(",")]
         elif not isinstance(value, str):
             raise ConfigError(f"{name} stands in the URL more than once")
-        elif name in ("insecure", "socket"):
+        elif _TYPES[name] == "bool":
             options[name] = value.lower() in ("1", "true", "yes", "on")
         else:
             try:
-                options[name] = _NUMBERS.get(name, str)(value)
+                options[name] = _NUMBERS.get(_TYPES[name], str)(value)
             except ValueError:
                 raise ConfigError(f"{name} in the URL must be a number") from None
     return options

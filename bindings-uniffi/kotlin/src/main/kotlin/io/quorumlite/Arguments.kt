@@ -106,46 +106,27 @@ internal fun statements(list: List<*>): List<io.quorumlite.ffi.Statement> =
         io.quorumlite.ffi.Statement(text(s.sql, "$place: sql"), params(s, "$place, "))
     }
 
-private fun addresses(list: List<*>, name: String): List<String> =
+internal fun addresses(list: List<*>, name: String): List<String> =
     list.map {
         require(it is String) { "each address in $name must be a String, not $it" }
         text(it, "each address in $name")
     }
 
-internal fun config(c: Config): io.quorumlite.ffi.Config =
-    io.quorumlite.ffi.Config(
-        dir = path(c.dir, "dir"),
-        nodeId = c.nodeId?.let { text(it, "nodeId") },
-        listen = c.listen?.let { text(it, "listen") },
-        advertise = c.advertise?.let { text(it, "advertise") },
-        join = addresses(c.join, "join"),
-        peers = addresses(c.peers, "peers"),
-        secret = c.secret?.let { text(it, "secret") },
-        ca = c.ca?.let { path(it, "ca") },
-        cert = c.cert?.let { path(it, "cert") },
-        key = c.key?.let { path(it, "key") },
-        insecure = c.insecure,
-        announce = c.announce,
-        socket = c.socket,
-        role =
-            when (c.role) {
-                Role.VOTER -> io.quorumlite.ffi.Role.VOTER
-                Role.LEARNER -> io.quorumlite.ffi.Role.LEARNER
-            },
-        timeout = seconds(c.timeout, "timeout"),
-        consistency = level(c.consistency),
-        maxLogBytes =
-            c.maxLogBytes?.let {
-                require(it >= 0) { "maxLogBytes must be a number of bytes, not $it" }
-                it.toULong()
-            },
-        checkInterval = seconds(c.checkInterval, "checkInterval"),
-        failureDomain = c.failureDomain?.let { text(it, "failureDomain") },
-        voters = count(c.voters, "voters"),
-        boot = c.boot?.let { path(it, "boot") },
-        backups = c.backups?.let(::backups),
-        restore = c.restore?.let(::restore),
-    )
+internal fun texts(map: Map<String, String>, name: String): Map<String, String> =
+    map.entries.associate { (key, value) -> text(key, "each name in $name") to text(value, key) }
+
+internal fun bytes(v: Long, name: String): ULong {
+    require(v >= 0) { "$name must be a number of bytes, not $v" }
+    return v.toULong()
+}
+
+internal fun logIndex(v: Long, name: String): ULong {
+    require(v >= 0) { "$name must be a log index, not $v" }
+    return v.toULong()
+}
+
+/** Seconds since 1970. */
+internal fun java.time.Instant.toNative(): Double = epochSecond + nano / 1e9
 
 internal fun readOptions(
     consistency: Consistency?,
@@ -154,17 +135,8 @@ internal fun readOptions(
     idleTimeout: Duration? = null,
 ): ReadOptions =
     ReadOptions(
-        consistency?.let(::level),
+        consistency?.toNative(),
         seconds(maxStaleness, "maxStaleness"),
         seconds(timeout, "timeout"),
         seconds(idleTimeout, "idleTimeout"),
     )
-
-internal fun level(c: Consistency): io.quorumlite.ffi.Consistency =
-    when (c) {
-        Consistency.NONE -> io.quorumlite.ffi.Consistency.NONE
-        Consistency.SESSION -> io.quorumlite.ffi.Consistency.SESSION
-        Consistency.WEAK -> io.quorumlite.ffi.Consistency.WEAK
-        Consistency.LINEARIZABLE -> io.quorumlite.ffi.Consistency.LINEARIZABLE
-        Consistency.STRONG -> io.quorumlite.ffi.Consistency.STRONG
-    }

@@ -280,7 +280,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
                         TransactionMode.IMMEDIATE -> io.quorumlite.ffi.TransactionMode.IMMEDIATE
                     },
                 readOnly = readOnly,
-                consistency = consistency?.let(::level),
+                consistency = consistency?.toNative(),
                 timeout = seconds(timeout, "timeout"),
                 idleTimeout = seconds(idleTimeout, "idleTimeout"),
                 totalTimeout = seconds(totalTimeout, "totalTimeout"),
@@ -312,7 +312,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         require(after >= 0) { "after must be an index in the log, not $after" }
         val options =
             SessionOptions(
-                consistency = consistency?.let(::level),
+                consistency = consistency?.toNative(),
                 timeout = seconds(timeout, "timeout"),
                 idleTimeout = seconds(idleTimeout, "idleTimeout"),
                 totalTimeout = seconds(totalTimeout, "totalTimeout"),
@@ -401,7 +401,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     /** Tells what this node knows about itself and its cluster; never waits. */
     public fun status(): Status {
         val native = open()
-        return immediate { status(native.status()) }
+        return immediate { native.status().toPublic() }
     }
 
     /**
@@ -465,7 +465,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     /** Lists the members of the cluster, each asked whether it answers. */
     public suspend fun members(): List<Member> {
         val native = open()
-        return outcome { native.members().map(::member) }
+        return outcome { native.members().map { it.toPublic() } }
     }
 
     /** Waits until some node leads, and returns its id. */
@@ -566,7 +566,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     /** Hashes the logical content of the local database: equal on nodes at the same index. */
     public suspend fun contentHash(): ContentHash {
         val native = open()
-        return outcome { native.contentHash().let { ContentHash(it.hash, it.index.toLong()) } }
+        return outcome { native.contentHash().toPublic() }
     }
 
     /** Whether [shutdown] or [close] was called on this handle. */

@@ -200,66 +200,6 @@ internal fun result(from: io.quorumlite.ffi.ExecuteResult): ExecuteResult =
         rows(from.rows),
     )
 
-internal fun member(m: io.quorumlite.ffi.Member): Member =
-    Member(
-        nodeId = m.nodeId,
-        address = m.address,
-        role = role(m.role),
-        reachable = m.reachable,
-        appliedIndex = m.appliedIndex?.toLong(),
-        lag = m.lag?.toLong(),
-        roundTripUs = m.roundTripUs?.toLong(),
-        clockOffsetUs = m.clockOffsetUs,
-        version = m.version,
-        snapshot = m.snapshot?.let(::progress),
-    )
-
-private fun progress(p: io.quorumlite.ffi.SnapshotProgress): SnapshotProgress =
-    SnapshotProgress(p.totalBytes.toLong(), p.presentBytes.toLong(), p.receivedBytes.toLong())
-
-private fun role(r: io.quorumlite.ffi.Role): Role =
-    when (r) {
-        io.quorumlite.ffi.Role.VOTER -> Role.VOTER
-        io.quorumlite.ffi.Role.LEARNER -> Role.LEARNER
-    }
-
-internal fun status(s: io.quorumlite.ffi.Status): Status =
-    Status(
-        nodeId = s.nodeId,
-        clusterId = s.clusterId,
-        role = role(s.role),
-        state = s.state,
-        leaderId = s.leaderId,
-        term = s.term.toLong(),
-        notServing = s.notServing,
-        lastLogIndex = s.lastLogIndex.toLong(),
-        commitIndex = s.commitIndex.toLong(),
-        appliedIndex = s.appliedIndex.toLong(),
-        durableIndex = s.durableIndex.toLong(),
-        purgedIndex = s.purgedIndex.toLong(),
-        logBytes = s.logBytes.toLong(),
-        waitingProposals = s.waitingProposals.toLong(),
-        waitingEntries = s.waitingEntries.toLong(),
-        runningReads = s.runningReads.toLong(),
-        waitingReads = s.waitingReads.toLong(),
-        address = s.address,
-        lastRefusal = s.lastRefusal,
-        checkedIndex = s.checkedIndex.toLong(),
-        divergence = s.divergence,
-        clockWarning = s.clockWarning,
-        backupIndex = s.backupIndex.toLong(),
-        backupError = s.backupError,
-        version = s.version,
-        sqliteVersion = s.sqliteVersion,
-        applyLevel = s.applyLevel.toInt(),
-        clusterLevel = s.clusterLevel.toInt(),
-        fingerprint = s.fingerprint,
-        voters = s.voters?.toInt(),
-        halted = s.halted?.let { Halted(it.index.toLong(), it.attempts.toInt(), it.reason) },
-        snapshot = s.snapshot?.let(::progress),
-        members = s.members.map(::member),
-    )
-
 /** Opens; where nobody waits any longer, what has been opened is closed again, in the background. */
 internal suspend fun <T : Disposable> opening(open: suspend (Cancellation) -> T?): T =
     endable({ it.destroy() }, open)

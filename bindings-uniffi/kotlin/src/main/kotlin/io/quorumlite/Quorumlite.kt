@@ -18,7 +18,7 @@ public object Quorumlite {
      * directory locked and leaves it alone: read through the node.
      */
     public suspend fun open(config: Config): Node {
-        val checked = config(config)
+        val checked = config.toNative()
         prepared
         return Node(opening { io.quorumlite.ffi.openNode(checked, it) })
     }
@@ -40,7 +40,7 @@ public object Quorumlite {
     public suspend fun check(dir: String): CheckReport {
         val checked = path(dir, "dir")
         prepared
-        return outcome { report(io.quorumlite.ffi.checkDirectory(checked)) }
+        return outcome { io.quorumlite.ffi.checkDirectory(checked).toPublic() }
     }
 
     /**
@@ -54,7 +54,6 @@ public object Quorumlite {
     public suspend fun recoverLostQuorum(dir: String): Recovery {
         val checked = path(dir, "dir")
         prepared
-        val r = outcome { io.quorumlite.ffi.recoverLostQuorum(checked) }
-        return Recovery(r.nodeId, r.clusterId, r.lastLogIndex.toLong(), r.removed)
+        return outcome { io.quorumlite.ffi.recoverLostQuorum(checked).toPublic() }
     }
 }

@@ -1,0 +1,26 @@
+"""Markdown: the reference page for options and status."""
+
+from definitions import INPUTS, OUTPUTS
+from style import Style
+
+STYLE = Style(lambda name: name, "None")
+INTRODUCTION = """\
+# Options and status
+
+Names are spelled as in Rust and Python. Node.js, Kotlin and Swift use camel case (`nodeId`).
+Durations are seconds in Python, Swift and on the command line, milliseconds in Node.js
+(`timeoutMs`), and a `Duration` in Rust, Kotlin and Java."""
+
+
+def page():
+    yield INTRODUCTION
+    for name, struct in (INPUTS | OUTPUTS).items():
+        yield f"\n## {name}\n\n{STYLE.doc(struct)}\n\n| name | type | description |\n|---|---|---|"
+        for f in struct.fields:
+            kind = f"[{f.type}](#{f.type.lower()})" if f.kind == "struct" else f.kind
+            kind = ", ".join(f"`{choice}`" for choice in f.choices) if f.kind == "enum" else kind
+            default = f" Default: `{f.default}`." if f.default else ""
+            yield f"| `{f.name}` | {'list of ' * f.repeated}{kind} | {STYLE.doc(f)}{default} |"
+
+
+FILES = {"docs/reference.md": page}
