@@ -1,5 +1,5 @@
 #!/bin/sh
-# Generates the Kotlin or Swift half of a built library, static or shared, stripped or not.
+# Generates the Kotlin or Swift bindings of a built library, static or shared, stripped or not.
 #   generate.sh LIBRARY LANGUAGE OUT
 # BINDGEN names the generator where it is built already; otherwise cargo builds it.
 set -eu

@@ -1,4 +1,4 @@
-//! Backups: what they are, what they have in them, and their way out of a node and into one.
+//! Creating backups and loading database files.
 
 use std::sync::Arc;
 
@@ -77,7 +77,7 @@ pub enum BackupStep {
         total: u64,
     },
     /// Of a backup without a path.
-    Piece {
+    Chunk {
         /// Its next bytes.
         bytes: Vec<u8>,
     },
@@ -94,13 +94,13 @@ impl From<quorumlite::BackupStep> for BackupStep {
             quorumlite::BackupStep::Progress(BackupProgress { stage, done, total }) => {
                 BackupStep::Progress { stage: stage.to_owned(), done, total }
             }
-            quorumlite::BackupStep::Bytes(bytes) => BackupStep::Piece { bytes },
+            quorumlite::BackupStep::Bytes(bytes) => BackupStep::Chunk { bytes },
             quorumlite::BackupStep::Done(done) => BackupStep::Done { summary: done.into() },
         }
     }
 }
 
-/// The native half of a backup under way. Where it goes, the backup ends.
+/// The native handle of a backup under way. When it is dropped, the backup ends.
 #[derive(uniffi::Object)]
 pub struct NativeBackup {
     backup: Arc<Backup>,
@@ -108,7 +108,7 @@ pub struct NativeBackup {
     _node: Arc<NativeNode>,
 }
 
-/// The native half of a file that is handed over piece by piece.
+/// The native handle of a file that is handed over in chunks.
 #[derive(uniffi::Object)]
 pub struct NativeUpload {
     upload: Arc<Upload>,
@@ -128,7 +128,7 @@ impl NativeNode {
         Arc::new(NativeBackup { backup: backup.into(), _node: self })
     }
 
-    /// As `load`, for a file that is handed over piece by piece.
+    /// As `load`, for a file that is handed over in chunks.
     pub fn begin_load(self: Arc<Self>) -> Arc<NativeUpload> {
         Arc::new(NativeUpload { upload: self.node.begin_load().into(), _node: self })
     }

@@ -1,6 +1,6 @@
-//! [`Cancellation`]: ends a call from the other language. Dropping the call would do, but no language may:
-//! Swift does not drop the call of a cancelled task, and UniFFI 0.32 loses what a call has given when
-//! Kotlin drops it (a node or a stream would live on, with nobody to hold it).
+//! [`Cancellation`]: cancels a call from Kotlin or Swift. Dropping the future does not work: Swift
+//! keeps the call of a cancelled task, and when Kotlin drops a call, UniFFI (as of 0.32) leaks its
+//! result, such as an open node.
 
 use std::future::Future;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What is done to a data directory that no node has open: `check` and `recover_lost_quorum`.
+//! Operations on a closed data directory: `check` and `recover_lost_quorum`.
 
 use crate::generated::{CheckReport, Recovery};
 use crate::operation::{Result, detachable};

@@ -9,7 +9,7 @@ use quorumlite::{Error, ErrorKind};
 pub struct ErrorInfo {
     /// The stable code, listed in `docs/errors.md`.
     pub code: String,
-    /// What happened and how to mend it, for people.
+    /// What happened and how to fix it, for people.
     pub message: String,
     /// Whether the same call may succeed later without any change.
     pub retryable: bool,

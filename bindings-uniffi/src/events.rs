@@ -7,7 +7,7 @@ use quorumlite::EventStream;
 use crate::generated::Event;
 use crate::operation::{Result, abandonable};
 
-/// The native half of a stream of events.
+/// The native handle of a stream of events.
 #[derive(uniffi::Object)]
 pub struct NativeEvents {
     events: Arc<EventStream>,

@@ -1,5 +1,5 @@
-//! The core as UniFFI describes it to other languages: converts, calls the core, maps errors. The
-//! public packages are written by hand on top of what is generated (`kotlin/`, `swift/`).
+//! The UniFFI interface of the core: it converts values, calls the core and maps errors. The public
+//! packages in `kotlin/` and `swift/` wrap the code that UniFFI generates from it.
 
 mod backup;
 mod cancellation;

@@ -79,7 +79,7 @@ impl NativeNode {
     }
 }
 
-/// The native half of a lock. Where it goes, it is released.
+/// The native handle of a lock. When it is dropped, it is released.
 #[derive(uniffi::Object)]
 pub struct NativeLock {
     lock: Lock,

@@ -1,4 +1,4 @@
-//! What the core logs, on its way to the other language.
+//! Forwards the core's log records to Kotlin or Swift.
 
 use crate::operation::Result;
 

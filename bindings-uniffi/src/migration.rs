@@ -14,7 +14,7 @@ use crate::transaction::NativeTransaction;
 /// One numbered change of the database.
 #[derive(Debug, Clone, uniffi::Record)]
 pub struct Migration {
-    /// Its place among the others.
+    /// Its position in the order of migrations.
     pub version: u64,
     /// For people.
     pub name: String,
@@ -77,7 +77,7 @@ impl NativeNode {
     }
 }
 
-/// The native half of what applies migrations.
+/// The native handle that applies migrations.
 #[derive(uniffi::Object)]
 pub struct NativeMigrator {
     migrator: Arc<Migrator>,

@@ -20,7 +20,7 @@ use crate::stream::NativeStream;
 use crate::transaction::{NativeAttempts, TransactionOptions};
 use crate::value::{ExecuteResult, Rows, Statement};
 
-/// The native half of a node. Where it goes without `shutdown`, it closes in the background.
+/// The native handle of a node. When it is dropped without `shutdown`, it closes in the background.
 #[derive(uniffi::Object)]
 pub struct NativeNode {
     pub(crate) node: Node,
@@ -95,7 +95,7 @@ impl NativeNode {
         Ok(detachable(work).await?.into_iter().map(Into::into).collect())
     }
 
-    /// Takes a write into the queue. `timeout` is for the room in it; given up before, it is not written.
+    /// Takes a write into the queue. `timeout` limits the wait for space; after it, nothing is written.
     pub async fn enqueue(
         &self,
         statement: Statement,
@@ -192,7 +192,7 @@ impl NativeNode {
         Ok(NativeEvents::new(self.node.events()?))
     }
 
-    /// The figures of this node in Prometheus's text format; never waits.
+    /// This node's metrics in Prometheus's text format; never waits.
     pub fn metrics_text(&self) -> Result<String> {
         Ok(self.node.metrics_text()?)
     }

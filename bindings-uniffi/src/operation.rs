@@ -1,5 +1,5 @@
-//! Runs one call on the core and waits for its outcome. Whoever stops waiting (drops the future)
-//! leaves it running to its end: a write is never cut in half. Only opening and reading end with it.
+//! Runs one call on the core's runtime. If the caller drops the future, a write runs to completion,
+//! while opening and reading are cancelled.
 
 use std::future::Future;
 

@@ -7,7 +7,7 @@ use quorumlite::QueuedWrite;
 use crate::operation::{Result, abandonable};
 use crate::value::ExecuteResult;
 
-/// The native half of a write that was enqueued. It is carried out whether this is kept or not.
+/// The native handle of a write that was enqueued. It is carried out whether this is kept or not.
 #[derive(uniffi::Object)]
 pub struct NativeQueuedWrite {
     write: QueuedWrite,

@@ -1,5 +1,4 @@
-//! What the binding owns once per process: the runtime, and the list of open nodes, which a process
-//! that ends closes.
+//! Process-wide state: the runtime, and the list of open nodes to close at exit.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! [`NativeSession`]: the core's sessions, and what they tell of a statement.
+//! [`NativeSession`]: a SQLite-style connection, and statement metadata.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ impl TryFrom<SessionOptions> for quorumlite::SessionOptions {
     }
 }
 
-/// The native half of a session. Where it goes, what is open is rolled back. A statement that is cancelled ends,
+/// The native handle of a session. When it is dropped, what is open is rolled back. A statement that is cancelled ends,
 /// gives none, and ends the transaction that it belongs to.
 #[derive(uniffi::Object)]
 pub struct NativeSession {

@@ -11,7 +11,7 @@ use crate::value::Rows;
 /// As many rows as are handed over at once: enough that a call for each batch costs little.
 const BATCH: usize = 256;
 
-/// The native half of a stream of rows. Where it goes, the read ends.
+/// The native handle of a stream of rows. When it is dropped, the read ends.
 #[derive(uniffi::Object)]
 pub struct NativeStream {
     rows: Arc<RowStream>,

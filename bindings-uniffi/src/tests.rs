@@ -1,5 +1,5 @@
-//! What the other languages rely on, without them: no runtime of the caller's is needed, a dropped
-//! call goes on, a panic is an error.
+//! Guarantees that Kotlin and Swift rely on: the caller needs no runtime, a dropped call continues,
+//! and a panic becomes an error.
 
 use std::future::Future;
 use std::pin::pin;

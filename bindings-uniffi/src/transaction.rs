@@ -1,5 +1,5 @@
-//! [`NativeAttempts`], [`NativeTransaction`] and [`NativeTransactionResult`]: the core's transactions. The
-//! loop that runs a callback is written in each language, as its callbacks are.
+//! [`NativeAttempts`], [`NativeTransaction`] and [`NativeTransactionResult`]: the core's
+//! transactions. Each language has its own loop that retries the callback.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use crate::value::{Rows, Statement};
 pub enum TransactionMode {
     /// Nobody waits; its commit fails where others came first.
     Optimistic,
-    /// It waits for its turn, in which nobody else's writes are applied.
+    /// Takes a write reservation, which holds back other writes.
     Immediate,
 }
 
@@ -74,7 +74,7 @@ impl TryFrom<TransactionOptions> for quorumlite::TransactionOptions {
     }
 }
 
-/// The native half of what runs a transaction again.
+/// The native handle that retries a transaction.
 #[derive(uniffi::Object)]
 pub struct NativeAttempts {
     attempts: Arc<Attempts>,
@@ -102,7 +102,7 @@ impl NativeAttempts {
     }
 }
 
-/// The native half of a transaction. Where it goes, it is rolled back. A statement that is cancelled ends,
+/// The native handle of a transaction. When it is dropped, it is rolled back. A statement that is cancelled ends,
 /// gives none, and ends the transaction.
 #[derive(uniffi::Object)]
 pub struct NativeTransaction {
@@ -156,13 +156,13 @@ impl NativeTransaction {
         Ok(results.map(|all| all.into_iter().map(NativeTransactionResult::new).collect()))
     }
 
-    /// Marks a place for `end_savepoint`, and returns its number.
+    /// Creates a savepoint for `end_savepoint`, and returns its number.
     pub async fn begin_savepoint(&self, cancellation: Arc<Cancellation>) -> Result<Option<u64>> {
         let tx = self.tx.clone();
         cancellation.unless(abandonable(async move { tx.begin_savepoint().await })).await
     }
 
-    /// Keeps what was written since the place with this number, or takes it back. After an error the transaction
+    /// Keeps what was written since the savepoint with this number, or takes it back. After an error the transaction
     /// cannot be committed.
     pub async fn end_savepoint(&self, number: u64, keep: bool) -> Result<()> {
         let tx = self.tx.clone();

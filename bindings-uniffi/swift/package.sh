@@ -43,5 +43,5 @@ if [ -d "$native/QuorumliteFFIFFI.xcframework" ]; then cp -R "$native/Quorumlite
 
 mkdir -p "$out"
 tar -C "$made" --format=gnu --sort=name --mtime="@$epoch" --owner=0 --group=0 --numeric-owner \
-    --mode=u=rwX,go=rX -cf - quorumlite-swift | gzip -n >"$made/packed"
-mv "$made/packed" "$out/quorumlite-swift-$version.tar.gz"
+    --mode=u=rwX,go=rX -cf - quorumlite-swift | gzip -n >"$made/archive"
+mv "$made/archive" "$out/quorumlite-swift-$version.tar.gz"

@@ -1,4 +1,4 @@
-//! Generates the Kotlin and Swift halves of a built `quorumlite_uniffi` library:
+//! Generates the Kotlin and Swift bindings of a built `quorumlite_uniffi` library:
 //! `uniffi-bindgen generate LIBRARY --language kotlin --out-dir DIR`.
 
 fn main() {

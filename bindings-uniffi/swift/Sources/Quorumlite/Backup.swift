@@ -39,7 +39,7 @@ func follow(
         switch try await detachable({ try await backup.nextStep() }) {
         case .progress(let stage, let done, let total):
             progress(.init(stage: stage, done: Int(clamping: done), total: Int(clamping: total)))
-        case .piece(let bytes): try await write(bytes)
+        case .chunk(let bytes): try await write(bytes)
         case .done(let summary): return BackupSummary(summary)
         }
     }
@@ -52,8 +52,8 @@ func fill(
     _ read: () async throws -> Data?
 ) async throws -> BackupSummary {
     defer { upload.end() }
-    while let piece = try await read(), !piece.isEmpty {
-        try await detachable { try await upload.add(bytes: piece) }
+    while let chunk = try await read(), !chunk.isEmpty {
+        try await detachable { try await upload.add(bytes: chunk) }
     }
     return BackupSummary(try await endable { try await upload.finish(cancellation: $0) })
 }

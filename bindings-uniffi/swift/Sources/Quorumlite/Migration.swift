@@ -4,7 +4,7 @@ internal import QuorumliteFFI
 /// One numbered change of the database. With `foreignKeysOff` they are off while it runs, and checked at
 /// its end: for rebuilding a table.
 public struct Migration: Sendable {
-    /// Its place among the others.
+    /// Its position in the order of migrations.
     public let version: UInt64
     /// For people. It is recorded, and must not change.
     public let name: String
@@ -33,7 +33,7 @@ public struct Migration: Sendable {
 public struct MigrationReport: Sendable, Hashable {
     /// Those that this call has applied.
     public let applied: [UInt64]
-    /// Those that a dry run has tried and rolled back.
+    /// Those that a dry run has executed and rolled back.
     public let pending: [UInt64]
     /// Those that were applied before, or by somebody else meanwhile.
     public let present: [UInt64]

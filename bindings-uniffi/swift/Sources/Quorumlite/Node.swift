@@ -89,14 +89,14 @@ public final class Node: Sendable {
 
     /// Takes a write into a queue, and returns at once; `wait()` of what it gives has the result. Queued
     /// writes go together, hundreds at a time, yet each for itself: one that fails takes no other with it.
-    /// Each is applied exactly once, in the order of the calls, and tried until it is. A failure that nobody
+    /// Each is applied exactly once, in the order of the calls, and retried until it is. A failure that nobody
     /// waits for is only logged.
     ///
     /// The queue is in memory: what was not sent is lost with the process; `shutdown` writes what is in it,
-    /// within 5 seconds. With 16,384 writes or 16 MiB in it this waits until there is room.
+    /// within 5 seconds. With 16,384 writes or 16 MiB in it this waits until there is space.
     ///
     /// - Parameters:
-    ///   - timeout: How many seconds it waits for room; then it throws `busy`.
+    ///   - timeout: How many seconds it waits for space; then it throws `busy`.
     ///   - key: As for `execute`.
     @discardableResult
     public func enqueue(
@@ -219,8 +219,8 @@ public final class Node: Sendable {
     /// What it throws rolls back, and is thrown on; so does a cancelled task.
     ///
     /// - Parameters:
-    ///   - retries: How often `body` runs again after conflicts, at most. After two of them it has its
-    ///     turn, in which others wait.
+    ///   - retries: How often `body` runs again after conflicts, at most. After two conflicts it
+    ///     takes a write reservation, which holds back other writes.
     ///   - readOnly: It only reads, all of one state of the database, at the node's level of consistency.
     ///   - mode: What is done about others who write at the same time.
     ///   - timeout: For each call.
@@ -320,7 +320,7 @@ public final class Node: Sendable {
 
     /// Runs many statements in one text, such as what `.dump` of the `sqlite3` shell writes. Without a BEGIN and
     /// COMMIT of its own it is one transaction, all or nothing. One of more than 16 MB or 100,000 statements goes
-    /// in pieces, each all or nothing. An error names the line. `timeout` is for each write, 60 by default.
+    /// in chunks, each all or nothing. An error names the line. `timeout` is for each write, 60 by default.
     @discardableResult
     public func executeScript(
         _ script: String, timeout: TimeInterval? = nil
@@ -370,7 +370,7 @@ public final class Node: Sendable {
         return try await follow(native.beginBackup(path: path, options: options), progress) { _ in }
     }
 
-    /// Hands such a backup to `write`, piece by piece: `node.backup(to: { try file.write(contentsOf: $0) })`.
+    /// Hands such a backup to `write`, in chunks: `node.backup(to: { try file.write(contentsOf: $0) })`.
     /// The first comes when all are checked, in the data directory; only the return of this call says that
     /// all have come.
     @discardableResult
@@ -429,7 +429,7 @@ public final class Node: Sendable {
         }
     }
 
-    /// The figures of this node in Prometheus's text format; never waits.
+    /// This node's metrics in Prometheus's text format; never waits.
     public func metricsText() throws -> String {
         do {
             return try native.metricsText()

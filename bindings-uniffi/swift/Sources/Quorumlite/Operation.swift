@@ -1,7 +1,7 @@
 import Foundation
 internal import QuorumliteFFI
 
-/// Starts a call of the native half and waits for its outcome, or until the current task is
+/// Starts a call of the native library and waits for its outcome, or until the current task is
 /// cancelled: then it throws `CancellationError` at once, and the call goes on by itself to its end
 /// (UniFFI does not carry a cancellation to Rust, and a write must not be cut in half).
 ///

@@ -30,7 +30,7 @@ public enum QuorumliteError: Error, Sendable, Hashable {
     public struct Details: Sendable, Hashable {
         /// What happened; stable, such as `SQLITE_CONSTRAINT_UNIQUE`. See docs/errors.md.
         public let code: String
-        /// What happened and how to mend it, for people; may change.
+        /// What happened and how to fix it, for people; may change.
         public let message: String
         /// Whether the same call may succeed later without any change.
         public let retryable: Bool
@@ -48,7 +48,7 @@ extension QuorumliteError {
     public var kind: String { parts.0 }
     /// What happened; stable. See docs/errors.md.
     public var code: String { details.code }
-    /// What happened and how to mend it, for people; may change.
+    /// What happened and how to fix it, for people; may change.
     public var message: String { details.message }
     /// Whether the same call may succeed later without any change.
     public var retryable: Bool { details.retryable }
@@ -97,7 +97,7 @@ extension QuorumliteError {
             }
     }
 
-    /// Every error of the generated half, which has errors of its own for bugs.
+    /// Every error of the generated code, which has errors of its own for bugs.
     init(any error: any Error) {
         if let native = error as? NativeError {
             self.init(native)

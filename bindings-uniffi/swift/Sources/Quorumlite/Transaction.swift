@@ -4,7 +4,7 @@ internal import QuorumliteFFI
 public enum TransactionMode: String, Sendable, Hashable, CaseIterable {
     /// Nobody waits; its commit fails where others came first with something that it should have seen.
     case optimistic
-    /// It waits at its first statement for its turn, in which nobody else's writes are applied for up to
+    /// Its first statement waits for a write reservation, which holds back other writes for up to
     /// 250 ms, so that it meets no conflict.
     case immediate
 }

@@ -35,7 +35,7 @@ final class CancelTests: NodeTestCase {
     func testReadsThatAreCancelledEnd() async throws {
         let node = try await standalone()
         for level in Consistency.allCases {
-            // More than may run at once: they hold all places, and more wait in line.
+            // More than may run at once: they hold all permits, and more wait in line.
             let reads = (0..<200).map { _ in
                 Task { try await node.query(endless, consistency: level, timeout: 60) }
             }
@@ -44,7 +44,7 @@ final class CancelTests: NodeTestCase {
             for read in reads {
                 await assertCancelled(read)
             }
-            // It needs a place, too.
+            // It needs a permit, too.
             let rows = try await node.query("SELECT 1")
             XCTAssertEqual(rows.values, [[1]])
             XCTAssertLessThan(Date().timeIntervalSince(began), 20, "\(level)")

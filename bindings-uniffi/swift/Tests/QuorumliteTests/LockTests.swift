@@ -44,9 +44,9 @@ final class LockTests: NodeTestCase {
             Migration(1, "t", sql: "CREATE TABLE t(v)"),
             Migration(2, "fill") { try await $0.execute("INSERT INTO t VALUES (1)") },
         ]
-        let tried = try await node.migrate(both, dryRun: true)
+        let dryRun = try await node.migrate(both, dryRun: true)
         let done = try await node.migrate(both)
-        XCTAssertEqual([tried.pending, tried.applied, done.applied], [[1, 2], [], [1, 2]])
+        XCTAssertEqual([dryRun.pending, dryRun.applied, done.applied], [[1, 2], [], [1, 2]])
         let fails = Migration(3, "fails") {
             try await $0.execute("DROP TABLE t")
             throw Mine()

@@ -148,26 +148,26 @@ final class SessionTests: NodeTestCase {
         let writes = Task {
             for _ in 0..<2 { try await node.execute("INSERT INTO t(v) VALUES (1)") }
         }
-        var (pieces, told) = ([Data](), [BackupProgress]())
+        var (chunks, told) = ([Data](), [BackupProgress]())
         let made = try await node.backup(
-            to: { pieces.append($0) }, after: index + 2, progress: { told.append($0) })
+            to: { chunks.append($0) }, after: index + 2, progress: { told.append($0) })
         try await writes.value
         XCTAssertEqual(made.index, index + 2)
-        XCTAssertEqual(made.bytes, pieces.map(\.count).reduce(0, +))
+        XCTAssertEqual(made.bytes, chunks.map(\.count).reduce(0, +))
         XCTAssertEqual(told.last, .init(stage: "check", done: made.bytes, total: made.bytes))
 
         try await node.execute("DELETE FROM t")
-        var rest = pieces[...]
+        var rest = chunks[...]
         let broken = try await failure {
             try await node.load(from: {
-                guard let piece = rest.popFirst() else { throw Mine() }
-                return piece
+                guard let chunk = rest.popFirst() else { throw Mine() }
+                return chunk
             })
         }
         XCTAssertTrue(broken is Mine, "\(broken)")
         let unchanged = try await values(node)
         XCTAssertEqual(unchanged.count, 0)
-        rest = pieces[...]
+        rest = chunks[...]
         try await node.load(from: { rest.popFirst() })
         let loaded = try await values(node)
         XCTAssertEqual(loaded.count, 3)

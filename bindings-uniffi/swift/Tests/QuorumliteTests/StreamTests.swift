@@ -12,7 +12,7 @@ private let rowsWithoutEnd =
 private let many = 300
 
 final class StreamTests: NodeTestCase {
-    /// A read needs a place, of which there are few: they are free if this does not wait.
+    /// A read needs a permit, of which there are few: they are free if this does not wait.
     private func assertFree(
         _ node: Node, file: StaticString = #filePath, line: UInt = #line
     ) async throws {

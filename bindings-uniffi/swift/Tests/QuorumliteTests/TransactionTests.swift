@@ -132,7 +132,7 @@ final class TransactionTests: NodeTestCase {
     func testACancelledTaskRollsBack() async throws {
         let node = try await standalone()
         try await count(node)
-        // More than may be under way at once: each has to give its place back, not lose it.
+        // More than may be under way at once: each has to give its permit back, not lose it.
         for i in 0...16 * max(4, ProcessInfo.processInfo.activeProcessorCount) {
             let (begun, begin) = AsyncStream.makeStream(of: Void.self)
             let task = Task {

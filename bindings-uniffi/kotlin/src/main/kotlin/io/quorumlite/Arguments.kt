@@ -1,5 +1,5 @@
-// Checks arguments and brings them into the shape of the native half. What is wrong is an
-// IllegalArgumentException that names the place; nothing is guessed.
+// Checks arguments and brings them into the shape of the native library. What is wrong is an
+// IllegalArgumentException that names the argument; nothing is guessed.
 
 package io.quorumlite
 

@@ -36,7 +36,7 @@ public data class BackupSummary(val index: Long, val bytes: Long)
 public data class BackupProgress(val stage: String, val done: Long, val total: Long)
 
 /** So many bytes are read at once. */
-private const val PIECE = 1 shl 20
+private const val CHUNK = 1 shl 20
 
 internal fun summary(s: io.quorumlite.ffi.BackupSummary): BackupSummary = BackupSummary(s.index.toLong(), s.bytes.toLong())
 
@@ -62,7 +62,7 @@ internal suspend fun follow(backup: NativeBackup, to: OutputStream?, progress: (
         while (true) {
             when (val step = outcome { backup.nextStep() }) {
                 is BackupStep.Progress -> progress(BackupProgress(step.stage, step.done.toLong(), step.total.toLong()))
-                is BackupStep.Piece -> runInterruptible(Dispatchers.IO) { to?.write(step.bytes) }
+                is BackupStep.Chunk -> runInterruptible(Dispatchers.IO) { to?.write(step.bytes) }
                 is BackupStep.Done -> {
                     if (to != null) runInterruptible(Dispatchers.IO) { to.flush() }
                     return summary(step.summary)
@@ -78,12 +78,12 @@ internal suspend fun follow(backup: NativeBackup, to: OutputStream?, progress: (
 /** Hands all of [from] to [upload], which ends with this call, and has it loaded. */
 internal suspend fun fill(upload: NativeUpload, from: InputStream): BackupSummary {
     try {
-        val buffer = ByteArray(PIECE)
+        val buffer = ByteArray(CHUNK)
         while (true) {
             val count = runInterruptible(Dispatchers.IO) { from.read(buffer) }
             if (count < 0) return summary(endable { upload.finish(it) })
-            val piece = buffer.copyOf(count)
-            outcome { upload.add(piece) }
+            val chunk = buffer.copyOf(count)
+            outcome { upload.add(chunk) }
         }
     } finally {
         upload.end()

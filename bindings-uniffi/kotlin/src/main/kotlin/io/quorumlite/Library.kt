@@ -42,7 +42,7 @@ internal fun libraryResource(platform: String): String {
     return resource
 }
 
-/** Loads the native half, or throws an [UnsatisfiedLinkError] that says what to do. */
+/** Loads the native library, or throws an [UnsatisfiedLinkError] that says what to do. */
 internal fun loadLibrary() {
     val own = System.getProperty(OWN_LIBRARY)
     when {

@@ -10,7 +10,7 @@ import kotlinx.coroutines.withContext
  * One numbered change of the database. With `foreignKeysOff` they are off while it runs, and checked at its end: for
  * rebuilding a table.
  *
- * @property version its place among the others, from 0 on.
+ * @property version its position in the order of migrations, from 0 on.
  * @property name for people. It is recorded, and must not change.
  */
 public class Migration private constructor(
@@ -43,7 +43,7 @@ public class Migration private constructor(
  * What [Node.migrate] has found and done: versions, in rising order.
  *
  * @property applied those that this call has applied.
- * @property pending those that a dry run has tried and rolled back.
+ * @property pending those that a dry run has executed and rolled back.
  * @property present those that were applied before, or by somebody else meanwhile.
  * @property newer those of the database that come after all of this program.
  */

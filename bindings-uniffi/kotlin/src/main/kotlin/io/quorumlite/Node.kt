@@ -10,14 +10,17 @@ import kotlin.time.Duration
 import kotlinx.coroutines.flow.Flow
 
 /**
- * A member of a cluster, or a standalone database, inside this process; made by [Quorumlite.open].
- * Safe for use by any number of coroutines and threads.
+ * A cluster member or standalone database in this process, created by [Quorumlite.open]. Any number of
+ * coroutines and threads may share it.
  *
- * A call whose coroutine is cancelled returns at once. It is abandoned, not undone: **cancelled does
- * not mean not written**. The same goes for timeouts. A read ends.
+ * A cancelled call returns at once, and a read stops. But **cancelled does not mean not written**, and neither
+ * does a timeout.
  *
- * Parameters are given as arguments, as a `List` or, for named ones, as a `Map`; [Statement] says what
- * they may be. A `timeout` that is left out is the node's.
+ * Pass parameters as arguments, as a `List` or, by name, as a `Map`; [Statement] lists their types. `timeout`
+ * defaults to [Config.timeout].
+ *
+ * Any call that needs the cluster may throw [QuorumliteException.Unavailable] or [QuorumliteException.Timeout].
+ * Calls on a closed node throw [QuorumliteException.Closed].
  */
 public class Node internal constructor(private val native: NativeNode) : AutoCloseable {
     private val closing = AtomicBoolean()
@@ -28,12 +31,16 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     }
 
     /**
-     * Runs one write on the cluster, from whichever node, and returns when it is committed. It is
-     * retried through a change of leader within the timeout, and never applied twice.
+     * Runs one write on the cluster and returns when it is committed. Any node accepts writes. A write is
+     * retried across leader changes and applied at most once.
      *
-     * @param key an idempotency key: a text that you choose for this write and no other one. Asked for again
-     *   with it, within a day, from whichever process, a write that was applied is not applied again, and
-     *   returns what it returned first. One that failed leaves its key free.
+     * @param key an idempotency key, unique to this write. If any process repeats an applied write with the
+     *   same key within a day, it gets the first result. A failed write does not use up its key.
+     * @throws QuorumliteException.Sql if the SQL or its parameters are invalid.
+     * @throws QuorumliteException.Constraint if a constraint fails.
+     * @throws QuorumliteException.Timeout if the deadline passes. The code says whether the write may still be
+     *   applied.
+     * @throws QuorumliteException.Config if the key was used for another write.
      */
     public suspend fun execute(
         sql: String,
@@ -78,16 +85,15 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     }
 
     /**
-     * Takes a write into a queue, and returns at once; [QueuedWrite.await] has the result. Queued writes go
-     * together, hundreds at a time, yet each for itself: one that fails takes no other with it. Each is applied
-     * exactly once, in the order of the calls, and tried until it is. A failure that nobody waits for is only
-     * logged.
+     * Queues a write and returns without waiting for its commit. Queued writes are sent in groups but succeed
+     * or fail independently. Each is retried until it is applied, exactly once and in call order.
+     * [QueuedWrite.await] returns the result; otherwise a failure is only logged.
      *
-     * The queue is in memory: what was not sent is lost with the process; [shutdown] writes what is in it,
-     * within 5 seconds. With 16,384 writes or 16 MiB in it this waits until there is room.
+     * The queue is in memory, so unsent writes are lost if the process dies. [shutdown] drains it for up to 5
+     * seconds.
      *
-     * @param timeout how long it waits for room; then it throws [QuorumliteException.Busy].
      * @param key as for [execute].
+     * @throws QuorumliteException.Busy if the queue stays full (16,384 writes or 16 MiB) for [timeout].
      */
     public suspend fun enqueue(
         sql: String,
@@ -119,7 +125,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         return outcome { QueuedWrite(native.enqueue(statement, seconds, checked)) }
     }
 
-    /** Waits until all writes that were enqueued before have their results, whatever these are. */
+    /** Waits until every write queued so far has succeeded or failed. */
     public suspend fun flush(timeout: Duration? = null) {
         val seconds = seconds(timeout, "timeout")
         val native = open()
@@ -127,11 +133,14 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     }
 
     /**
-     * Reads; a result of at most 64 MiB. Cancelled, the read ends at once, here or on the leader.
+     * Runs a query and returns all its rows.
      *
-     * @param consistency how fresh the answer must be; by default the node's level.
-     * @param maxStaleness no answer ([QuorumliteException.Unavailable]) if the data of this node
-     *   is older; for [Consistency.NONE] and [Consistency.SESSION].
+     * @param consistency how fresh the result must be; by default the node's level.
+     * @param maxStaleness the maximum age of this node's data, for [Consistency.NONE] and
+     *   [Consistency.SESSION].
+     * @throws QuorumliteException.Sql if the SQL or its parameters are invalid.
+     * @throws QuorumliteException.Unavailable if [consistency] or [maxStaleness] cannot be met.
+     * @throws QuorumliteException.Busy if the result exceeds 64 MiB: use [queryStream].
      */
     public suspend fun query(
         sql: String,
@@ -244,20 +253,19 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      *         left
      *     }
      *
-     * **[work] may run more than once**: where others came first with something that it should have seen, all
-     * of it runs again. So it should do nothing outside of the transaction that must not be repeated. What it
-     * throws rolls back, and is thrown on; so does a cancelled coroutine.
+     * **[work] may run more than once**, if a concurrent write changes what it read (optimistic concurrency), so
+     * avoid side effects. An exception or a cancellation rolls the transaction back.
      *
-     * @param retries how often [work] runs again after conflicts, at most. After two of them it has its turn,
-     *   in which others wait.
-     * @param readOnly it only reads, all of one state of the database.
-     * @param consistency how fresh that state is; by default the node's level.
-     * @param mode what is done about others who write at the same time.
+     * @param retries the maximum number of retries. After two conflicts it takes a write reservation.
+     * @param readOnly only reads, from one snapshot.
+     * @param consistency how fresh the snapshot is; by default the node's level.
+     * @param mode how concurrent writes are handled.
      * @param timeout for each call.
-     * @param idleTimeout after so long a time without a statement the state is given up; 5 seconds by default.
-     * @param totalTimeout the same after so long a time in all; 60 seconds by default.
-     * @param key an idempotency key, as for [execute]. A transaction whose key has committed before is not run
-     *   again: it throws [QuorumliteException.Config] with the code `CONFIG_KEY_COMMITTED`.
+     * @param idleTimeout how long an idle transaction keeps its snapshot; 5 seconds by default.
+     * @param totalTimeout how long it keeps its snapshot in total; 60 seconds by default.
+     * @param key an idempotency key, as for [execute].
+     * @throws QuorumliteException.Conflict if the last retry conflicts too.
+     * @throws QuorumliteException.Config if [key] has already committed (`CONFIG_KEY_COMMITTED`).
      */
     public suspend fun <T> transaction(
         retries: Int = 10,
@@ -291,16 +299,14 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     }
 
     /**
-     * Opens a session, in which BEGIN, COMMIT and their like are statements, for tools that were written for SQLite.
-     * There may be any number of them. In an application, [transaction] is simpler.
+     * Opens a SQLite-style connection, in which BEGIN and COMMIT are statements. It suits drivers and tools; in
+     * an application, [transaction] is simpler.
      *
-     * @param consistency how fresh its reads are, and the state at which a transaction begins; by default the
-     *   node's level.
+     * @param consistency how fresh its reads and transaction snapshots are; by default the node's level.
      * @param timeout for each statement.
-     * @param idleTimeout after so long a time without a statement the state of a transaction is given up; 60 seconds
-     *   by default.
-     * @param totalTimeout the same after so long a time in all; 5 minutes by default.
-     * @param after it sees at least this log index: the [Session.index] of another session, on any node.
+     * @param idleTimeout how long an idle transaction keeps its snapshot; 60 seconds by default.
+     * @param totalTimeout how long any transaction keeps its snapshot; 5 minutes by default.
+     * @param after the lowest log index that it must see, such as another session's [Session.index].
      */
     public fun session(
         consistency: Consistency? = null,
@@ -324,7 +330,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
 
     /**
      * Runs many statements in one text, such as what `.dump` of the `sqlite3` shell writes. Without a BEGIN and COMMIT
-     * of its own it is one transaction, all or nothing. One of more than 16 MB or 100,000 statements goes in pieces,
+     * of its own it is one transaction, all or nothing. One of more than 16 MB or 100,000 statements goes in chunks,
      * each all or nothing. An error names the line. [timeout] is for each write, 60 seconds by default.
      */
     public suspend fun executeScript(script: String, timeout: Duration? = null): ScriptSummary {
@@ -341,16 +347,15 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     }
 
     /**
-     * Writes the database of this node into a file that everything opens that knows SQLite, while everything goes on.
-     * It is of one state, with all that was written and read here before. Under its name it is there complete and
-     * checked, or not at all.
+     * Writes a consistent backup of this node's database while the node keeps serving. It includes everything
+     * written or read here before. The file appears only once it is complete and verified.
      *
-     * @param overwrite whether a file that has the name already is replaced; otherwise it is an error
-     *   (`CONFIG_BACKUP_EXISTS`).
-     * @param vacuum whether free pages are left out, for which it is written once more.
-     * @param compress whether it is compressed with gzip; [load], [Config.boot] and [executeScriptFile] take it as it is.
-     * @param after it has at least all up to this log index, such as that of a write on another node.
-     * @param progress is told now and then how far it is. What it throws ends the backup.
+     * @param overwrite replaces an existing file.
+     * @param vacuum omits free pages, at the cost of a second pass.
+     * @param compress uses gzip, which [load], [Config.boot] and [executeScriptFile] accept.
+     * @param after the lowest log index that the backup must include.
+     * @param progress is called periodically. An exception from it aborts the backup.
+     * @throws QuorumliteException.Config if the path is unusable, or exists and [overwrite] is false.
      */
     public suspend fun backup(
         path: String,
@@ -366,8 +371,8 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     }
 
     /**
-     * Writes such a backup to a stream, which may block, and is flushed and left open. It gets its first byte when all
-     * are checked, in the data directory; only the return of this call says that it has got them all.
+     * Writes a backup to a stream, which may block, and is flushed and left open. The backup is first built and
+     * verified in the data directory. The output is complete only if this call returns.
      */
     public suspend fun backup(
         to: OutputStream,
@@ -382,9 +387,10 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     }
 
     /**
-     * Replaces the whole content of the database, on all nodes, by that of an SQLite file: a backup, or a database that
-     * was never replicated. Everybody reads and writes the old content until then; what the file has that cannot be
-     * replicated is refused before anything changes.
+     * Replaces the database on all nodes with the content of an SQLite file. Reads and writes use the old
+     * content until the switch.
+     *
+     * @throws QuorumliteException.Config if the file is unreadable or cannot be replicated. Nothing changes.
      */
     public suspend fun load(path: String): BackupSummary {
         val checked = path(path, "path")
@@ -398,24 +404,24 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
      */
     public suspend fun load(from: InputStream): BackupSummary = fill(open().beginLoad(), from)
 
-    /** Tells what this node knows about itself and its cluster; never waits. */
+    /** Returns the state of this node and its cluster, without waiting. */
     public fun status(): Status {
         val native = open()
         return immediate { native.status().toPublic() }
     }
 
     /**
-     * Follows who leads, who joins and leaves, who does not answer, and what is wrong. Each collector begins
-     * with who leads, if somebody does, and with what is wrong then; the flow ends when the node is closed.
+     * Streams leader changes, membership changes and failures until the node closes. Each collector first gets
+     * the current leader and any current failures.
      */
     public fun events(): Flow<Event> = eventFlow { open().events() }
 
     /**
-     * Takes the lock [name], of which there is one in the whole cluster, and waits while somebody else has it. It is not
-     * reentrant. A coroutine that is cancelled meanwhile holds nothing.
+     * Acquires the cluster-wide lock [name], waiting while it is held. The lock is not reentrant. A coroutine
+     * that is cancelled while waiting holds nothing.
      *
-     * @param ttl for how long it stays taken after its holder was last heard of; 15 seconds by default.
-     * @param timeout how long to wait for it (`TIMEOUT_LOCK`).
+     * @param ttl how long the lock stays held after its last renewal; 15 seconds by default.
+     * @throws QuorumliteException.Timeout if it is not acquired within [timeout].
      */
     public suspend fun lock(name: String, ttl: Duration? = null, timeout: Duration? = null): Lock =
         checkNotNull(takeLock(open(), name, ttl, timeout, wait = true))
@@ -432,10 +438,10 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         work: suspend (Lock) -> T,
     ): T = whileHeld(lock(name, ttl, timeout), work)
 
-    /** Tells who holds a lock, as fresh as a read; null where nobody does. */
+    /** Returns a lock's holder at the node's consistency level, or `null` if it is free. */
     public suspend fun lockHolder(name: String): LockHolder? = holderOf(open(), name)
 
-    /** Gives that, and then each change, until the node is closed. One who comes and goes quickly may be left out. */
+    /** Streams a lock's holder and each change until the node closes. Brief holders may be missed. */
     public fun watchLock(name: String): Flow<LockHolder?> = holderFlow(::open, name)
 
     /**
@@ -456,7 +462,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     public suspend fun migrate(folder: String, dryRun: Boolean = false, timeout: Duration? = null): MigrationReport =
         runMigrations(open(), path(folder, "folder"), emptyList(), dryRun, timeout)
 
-    /** Gives the figures of this node in Prometheus's text format; never waits. */
+    /** Returns this node's metrics in Prometheus's text format; never waits. */
     public fun metricsText(): String {
         val native = open()
         return immediate { native.metricsText() }
@@ -497,9 +503,11 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     }
 
     /**
-     * Removes a member from the cluster. It keeps its data and says `NOT_A_MEMBER` from then on: close it.
-     * Opened with `join` it joins again. [force] removes it also where too few of the voters that are left
-     * answer: writes then wait until a majority is there.
+     * Removes a member. It keeps its data and reports `NOT_A_MEMBER` until it is reopened with `join`.
+     *
+     * @param force removes it even if too few reachable voters remain; writes then wait for a majority.
+     * @throws QuorumliteException.Config if the member is unknown, is the last voter, or is needed for a
+     *   quorum.
      */
     public suspend fun removeMember(
         nodeId: String,
@@ -539,9 +547,10 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     }
 
     /**
-     * Takes back, on all nodes, the commands at the log index [index] of [Status.halted], which no node
-     * could apply. [force] leaves out what the other members say that they have applied. Returns when
-     * this node has gone on beyond it.
+     * Voids, on all nodes, the commands at the log [index] in [Status.halted], and returns once this node is
+     * past it. [force] ignores what the other members report as applied.
+     *
+     * @throws QuorumliteException.Config if a node has applied that index, or none has halted at it.
      */
     public suspend fun voidCommand(index: Long, force: Boolean = false, timeout: Duration? = null) {
         val seconds = seconds(timeout, "timeout")
@@ -573,12 +582,11 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
     public val isClosed: Boolean get() = closing.get()
 
     /**
-     * Stops the node and releases its directory. Again is harmless, and waits for the same end.
-     * Another handle on the same directory, from another `open`, goes on working. Cancelled, it goes
-     * on closing.
+     * Stops the node and releases its directory, even if the caller is cancelled. Calling it again is harmless.
+     * Other handles on the same directory keep working.
      *
-     * Throws [QuorumliteException.Timeout] (`QUEUE_NOT_WRITTEN`) where the node is closed, but not all writes
-     * that were enqueued could be written in time.
+     * @throws QuorumliteException.Timeout if the node closed but queued writes did not finish
+     *   (`QUEUE_NOT_WRITTEN`).
      */
     public suspend fun shutdown() {
         closing.set(true)
@@ -606,7 +614,7 @@ public class Node internal constructor(private val native: NativeNode) : AutoClo
         }
     }
 
-    /** The native half goes when the node is closed; `null` where that was before. */
+    /** The native handle is destroyed when the node is closed; `null` where that was before. */
     private inline fun <T> unlessGone(close: () -> T): T? =
         try {
             close()

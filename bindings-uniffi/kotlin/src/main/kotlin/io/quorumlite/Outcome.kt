@@ -1,4 +1,4 @@
-// From the native half: outcomes of calls, errors, rows.
+// From the native library: outcomes of calls, errors, rows.
 
 package io.quorumlite
 
@@ -23,7 +23,7 @@ import kotlinx.coroutines.suspendCancellableCoroutine
 /** How long the end of the process waits for nodes that are still open, in seconds. */
 private const val EXIT_BOUND = 5.0
 
-/** Run once, before the first call of the native half. */
+/** Run once, before the first call of the native library. */
 internal val prepared: Unit by lazy {
     loadLibrary()
     // A first call on one thread alone (it closes no node, as none is open): JNA's classes deadlock
@@ -37,7 +37,7 @@ internal val prepared: Unit by lazy {
 }
 
 /**
- * Calls of the native half. Of no job: nothing cancels them, since what a call gives is lost where
+ * Calls of the native library. Of no job: nothing cancels them, since what a call gives is lost where
  * UniFFI's code is cancelled in the moment in which it ends.
  */
 private object Calls : CoroutineScope {
@@ -48,7 +48,7 @@ private object Calls : CoroutineScope {
 }
 
 /**
- * Awaits a call of the native half. It runs on threads of coroutines, never on those of the
+ * Awaits a call of the native library. It runs on threads of coroutines, never on those of the
  * runtime, which carry the heartbeats; and what goes in and out is converted there.
  *
  * Where the caller is cancelled, this returns at once, and the call goes on by itself. [onCancel] is told;
@@ -83,7 +83,7 @@ internal fun inBackground(call: suspend () -> Unit) {
         try {
             call()
         } catch (_: Exception) {
-            // The native half is gone already.
+            // The native handle is already destroyed.
         }
     }
 }
@@ -153,7 +153,7 @@ private fun mapped(e: Throwable): Throwable =
                 null,
                 null,
             )
-        // The native half is gone already.
+        // The native handle is already destroyed.
         is IllegalStateException -> closed()
         else -> e
     }

@@ -6,7 +6,7 @@ package io.quorumlite
  *
  * A parameter is `null`, a [Boolean] (stored as 0 or 1), an integer (of up to 64 bits, [ULong] as far
  * as it fits), a [Float] or [Double], a [String] or a [ByteArray]. All else is an
- * [IllegalArgumentException] that names the place, thrown by the call.
+ * [IllegalArgumentException] that names the argument, thrown by the call.
  *
  * @property sql exactly one SQL statement.
  */

@@ -13,7 +13,7 @@ public enum class TransactionMode {
     OPTIMISTIC,
 
     /**
-     * It waits at its first statement for its turn, in which nobody else's writes are applied for up to
+     * Its first statement waits for a write reservation, which holds back other writes for up to
      * 250 ms, so that it meets no conflict.
      */
     IMMEDIATE,

@@ -42,7 +42,7 @@ internal class CancelTest {
     fun `reads that are cancelled end`() = test {
         standalone(dir) { node ->
             for (level in Consistency.entries) {
-                // More than may run at once: they hold all places, and more wait in line.
+                // More than may run at once: they hold all permits, and more wait in line.
                 val calls =
                     List(200) {
                         launch(Dispatchers.Default) {
@@ -53,7 +53,7 @@ internal class CancelTest {
                 val began = TimeSource.Monotonic.markNow()
                 calls.forEach { it.cancel() }
                 calls.forEach { it.join() }
-                // It needs a place, too.
+                // It needs a permit, too.
                 assertEquals(1L, node.query("SELECT 1")[0].long(0))
                 assertTrue(began.elapsedNow() < 20.seconds, "$level: it took ${began.elapsedNow()}")
             }

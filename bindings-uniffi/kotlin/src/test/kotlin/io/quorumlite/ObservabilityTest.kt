@@ -40,8 +40,8 @@ internal class ObservabilityTest {
         Quorumlite.startLogging(LogLevel.WARNING) { records.add(it) }
         val (one, two) = freeAddresses(2)
         val node = Quorumlite.open(Config(dir.resolve("1")).copy(nodeId = "one", listen = one, secret = "right"))
-        val stranger = Config(dir.resolve("2")).copy(listen = two, join = listOf(one), secret = "wrong")
-        assertThrows<QuorumliteException> { Quorumlite.open(stranger.copy(timeout = 30.seconds)) }
+        val unauthenticated = Config(dir.resolve("2")).copy(listen = two, join = listOf(one), secret = "wrong")
+        assertThrows<QuorumliteException> { Quorumlite.open(unauthenticated.copy(timeout = 30.seconds)) }
         val refused =
             generateSequence { records.poll(30, TimeUnit.SECONDS) }.first { it.message.startsWith("refused a peer") }
         assertEquals(LogLevel.WARNING to "one", refused.level to refused.nodeId)

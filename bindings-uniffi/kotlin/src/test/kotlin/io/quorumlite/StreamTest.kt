@@ -39,7 +39,7 @@ private const val MANY = 300
 internal class StreamTest {
     @TempDir lateinit var dir: Path
 
-    /** A read needs a place, of which there are few: they are free if this does not wait. */
+    /** A read needs a permit, of which there are few: they are free if this does not wait. */
     private suspend fun assertFree(node: Node) {
         val began = TimeSource.Monotonic.markNow()
         assertEquals(1L, node.query("SELECT 1")[0].long(0))

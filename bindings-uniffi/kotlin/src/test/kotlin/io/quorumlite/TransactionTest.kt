@@ -140,7 +140,7 @@ internal class TransactionTest {
     fun `a cancelled coroutine rolls back`() = test {
         standalone(dir) { node ->
             count(node)
-            // More than may be under way at once: each has to give its place back, before it is taken away.
+            // More than may be under way at once: each has to give its permit back, before it is taken away.
             repeat(16 * Runtime.getRuntime().availableProcessors().coerceAtLeast(4) + 1) { i ->
                 val begun = CompletableDeferred<Unit>()
                 val job =

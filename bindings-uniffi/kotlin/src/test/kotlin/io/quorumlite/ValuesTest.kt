@@ -65,7 +65,7 @@ internal class ValuesTest {
     }
 
     @Test
-    fun `what cannot be stored is an IllegalArgumentException that names the place`() = test {
+    fun `what cannot be stored is an IllegalArgumentException that names the argument`() = test {
         val wrong =
             listOf<Any>(
                 'c',

@@ -106,7 +106,7 @@ public class AsyncNode(public val node: Node) : AutoCloseable {
     /** Tells what this node knows about itself and its cluster; never waits. */
     public fun status(): Status = node.status()
 
-    /** Gives the figures of this node in Prometheus's text format; never waits. */
+    /** Returns this node's metrics in Prometheus's text format; never waits. */
     public fun metricsText(): String = node.metricsText()
 
     /** Lists the members of the cluster, each asked whether it answers. */
