@@ -1,6 +1,7 @@
 # make demo        three processes load real data while their leader is killed
 # make test        lint and tests, for every change; `make -k test` continues after a failed stage
 # make test-full   the same, then the slow stages
+# make generate    updates the @generated files (docs/contributing.md)
 # make fmt         formats all sources
 #
 # docs/testing.md describes the stages. The targets.mk files in core/, benchmarks/ and packaging/ have the
@@ -20,7 +21,7 @@ NEXTEST := cargo nextest run $(CARGO_FLAGS) --workspace
 MVN := mvn -q -B -Dstyle.color=never
 KOTLIN := bindings-uniffi/kotlin
 SWIFT := bindings-uniffi/swift
-PYTHON_FOLDERS := bindings-python examples/python examples/mixed conformance docs benchmarks packaging
+PYTHON_FOLDERS := bindings-python examples/python examples/mixed conformance core/codegen benchmarks packaging
 
 library = $(TARGET)/debug/lib$(1).$(if $(filter Darwin,$(shell uname)),dylib,so)
 sources = $(shell find $(1) -name __pycache__ -prune -o -type f -print)
@@ -72,11 +73,14 @@ test-full: $(STAMPS)/venv
 
 lint: rust-lint bindings-lint
 
+generate: $(STAMPS)/python-tools
+	$(BIN)/python core/codegen
+	$(BIN)/python bindings-python/scripts/generate_sync.py
+
 fmt: tools
 	for dir in . benchmarks benchmarks/hiqlite; do (cd $$dir && cargo fmt --all) || exit; done
 	$(BIN)/ruff check --fix $(PYTHON_FOLDERS)
 	$(BIN)/ruff format $(PYTHON_FOLDERS)
-	$(BIN)/python bindings-python/scripts/generate_sync.py
 	$(if $(HAVE_NODE),cd bindings-node && npm run --silent format)
 
 # ---- Tools
@@ -192,11 +196,11 @@ python-lint: $(STAMPS)/python-tools
 	$(BIN)/ruff check $(PYTHON_FOLDERS)
 	$(BIN)/ruff format --check $(PYTHON_FOLDERS)
 	$(BIN)/python bindings-python/scripts/generate_sync.py --check
-	$(BIN)/python docs/check_errors.py
+	$(BIN)/python core/codegen --check
 
 python-test: python-build
 	$(PYTEST)
-	$(BIN)/python -m pytest --quiet packaging
+	$(BIN)/python -m pytest --quiet packaging core/codegen
 	$(BIN)/python conformance/check_with_sqlite3.py
 
 # Django 6 needs Python 3.12+. python-test covers Django 5.2.

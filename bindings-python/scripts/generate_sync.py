@@ -72,7 +72,7 @@ def main() -> None:
             target.write_text(code, encoding="utf-8")
         # Compare syntax trees: the output of ast.unparse varies with the Python version.
         elif ast.dump(ast.parse(code)) != ast.dump(ast.parse(target.read_bytes())):
-            sys.exit(f"{target} is out of date: run make fmt")
+            sys.exit(f"{target} is out of date: run make generate")
 
 
 if __name__ == "__main__":
