@@ -37,7 +37,7 @@ test("status and figures say what an operator needs", async (t) => {
   const status = node.status();
   assert.equal(status.notServing, null);
   assert.match(status.sqliteVersion, /^3\./);
-  assert.equal(status.clusterLevel, status.applyLevel);
+  assert.equal(status.clusterFeatureVersion, status.featureVersion);
   assert.equal(status.members[0].snapshot, null);
   const name = `quorumlite_writes_total{node="${status.nodeId}"} 1\n`;
   assert.ok(node.metricsText().includes(name), node.metricsText());

@@ -155,8 +155,8 @@ pub(crate) struct Status {
     pub backup_error: Option<String>,
     pub version: String,
     pub sqlite_version: String,
-    pub apply_level: u32,
-    pub cluster_level: u32,
+    pub feature_version: u32,
+    pub cluster_feature_version: u32,
     pub fingerprint: String,
     pub halted: Option<Halted>,
     pub snapshot: Option<SnapshotProgress>,
@@ -193,8 +193,8 @@ impl From<quorumlite::Status> for Status {
             backup_error: from.backup_error,
             version: Into::into(from.version),
             sqlite_version: Into::into(from.sqlite_version),
-            apply_level: from.apply_level,
-            cluster_level: from.cluster_level,
+            feature_version: from.feature_version,
+            cluster_feature_version: from.cluster_feature_version,
             fingerprint: from.fingerprint,
             halted: from.halted.map(Into::into),
             snapshot: from.snapshot.map(Into::into),
@@ -388,8 +388,8 @@ impl<'py> IntoPyObject<'py> for Status {
         dict.set_item("backup_error", self.backup_error)?;
         dict.set_item("version", self.version)?;
         dict.set_item("sqlite_version", self.sqlite_version)?;
-        dict.set_item("apply_level", self.apply_level)?;
-        dict.set_item("cluster_level", self.cluster_level)?;
+        dict.set_item("feature_version", self.feature_version)?;
+        dict.set_item("cluster_feature_version", self.cluster_feature_version)?;
         dict.set_item("fingerprint", self.fingerprint)?;
         dict.set_item("halted", self.halted)?;
         dict.set_item("snapshot", self.snapshot)?;

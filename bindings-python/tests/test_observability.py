@@ -18,7 +18,7 @@ def test_status_says_what_waits_and_what_runs(node: quorumlite.Node) -> None:
     assert status.not_serving is None
     assert status.version == quorumlite.__version__
     assert status.sqlite_version.startswith("3.")
-    assert status.cluster_level == status.apply_level > 0
+    assert status.cluster_feature_version == status.feature_version > 0
     waiting = (status.waiting_proposals, status.waiting_entries, status.waiting_reads)
     assert (*waiting, status.running_reads) == (0, 0, 0, 0)
     (member,) = status.members

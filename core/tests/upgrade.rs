@@ -53,7 +53,7 @@ fn child_node() {
     let seen = Arc::<Mutex<Seen>>::default();
     let write = |w| runtime.spawn(write(node.clone(), format!("{id}-{life}-{w}"), seen.clone()));
     let writers: Vec<_> = (0..WRITERS).map(write).collect();
-    println!("\n= open {}", node.status().expect("a status").apply_level);
+    println!("\n= open {}", node.status().expect("a status").feature_version);
     for line in std::io::stdin().lock().lines().map_while(|line| line.ok()) {
         let answer = match line.split_whitespace().collect::<Vec<_>>()[..] {
             ["written"] => {

@@ -19,10 +19,10 @@ if TYPE_CHECKING:
 _F = TypeVar("_F", bound=Callable[..., Any])
 
 Role: TypeAlias = Literal["voter"] | Literal["learner"]
-"""What a node does in its cluster."""
+"""A node's role in its cluster."""
 
 Consistency: TypeAlias = Literal["none"] | Literal["session"] | Literal["weak"] | Literal["linearizable"] | Literal["strong"]
-"""How fresh the answer of a read must be."""
+"""How fresh the result of a read must be."""
 
 
 class Options(TypedDict, total=False):
@@ -366,9 +366,9 @@ class Status(Record, Ready):
     """The version of Quorumlite."""
     sqlite_version: str
     """The version of the bundled SQLite."""
-    apply_level: int
+    feature_version: int
     """The newest feature version that this build supports."""
-    cluster_level: int
+    cluster_feature_version: int
     """The cluster's feature version, which determines how all members apply log entries. The
     leader raises it once every member supports a newer one. It is 0 until this node has
     received an entry."""
@@ -416,8 +416,8 @@ def make_status(fields: dict[str, Any]) -> Status:
         fields["backup_error"],
         fields["version"],
         fields["sqlite_version"],
-        fields["apply_level"],
-        fields["cluster_level"],
+        fields["feature_version"],
+        fields["cluster_feature_version"],
         fields["fingerprint"],
         fields["halted"] and make_halted(fields["halted"]),
         fields["snapshot"] and make_snapshot_progress(fields["snapshot"]),
@@ -527,23 +527,23 @@ def make_content_hash(fields: dict[str, Any]) -> ContentHash:
 
 
 class Event(Record):
-    """Something that has happened on a node or in its cluster."""
+    """A change on a node or in its cluster."""
 
     kind: Literal['leader_changed', 'member_joined', 'member_removed', 'member_changed', 'peer_unreachable', 'peer_reachable', 'stopped', 'halted', 'resumed', 'command_voided', 'diverged', 'snapshot_begun', 'snapshot_installed', 'backup_made', 'backup_failed', 'missed']
-    """What has happened. One of ``leader_changed``, ``member_joined``, ``member_removed``,
+    """The type of the event. One of ``leader_changed``, ``member_joined``, ``member_removed``,
     ``member_changed``, ``peer_unreachable``, ``peer_reachable``, ``stopped``, ``halted``,
     ``resumed``, ``command_voided``, ``diverged``, ``snapshot_begun``, ``snapshot_installed``,
     ``backup_made``, ``backup_failed``, ``missed``."""
     node_id: str | None
-    """The node that it is about: who leads, who has joined, who does not answer."""
+    """The ID of the node concerned, such as the new leader or an unreachable member."""
     term: int | None
-    """The Raft term in which a node leads."""
+    """The leader's Raft term."""
     index: int | None
-    """The log index of the command that is halted or was taken back, or of a backup."""
+    """The log index of a halted or voided command, or of a backup."""
     missed: int
-    """How many events were lost, where the kind is ``missed``."""
+    """The number of events dropped, if the kind is ``missed``."""
     message: str
-    """The same in a sentence, for people."""
+    """A human-readable description."""
 
 
 def make_event(fields: dict[str, Any]) -> Event:

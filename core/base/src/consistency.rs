@@ -2,19 +2,20 @@
 
 use crate::error::{Error, Result};
 
-/// How fresh the answer of a read must be.
+/// How fresh the result of a read must be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Consistency {
-    /// The local state, however old.
+    /// Reads the local replica, however old it is.
     None,
-    /// The local state, never older than what this handle has written or read.
+    /// Reads the local replica once it has everything that this handle has written or read.
     #[default]
     Session,
-    /// The state of the node that believes that it leads.
+    /// Reads on the presumed leader, without confirming its leadership.
     Weak,
-    /// Everything acknowledged before the read began; one quorum round, shared by concurrent reads.
+    /// Sees every write acknowledged before the read began. Concurrent reads share one quorum
+    /// round.
     Linearizable,
-    /// The read goes through the log.
+    /// Sees the same as a linearizable read, but goes through the log.
     Strong,
 }
 

@@ -15,7 +15,7 @@ use crate::sync::Mutex;
 /// Events that a stream keeps for its consumer. Of more, the oldest go.
 const KEPT: usize = 256;
 
-/// What has happened. More kinds may come.
+/// The type of an event. Later releases may add types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum EventKind {
@@ -83,21 +83,21 @@ impl fmt::Display for EventKind {
     }
 }
 
-/// Something that has happened on a node or in its cluster.
+/// A change on a node or in its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Event {
-    /// What has happened.
+    /// The type of the event.
     pub kind: EventKind,
-    /// The node that it is about: who leads, who has joined, who does not answer.
+    /// The ID of the node concerned, such as the new leader or an unreachable member.
     pub node_id: Option<String>,
-    /// The Raft term in which a node leads.
+    /// The leader's Raft term.
     pub term: Option<u64>,
-    /// The log index of the command that is halted or was taken back, or of a backup.
+    /// The log index of a halted or voided command, or of a backup.
     pub index: Option<u64>,
-    /// How many events were lost, where the kind is [`EventKind::Missed`].
+    /// The number of events dropped, if the kind is [`EventKind::Missed`].
     pub missed: u64,
-    /// The same in a sentence, for people.
+    /// A human-readable description.
     pub message: String,
 }
 

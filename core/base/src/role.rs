@@ -2,13 +2,13 @@
 
 use crate::error::{Error, Result};
 
-/// What a node does in its cluster.
+/// A node's role in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Role {
-    /// Votes, counts towards the quorum, may lead.
+    /// Votes, counts towards the quorum and can become leader.
     #[default]
     Voter,
-    /// Keeps a copy and serves reads, forwards writes, never votes.
+    /// Keeps a replica, serves reads and forwards writes, but never votes. This suits a phone.
     Learner,
 }
 

@@ -71,11 +71,11 @@ pub struct Status {
     /// The version of the bundled SQLite.
     pub sqlite_version: &'static str,
     /// The newest feature version that this build supports.
-    pub apply_level: u32,
+    pub feature_version: u32,
     /// The cluster's feature version, which determines how all members apply log entries. The
     /// leader raises it once every member supports a newer one. It is 0 until this node has
     /// received an entry.
-    pub cluster_level: u32,
+    pub cluster_feature_version: u32,
     /// A hash of SQLite's version and options, the SQL functions, the limits and the platform: 16
     /// hexadecimal digits. Only members with equal fingerprints replicate to each other.
     pub fingerprint: String,

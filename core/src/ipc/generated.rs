@@ -64,10 +64,10 @@ pub(super) struct Status {
     pub version: String,
     #[prost(string, tag = "31002066")]
     pub sqlite_version: String,
-    #[prost(uint32, tag = "44348057")]
-    pub apply_level: u32,
-    #[prost(uint32, tag = "71857337")]
-    pub cluster_level: u32,
+    #[prost(uint32, tag = "83124202")]
+    pub feature_version: u32,
+    #[prost(uint32, tag = "54556547")]
+    pub cluster_feature_version: u32,
     #[prost(string, tag = "28629354")]
     pub fingerprint: String,
     #[prost(message, optional, tag = "71277085")]
@@ -109,8 +109,8 @@ impl From<quorumlite_base::status::Status> for Status {
             backup_error: from.backup_error,
             version: Into::into(from.version),
             sqlite_version: Into::into(from.sqlite_version),
-            apply_level: from.apply_level,
-            cluster_level: from.cluster_level,
+            feature_version: from.feature_version,
+            cluster_feature_version: from.cluster_feature_version,
             fingerprint: from.fingerprint,
             halted: from.halted.map(Into::into),
             snapshot: from.snapshot.map(Into::into),
@@ -226,8 +226,8 @@ impl From<Status> for quorumlite_base::status::Status {
             backup_error: from.backup_error,
             version: intern(from.version),
             sqlite_version: intern(from.sqlite_version),
-            apply_level: from.apply_level,
-            cluster_level: from.cluster_level,
+            feature_version: from.feature_version,
+            cluster_feature_version: from.cluster_feature_version,
             fingerprint: from.fingerprint,
             halted: from.halted.map(Into::into),
             snapshot: from.snapshot.map(Into::into),

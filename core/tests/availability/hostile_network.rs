@@ -75,7 +75,7 @@ impl Target {
         });
         let writers = writers.collect();
         let status = nodes[0].status().unwrap();
-        BUILD.get_or_init(|| (status.apply_level, status.fingerprint.clone()));
+        BUILD.get_or_init(|| (status.feature_version, status.fingerprint.clone()));
         let (term, leader) = (status.term, status.leader_id);
         let mut target =
             Target { dir, form, addresses, nodes, paces, writers, stop, term, leader, memory: 0 };

@@ -59,8 +59,8 @@ impl Members {
     }
 }
 
-fn cluster_level(node: &Node) -> u32 {
-    node.status().expect("a status").cluster_level
+fn cluster_feature_version(node: &Node) -> u32 {
+    node.status().expect("a status").cluster_feature_version
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -68,8 +68,11 @@ async fn status_says_what_the_build_is() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = Node::open(Config::new(dir.path())).await.expect("it opens");
     let status = node.status().expect("a status");
-    assert!(status.apply_level >= 1);
-    assert_eq!(status.cluster_level, status.apply_level, "a new database begins at the newest");
+    assert!(status.feature_version >= 1);
+    assert_eq!(
+        status.cluster_feature_version, status.feature_version,
+        "a new database begins at the newest"
+    );
     assert_eq!(status.fingerprint.len(), 16, "{}", status.fingerprint);
     node.close().await.expect("it closes");
 }
@@ -80,7 +83,7 @@ async fn a_node_of_another_build_may_not_join() {
     let (a, b) = (free_address(), free_address());
     let first = Node::open(member(dir.path(), "n1", &a, &[])).await.expect("it opens");
     // An older version says nothing of its build.
-    let here = first.status().expect("a status").apply_level;
+    let here = first.status().expect("a status").feature_version;
     for (level, fingerprint, advice) in [
         (here, "another", "the same version"),
         (0, "", "upgrade \"n2\""),
@@ -134,7 +137,7 @@ async fn a_member_of_another_build_reads_but_neither_writes_nor_is_written_to() 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_goes_to_a_newer_level_once_all_members_know_it() {
     let mut all = Members::start().await;
-    let old = all.nodes[0].status().expect("a status").apply_level;
+    let old = all.nodes[0].status().expect("a status").feature_version;
     let new = old + 1;
     all.nodes[0].execute("CREATE TABLE t(second, r)", ()).await.expect("a table");
     for i in 0..3 {
@@ -142,12 +145,15 @@ async fn a_cluster_goes_to_a_newer_level_once_all_members_know_it() {
         for writer in 0..3 {
             all.write(writer).await;
         }
-        assert!(all.nodes.iter().all(|node| cluster_level(node) == old), "one does not know it");
+        assert!(
+            all.nodes.iter().all(|node| cluster_feature_version(node) == old),
+            "one does not know it"
+        );
         all.become_build(i, old..=new).await;
     }
     for node in &all.nodes {
         eventually("the newer level is in force", || async {
-            (cluster_level(node) == new).then_some(())
+            (cluster_feature_version(node) == new).then_some(())
         })
         .await;
     }
@@ -179,7 +185,7 @@ async fn a_cluster_goes_to_a_newer_level_once_all_members_know_it() {
     all.nodes.push(Node::open(n4).await.expect("it joins"));
     all.write(3).await;
     all.all_equal().await;
-    assert!(all.nodes.iter().all(|node| cluster_level(node) == new));
+    assert!(all.nodes.iter().all(|node| cluster_feature_version(node) == new));
     all.close().await;
 }
 
@@ -188,7 +194,7 @@ async fn a_build_that_has_forgotten_the_level_of_the_data_does_not_open_it() {
     let dir = tempfile::tempdir().expect("a directory");
     let open = |levels| Node::open(Config::new(dir.path()).pretended_levels(levels));
     let node = Node::open(Config::new(dir.path())).await.expect("it opens");
-    let old = node.status().expect("a status").apply_level;
+    let old = node.status().expect("a status").feature_version;
     node.execute("CREATE TABLE t(v)", ()).await.expect("a table");
     node.close().await.expect("it closes");
     let error = open(old + 1..=old + 2).await.expect_err("it would compute something else");
@@ -198,7 +204,7 @@ async fn a_build_that_has_forgotten_the_level_of_the_data_does_not_open_it() {
     for levels in [old..=old + 1, old + 1..=old + 2] {
         let newest = *levels.end();
         let node = open(levels).await.expect("it opens");
-        assert_eq!(cluster_level(&node), newest, "nobody else has to know it");
+        assert_eq!(cluster_feature_version(&node), newest, "nobody else has to know it");
         node.execute("INSERT INTO t VALUES (1)", ()).await.expect("a write");
         node.close().await.expect("it closes");
     }
@@ -210,11 +216,11 @@ async fn a_new_database_begins_at_the_newest_level() {
     // Also where the build does not know the first one any more.
     let config = Config::new(dir.path()).pretended_levels(90..=91);
     let node = Node::open(config.clone()).await.expect("it opens");
-    assert_eq!(cluster_level(&node), 91);
+    assert_eq!(cluster_feature_version(&node), 91);
     node.execute("CREATE TABLE t(v)", ()).await.expect("a table");
     node.close().await.expect("it closes");
     let node = Node::open(config).await.expect("it opens again");
-    assert_eq!(cluster_level(&node), 91);
+    assert_eq!(cluster_feature_version(&node), 91);
     node.close().await.expect("it closes");
 }
 
@@ -246,7 +252,7 @@ async fn a_cluster_begins_at_the_newest_level_that_all_its_founders_know() {
         nodes[2].execute("CREATE TABLE t(v)", ()).await.expect("a write");
         equal_content(&nodes.iter().collect::<Vec<_>>()).await;
         for node in &nodes {
-            assert_eq!(cluster_level(node), expected, "{levels:?}");
+            assert_eq!(cluster_feature_version(node), expected, "{levels:?}");
             node.close().await.expect("it closes");
         }
     }
@@ -256,7 +262,7 @@ async fn a_cluster_begins_at_the_newest_level_that_all_its_founders_know() {
 async fn newest_level() -> u32 {
     let dir = tempfile::tempdir().expect("a directory");
     let node = Node::open(Config::new(dir.path())).await.expect("it opens");
-    let level = node.status().expect("a status").apply_level;
+    let level = node.status().expect("a status").feature_version;
     node.close().await.expect("it closes");
     level
 }

@@ -4,11 +4,11 @@
 import Foundation
 internal import QuorumliteFFI
 
-/// What a node does in its cluster.
+/// A node's role in its cluster.
 public enum Role: String, Sendable, Hashable, CaseIterable {
-    /// Votes, counts towards the quorum, may lead.
+    /// Votes, counts towards the quorum and can become leader.
     case voter
-    /// Keeps a copy and serves reads, forwards writes, never votes.
+    /// Keeps a replica, serves reads and forwards writes, but never votes. This suits a phone.
     case learner
 
     var native: QuorumliteFFI.Role {
@@ -26,18 +26,18 @@ public enum Role: String, Sendable, Hashable, CaseIterable {
     }
 }
 
-/// How fresh the answer of a read must be.
+/// How fresh the result of a read must be.
 public enum Consistency: String, Sendable, Hashable, CaseIterable {
-    /// The local state, however old.
+    /// Reads the local replica, however old it is.
     case none
-    /// The local state, never older than what this handle has written or read.
+    /// Reads the local replica once it has everything that this handle has written or read.
     case session
-    /// The state of the node that believes that it leads.
+    /// Reads on the presumed leader, without confirming its leadership.
     case weak
-    /// Everything acknowledged before the read began; one quorum round, shared by concurrent
-    /// reads.
+    /// Sees every write acknowledged before the read began. Concurrent reads share one quorum
+    /// round.
     case linearizable
-    /// The read goes through the log.
+    /// Sees the same as a linearizable read, but goes through the log.
     case strong
 
     var native: QuorumliteFFI.Consistency {
@@ -390,11 +390,11 @@ public struct Status: Sendable, Hashable {
     /// The version of the bundled SQLite.
     public let sqliteVersion: String
     /// The newest feature version that this build supports.
-    public let applyLevel: UInt32
+    public let featureVersion: UInt32
     /// The cluster's feature version, which determines how all members apply log entries. The
     /// leader raises it once every member supports a newer one. It is 0 until this node has
     /// received an entry.
-    public let clusterLevel: UInt32
+    public let clusterFeatureVersion: UInt32
     /// A hash of SQLite's version and options, the SQL functions, the limits and the platform:
     /// 16 hexadecimal digits. Only members with equal fingerprints replicate to each other.
     public let fingerprint: String
@@ -439,8 +439,8 @@ extension Status {
         backupError = native.backupError
         version = native.version
         sqliteVersion = native.sqliteVersion
-        applyLevel = native.applyLevel
-        clusterLevel = native.clusterLevel
+        featureVersion = native.featureVersion
+        clusterFeatureVersion = native.clusterFeatureVersion
         fingerprint = native.fingerprint
         halted = native.halted.map { Halted($0) }
         snapshot = native.snapshot.map { SnapshotProgress($0) }
@@ -543,22 +543,22 @@ extension ContentHash {
     }
 }
 
-/// Something that has happened on a node or in its cluster.
+/// A change on a node or in its cluster.
 public struct Event: Sendable, Hashable {
-    /// What has happened. One of `leader_changed`, `member_joined`, `member_removed`,
+    /// The type of the event. One of `leader_changed`, `member_joined`, `member_removed`,
     /// `member_changed`, `peer_unreachable`, `peer_reachable`, `stopped`, `halted`, `resumed`,
     /// `command_voided`, `diverged`, `snapshot_begun`, `snapshot_installed`, `backup_made`,
     /// `backup_failed`, `missed`.
     public let kind: String
-    /// The node that it is about: who leads, who has joined, who does not answer.
+    /// The ID of the node concerned, such as the new leader or an unreachable member.
     public let nodeId: String?
-    /// The Raft term in which a node leads.
+    /// The leader's Raft term.
     public let term: UInt64?
-    /// The log index of the command that is halted or was taken back, or of a backup.
+    /// The log index of a halted or voided command, or of a backup.
     public let index: UInt64?
-    /// How many events were lost, where the kind is `missed`.
+    /// The number of events dropped, if the kind is `missed`.
     public let missed: UInt64
-    /// The same in a sentence, for people.
+    /// A human-readable description.
     public let message: String
 }
 

@@ -140,7 +140,7 @@ pub fn figures(status: &Status, counted: &Counted<'_>) -> Vec<Figure> {
             ("node", status.node_id.clone()),
             ("version", status.version.to_owned()),
             ("sqlite_version", status.sqlite_version.to_owned()),
-            ("apply_level", status.apply_level.to_string()),
+            ("feature_version", status.feature_version.to_string()),
             ("fingerprint", status.fingerprint.clone()),
         ],
         value: Value::Gauge(1.0),

@@ -4,11 +4,11 @@ package io.quorumlite
 
 import kotlin.time.Duration
 
-/** What a node does in its cluster. */
+/** A node's role in its cluster. */
 public enum class Role {
-    /** Votes, counts towards the quorum, may lead. */
+    /** Votes, counts towards the quorum and can become leader. */
     VOTER,
-    /** Keeps a copy and serves reads, forwards writes, never votes. */
+    /** Keeps a replica, serves reads and forwards writes, but never votes. This suits a phone. */
     LEARNER,
 }
 
@@ -16,20 +16,20 @@ internal fun Role.toNative() = io.quorumlite.ffi.Role.entries[ordinal]
 
 internal fun io.quorumlite.ffi.Role.toPublic() = Role.entries[ordinal]
 
-/** How fresh the answer of a read must be. */
+/** How fresh the result of a read must be. */
 public enum class Consistency {
-    /** The local state, however old. */
+    /** Reads the local replica, however old it is. */
     NONE,
-    /** The local state, never older than what this handle has written or read. */
+    /** Reads the local replica once it has everything that this handle has written or read. */
     SESSION,
-    /** The state of the node that believes that it leads. */
+    /** Reads on the presumed leader, without confirming its leadership. */
     WEAK,
     /**
-     * Everything acknowledged before the read began; one quorum round, shared by concurrent
-     * reads.
+     * Sees every write acknowledged before the read began. Concurrent reads share one quorum
+     * round.
      */
     LINEARIZABLE,
-    /** The read goes through the log. */
+    /** Sees the same as a linearizable read, but goes through the log. */
     STRONG,
 }
 
@@ -341,13 +341,13 @@ public data class Status(
     /** The version of the bundled SQLite. */
     val sqliteVersion: String,
     /** The newest feature version that this build supports. */
-    val applyLevel: Int,
+    val featureVersion: Int,
     /**
      * The cluster's feature version, which determines how all members apply log entries. The
      * leader raises it once every member supports a newer one. It is 0 until this node has
      * received an entry.
      */
-    val clusterLevel: Int,
+    val clusterFeatureVersion: Int,
     /**
      * A hash of SQLite's version and options, the SQL functions, the limits and the platform:
      * 16 hexadecimal digits. Only members with equal fingerprints replicate to each other.
@@ -399,8 +399,8 @@ internal fun io.quorumlite.ffi.Status.toPublic() = Status(
     backupError = backupError,
     version = version,
     sqliteVersion = sqliteVersion,
-    applyLevel = applyLevel.toInt(),
-    clusterLevel = clusterLevel.toInt(),
+    featureVersion = featureVersion.toInt(),
+    clusterFeatureVersion = clusterFeatureVersion.toInt(),
     fingerprint = fingerprint,
     halted = halted?.toPublic(),
     snapshot = snapshot?.toPublic(),
@@ -502,24 +502,24 @@ internal fun io.quorumlite.ffi.ContentHash.toPublic() = ContentHash(
     index = index.toLong(),
 )
 
-/** Something that has happened on a node or in its cluster. */
+/** A change on a node or in its cluster. */
 public data class Event(
     /**
-     * What has happened. One of `leader_changed`, `member_joined`, `member_removed`,
+     * The type of the event. One of `leader_changed`, `member_joined`, `member_removed`,
      * `member_changed`, `peer_unreachable`, `peer_reachable`, `stopped`, `halted`, `resumed`,
      * `command_voided`, `diverged`, `snapshot_begun`, `snapshot_installed`, `backup_made`,
      * `backup_failed`, `missed`.
      */
     val kind: String,
-    /** The node that it is about: who leads, who has joined, who does not answer. */
+    /** The ID of the node concerned, such as the new leader or an unreachable member. */
     val nodeId: String?,
-    /** The Raft term in which a node leads. */
+    /** The leader's Raft term. */
     val term: Long?,
-    /** The log index of the command that is halted or was taken back, or of a backup. */
+    /** The log index of a halted or voided command, or of a backup. */
     val index: Long?,
-    /** How many events were lost, where the kind is `missed`. */
+    /** The number of events dropped, if the kind is `missed`. */
     val missed: Long,
-    /** The same in a sentence, for people. */
+    /** A human-readable description. */
     val message: String,
 )
 
