@@ -84,7 +84,9 @@ class AsyncClusterMethods(Handle[NativeNode]):
         Raises:
             ConfigError: The target is not a member, is the last voter, or is needed for a quorum.
         """
-        await run(self._native.admin, "remove_member", {"node_id": node_id, "force": force}, timeout)
+        await run(
+            self._native.admin, "remove_member", {"node_id": node_id, "force": force}, timeout
+        )
 
     async def leave(self, *, force: bool = False, timeout: float | None = None) -> None:
         """Remove this node from its cluster, as ``remove_member`` does. Close it afterwards."""
