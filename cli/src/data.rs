@@ -5,7 +5,7 @@ use std::io::{self, BufRead, BufReader, Cursor, IsTerminal, Read, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use quorumlite::ipc::{Client, Unpacked};
+use quorumlite::ipc::{Client, AutoDecompress};
 use quorumlite::{BackupFormat, BackupOptions, BackupProgress, BackupSummary, Node};
 use serde_json::json;
 use tokio::runtime::Handle;
@@ -202,7 +202,7 @@ fn open_content(file: &Path) -> Result<(bool, Content), Failure> {
         true => Box::new(io::stdin()),
         false => Box::new(File::open(file).map_err(unreadable)?),
     };
-    let (mut content, mut head) = (Unpacked::new(opened), Vec::new());
+    let (mut content, mut head) = (AutoDecompress::new(opened), Vec::new());
     (&mut content).take(DATABASE.len() as u64).read_to_end(&mut head).map_err(unreadable)?;
     Ok((head == DATABASE, Box::new(Cursor::new(head).chain(content))))
 }

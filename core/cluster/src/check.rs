@@ -7,8 +7,8 @@ use quorumlite_base::status::Member;
 use quorumlite_log::Log;
 use quorumlite_sqlite::Applied;
 
-use crate::consensus::repair::{self, LogSummary};
-use crate::consensus::{agreement, history};
+use crate::consensus::integrity::repair::LogSummary;
+use crate::consensus::integrity::{history, repair, startup_check};
 use crate::{DataDirectory, StoredIdentity};
 
 /// How much a [`Finding`] matters.
@@ -120,7 +120,8 @@ pub fn check(path: impl AsRef<Path>) -> Result<CheckReport> {
             let applied = (database.problems.is_empty()).then_some(&applied);
             let mut summary = repair::summarize(&log, applied);
             if let Some(applied) = applied {
-                let owners = agreement::check_owners(directory_id, &log, database.owner, applied);
+                let owners =
+                    startup_check::check_owners(directory_id, &log, database.owner, applied);
                 summary.problems.extend(owners.err());
             }
             // It is not written to, so closing it cannot fail.
@@ -129,7 +130,7 @@ pub fn check(path: impl AsRef<Path>) -> Result<CheckReport> {
         }
         Err(e) => report.error(&e),
     }
-    if let Err(e) = history::check_mark(path) {
+    if let Err(e) = history::check_divergence_marker(path) {
         report.error(&e);
     }
     if let Some(halted) = quorumlite_sqlite::halted_in(path, applied.index()) {
@@ -171,7 +172,7 @@ fn add_identity(
         return;
     };
     if identity.cluster_id.is_none() && !report.members.is_empty() {
-        report.error(&agreement::older_identity());
+        report.error(&startup_check::older_identity());
     }
     report.cluster_id = identity.cluster_id.as_ref().map(crate::hex).unwrap_or_default();
     if identity.recovering {

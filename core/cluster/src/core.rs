@@ -19,23 +19,23 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::archive::Restored;
-use crate::bootstrap::boot::{LOADING, boot};
+use crate::bootstrap::boot::{STAGING_DIR, boot};
 use crate::bootstrap::restore::restore;
 use crate::config::Config;
 use crate::consensus::{Consensus, ReadBarrier};
 use crate::directory::{DataDirectory, hex};
 use crate::identity::{Identity, load_identity};
-use crate::maintenance::backups::Backing;
+use crate::maintenance::backups::BackupService;
 use crate::maintenance::observer::Observed;
 use crate::maintenance::peers::Peers;
 use crate::maintenance::replica_check::ReplicaCheck;
-use crate::maintenance::{backups, observer, peers, replica_check, runaway, status};
+use crate::maintenance::{backups, observer, peers, replica_check, status, watchdog};
 use crate::membership::removal::Removal;
-use crate::membership::{levels, removal, voter_keeper};
-use crate::routing::peers_reads::PeersReads;
-use crate::routing::router::Router;
-use crate::routing::turns::Turns;
-use crate::routing::write_identity::Identities;
+use crate::membership::{levels, removal, voter_manager};
+use crate::routing::dispatch::Dispatcher;
+use crate::routing::forwarded_reads::ForwardedReads;
+use crate::routing::request_id::RequestIds;
+use crate::routing::reservations::Reservations;
 
 /// How long one round of the read barrier may take before its readers try again.
 const BARRIER_ROUND: Duration = Duration::from_secs(4);
@@ -45,18 +45,18 @@ pub struct ClusterCore {
     pub(super) identity: Arc<Identity>,
     pub(super) client: Client,
     pub consensus: Consensus,
-    pub(super) identities: Arc<Identities>,
+    pub(super) request_ids: Arc<RequestIds>,
     pub(crate) barrier: ReadBarrier,
     pub(super) server: Option<Server>,
     pub(super) listen: Option<String>,
     pub(super) address: Option<String>,
     /// The addresses in `peers`.
-    pub(super) founders: Vec<String>,
+    pub(super) initial_peers: Vec<String>,
     pub(crate) replica_check: ReplicaCheck,
-    pub(super) backing: Backing,
+    pub(super) backups: BackupService,
     /// What the directory was filled with when it was opened.
     pub restored: Option<Restored>,
-    pub(super) peers_reads: Arc<PeersReads>,
+    pub(super) forwarded_reads: Arc<ForwardedReads>,
     pub(super) peers: Peers,
     pub(super) events: Events,
     pub(super) observed: Mutex<Observed>,
@@ -65,12 +65,12 @@ pub struct ClusterCore {
     pub(super) removal: Removal,
     /// What was known to be committed when this node opened without having applied it: reads wait for that, but those
     /// at `none`. 0 where it had.
-    pub opened_behind: AtomicU64,
-    pub(super) turns: Arc<Turns>,
+    pub replay_target: AtomicU64,
+    pub(super) reservations: Arc<Reservations>,
     /// What the node was opened on.
     pub(super) runtime: env::Spawner,
     /// Whether is being looked what became of the leader.
-    pub(super) looking: AtomicBool,
+    pub(super) probing: AtomicBool,
     /// Tasks that use the node and do not keep it open. They end once they are `dismissed`, before anything else does.
     pub guests: TaskTracker,
     pub dismissed: CancellationToken,
@@ -106,16 +106,16 @@ impl ClusterCore {
         // A large file takes its time.
         let is_filled = config.boot.is_some() || config.restore.is_some();
         let deadline = if is_filled { deadline + env::since(begun) } else { deadline };
-        let identities = Identities::new()?;
-        let identity = Arc::new(load_identity(config, &directory, identities.instance())?);
+        let request_ids = RequestIds::new()?;
+        let identity = Arc::new(load_identity(config, &directory, request_ids.instance())?);
         let tls = Tls::from_config(&config.security()?)?;
         let local: Arc<dyn Local> = identity.clone();
         let client = Client::new(tls.clone(), local.clone());
-        let router = Arc::new(Router::default());
+        let dispatcher = Arc::new(Dispatcher::default());
         let (server, address) = match &config.listen {
             None => (None, None),
             Some(listen) => {
-                let server = Server::bind(listen, tls, local, router.clone()).await?;
+                let server = Server::bind(listen, tls, local, dispatcher.clone()).await?;
                 let address = advertised(config, listen, server.local_addr().port());
                 (Some(server), Some(address))
             }
@@ -154,7 +154,7 @@ impl ClusterCore {
         };
         let admitted = AtomicBool::new(!consensus.is_fresh());
         let core = Arc::new_cyclic(|weak: &std::sync::Weak<ClusterCore>| {
-            router.connect(weak.clone());
+            dispatcher.connect(weak.clone());
             let weak = weak.clone();
             let barrier = ReadBarrier::start(move || {
                 let core = weak.upgrade();
@@ -167,26 +167,26 @@ impl ClusterCore {
                 identity,
                 client,
                 consensus,
-                identities,
+                request_ids,
                 barrier,
                 server,
                 listen: config.listen.clone(),
                 address,
-                founders: config.peers.clone(),
+                initial_peers: config.peers.clone(),
                 replica_check: ReplicaCheck::default(),
-                backing: Backing::default(),
+                backups: BackupService::default(),
                 restored,
-                peers_reads: Arc::default(),
+                forwarded_reads: Arc::default(),
                 peers: Peers::default(),
                 events,
                 observed: Mutex::default(),
                 counters: Counters::default(),
                 recorded: Mutex::default(),
                 removal: Removal::default(),
-                opened_behind: AtomicU64::new(0),
-                turns: Arc::default(),
+                replay_target: AtomicU64::new(0),
+                reservations: Arc::default(),
                 runtime: env::Spawner::current(),
-                looking: AtomicBool::new(false),
+                probing: AtomicBool::new(false),
                 guests: TaskTracker::new(),
                 dismissed: CancellationToken::new(),
                 admitted,
@@ -198,7 +198,7 @@ impl ClusterCore {
         });
         // Before it has caught up: this may be what keeps it from that.
         tracing::info_span!("cluster", node = core.node_id())
-            .in_scope(|| runaway::start(&core, config.runaway_after));
+            .in_scope(|| watchdog::start(&core, config.runaway_after));
         let entered = tokio::select! {
             entered = core.enter_cluster(config, deadline) => entered,
             () = abandoned => Err(Error::closed()),
@@ -206,17 +206,17 @@ impl ClusterCore {
         match entered {
             Ok(()) => {
                 core.identity.set_address(core.address.clone());
-                core.say_level();
+                core.publish_level();
                 if config.announce {
                     core.announce().await;
                 }
                 tracing::info_span!("cluster", node = core.node_id()).in_scope(|| {
-                    core.say_where_later(config);
+                    core.publish_address_later(config);
                     replica_check::start(&core, config.check_interval);
                     if core.server.is_some() {
                         peers::start(&core);
                         removal::start(&core);
-                        voter_keeper::start(&core);
+                        voter_manager::start(&core);
                         levels::start(&core);
                     }
                     observer::start(&core);
@@ -286,9 +286,9 @@ impl ClusterCore {
 
     /// The folder in which files are made ready that take the place of the content. What is left there goes when the node
     /// is opened.
-    pub fn loading(&self) -> Result<PathBuf> {
+    pub fn staging_dir(&self) -> Result<PathBuf> {
         let directory = self.directory.lock();
-        directory.as_ref().map(|d| d.path().join(LOADING)).ok_or_else(Error::closed)
+        directory.as_ref().map(|d| d.path().join(STAGING_DIR)).ok_or_else(Error::closed)
     }
 
     /// The cluster's id in hexadecimal; empty before the node has one.
@@ -328,9 +328,9 @@ impl ClusterCore {
     }
 
     /// Lets another node lead where the last handle is about to go.
-    pub async fn hand_over_if_last(&self) {
+    pub async fn step_down_if_last(&self) {
         if self.handles.load(Ordering::Acquire) == 1 {
-            self.consensus.hand_over().await;
+            self.consensus.step_down().await;
         }
     }
 
@@ -342,10 +342,10 @@ impl ClusterCore {
         self.announcement.lock().take();
         self.dismissed.cancel();
         self.guests.close();
-        self.backing.stop().await;
-        tokio::join!(self.consensus.hand_over(), self.guests.wait());
+        self.backups.stop().await;
+        tokio::join!(self.consensus.step_down(), self.guests.wait());
         self.record_end().await;
-        self.peers_reads.close();
+        self.forwarded_reads.close();
         if let Some(server) = &self.server {
             server.shutdown().await;
         }

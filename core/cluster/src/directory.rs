@@ -58,7 +58,7 @@ pub struct StoredIdentity {
     /// None until the node has bootstrapped or found the cluster that it joins.
     pub cluster_id: Option<ClusterId>,
     /// Its cluster began here, so it may be that nothing of it is in the log yet.
-    pub(crate) founder: bool,
+    pub(crate) is_bootstrap_node: bool,
     /// The directory's id, which its log and its database carry too. None where an older version made
     /// the directory, until it is opened.
     pub directory_id: Option<DirectoryId>,
@@ -197,7 +197,7 @@ impl DataDirectory {
         if let Some(id) = &identity.cluster_id {
             text.push_str(&format!("cluster_id {}\n", hex(id)));
         }
-        if identity.founder {
+        if identity.is_bootstrap_node {
             text.push_str("founder\n");
         }
         if let Some(id) = &identity.directory_id {
@@ -262,7 +262,7 @@ fn parse_identity(text: &str) -> Option<StoredIdentity> {
             ("node_id", id) => identity.node_id = id.to_owned(),
             ("cluster_id", id) => identity.cluster_id = Some(unhex(id)?),
             ("directory_id", id) => identity.directory_id = Some(unhex(id)?),
-            ("founder", "") => identity.founder = true,
+            ("founder", "") => identity.is_bootstrap_node = true,
             ("recovering", "") => identity.recovering = true,
             ("booting", "") => identity.booting = true,
             _ => return None,
@@ -361,7 +361,7 @@ mod tests {
         identity.cluster_id = Some(*b"0123456789abcdef");
         data.save_identity(&identity).unwrap();
         assert_eq!(data.identity().unwrap(), Some(identity.clone()));
-        (identity.recovering, identity.founder, identity.booting) = (true, true, true);
+        (identity.recovering, identity.is_bootstrap_node, identity.booting) = (true, true, true);
         identity.directory_id = Some(*b"fedcba9876543210");
         data.save_identity(&identity).unwrap();
         assert_eq!(data.identity().unwrap(), Some(identity));

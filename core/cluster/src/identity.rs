@@ -12,12 +12,12 @@ use quorumlite_sqlite::{Database, Levels, fingerprint};
 use quorumlite_transport::{Build, ClusterId, Local, Peer, Traffic};
 
 use crate::config::Config;
-use crate::consensus::agreement::random_id;
+use crate::consensus::integrity::startup_check::random_id;
 use crate::consensus::{Addresses, DirectoryId};
 use crate::directory::{DataDirectory, StoredIdentity, hex};
 
 /// Peers try again all the time: a refusal that does not come again is over.
-const REFUSAL_STANDS: Duration = Duration::from_secs(15);
+const REFUSAL_TTL: Duration = Duration::from_secs(15);
 
 /// This node's identity; it changes once, when a joining node learns its cluster.
 pub struct Identity {
@@ -33,13 +33,13 @@ pub struct Identity {
     /// What tells this open node from every other.
     instance: Vec<u8>,
     /// While this node waits for its peers to begin a cluster: the names that it has met, as a digest.
-    circle: RwLock<Option<String>>,
+    peers_digest: RwLock<Option<String>>,
     /// Where the others say that they are.
     addresses: Addresses,
     /// The last refusal because of another build, and when that was.
     other_build: RwLock<Option<(Error, Instant)>>,
     /// When a node of another cluster last took this one for a member of that, and what it means.
-    missed: RwLock<Option<(Error, Instant)>>,
+    claimed: RwLock<Option<(Error, Instant)>>,
     traffic: Arc<Traffic>,
 }
 
@@ -57,11 +57,11 @@ impl Identity {
             fingerprint: pretended.unwrap_or_else(|| fingerprint().to_owned()),
             level: RwLock::default(),
             address: RwLock::new(None),
-            circle: RwLock::new(None),
+            peers_digest: RwLock::new(None),
             instance,
             addresses: Addresses::default(),
             other_build: RwLock::new(None),
-            missed: RwLock::new(None),
+            claimed: RwLock::new(None),
             traffic: Arc::default(),
         }
     }
@@ -82,19 +82,19 @@ impl Identity {
     }
 
     /// From now on this node says that it waits with these for a cluster, or with nobody.
-    pub(crate) fn set_circle(&self, circle: Option<String>) {
-        *self.circle.write() = circle;
+    pub(crate) fn set_peers_digest(&self, peers_digest: Option<String>) {
+        *self.peers_digest.write() = peers_digest;
     }
 
     /// Why peers and this node refused each other lately, if their builds differ.
     pub(crate) fn build_refusal(&self) -> Option<Error> {
-        standing(&self.other_build)
+        unexpired(&self.other_build)
     }
 
     /// Why this node, which began a cluster of its own in an empty directory, probably should not have:
     /// another cluster misses a member of its name, and says so.
-    pub(crate) fn missed_elsewhere(&self) -> Option<Error> {
-        standing(&self.missed)
+    pub(crate) fn claimed_elsewhere(&self) -> Option<Error> {
+        unexpired(&self.claimed)
     }
 
     /// Lets go of the directory.
@@ -117,21 +117,23 @@ impl Identity {
 
     /// Makes this node the first one of the new cluster `cluster`, or lets it go on with that. False
     /// where it has begun to join another node's cluster: a second one under that name must never be.
-    pub(crate) fn found(&self, cluster: ClusterId) -> Result<bool> {
-        let (begun, founder) = {
+    pub(crate) fn create_cluster(&self, cluster: ClusterId) -> Result<bool> {
+        let (begun, is_bootstrap_node) = {
             let stored = self.stored.read();
-            (stored.cluster_id.is_some(), stored.founder)
+            (stored.cluster_id.is_some(), stored.is_bootstrap_node)
         };
         if begun {
-            return Ok(founder);
+            return Ok(is_bootstrap_node);
         }
-        self.change(|stored| (stored.cluster_id, stored.founder) = (Some(cluster), true))?;
+        self.change(|stored| {
+            (stored.cluster_id, stored.is_bootstrap_node) = (Some(cluster), true)
+        })?;
         Ok(true)
     }
 
     /// Whether this node has begun its cluster.
-    pub(crate) fn is_founder(&self) -> bool {
-        self.stored.read().founder
+    pub(crate) fn is_bootstrap_node(&self) -> bool {
+        self.stored.read().is_bootstrap_node
     }
 
     /// The directory's id, where it says one.
@@ -159,12 +161,12 @@ impl Identity {
     }
 }
 
-fn standing(refusal: &RwLock<Option<(Error, Instant)>>) -> Option<Error> {
+fn unexpired(refusal: &RwLock<Option<(Error, Instant)>>) -> Option<Error> {
     let refusal = refusal.read();
-    refusal.as_ref().filter(|(_, at)| env::since(*at) < REFUSAL_STANDS).map(|(e, _)| e.clone())
+    refusal.as_ref().filter(|(_, at)| env::since(*at) < REFUSAL_TTL).map(|(e, _)| e.clone())
 }
 
-fn missed_by(me: &str, peer: &Peer, theirs: &ClusterId) -> Error {
+fn claimed_by(me: &str, peer: &Peer, theirs: &ClusterId) -> Error {
     Error::new(
         ErrorKind::Forbidden,
         "FORBIDDEN_CLUSTER",
@@ -181,7 +183,7 @@ fn missed_by(me: &str, peer: &Peer, theirs: &ClusterId) -> Error {
 }
 
 /// Says nothing of the peer's cluster: that goes on without this node.
-fn not_that_one(expected: &str) -> Error {
+fn wrong_node(expected: &str) -> Error {
     Error::new(
         ErrorKind::Forbidden,
         "FORBIDDEN_OTHER_NODE",
@@ -235,8 +237,8 @@ impl Local for Identity {
         self.instance.clone()
     }
 
-    fn circle(&self) -> Option<String> {
-        self.circle.read().clone()
+    fn peers_digest(&self) -> Option<String> {
+        self.peers_digest.read().clone()
     }
 
     fn traffic(&self) -> Arc<Traffic> {
@@ -248,7 +250,7 @@ impl Local for Identity {
             && peer.cluster_id.is_some()
             && peer.cluster_id == self.cluster_id()
         {
-            self.addresses.hear(&peer.node_id, address);
+            self.addresses.record(&peer.node_id, address);
         }
     }
 
@@ -261,12 +263,14 @@ impl Local for Identity {
             (Some(mine), Some(theirs)) if mine != theirs => {
                 let stored = self.stored.read();
                 let is_expected = peer.expects.as_ref() == Some(&stored.node_id);
-                if stored.founder && is_expected {
-                    let missed = missed_by(&stored.node_id, peer, &theirs);
-                    *self.missed.write() = Some((missed, env::now()));
+                if stored.is_bootstrap_node && is_expected {
+                    let claimed = claimed_by(&stored.node_id, peer, &theirs);
+                    *self.claimed.write() = Some((claimed, env::now()));
                 }
                 match &peer.expects {
-                    Some(expected) if stored.founder || !is_expected => Err(not_that_one(expected)),
+                    Some(expected) if stored.is_bootstrap_node || !is_expected => {
+                        Err(wrong_node(expected))
+                    }
                     _ => Err(other_cluster(&mine, &theirs)),
                 }
             }

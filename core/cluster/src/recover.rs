@@ -6,7 +6,8 @@ use quorumlite_base::error::{Error, Result};
 use quorumlite_log::{Log, LogOptions};
 use quorumlite_sqlite::Database;
 
-use crate::consensus::{MemberInfo, agreement, history, repair};
+use crate::consensus::MemberInfo;
+use crate::consensus::integrity::{history, repair, startup_check};
 use crate::{DataDirectory, StoredIdentity, hex};
 
 /// What [`recover_lost_quorum`] has done.
@@ -57,7 +58,7 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
         log.give_up(&std::io::Error::other(e.clone()));
         e
     };
-    agreement::check_owners(identity.directory_id, &log, owner, &applied).map_err(refuse)?;
+    startup_check::check_owners(identity.directory_id, &log, owner, &applied).map_err(refuse)?;
     let summary = repair::summarize(&log, Some(&applied));
     if let Some(problem) = summary.problems.into_iter().next() {
         return Err(refuse(problem));
@@ -79,19 +80,19 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
     // the old id. The mark keeps the node from opening in between.
     let cluster = match identity.cluster_id {
         Some(begun) if identity.recovering => begun,
-        _ => agreement::random_id()?,
+        _ => startup_check::random_id()?,
     };
     let begun = StoredIdentity {
         cluster_id: Some(cluster),
         // Members of the old cluster may go on to take it for one of theirs.
-        founder: false,
+        is_bootstrap_node: false,
         recovering: true,
         ..identity.clone()
     };
     directory.save_identity(&begun)?;
     repair::become_only_member(&log, &applied, me, info)?;
     log.close().map_err(|e| log.error().unwrap_or_else(|| Error::closed().with_source(e)))?;
-    history::remove_mark(path)?;
+    history::remove_divergence_marker(path)?;
     directory.save_identity(&StoredIdentity { recovering: false, ..begun })?;
     Ok(Recovery {
         node_id: me.clone(),

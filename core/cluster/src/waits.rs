@@ -9,7 +9,7 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use crate::ClusterCore;
 
 /// How often is looked whether a leader was heard.
-pub(super) const CHECK: Duration = Duration::from_millis(10);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl ClusterCore {
     /// Waits until some node leads, and returns its id.
@@ -30,7 +30,7 @@ impl ClusterCore {
                 return Err(self.no_leader());
             }
             // That a known leader was heard again is no change that Raft reports.
-            watch.changed(deadline.min(now + CHECK)).await;
+            watch.changed(deadline.min(now + POLL_INTERVAL)).await;
         }
     }
 
@@ -45,7 +45,7 @@ impl ClusterCore {
         }
         let before = self.consensus.database().applied_index();
         match self.reach_index(index, deadline).await {
-            Err(e) if e.kind() == ErrorKind::Timeout => self.go_on_behind(before, index, e),
+            Err(e) if e.kind() == ErrorKind::Timeout => self.open_while_replaying(before, index, e),
             result => result,
         }
     }
@@ -56,18 +56,18 @@ impl ClusterCore {
     ///
     /// # Errors
     /// `error`, if that is not so.
-    pub(super) fn go_on_behind(&self, before: u64, index: u64, error: Error) -> Result<()> {
+    pub(super) fn open_while_replaying(&self, before: u64, index: u64, error: Error) -> Result<()> {
         if self.consensus.database().applied_index() != before || !self.consensus.is_applying() {
             return Err(error);
         }
         tracing::error!(after = before, "opened while a long transaction is being applied");
-        self.opened_behind.store(index, Ordering::Release);
+        self.replay_target.store(index, Ordering::Release);
         Ok(())
     }
 
     /// Whether this node has not applied yet what its log held when it was opened.
     pub(super) fn is_behind(&self) -> bool {
-        self.consensus.database().applied_index() < self.opened_behind.load(Ordering::Acquire)
+        self.consensus.database().applied_index() < self.replay_target.load(Ordering::Acquire)
     }
 
     /// Waits until this node's database has applied `index`.
@@ -110,7 +110,7 @@ impl ClusterCore {
                         "this node has applied index {} and did not reach {index} before the \
                          deadline; {}",
                         self.consensus.database().applied_index(),
-                        self.consensus.snapshot_trouble().map_or_else(
+                        self.consensus.snapshot_error().map_or_else(
                             || "it is behind the leader or cut off from it".to_owned(),
                             |e| format!("the copy of the database that it needs cannot come: {e}")
                         )

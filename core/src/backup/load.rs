@@ -15,8 +15,8 @@ use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files::File;
 use quorumlite_cluster::ClusterCore;
-use quorumlite_cluster::backup_file::gzip::with_unpacked;
-use quorumlite_cluster::consensus::agreement::random_u64;
+use quorumlite_cluster::backup_file::gzip::with_decompressed;
+use quorumlite_cluster::consensus::integrity::startup_check::random_u64;
 use quorumlite_sqlite::{LOAD_CHUNK, LoadAction, LoadStep, content};
 
 use super::make::BackupSummary;
@@ -52,7 +52,7 @@ pub(crate) fn load_file(
         let cancel = Cancel::child(std::iter::once(node.closing()).chain(&options.cancel));
         let _on_drop = cancel.on_drop();
         let name = random_u64()?;
-        let folder = core.loading()?.join(format!("{name:016x}"));
+        let folder = core.staging_dir()?.join(format!("{name:016x}"));
         let (ends, kept) = (cancel.clone(), node.reads().token());
         let prepared = blocking::run(move || {
             let prepared = Prepared::make(folder, &path, &ends);
@@ -60,7 +60,7 @@ pub(crate) fn load_file(
             prepared
         });
         let prepared = prepared.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))?;
-        cancel.unless(core.check_room_everywhere(COPIES * prepared.bytes)).await?;
+        cancel.unless(core.check_free_space(COPIES * prepared.bytes)).await?;
         let mut load =
             Load { core: core.clone(), runtime: node.runtime().clone(), name, ends: false };
         let end = cancel.unless(load.send(&prepared, || node.deadline(options.timeout))).await?;
@@ -89,7 +89,7 @@ impl Prepared {
     fn make(folder: PathBuf, from: &Path, cancel: &Cancel) -> Result<Prepared> {
         let folder = Folder::make(folder)?;
         let main = folder.path().join("content");
-        with_unpacked(from, folder.path(), cancel, |from| {
+        with_decompressed(from, folder.path(), cancel, |from| {
             content(folder.path(), from, &main, cancel)
         })?;
         let failed = |e| backup_failed("read", &main, e);

@@ -10,8 +10,8 @@ use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files;
 use quorumlite_base::host::memory_folder::MemoryFolder;
-use quorumlite_cluster::backup_file::gzip::pack;
-use quorumlite_cluster::backup_file::target::{SparingFile, Target};
+use quorumlite_cluster::backup_file::gzip::compress_file;
+use quorumlite_cluster::backup_file::target::{Target, ThrottledFile};
 use quorumlite_sqlite::{Database, check_copy, dump, vacuum_copy};
 
 use crate::local::LocalNode;
@@ -182,7 +182,7 @@ pub(super) fn produce(
             dump(
                 &file,
                 &options.tables,
-                BufWriter::with_capacity(1 << 20, SparingFile::create(&text)?),
+                BufWriter::with_capacity(1 << 20, ThrottledFile::create(&text)?),
                 name,
                 cancel,
             )
@@ -190,9 +190,9 @@ pub(super) fn produce(
         go_on_with(&mut file, text)?;
     }
     if options.compress {
-        let packed = folder.join("packed");
-        pack(&file, &packed, cancel, telling("compress"))?;
-        go_on_with(&mut file, packed)?;
+        let compressed = folder.join("packed");
+        compress_file(&file, &compressed, cancel, telling("compress"))?;
+        go_on_with(&mut file, compressed)?;
     }
     Ok((file, index))
 }

@@ -8,8 +8,8 @@ use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files::File;
-use quorumlite_cluster::backup_file::gzip::{named, next_chunk};
-use quorumlite_cluster::backup_file::target::SparingFile;
+use quorumlite_cluster::backup_file::gzip::{next_chunk, with_file_name};
+use quorumlite_cluster::backup_file::target::ThrottledFile;
 use tokio::sync::Mutex;
 
 use super::load::{LoadOptions, load_file};
@@ -33,7 +33,7 @@ enum State {
 }
 
 struct Received {
-    file: SparingFile,
+    file: ThrottledFile,
     path: PathBuf,
     _folder: Folder,
 }
@@ -67,7 +67,7 @@ impl Upload {
             return Err(Error::config("CONFIG_LOAD", "the stream cannot be loaded: it is empty"));
         }
         let loaded = load_file(&self.node, received.path.clone(), options).await;
-        loaded.map_err(|e| named(e, &received.path, "the stream"))
+        loaded.map_err(|e| with_file_name(e, &received.path, "the stream"))
     }
 
     /// Runs what has come as a script.
@@ -98,7 +98,7 @@ impl Upload {
                 State::New => {
                     let folder = Folder::make(folder)?;
                     let path = folder.path().join("received");
-                    Received { file: SparingFile::create(&path)?, path, _folder: folder }
+                    Received { file: ThrottledFile::create(&path)?, path, _folder: folder }
                 }
                 State::Over => {
                     return Err(Error::closed().with_message("this load has ended".to_string()));

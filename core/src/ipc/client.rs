@@ -12,7 +12,7 @@ use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::{absolute, system};
 use quorumlite_base::status::{Member, Status};
-use quorumlite_cluster::backup_file::{SparingFile, Target};
+use quorumlite_cluster::backup_file::{Target, ThrottledFile};
 
 use super::connection::{Line, gone, unexpected};
 use super::guest;
@@ -124,7 +124,7 @@ impl Client {
         }
         let target = Target::prepare(path, options.overwrite)?;
         let received = target.file("received");
-        let mut file = SparingFile::create(&received)?;
+        let mut file = ThrottledFile::create(&received)?;
         let write = async |bytes: Vec<u8>| {
             file.write_all(&bytes).map_err(|e| backup_failed("write", path, e))
         };

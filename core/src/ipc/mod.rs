@@ -20,7 +20,7 @@ mod wire;
 
 pub use client::Client;
 pub(crate) use door::open;
-pub use quorumlite_cluster::backup_file::Unpacked;
+pub use quorumlite_cluster::backup_file::AutoDecompress;
 pub use session::{Answer, ClientSession};
 
 /// The name of the socket in the data directory.

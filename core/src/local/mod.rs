@@ -72,7 +72,7 @@ impl LocalNode {
         config: &Config,
         is_weak: bool,
     ) -> LocalNode {
-        let session = core.opened_behind.load(Ordering::Acquire);
+        let session = core.replay_target.load(Ordering::Acquire);
         LocalNode {
             handle: Arc::new(Handle {
                 core,
@@ -242,7 +242,7 @@ impl Handle {
             let ended = env::timeout(WRITES_WAIT, self.writes.wait()).await;
             // Others need not wait for a read that does not end.
             if !self.is_weak {
-                self.core.hand_over_if_last().await;
+                self.core.step_down_if_last().await;
             }
             ended
         };

@@ -113,7 +113,7 @@ impl LocalNode {
     {
         let level = begun.consistency;
         if level == Consistency::Linearizable && !self.is_new_enough(core, level) {
-            return core.read_beside_barrier(begun.deadline, read).await;
+            return core.read_linearizable(begun.deadline, read).await;
         }
         self.reach(core, begun, options).await?;
         read().await
@@ -142,7 +142,7 @@ impl LocalNode {
                 let (_, index) = core
                     .query_leader(&look, self.seen_at_most(), deadline, &read.cancel, ())
                     .await?;
-                index.max(core.opened_behind.load(Ordering::Acquire))
+                index.max(core.replay_target.load(Ordering::Acquire))
             }
             Consistency::None => 0,
         };
@@ -154,7 +154,7 @@ impl LocalNode {
     fn is_new_enough(&self, core: &ClusterCore, consistency: Consistency) -> bool {
         let applied = || core.consensus.database().applied_index();
         if matches!(consistency, Consistency::Weak | Consistency::Linearizable)
-            && core.check_not_missed().is_err()
+            && core.check_not_claimed().is_err()
         {
             return false;
         }
@@ -162,11 +162,11 @@ impl LocalNode {
             Consistency::None => true,
             Consistency::Session => applied() >= self.seen() || Mistake::ForgetSession.is_made(),
             Consistency::Weak => {
-                core.consensus.leads_a_majority()
-                    && applied() >= core.opened_behind.load(Ordering::Acquire).max(self.seen())
+                core.consensus.is_leader_with_quorum()
+                    && applied() >= core.replay_target.load(Ordering::Acquire).max(self.seen())
             }
             Consistency::Linearizable => {
-                core.consensus.is_whole_cluster() || Mistake::ReadWithoutBarrier.is_made()
+                core.consensus.is_single_node() || Mistake::ReadWithoutBarrier.is_made()
             }
             Consistency::Strong => false,
         }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
-use quorumlite_cluster::consensus::agreement::random_u64;
+use quorumlite_cluster::consensus::integrity::startup_check::random_u64;
 use quorumlite_sqlite::leases::Claim;
 
 use super::held::Lock;

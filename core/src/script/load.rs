@@ -9,7 +9,7 @@ use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;
-use quorumlite_cluster::backup_file::Unpacked;
+use quorumlite_cluster::backup_file::AutoDecompress;
 use quorumlite_cluster::{MAX_COMMAND_BYTES, MAX_STATEMENTS};
 use quorumlite_sqlite::{
     DEFER_FOREIGN_KEYS, FOREIGN_KEYS_OFF, FOREIGN_KEYS_ON, first_keyword, identifier,
@@ -52,7 +52,7 @@ pub(crate) fn run_script(
         }
         let timeout = Some(options.timeout.unwrap_or(TIMEOUT));
         let options = WriteOptions { timeout, ..options };
-        let mut loader = Loader::new(Box::new(Unpacked::new(script)));
+        let mut loader = Loader::new(Box::new(AutoDecompress::new(script)));
         loader.checks_keys = node.checks_foreign_keys();
         let mut summary = ScriptSummary::default();
         let mut last_rowid = 0;

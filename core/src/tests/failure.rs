@@ -154,7 +154,7 @@ async fn a_write_whose_answer_is_lost_says_that_it_may_be_applied() {
     let _first = write();
     // Raft says that it is committed before the apply thread has it.
     let began = Instant::now();
-    while *consensus.handed_over().borrow() <= before {
+    while *consensus.queued_index().borrow() <= before {
         assert!(began.elapsed() < PATIENCE, "it is not handed over");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
@@ -325,16 +325,16 @@ async fn a_heartbeat_that_has_waited_does_not_make_the_data_fresh() {
         gone.core_of_test().consensus.end_raft().await;
     }
     let consensus = &follower.core_of_test().consensus;
-    let heartbeat = async |stamp| {
+    let heartbeat = async |timestamp| {
         let append = codec::encode(&proto::AppendRequest {
             vote: Some(proto::Vote { term, node_id: "n1".to_owned(), committed: true }),
             prev_log_id: Some(proto::LogId { term, index }),
             leader_commit: Some(proto::LogId { term, index }),
-            echo: Some(proto::Echo { stamp, held_us: 0 }),
+            echo: Some(proto::TimestampEcho { timestamp, held_us: 0 }),
             ..Default::default()
         });
         let answer = consensus.append(append).await.unwrap();
-        codec::decode::<proto::AppendResponse>(answer, "an answer").unwrap().stamp
+        codec::decode::<proto::AppendResponse>(answer, "an answer").unwrap().timestamp
     };
     let old = heartbeat(None).await;
     let waited = Duration::from_millis(300);

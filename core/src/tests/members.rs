@@ -163,7 +163,7 @@ async fn a_removal_that_comes_twice_is_no_error_and_removes_no_other_member() {
     };
     let leader = nodes[0].core_of_test().clone();
     for _ in 0..2 {
-        leader.carry_out_change(Method::RemoveMember, &removal).await.unwrap();
+        leader.handle_change(Method::RemoveMember, &removal).await.unwrap();
         assert_eq!(names(&nodes[0]), ["n1", "n2"]);
     }
     let address = nodes[2].status().unwrap().address.unwrap();
@@ -171,10 +171,10 @@ async fn a_removal_that_comes_twice_is_no_error_and_removes_no_other_member() {
     std::fs::remove_dir_all(dir.path().join("n3")).unwrap();
     let first = nodes[0].status().unwrap().address.unwrap();
     nodes[2] = member(dir.path(), "n3", &address, &[&first]).await;
-    leader.carry_out_change(Method::RemoveMember, &removal).await.unwrap();
+    leader.handle_change(Method::RemoveMember, &removal).await.unwrap();
     assert_eq!(names(&nodes[0]), ["n1", "n2", "n3"]);
     for method in [Method::Promote, Method::Demote] {
-        let refused = leader.carry_out_change(method, &removal).await.unwrap_err();
+        let refused = leader.handle_change(method, &removal).await.unwrap_err();
         assert_eq!(refused.code(), "CONFIG_MEMBER");
     }
     close(nodes).await;
@@ -271,7 +271,7 @@ async fn a_node_joins_through_the_srv_records_of_a_service() {
 
     // A name of which nothing is heard takes no time from the others.
     let asked = vec!["_silent._tcp.example.com".to_string(), first.clone()];
-    let greeted = two.core_of_test().greet_all(asked).await;
+    let greeted = two.core_of_test().handshake_all(asked).await;
     assert!(greeted.iter().any(|(address, hello)| *address == first && hello.is_ok()));
 
     let unknown = Config::new(dir.path().join("n3")).listen(free_address()).secret(SECRET);

@@ -16,7 +16,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::testing::free_address;
-use quorumlite_cluster::consensus::TURN;
+use quorumlite_cluster::consensus::MAX_RESERVATION;
 
 use crate::{
     Config, Consistency, ErrorKind, Node, ReadOptions, Statement, TransactionMode,
@@ -82,16 +82,16 @@ async fn a_follower_and_its_leader_need_no_third_for_a_read_index() {
         node.query_with("SELECT 1".into(), at(Consistency::Linearizable, 30_000)).await.unwrap();
     }
     let [leader, follower, third] = nodes.each_ref().map(|node| &node.core_of_test().consensus);
-    let witness = follower.witness().unwrap();
-    assert!(leader.read_index_with(witness).await >= Some(written));
-    assert_eq!(third.read_index_with(witness).await, None, "it does not lead");
+    let follower_ack = follower.follower_ack().unwrap();
+    assert!(leader.read_index_from_ack(follower_ack).await >= Some(written));
+    assert_eq!(third.read_index_from_ack(follower_ack).await, None, "it does not lead");
     // What was said in one term says nothing in the next.
     nodes[0].transfer_leadership("n3", None).await.unwrap();
     let written = nodes[1].execute("INSERT INTO t VALUES (1)", ()).await.unwrap().index;
-    assert_eq!(leader.read_index_with(witness).await, None);
-    assert_eq!(third.read_index_with(witness).await, None);
+    assert_eq!(leader.read_index_from_ack(follower_ack).await, None);
+    assert_eq!(third.read_index_from_ack(follower_ack).await, None);
     nodes[1].query("SELECT a FROM t", ()).await.unwrap();
-    assert!(third.read_index_with(follower.witness().unwrap()).await >= Some(written));
+    assert!(third.read_index_from_ack(follower.follower_ack().unwrap()).await >= Some(written));
     close(nodes).await;
 }
 
@@ -215,31 +215,31 @@ async fn a_long_chain_of_triggers_ends_no_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_turn_begins_once_all_before_it_is_applied() {
+async fn a_reservation_starts_after_earlier_writes_are_applied() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(Config::new(dir.path()).timeout(PATIENCE)).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let core = node.core_of_test();
     let began = Instant::now();
-    let (turn, released) = loop {
+    let (reservation, released) = loop {
         let held = core.consensus.database().hold_up_applying();
         let release = async {
-            tokio::time::sleep(TURN * 2).await;
+            tokio::time::sleep(MAX_RESERVATION * 2).await;
             let released = Instant::now();
             drop(held);
             released
         };
-        match tokio::join!(core.consensus.take_turn(7), release) {
-            (Ok((_, turn)), released) => break (turn, released),
-            // A busy machine has held it up for longer than a turn waits.
+        match tokio::join!(core.consensus.reserve_writes(7), release) {
+            (Ok((_, reservation)), released) => break (reservation, released),
+            // A busy machine has held it up for longer than a write reservation waits.
             (Err(e), _) => assert!(e.code() == "TIMEOUT" && began.elapsed() < PATIENCE, "{e}"),
         }
     };
     node.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
-    assert!(released.elapsed() >= TURN, "the other write came in the middle of it");
-    drop(turn);
+    assert!(released.elapsed() >= MAX_RESERVATION, "the other write came in the middle of it");
+    drop(reservation);
 
-    // Where that takes too long, the transaction goes on without a turn.
+    // Where that takes too long, the transaction goes on without a write reservation.
     let held = core.consensus.database().hold_up_applying();
     let mode = TransactionMode::Immediate;
     let options = TransactionOptions { mode, ..TransactionOptions::default() };

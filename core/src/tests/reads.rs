@@ -150,7 +150,7 @@ async fn a_leader_that_leaves_one_member_behind_is_not_the_whole_cluster() {
             break;
         }
     }
-    while consensus.leads() {
+    while consensus.is_leader() {
         assert!(began.elapsed() < PATIENCE, "it does not step down");
         let answer = leaves.query_now(&"SELECT 1".into(), &at(Consistency::Linearizable, 1000));
         assert!(!matches!(answer, Ok(Some(_))), "the other one may have written meanwhile");

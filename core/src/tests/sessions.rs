@@ -45,24 +45,24 @@ async fn a_script_reads_without_the_log_where_it_has_written_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn busy_timeout_bounds_the_wait_for_a_turn() {
+async fn busy_timeout_bounds_the_wait_for_a_reservation() {
     let node = alone(":memory:").await;
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     // Each takes its quarter of a second: what comes behind them all has to wait for three.
-    const TURNS: usize = 12;
-    let take = |turn| {
+    const RESERVATIONS: usize = 12;
+    let take = |reservation| {
         let core = node.core_of_test().clone();
-        async move { core.consensus.take_turn(turn).await.unwrap() }
+        async move { core.consensus.reserve_writes(reservation).await.unwrap() }
     };
-    let mut turns: FuturesUnordered<_> = (1..=TURNS as u64).map(take).collect();
-    assert!(turns.next().now_or_never().is_none(), "they stand in line");
+    let mut reservations: FuturesUnordered<_> = (1..=RESERVATIONS as u64).map(take).collect();
+    assert!(reservations.next().now_or_never().is_none(), "they stand in line");
     let given = Arc::new(AtomicUsize::new(0));
     let others = tokio::spawn({
         let given = given.clone();
         async move {
             let mut held = Vec::new();
-            while let Some(turn) = turns.next().await {
-                held.push(turn);
+            while let Some(reservation) = reservations.next().await {
+                held.push(reservation);
                 given.fetch_add(1, Ordering::SeqCst);
             }
         }
@@ -71,9 +71,9 @@ async fn busy_timeout_bounds_the_wait_for_a_turn() {
     for sql in ["PRAGMA busy_timeout = 200", "BEGIN IMMEDIATE", "SELECT * FROM t"] {
         session.execute(sql, ()).await.unwrap();
     }
-    assert!(given.load(Ordering::SeqCst) < TURNS, "it has waited for all of them");
+    assert!(given.load(Ordering::SeqCst) < RESERVATIONS, "it has waited for all of them");
     session.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
-    session.execute("COMMIT", ()).await.expect("it goes on without a turn");
+    session.execute("COMMIT", ()).await.expect("it goes on without a write reservation");
     others.abort();
     node.close().await.unwrap();
 }

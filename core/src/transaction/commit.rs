@@ -2,7 +2,7 @@
 //!
 //! They need not where nobody has written the tables of these reads. What a replica remembers must decide nothing, so this node
 //! looks, and says in the commit up to which log index that is so; the reads are left out where the commit comes right after
-//! that index, which the log alone tells. For reads that take long a turn sees to that.
+//! that index, which the log alone tells. For reads that take long a write reservation sees to that.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -12,7 +12,7 @@ use quorumlite_base::boxed::boxed;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::ExecuteResult;
-use quorumlite_cluster::{ClusterCore, Turn};
+use quorumlite_cluster::{ClusterCore, WriteReservation};
 use quorumlite_sqlite::ReadSet;
 
 use super::handle::{Inner, Progress, Transaction};
@@ -20,9 +20,9 @@ use super::record::Recorded;
 
 /// About what a step of a budget takes.
 const STEP: Duration = Duration::from_nanos(10);
-/// Reads that take less hold up others for less than a turn does: this, and so many round trips.
-const TURN_COSTS: Duration = Duration::from_millis(5);
-const TURN_ROUND_TRIPS: u32 = 2;
+/// Reads that take less hold up others for less than a write reservation does: this, and so many round trips.
+const RESERVATION_COST: Duration = Duration::from_millis(5);
+const RESERVATION_ROUND_TRIPS: u32 = 2;
 /// To free statements of more bytes takes milliseconds, for which their caller need not wait.
 const LARGE: usize = 1 << 20;
 
@@ -94,11 +94,11 @@ impl Inner {
         let is_local = progress.recorded.iter().any(|recorded| recorded.is_local);
         let steps: u64 = progress.recorded.iter().filter_map(|recorded| recorded.query_steps).sum();
         let time = STEP * u32::try_from(steps).unwrap_or(u32::MAX);
-        let is_long = |beyond| beyond > core.longest_round_trip() * TURN_ROUND_TRIPS;
+        let is_long = |beyond| beyond > core.longest_round_trip() * RESERVATION_ROUND_TRIPS;
         // Those that can be compared must not make those fail that cannot.
         let is_chosen = |r: &Recorded| r.query_steps.is_some() && r.is_local == is_local;
         let mut unwritten = read;
-        if is_local || time.checked_sub(TURN_COSTS).is_some_and(is_long) {
+        if is_local || time.checked_sub(RESERVATION_COST).is_some_and(is_long) {
             let read_set = self.read_set(&progress.recorded, is_chosen, read);
             match Box::pin(self.keep_unwritten(core, &mut progress, read_set, deadline)).await {
                 Ok(Some(index)) => unwritten = index,
@@ -114,10 +114,11 @@ impl Inner {
         };
         let (statements, steps): (Vec<_>, Vec<_>) = progress.recorded.into_iter().map(step).unzip();
         let statements: Arc<[_]> = statements.into();
-        let turn = progress.turn.as_ref().map_or(0, Turn::number);
-        let result = core.commit(&statements, &steps, self.key.as_ref(), turn, deadline).await;
-        if let Some(turn) = progress.turn {
-            turn.used();
+        let reservation = progress.reservation.as_ref().map_or(0, WriteReservation::number);
+        let result =
+            core.commit(&statements, &steps, self.key.as_ref(), reservation, deadline).await;
+        if let Some(reservation) = progress.reservation {
+            reservation.used();
         }
         if progress.bytes > LARGE {
             drop(blocking::run(move || drop(statements)));
@@ -137,7 +138,7 @@ impl Inner {
         ReadSet::of(reads.collect(), writes.collect(), self.callbacks.lock().clone(), read)
     }
 
-    /// Where nobody has written these tables: takes a turn, and says up to which log index that is so.
+    /// Where nobody has written these tables: takes a write reservation, and says up to which log index that is so.
     async fn keep_unwritten(
         &self,
         core: &Arc<ClusterCore>,
@@ -156,11 +157,15 @@ impl Inner {
         };
         // Most of the work, while nobody waits.
         let Some(read_set) = advance(read_set).await? else { return Ok(None) };
-        if !progress.turn.as_ref().is_some_and(Turn::has_time_left) {
-            progress.turn = None;
-            progress.turn = core.take_turn(self.patience, deadline).await?;
+        if !progress.reservation.as_ref().is_some_and(WriteReservation::has_time_left) {
+            progress.reservation = None;
+            progress.reservation = core.reserve_writes(self.patience, deadline).await?;
         }
-        core.wait_applied(progress.turn.as_ref().map_or(0, |turn| turn.index), deadline).await?;
+        core.wait_applied(
+            progress.reservation.as_ref().map_or(0, |reservation| reservation.index),
+            deadline,
+        )
+        .await?;
         Ok(advance(read_set).await?.map(|read_set| read_set.index()))
     }
 }

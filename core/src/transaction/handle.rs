@@ -13,7 +13,7 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::floats::StandardFloats;
 use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_base::sync::Mutex;
-use quorumlite_cluster::{ClusterCore, Turn, check_size};
+use quorumlite_cluster::{ClusterCore, WriteReservation, check_size};
 use quorumlite_sqlite::callbacks::Callbacks;
 use quorumlite_sqlite::{
     Key, ReadKind, Snapshot, SnapshotReader, StatementInfo, StepKind, refuse_early,
@@ -50,7 +50,7 @@ pub(super) struct Inner {
     pub(super) key: Option<Key>,
     /// What it reads must be at least as new.
     after: u64,
-    /// How long it waits for its turn, at most.
+    /// How long it waits for its write reservation, at most.
     pub(super) patience: Duration,
     /// Ends what it does.
     pub(super) cancel: Cancel,
@@ -72,7 +72,7 @@ pub(super) struct Inner {
 
 #[derive(Default)]
 pub(super) struct Progress {
-    pub(super) turn: Option<Turn>,
+    pub(super) reservation: Option<WriteReservation>,
     pub(super) snapshot: Option<Arc<Snapshot>>,
     pub(super) recorded: Vec<Recorded>,
     pub(super) bytes: usize,
@@ -103,7 +103,7 @@ impl Progress {
 }
 
 impl Transaction {
-    /// As [`Node::begin`](crate::Node::begin), on a state that includes the log index `after`. It waits for its turn for as long as its
+    /// As [`Node::begin`](crate::Node::begin), on a state that includes the log index `after`. It waits for its write reservation for as long as its
     /// `patience` lasts.
     pub(crate) fn new(
         node: &LocalNode,
@@ -331,9 +331,11 @@ impl Transaction {
                 let mut after = inner.after;
                 if inner.options.mode == TransactionMode::Immediate && !reads_only {
                     // The one before may have been waiting for a state that did not come.
-                    progress.turn = None;
-                    progress.turn = core.take_turn(inner.patience, deadline).await?;
-                    after = after.max(progress.turn.as_ref().map_or(0, |turn| turn.index));
+                    progress.reservation = None;
+                    progress.reservation = core.reserve_writes(inner.patience, deadline).await?;
+                    after = after.max(
+                        progress.reservation.as_ref().map_or(0, |reservation| reservation.index),
+                    );
                 }
                 core.wait_applied(after, deadline).await?;
                 let readers = core.consensus.database().readers();

@@ -124,7 +124,7 @@ pub(super) async fn dial(
         lane,
         build: build_from_wire(reply.apply_level, reply.levels, reply.fingerprint),
         address: member_address(reply.address),
-        circle: (!reply.circle.is_empty()).then_some(reply.circle),
+        peers_digest: (!reply.peers_digest.is_empty()).then_some(reply.peers_digest),
         instance: reply.instance,
         expects: None,
     };
@@ -268,7 +268,7 @@ fn check(hello: Hello, address: &str, local: &dyn Local) -> Result<Peer, Error> 
         lane,
         build: build_from_wire(hello.apply_level, hello.levels, hello.fingerprint),
         address: member_address(hello.address),
-        circle: None,
+        peers_digest: None,
         instance: Vec::new(),
         expects: (!hello.expects.is_empty()).then_some(hello.expects),
     };
@@ -316,7 +316,7 @@ fn reply(local: &dyn Local, refusal: Option<WireError>) -> HelloReply {
         cluster_id: local.cluster_id().map(Vec::from).unwrap_or_default(),
         node_id: local.node_id(),
         address: local.address().unwrap_or_default(),
-        circle: local.circle().unwrap_or_default(),
+        peers_digest: local.peers_digest().unwrap_or_default(),
         instance: local.instance(),
         refusal,
     }

@@ -106,7 +106,7 @@ pub struct Peer {
     /// What tells it from other nodes of the same name, where it was dialled.
     pub instance: Vec<u8>,
     /// Which nodes it has met, where it waits with them for a cluster to begin.
-    pub circle: Option<String>,
+    pub peers_digest: Option<String>,
     /// Whom it took us for when it dialled, where it says.
     pub expects: Option<String>,
 }
@@ -140,7 +140,7 @@ pub trait Local: Send + Sync + 'static {
     }
 
     /// Which nodes this one has met, while it waits with them for a cluster to begin.
-    fn circle(&self) -> Option<String> {
+    fn peers_digest(&self) -> Option<String> {
         None
     }
 

@@ -89,9 +89,9 @@ pub(super) struct HelloReply {
     /// As in [`Hello`].
     #[prost(string, tag = "9")]
     pub address: String,
-    /// See [`Local::circle`](crate::Local::circle).
+    /// See [`Local::peers_digest`](crate::Local::circle).
     #[prost(string, tag = "10")]
-    pub circle: String,
+    pub peers_digest: String,
     /// See [`Local::instance`](crate::Local::instance).
     #[prost(bytes = "vec", tag = "11")]
     pub instance: Vec<u8>,

@@ -107,11 +107,11 @@ impl Catalog {
     pub(crate) fn latest(&self) -> Vec<&Object> {
         let (usable, reached) = self.follow(self.bases());
         let last = most_recent(usable.into_iter());
-        way(last.and_then(|last| reached.get(&last.name.to).copied()), &reached)
+        chain(last.and_then(|last| reached.get(&last.name.to).copied()), &reached)
     }
 
     /// Whether something more recent could be restored once: somebody has taken an object away.
-    fn lacks_a_part(&self) -> bool {
+    fn has_gap(&self) -> bool {
         let reached = most_recent(self.follow(self.bases()).0.into_iter()).map(|o| o.name.rank());
         self.objects.iter().any(|object| {
             matches!(object.name.kind, Kind::Segment { is_early: false, .. })
@@ -124,14 +124,14 @@ impl Catalog {
     /// # Errors
     /// `CONFIG_RESTORE` where it is not known what the content was then.
     pub(super) fn plan(&self, goal: Goal) -> Result<Vec<&Object>> {
-        let way = match goal {
-            Goal::Latest if self.lacks_a_part() => Vec::new(),
+        let chain = match goal {
+            Goal::Latest if self.has_gap() => Vec::new(),
             Goal::Latest => self.latest(),
             Goal::Index(index) => {
                 let (usable, reached) = self.follow(self.bases());
                 let first = |o: &Object| o.name.start().map_or(o.name.to.index, |p| p.index + 1);
                 let has = |o: &&Object| (first(o)..=o.name.to.index).contains(&index);
-                way(most_recent(usable.into_iter().filter(has)), &reached)
+                chain(most_recent(usable.into_iter().filter(has)), &reached)
             }
             Goal::Time(time) => {
                 let before = self.bases().filter(|base| base.name.made() <= Some(time));
@@ -145,13 +145,13 @@ impl Catalog {
                     let same =
                         |b: &Object| b.name.made() >= Some(time) && b.name.to.time == to.time;
                     (last.name.start().is_some() && to.time > time)
-                        || (end == Some(to) && !self.lacks_a_part())
+                        || (end == Some(to) && !self.has_gap())
                         || self.bases().any(same)
                 };
-                way(last.filter(is_sure), &reached)
+                chain(last.filter(is_sure), &reached)
             }
         };
-        if way.is_empty() { Err(self.out_of_reach(goal)) } else { Ok(way) }
+        if chain.is_empty() { Err(self.out_of_reach(goal)) } else { Ok(chain) }
     }
 
     fn out_of_reach(&self, goal: Goal) -> Error {
@@ -229,27 +229,27 @@ impl Catalog {
             let (first, last) = clusters.entry(&base.name.cluster).or_insert((made, made));
             (*first, *last) = (made.min(*first), made.max(end.time).max(*last));
         }
-        let mut turns: Vec<_> = clusters.into_iter().collect();
-        turns.sort_by_key(|(_, times)| *times);
-        let in_turn = turns.windows(2).all(|pair| {
+        let mut lifetimes: Vec<_> = clusters.into_iter().collect();
+        lifetimes.sort_by_key(|(_, times)| *times);
+        let sequential = lifetimes.windows(2).all(|pair| {
             let [(one, (_, last)), (next, (first, _))] = pair else { return false };
             one[..2 * FAMILY] == next[..2 * FAMILY] && last < first
         });
-        if turns.is_empty() {
+        if lifetimes.is_empty() {
             return Err(not_restored("the store has a log, but no full backup at which it begins"));
         }
         let chosen = match (named, goal) {
-            (Some(named), _) => turns.iter().find(|(id, _)| *id == named),
-            (None, _) if turns.len() == 1 => turns.first(),
-            (None, Goal::Latest) if in_turn => turns.last(),
-            (None, Goal::Time(time)) if in_turn => {
-                turns.iter().rfind(|(_, (first, _))| *first <= time).or(turns.first())
+            (Some(named), _) => lifetimes.iter().find(|(id, _)| *id == named),
+            (None, _) if lifetimes.len() == 1 => lifetimes.first(),
+            (None, Goal::Latest) if sequential => lifetimes.last(),
+            (None, Goal::Time(time)) if sequential => {
+                lifetimes.iter().rfind(|(_, (first, _))| *first <= time).or(lifetimes.first())
             }
             // An index may be one of each.
             _ => None,
         };
         let Some(chosen) = chosen.map(|(id, _)| id.to_string()) else {
-            let all = turns.iter().map(|(id, (first, last))| {
+            let all = lifetimes.iter().map(|(id, (first, last))| {
                 format!("{id} ({} to {})", timestamp(*first), timestamp(*last))
             });
             return Err(not_restored(format_args!(
@@ -267,9 +267,9 @@ fn most_recent<'a>(objects: impl Iterator<Item = &'a Object>) -> Option<&'a Obje
 }
 
 /// All that leads to `last`, and itself, in order.
-fn way<'a>(last: Option<&'a Object>, reached: &Reached<'a>) -> Vec<&'a Object> {
+fn chain<'a>(last: Option<&'a Object>, reached: &Reached<'a>) -> Vec<&'a Object> {
     let before = |object: &&'a Object| reached.get(&object.name.start()?).copied();
-    let mut way: Vec<_> = std::iter::successors(last, before).collect();
-    way.reverse();
-    way
+    let mut chain: Vec<_> = std::iter::successors(last, before).collect();
+    chain.reverse();
+    chain
 }

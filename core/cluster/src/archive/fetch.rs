@@ -17,17 +17,17 @@ use quorumlite_sqlite::{DEEP_STACK, Database, Writer, check_free_space, verify_i
 use tokio::sync::{mpsc, oneshot};
 
 use super::catalog::{Catalog, FAMILY, Goal, Object, StoredBackup};
+use super::format::{Decoder, Header, MAGIC, MAX_HEADER, damaged};
 use super::name::{Point, microseconds, system_time};
 use super::options::{Restore, is_path, not_restored};
-use super::seal::{Header, LONGEST_HEADER, MAGIC, Opener, damaged};
-use super::upload::{Archive, PART, Segment, aside};
+use super::upload::{Archive, PART, Segment, run_blocking};
 use crate::consensus::TRANSACTION_ENTRIES;
-use crate::consensus::agreement::random_id;
+use crate::consensus::integrity::startup_check::random_id;
 
 /// Requests that are on their way at once, each for a part at most.
-const AHEAD: usize = 4;
+const PREFETCH: usize = 4;
 /// So many bytes SQLite's write-ahead log may have before it is emptied.
-const LONGEST_WAL: u64 = 16 << 20;
+const MAX_WAL_BYTES: u64 = 16 << 20;
 
 /// What a directory was restored to: see `Node::restored`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,7 +80,7 @@ impl Source {
         }
         let mut head = Vec::new();
         let read = File::open(path).and_then(|file| {
-            (&file).take(LONGEST_HEADER).read_to_end(&mut head)?;
+            (&file).take(MAX_HEADER).read_to_end(&mut head)?;
             file.len()
         });
         let bytes = read.map_err(|e| not_restored(format_args!("{url} cannot be read: {e}")))?;
@@ -159,9 +159,9 @@ pub async fn fetch(
         .map_err(threads::none_to_be_had)?;
     let fetched = cancel.unless(async move {
         let read = |(key, range): (String, _)| async move {
-            archive.store.read_patiently(&key, range).await
+            archive.store.read_with_retries(&key, range).await
         };
-        let mut fetched = stream::iter(reads).map(read).buffered(AHEAD);
+        let mut fetched = stream::iter(reads).map(read).buffered(PREFETCH);
         while let Some(part) = fetched.next().await {
             if sender.send(part?).await.is_err() {
                 break;
@@ -171,7 +171,7 @@ pub async fn fetch(
     });
     let fetched = fetched.await;
     let outcome = outcome.await;
-    aside(move || Ok(thread.join().is_ok())).await?;
+    run_blocking(move || Ok(thread.join().is_ok())).await?;
     fetched?;
     outcome.unwrap_or_else(|_| {
         Err(Error::new(ErrorKind::Unavailable, "START_FAILED", "restoring did not end"))
@@ -248,7 +248,7 @@ impl Replay {
                 }
                 some.iter().filter(|entry| entry.voided).for_each(|e| writer.void(e.index));
                 writer.apply(some.iter().map(|entry| entry.to_apply()).collect::<Result<_>>()?)?;
-                if database.wal_bytes() > LONGEST_WAL {
+                if database.wal_bytes() > MAX_WAL_BYTES {
                     database.checkpoint_truncate(Duration::from_secs(1))?;
                 }
             }
@@ -262,8 +262,8 @@ impl Replay {
         let mut next = || self.parts.blocking_recv().ok_or_else(Error::closed);
         let first = next()?;
         let header = Header::parse(&first, key)?;
-        let mut opener = Opener::new(&header, name, key, self.secret.as_deref())?;
-        opener.take(&first, &mut each)?;
+        let mut decoder = Decoder::new(&header, name, key, self.secret.as_deref())?;
+        decoder.take(&first, &mut each)?;
         if let Some(from) = name.start()
             && !header.is_of_this_build()
         {
@@ -274,8 +274,8 @@ impl Replay {
             )));
         }
         for _ in 1..bytes.div_ceil(PART as u64) {
-            opener.take(&next()?, &mut each)?;
+            decoder.take(&next()?, &mut each)?;
         }
-        opener.finish()
+        decoder.finish()
     }
 }

@@ -16,11 +16,11 @@ mod catalog_tests;
 mod fetch;
 #[cfg(feature = "object-store")]
 mod folder;
+mod format;
 #[cfg(feature = "object-store")]
 mod http;
 mod name;
 mod options;
-mod seal;
 #[cfg(feature = "object-store")]
 mod secrets;
 #[cfg_attr(not(feature = "object-store"), path = "no_store.rs")]

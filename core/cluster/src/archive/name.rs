@@ -6,9 +6,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 
-use crate::consensus::Shipped;
+use crate::consensus::ArchivedEntry;
 
-pub(super) const ENDING: &str = ".qlb";
+pub(super) const EXTENSION: &str = ".qlb";
 /// What a base is called that takes the place of the one before. Its own name stands in it.
 pub(super) const LATEST: &str = "latest.qlb";
 
@@ -27,7 +27,7 @@ pub struct Point {
 
 impl Point {
     /// Where `entries` lead from here. Where one of them has a time, that is the same from anywhere.
-    pub fn after(self, entries: &[Shipped]) -> Point {
+    pub fn after(self, entries: &[ArchivedEntry]) -> Point {
         let first = entries.iter().rposition(|entry| entry.time().is_some()).unwrap_or(0);
         entries[first..].iter().fold(self, |before, entry| {
             let time = entry.time();
@@ -80,7 +80,7 @@ impl Name {
     /// None for what is not ours.
     pub(super) fn parse(text: &str) -> Option<Name> {
         let (cluster, file) = text.split_once('/')?;
-        let (kind, epoch, to) = match file.strip_suffix(ENDING)?.split('-').collect::<Vec<_>>()[..]
+        let (kind, epoch, to) = match file.strip_suffix(EXTENSION)?.split('-').collect::<Vec<_>>()[..]
         {
             ["base", made, index, mark, time, epoch] => {
                 let made = made.parse::<Timestamp>().ok()?.as_microsecond().try_into().ok()?;
@@ -125,11 +125,11 @@ impl fmt::Display for Name {
         match kind {
             Kind::Base { made } => {
                 let made = timestamp(*made).strftime("%Y%m%dT%H%M%S%.6fZ");
-                write!(f, "{cluster}/base-{made}-{to}-{epoch}{ENDING}")
+                write!(f, "{cluster}/base-{made}-{to}-{epoch}{EXTENSION}")
             }
             Kind::Segment { from, is_early } => {
                 let early = if *is_early { "-early" } else { "" };
-                write!(f, "{cluster}/log-{from}-{to}-{epoch}{early}{ENDING}")
+                write!(f, "{cluster}/log-{from}-{to}-{epoch}{early}{EXTENSION}")
             }
         }
     }

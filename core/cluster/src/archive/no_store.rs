@@ -6,18 +6,18 @@ use std::ops::Range;
 use bytes::Bytes;
 use quorumlite_base::error::Result;
 
-use super::options::wrong_store;
+use super::options::invalid_store;
 
 pub(super) enum Store {}
 
 impl Store {
     pub(super) fn open(_: &str, _: &BTreeMap<String, String>) -> Result<Store> {
-        Err(wrong_store(
+        Err(invalid_store(
             "this build has no stores for backups: it needs cargo's feature object-store",
         ))
     }
 
-    pub(super) fn go_up(&mut self) -> Option<String> {
+    pub(super) fn strip_cluster_suffix(&mut self) -> Option<String> {
         match *self {}
     }
 
@@ -25,11 +25,11 @@ impl Store {
         match *self {}
     }
 
-    pub(super) async fn check_is_one(&self) -> Result<()> {
+    pub(super) async fn verify_endpoint(&self) -> Result<()> {
         match *self {}
     }
 
-    pub(super) async fn read_patiently(&self, _: &str, _: Range<u64>) -> Result<Bytes> {
+    pub(super) async fn read_with_retries(&self, _: &str, _: Range<u64>) -> Result<Bytes> {
         match *self {}
     }
 

@@ -9,7 +9,7 @@ use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host;
 
 /// A key is not stretched: it must be too long to guess.
-const SHORTEST_KEY: usize = 16;
+const MIN_KEY_BYTES: usize = 16;
 /// The bounds of both intervals.
 const SHORTEST: Duration = Duration::from_millis(10);
 const LONGEST: Duration = Duration::from_secs(86_400);
@@ -67,24 +67,24 @@ impl Backups {
     /// For the node in `dir`.
     #[doc(hidden)]
     pub fn validate(&self, dir: &Path) -> Result<()> {
-        check_place(&self.url, self.key.as_deref())?;
+        check_location(&self.url, self.key.as_deref())?;
         // A drive comes after the third slash.
         let scheme = if cfg!(windows) { "file:///" } else { "file://" };
         let folder = Path::new(self.url.strip_prefix(scheme).unwrap_or(&self.url));
         let goes_up = folder.components().any(|part| part.as_os_str() == "..");
         if folder.is_absolute() && !goes_up && folder.starts_with(host::absolute(dir.into())) {
-            return Err(wrong_store(
+            return Err(invalid_store(
                 "backups in the data directory would be lost with it: choose a folder elsewhere",
             ));
         }
         let continuous = Some(self.continuous).filter(|time| !time.is_zero());
         if !continuous.iter().chain([&self.interval]).all(|t| (SHORTEST..=LONGEST).contains(t)) {
-            return Err(wrong_store(
+            return Err(invalid_store(
                 "interval and continuous of backups are 0.01 seconds to a day; continuous may be 0, for never",
             ));
         }
         if self.keep == 0 {
-            return Err(wrong_store("keep is how many backups stay: at least 1"));
+            return Err(invalid_store("keep is how many backups stay: at least 1"));
         }
         Ok(())
     }
@@ -130,7 +130,7 @@ impl Restore {
 
     #[doc(hidden)]
     pub fn validate(&self) -> Result<()> {
-        check_place(&self.url, self.key.as_deref())?;
+        check_location(&self.url, self.key.as_deref())?;
         if self.to_index.is_some() && self.to_time.is_some() {
             return Err(not_restored("to_index and to_time exclude each other"));
         }
@@ -164,22 +164,22 @@ fn may_have_secret(url: &str) -> bool {
     rest.contains(['?', '#']) || rest.rsplit_once('@').is_some_and(|(user, _)| user.contains(':'))
 }
 
-fn check_place(url: &str, key: Option<&str>) -> Result<()> {
+fn check_location(url: &str, key: Option<&str>) -> Result<()> {
     if url.is_empty() || may_have_secret(url) || is_mistyped(url) {
-        return Err(wrong_store(
+        return Err(invalid_store(
             "the url of backups is such as \"s3://bucket/prefix\", or the path of a folder, without ~; credentials belong into \
              options, or into the environment",
         ));
     }
-    if key.is_some_and(|key| key.len() < SHORTEST_KEY) {
-        return Err(wrong_store(format!(
-            "the key of backups is a random text of at least {SHORTEST_KEY} bytes, such as `openssl rand -hex 32` prints"
+    if key.is_some_and(|key| key.len() < MIN_KEY_BYTES) {
+        return Err(invalid_store(format!(
+            "the key of backups is a random text of at least {MIN_KEY_BYTES} bytes, such as `openssl rand -hex 32` prints"
         )));
     }
     Ok(())
 }
 
-pub(super) fn wrong_store(message: impl Into<String>) -> Error {
+pub(super) fn invalid_store(message: impl Into<String>) -> Error {
     Error::config("CONFIG_STORE", message)
 }
 
@@ -187,7 +187,7 @@ pub(super) fn not_restored(why: impl fmt::Display) -> Error {
     Error::config("CONFIG_RESTORE", format!("nothing is restored: {why}"))
 }
 
-fn shown(url: &str) -> &str {
+fn redacted(url: &str) -> &str {
     if may_have_secret(url) { ".." } else { url }
 }
 
@@ -195,7 +195,7 @@ impl fmt::Debug for Backups {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Neither the key nor the values of the options must ever reach a log.
         f.debug_struct("Backups")
-            .field("url", &shown(&self.url))
+            .field("url", &redacted(&self.url))
             .field("options", &self.options.keys())
             .field("interval", &self.interval)
             .field("continuous", &self.continuous)
@@ -207,7 +207,7 @@ impl fmt::Debug for Backups {
 impl fmt::Debug for Restore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Restore")
-            .field("url", &shown(&self.url))
+            .field("url", &redacted(&self.url))
             .field("options", &self.options.keys())
             .field("to_index", &self.to_index)
             .field("to_time", &self.to_time)

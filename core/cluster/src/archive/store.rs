@@ -24,18 +24,18 @@ use url::Url;
 
 use super::folder;
 use super::http::{self, Connector};
-use super::name::{ENDING, is_cluster};
-use super::options::{is_path, wrong_store};
+use super::name::{EXTENSION, is_cluster};
+use super::options::{invalid_store, is_path};
 use super::secrets::Secrets;
-use super::upload::{PART, aside};
+use super::upload::{PART, run_blocking};
 
 /// A request is repeated a few times at once. Longer troubles are told, and waited out by the caller.
 const RETRIES: usize = 4;
 const RETRY_TIME: Duration = Duration::from_secs(45);
 /// The seconds for which a restore waits after each failure in a row: it would have to begin anew.
-const PAUSES: [u64; 6] = [1, 2, 4, 8, 16, 32];
+const BACKOFF_SECONDS: [u64; 6] = [1, 2, 4, 8, 16, 32];
 /// It asks for no fewer bytes at once, however slow the network is.
-const SMALLEST_READ: u64 = 64 << 10;
+const MIN_READ: u64 = 64 << 10;
 /// What the HTTP client says of a request that has taken too long.
 const TOO_SLOW: &str = "timed out";
 
@@ -46,7 +46,7 @@ pub(super) struct Store {
     /// The same, where it is one of this machine.
     folder: Option<PathBuf>,
     /// How many bytes a restore asks for at once.
-    at_once: AtomicU64,
+    read_size: AtomicU64,
     url: String,
     secrets: Secrets,
 }
@@ -65,7 +65,7 @@ impl Store {
     pub(super) fn open(url: &str, options: &BTreeMap<String, String>) -> Result<Store> {
         let secrets = Secrets::of(options);
         let unusable = |why: &dyn std::fmt::Display| {
-            wrong_store(format!("{url} cannot be used: {}", secrets.hide(&why.to_string())))
+            invalid_store(format!("{url} cannot be used: {}", secrets.hide(&why.to_string())))
         };
         let unknown =
             || unusable(&"backups go to s3://, gs://, az://, file:// or the path of a folder");
@@ -132,12 +132,12 @@ impl Store {
             _ => return Err(unknown()),
         };
         let folder = parsed.to_file_path().ok().filter(|_| scheme == ObjectStoreScheme::Local);
-        let at_once = AtomicU64::new(PART as u64);
-        Ok(Store { objects, prefix, folder, at_once, url: url.to_owned(), secrets })
+        let read_size = AtomicU64::new(PART as u64);
+        Ok(Store { objects, prefix, folder, read_size, url: url.to_owned(), secrets })
     }
 
     /// Where the prefix ends with what may be the id of a cluster: gives that, and takes what is before it for the prefix.
-    pub(super) fn go_up(&mut self) -> Option<String> {
+    pub(super) fn strip_cluster_suffix(&mut self) -> Option<String> {
         let cluster = self.prefix.filename().filter(|name| is_cluster(name))?.to_owned();
         self.prefix = self.prefix.parts().take(self.prefix.parts().count() - 1).collect();
         if let Some(folder) = &mut self.folder {
@@ -165,7 +165,7 @@ impl Store {
     /// The keys and sizes of what is in the folder of `cluster`, which may be nothing.
     pub(super) async fn list(&self, cluster: &str) -> Result<Vec<(String, u64)>> {
         if let Some(folder) = self.folder.as_ref().map(|folder| folder.join(cluster)) {
-            let entries = move || folder::entries(&folder, |name| name.ends_with(ENDING));
+            let entries = move || folder::entries(&folder, |name| name.ends_with(EXTENSION));
             let found = self.in_folder("listed", entries).await?.into_iter();
             let files = found.filter(|(_, found)| found.is_file());
             return Ok(files
@@ -183,7 +183,7 @@ impl Store {
         // It is the first request of all, and the environment may have what the library panics at.
         let found = AssertUnwindSafe(listing).catch_unwind().await.map_err(|_| {
             let why = "look for blanks and line breaks in its credentials, region and endpoint";
-            wrong_store(format!("no request can be made to {}: {why}", self.url))
+            invalid_store(format!("no request can be made to {}: {why}", self.url))
         })?;
         found.map_err(|e| self.failed("listed", &e))
     }
@@ -193,11 +193,11 @@ impl Store {
         done: &str,
         work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
     ) -> Result<T> {
-        aside(move || Ok(work())).await?.map_err(|e| self.failed(done, &e))
+        run_blocking(move || Ok(work())).await?.map_err(|e| self.failed(done, &e))
     }
 
     /// Makes sure that it is a store that has listed nothing: the library takes any page of a web server for such a list.
-    pub(super) async fn check_is_one(&self) -> Result<()> {
+    pub(super) async fn verify_endpoint(&self) -> Result<()> {
         use object_store::Error::{NotFound, PermissionDenied};
         match self.objects.head(&self.path("nothing-is-called-so")).await {
             Err(NotFound { .. } | PermissionDenied { .. }) => Ok(()),
@@ -223,28 +223,28 @@ impl Store {
     }
 
     /// As [`Store::read`], through a network that is away for a minute, or too slow for so many bytes in one request.
-    pub(super) async fn read_patiently(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
+    pub(super) async fn read_with_retries(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
         if self.folder.is_some() {
             return self.read(key, range).await;
         }
-        let (mut bytes, mut at, mut pauses) = (Vec::new(), range.start, PAUSES.iter());
+        let (mut bytes, mut at, mut pauses) = (Vec::new(), range.start, BACKOFF_SECONDS.iter());
         while at < range.end {
-            let at_once = self.at_once.load(Ordering::Relaxed);
-            let end = range.end.min(at + at_once);
+            let read_size = self.read_size.load(Ordering::Relaxed);
+            let end = range.end.min(at + read_size);
             let cause = match self.objects.get_range(&self.path(key), at..end).await {
-                Ok(piece) => {
-                    bytes.extend_from_slice(&piece);
-                    (at, pauses) = (end, PAUSES.iter());
+                Ok(part) => {
+                    bytes.extend_from_slice(&part);
+                    (at, pauses) = (end, BACKOFF_SECONDS.iter());
                     continue;
                 }
                 Err(cause) => cause,
             };
             let error = self.failed("read", &cause);
             // What is gone or refused stays so.
-            let may_pass = matches!(cause, object_store::Error::Generic { .. });
-            let Some(&again) = pauses.next().filter(|_| may_pass) else { return Err(error) };
+            let is_transient = matches!(cause, object_store::Error::Generic { .. });
+            let Some(&again) = pauses.next().filter(|_| is_transient) else { return Err(error) };
             if error.message().contains(TOO_SLOW) {
-                self.at_once.fetch_min(SMALLEST_READ.max(at_once / 4), Ordering::Relaxed);
+                self.read_size.fetch_min(MIN_READ.max(read_size / 4), Ordering::Relaxed);
             }
             tracing::warn!(error = error.message(), again, "a part of a backup was not fetched");
             env::sleep(Duration::from_secs(again)).await;
@@ -278,20 +278,20 @@ impl Store {
 
     /// Without a source, which would have all that is hidden here.
     fn failed(&self, done: &str, error: &dyn std::error::Error) -> Error {
-        let mut said = error.to_string();
+        let mut detail = error.to_string();
         if let Some(cause) = std::iter::successors(error.source(), |e| (*e).source()).last()
-            && !said.contains(&cause.to_string())
+            && !detail.contains(&cause.to_string())
         {
-            said = format!("{said}: {cause}");
+            detail = format!("{detail}: {cause}");
         }
-        let text = format!("{} cannot be {done}: {}", self.url, self.secrets.hide(&said));
+        let text = format!("{} cannot be {done}: {}", self.url, self.secrets.hide(&detail));
         // A listing does not tell them apart otherwise.
-        if ["401 Unauthorized", "403 Forbidden"].iter().any(|status| said.contains(status)) {
+        if ["401 Unauthorized", "403 Forbidden"].iter().any(|status| detail.contains(status)) {
             let advice =
                 "check the credentials, and that they may list, read, write and delete there";
             return Error::new(ErrorKind::Forbidden, "FORBIDDEN_STORE", text).with_advice(advice);
         }
-        let advice = match said.contains(TOO_SLOW) {
+        let advice = match detail.contains(TOO_SLOW) {
             true => {
                 "check that it can be reached; a slow network needs a longer timeout among its options"
             }

@@ -14,24 +14,24 @@ use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files::File;
 
 use super::catalog::{Catalog, Object};
+use super::format::{Encoder, FRAME, Header, MAX_HEADER};
 use super::name::{LATEST, Name, is_cluster};
 use super::options::Backups;
-use super::seal::{FRAME, Header, LONGEST_HEADER, Sealer};
 use super::store::Store;
-use crate::consensus::Shipped;
+use crate::consensus::ArchivedEntry;
 
 /// The smallest part that S3 takes. All but the last are of one size, as some stores demand.
 pub(super) const PART: usize = 5 << 20;
 /// S3 takes 10,000, and frames add a little.
-const MOST_PARTS: usize = 9000;
+const MAX_PARTS: usize = 9000;
 /// How long is tried to take back the parts of an object.
-const ABORT: Duration = Duration::from_secs(2);
+const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What is in a segment.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Segment {
     #[prost(message, repeated, tag = "1")]
-    pub entries: Vec<Shipped>,
+    pub entries: Vec<ArchivedEntry>,
 }
 
 /// See the module's documentation.
@@ -41,7 +41,7 @@ pub struct Archive {
 }
 
 /// Does what may block, and waits for it.
-pub(super) async fn aside<T: Send + 'static>(
+pub(super) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
     blocking::run(work).await.unwrap_or_else(|e| {
@@ -61,7 +61,7 @@ impl Archive {
         secret: Option<&str>,
     ) -> Result<Archive> {
         let (url, options) = (url.to_owned(), options.clone());
-        let store = aside(move || Store::open(&url, &options)).await?;
+        let store = run_blocking(move || Store::open(&url, &options)).await?;
         Ok(Archive { store, secret: secret.map(str::to_owned) })
     }
 
@@ -82,9 +82,9 @@ impl Archive {
             }
         }
         if objects.is_empty() {
-            self.store.check_is_one().await?;
+            self.store.verify_endpoint().await?;
             // Who has looked into the store may have named the folder in which the objects are.
-            if let Some(cluster) = self.store.go_up() {
+            if let Some(cluster) = self.store.strip_cluster_suffix() {
                 objects = self.objects(&cluster).await?;
             }
         }
@@ -96,7 +96,7 @@ impl Archive {
         for (key, bytes) in self.store.list(cluster).await? {
             let name = match key.split_once('/') {
                 Some((folder, LATEST)) if is_cluster(folder) => {
-                    let head = self.store.read(&key, 0..bytes.min(LONGEST_HEADER)).await?;
+                    let head = self.store.read(&key, 0..bytes.min(MAX_HEADER)).await?;
                     let name = Header::parse(&head, &key).ok().and_then(|header| header.name());
                     name.filter(|name| name.cluster == folder)
                 }
@@ -109,8 +109,8 @@ impl Archive {
 
     /// Whether what this node writes could be restored together with `object`: it has the same key, and a build that
     /// makes the same of a log.
-    pub(crate) async fn goes_with(&self, object: &Object) -> Result<bool> {
-        let head = self.store.read(&object.key, 0..object.bytes.min(LONGEST_HEADER)).await?;
+    pub(crate) async fn is_compatible(&self, object: &Object) -> Result<bool> {
+        let head = self.store.read(&object.key, 0..object.bytes.min(MAX_HEADER)).await?;
         Ok(Header::parse(&head, &object.key).is_ok_and(|header| {
             header.is_of_this_build() && header.frames(self.secret.as_deref(), &object.key).is_ok()
         }))
@@ -124,17 +124,17 @@ impl Archive {
     pub(crate) async fn write_segment(
         &self,
         name: &Name,
-        entries: Vec<Shipped>,
+        entries: Vec<ArchivedEntry>,
         options: &Backups,
     ) -> Result<()> {
-        let mut sealer = Sealer::new(name, self.secret.as_deref(), options.compress)?;
-        let sealed = aside(move || {
+        let mut encoder = Encoder::new(name, self.secret.as_deref(), options.compress)?;
+        let sealed = run_blocking(move || {
             let plain = Segment { entries }.encode_to_vec();
             let mut frames = plain.chunks(FRAME).peekable();
             while let Some(frame) = frames.next() {
-                sealer.frame(frame, frames.peek().is_none())?;
+                encoder.frame(frame, frames.peek().is_none())?;
             }
-            Ok(sealer.made)
+            Ok(encoder.made)
         });
         self.store.write(&name.to_string(), sealed.await?).await
     }
@@ -152,25 +152,27 @@ impl Archive {
             true => name.to_string(),
             false => format!("{}/{LATEST}", name.cluster),
         };
-        let sealer = Sealer::new(name, self.secret.as_deref(), options.compress)?;
-        let (mut reading, mut part) = Reading::open(file, sealer)?.next().await?;
-        if reading.is_over() {
+        let encoder = Encoder::new(name, self.secret.as_deref(), options.compress)?;
+        let (mut reader, mut part) = PartReader::open(file, encoder)?.next().await?;
+        if reader.is_done() {
             cancel.unless(may_appear).await?;
             return cancel.unless(self.store.write(&key, part)).await;
         }
         let mut parts = cancel.unless(self.store.begin(&key)).await?;
         let written = cancel.unless(async {
-            while !reading.is_over() {
-                let (next, added) = tokio::join!(reading.next(), parts.add(part));
+            while !reader.is_done() {
+                let (next, added) = tokio::join!(reader.next(), parts.add(part));
                 added?;
-                (reading, part) = next?;
+                (reader, part) = next?;
             }
             parts.add(part).await?;
             may_appear.await?;
             parts.complete().await
         });
         let written = written.await;
-        if written.is_err() && !matches!(env::timeout(ABORT, parts.abort()).await, Ok(Ok(()))) {
+        if written.is_err()
+            && !matches!(env::timeout(ABORT_TIMEOUT, parts.abort()).await, Ok(Ok(())))
+        {
             tracing::warn!(key, "parts of a backup may be left in the store");
         }
         written
@@ -182,36 +184,36 @@ impl Archive {
 }
 
 /// A file that becomes the parts of an object.
-struct Reading {
+struct PartReader {
     file: File,
     left: usize,
     part: usize,
-    sealer: Sealer,
+    encoder: Encoder,
 }
 
-impl Reading {
-    fn open(path: &Path, sealer: Sealer) -> Result<Reading> {
+impl PartReader {
+    fn open(path: &Path, encoder: Encoder) -> Result<PartReader> {
         let failed = |e| backup_failed("read", path, e);
         let file = File::open(path).map_err(failed)?;
         let left = file.len().map_err(failed)? as usize;
-        Ok(Reading { file, left, part: PART.max(left / MOST_PARTS), sealer })
+        Ok(PartReader { file, left, part: PART.max(left / MAX_PARTS), encoder })
     }
 
-    fn is_over(&self) -> bool {
-        self.left == 0 && self.sealer.made.is_empty()
+    fn is_done(&self) -> bool {
+        self.left == 0 && self.encoder.made.is_empty()
     }
 
-    async fn next(mut self) -> Result<(Reading, Vec<u8>)> {
-        aside(move || {
-            while self.left > 0 && self.sealer.made.len() < self.part {
+    async fn next(mut self) -> Result<(PartReader, Vec<u8>)> {
+        run_blocking(move || {
+            while self.left > 0 && self.encoder.made.len() < self.part {
                 let mut frame = vec![0; self.left.min(FRAME)];
                 let read = self.file.read_exact(&mut frame);
                 read.map_err(|e| backup_failed("read", Path::new("the copy"), e))?;
                 self.left -= frame.len();
-                self.sealer.frame(&frame, self.left == 0)?;
+                self.encoder.frame(&frame, self.left == 0)?;
             }
-            let rest = self.sealer.made.split_off(self.part.min(self.sealer.made.len()));
-            let part = std::mem::replace(&mut self.sealer.made, rest);
+            let rest = self.encoder.made.split_off(self.part.min(self.encoder.made.len()));
+            let part = std::mem::replace(&mut self.encoder.made, rest);
             Ok((self, part))
         })
         .await

@@ -13,42 +13,47 @@ use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files::File;
 use quorumlite_base::host::memory_folder::MemoryFolder;
 
-use super::target::SparingFile;
+use super::target::ThrottledFile;
 
 const MAGIC: &[u8] = &[0x1f, 0x8b];
 /// So many bytes are moved at once.
 pub(super) const CHUNK: usize = 1 << 20;
 
-/// Writes `from` compressed into the new file `to`, and reads that back. `tell` hears how many bytes of how many are done.
+/// Writes `from` compressed into the new file `to`, and reads that back. `progress` hears how many bytes of how many are done.
 ///
 /// # Errors
 /// `BACKUP_FAILED`; what `cancel` says.
-pub fn pack(from: &Path, to: &Path, cancel: &Cancel, tell: impl Fn(u64, u64)) -> Result<()> {
+pub fn compress_file(
+    from: &Path,
+    to: &Path,
+    cancel: &Cancel,
+    progress: impl Fn(u64, u64),
+) -> Result<()> {
     let unreadable = |e| backup_failed("read", from, e);
     let failed = |e| backup_failed("write", to, e);
     let plain = File::open(from).map_err(unreadable)?;
     let total = plain.len().map_err(unreadable)?;
-    let file = BufWriter::with_capacity(CHUNK, SparingFile::create(to)?);
+    let file = BufWriter::with_capacity(CHUNK, ThrottledFile::create(to)?);
     // The node's writers need the processor too.
-    let mut packed = GzEncoder::new(file, Compression::fast());
-    pour(plain, &mut packed, cancel, unreadable, failed, |done| tell(done, total))?;
-    packed.finish().and_then(|mut file| file.flush()).map_err(failed)?;
+    let mut gzip = GzEncoder::new(file, Compression::fast());
+    copy(plain, &mut gzip, cancel, unreadable, failed, |done| progress(done, total))?;
+    gzip.finish().and_then(|mut file| file.flush()).map_err(failed)?;
     // It ends with the length and a checksum of what went in.
     let written = MultiGzDecoder::new(File::open(to).map_err(failed)?);
-    pour(written, io::sink(), cancel, failed, failed, |_| {})
+    copy(written, io::sink(), cancel, failed, failed, |_| {})
 }
 
 /// Calls `work` with a file that has the plain content of `file`: that itself, or one in `folder`, which is there.
 ///
 /// # Errors
 /// `Config` (`CONFIG_LOAD`) where it is compressed and damaged; `BACKUP_FAILED`; what `cancel` says; those of `work`.
-pub fn with_unpacked<T>(
+pub fn with_decompressed<T>(
     file: &Path,
     folder: &Path,
     cancel: &Cancel,
     work: impl FnOnce(&Path) -> Result<T>,
 ) -> Result<T> {
-    let Some(packed) = open_packed(file) else { return work(file) };
+    let Some(gzip) = open_gzip(file) else { return work(file) };
     let plain: PathBuf = folder.join("unpacked");
     let damaged = |e| {
         let file = file.display();
@@ -57,18 +62,18 @@ pub fn with_unpacked<T>(
         Error::config("CONFIG_LOAD", message)
     };
     let failed = |e| backup_failed("write", &plain, e);
-    pour(packed, SparingFile::create(&plain)?, cancel, damaged, failed, |_| {})?;
-    work(&plain).map_err(|e| named(e, &plain, &file.display().to_string()))
+    copy(gzip, ThrottledFile::create(&plain)?, cancel, damaged, failed, |_| {})?;
+    work(&plain).map_err(|e| with_file_name(e, &plain, &file.display().to_string()))
 }
 
 /// `error`, with `name` where it speaks of `file`, which nobody else knows.
-pub fn named(error: Error, file: &Path, name: &str) -> Error {
+pub fn with_file_name(error: Error, file: &Path, name: &str) -> Error {
     let message = error.message().replace(&file.display().to_string(), name);
     error.with_message(message)
 }
 
 /// None where it is not compressed, or cannot be read: SQLite will say why.
-fn open_packed(path: &Path) -> Option<impl Read + use<>> {
+fn open_gzip(path: &Path) -> Option<impl Read + use<>> {
     if !MemoryFolder::holds(path) {
         // To close a file of a node's database would drop the locks that SQLite holds on it.
         let real = std::fs::canonicalize(path).ok().filter(|real| real.is_file())?;
@@ -83,18 +88,18 @@ fn open_packed(path: &Path) -> Option<impl Read + use<>> {
     (head == MAGIC).then(|| MultiGzDecoder::new(MAGIC.chain(file)))
 }
 
-fn pour(
+fn copy(
     mut from: impl Read,
     mut to: impl Write,
     cancel: &Cancel,
     unreadable: impl Fn(io::Error) -> Error,
     unwritable: impl Fn(io::Error) -> Error,
-    tell: impl Fn(u64),
+    progress: impl Fn(u64),
 ) -> Result<()> {
     let mut done = 0;
     loop {
         cancel.why().map_or(Ok(()), Err)?;
-        tell(done);
+        progress(done);
         let chunk = next_chunk(&mut from).map_err(&unreadable)?;
         if chunk.is_empty() {
             return Ok(());
@@ -113,27 +118,27 @@ pub fn next_chunk(from: impl Read) -> io::Result<Vec<u8>> {
 
 /// Reads what another reader has, decompressed where that is gzip.
 #[doc(hidden)]
-pub struct Unpacked {
+pub struct AutoDecompress {
     from: Box<dyn Read + Send>,
     is_known: bool,
 }
 
-impl Unpacked {
+impl AutoDecompress {
     /// Reads nothing yet.
-    pub fn new(from: Box<dyn Read + Send>) -> Unpacked {
-        Unpacked { from, is_known: false }
+    pub fn new(from: Box<dyn Read + Send>) -> AutoDecompress {
+        AutoDecompress { from, is_known: false }
     }
 }
 
-impl Read for Unpacked {
+impl Read for AutoDecompress {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if !self.is_known {
             let mut head = Vec::new();
             (&mut self.from).take(MAGIC.len() as u64).read_to_end(&mut head)?;
-            let is_packed = head == MAGIC;
+            let is_gzip = head == MAGIC;
             let all =
                 Cursor::new(head).chain(std::mem::replace(&mut self.from, Box::new(io::empty())));
-            self.from = if is_packed { Box::new(MultiGzDecoder::new(all)) } else { Box::new(all) };
+            self.from = if is_gzip { Box::new(MultiGzDecoder::new(all)) } else { Box::new(all) };
             self.is_known = true;
         }
         self.from.read(buffer)

@@ -3,5 +3,5 @@
 pub mod gzip;
 pub mod target;
 
-pub use gzip::{Unpacked, with_unpacked};
-pub use target::{SparingFile, Target};
+pub use gzip::{AutoDecompress, with_decompressed};
+pub use target::{Target, ThrottledFile};

@@ -21,10 +21,10 @@ use crate::is_data_directory;
 /// What the name of the folder ends with.
 const PARTIAL: &str = ".quorumlite-partial";
 
-const UNDER_WAY: &str = "another backup is being written there: wait for its end";
+const IN_PROGRESS: &str = "another backup is being written there: wait for its end";
 
 /// SQLite uses no longer paths (`MAX_PATHNAME`), and makes files in the folder.
-const LONGEST: usize = 512 - 32;
+const MAX_PATH: usize = 512 - 32;
 
 /// See the module's documentation. The folder goes with it.
 pub struct Target {
@@ -42,22 +42,25 @@ impl Target {
     /// # Errors
     /// `Config` (`CONFIG_BACKUP_PATH`, `CONFIG_BACKUP_EXISTS`) where it may not; `BACKUP_FAILED`.
     pub fn prepare(path: &Path, overwrite: bool) -> Result<Target> {
-        let absolute = std::path::absolute(path).map_err(|e| wrong(path, e))?;
+        let absolute = std::path::absolute(path).map_err(|e| invalid_path(path, e))?;
         let (Some(above), Some(name)) = (absolute.parent(), absolute.file_name()) else {
-            return Err(wrong(path, "it is a directory: name a file in it"));
+            return Err(invalid_path(path, "it is a directory: name a file in it"));
         };
         let above = system::canonicalize(above)
-            .map_err(|e| wrong(path, format!("{} cannot be used: {e}", above.display())))?;
+            .map_err(|e| invalid_path(path, format!("{} cannot be used: {e}", above.display())))?;
         if let Some(node) = above.ancestors().find(|folder| is_data_directory(folder)) {
             let why =
                 format!("{} is the data directory of a node: choose another place", node.display());
-            return Err(wrong(path, why));
+            return Err(invalid_path(path, why));
         }
         let path = above.join(name);
         let mut folder = OsString::from(&path);
         folder.push(PARTIAL);
-        if folder.len() > LONGEST {
-            return Err(wrong(&path, "SQLite cannot use so long a path: choose a shorter one"));
+        if folder.len() > MAX_PATH {
+            return Err(invalid_path(
+                &path,
+                "SQLite cannot use so long a path: choose a shorter one",
+            ));
         }
         check(&path, overwrite)?;
         let folder = PathBuf::from(folder);
@@ -122,18 +125,18 @@ impl Target {
 }
 
 /// Is not written where that would fill the disk, and never keeps the disk busy for long.
-pub struct SparingFile(files::File, WriteBack);
+pub struct ThrottledFile(files::File, WriteBack);
 
-impl SparingFile {
+impl ThrottledFile {
     /// # Errors
     /// `BACKUP_FAILED`.
-    pub fn create(file: &Path) -> Result<SparingFile> {
+    pub fn create(file: &Path) -> Result<ThrottledFile> {
         let file = files::File::create(file).map_err(|e| backup_failed("create", file, e))?;
-        Ok(SparingFile(file, WriteBack::default()))
+        Ok(ThrottledFile(file, WriteBack::default()))
     }
 }
 
-impl Write for SparingFile {
+impl Write for ThrottledFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         check_free_space(&self.0, bytes.len() as u64)?;
         let written = self.0.write(bytes)?;
@@ -168,7 +171,7 @@ fn link(file: &Path, path: &Path) -> io::Result<bool> {
 #[cfg(unix)]
 fn lock(folder: &Path, path: &Path) -> Result<Own<File>> {
     if fs::symlink_metadata(folder).is_ok_and(|found| found.is_symlink()) {
-        return Err(wrong(path, format!("{} is a link: remove it", folder.display())));
+        return Err(invalid_path(path, format!("{} is a link: remove it", folder.display())));
     }
     loop {
         match private::create_dir(folder) {
@@ -185,7 +188,7 @@ fn lock(folder: &Path, path: &Path) -> Result<Own<File>> {
         };
         // Some file systems have no locks.
         if !system::try_lock(&lock).unwrap_or(true) {
-            return Err(wrong(path, UNDER_WAY));
+            return Err(invalid_path(path, IN_PROGRESS));
         }
         let id = FileId::of(&lock).map_err(|e| backup_failed("open", folder, e))?;
         if FileId::at(folder).is_ok_and(|found| found == id) {
@@ -204,13 +207,13 @@ fn lock(folder: &Path, path: &Path) -> Result<Own<File>> {
     use windows_sys::Win32::Storage::FileSystem::FILE_FLAG_DELETE_ON_CLOSE;
 
     if fs::symlink_metadata(folder).is_ok_and(|found| found.is_symlink()) {
-        return Err(wrong(path, format!("{} is a link: remove it", folder.display())));
+        return Err(invalid_path(path, format!("{} is a link: remove it", folder.display())));
     }
     let mut options = private::create_file();
     options.share_mode(0).custom_flags(FILE_FLAG_DELETE_ON_CLOSE);
     let lock = match options.open(folder.with_extension("quorumlite-lock")).and_then(Own::new) {
         Err(e) if system::is_one_of(&e, &[ERROR_SHARING_VIOLATION]) => {
-            return Err(wrong(path, UNDER_WAY));
+            return Err(invalid_path(path, IN_PROGRESS));
         }
         // What it is to lie in was found just now.
         Err(e) if e.kind() == IoKind::NotFound => {
@@ -234,14 +237,14 @@ fn check(path: &Path, overwrite: bool) -> Result<()> {
                 "SQLite would take {} for a part of it: close the database that this belongs to, or remove it",
                 left.display()
             );
-            return Err(wrong(path, why));
+            return Err(invalid_path(path, why));
         }
     }
     let Ok(found) = fs::symlink_metadata(path) else { return Ok(()) };
     if path.is_dir() {
-        Err(wrong(path, "it is a directory: name a file in it"))
+        Err(invalid_path(path, "it is a directory: name a file in it"))
     } else if !found.is_file() && !is_link_to_file(path) {
-        Err(wrong(path, "it is no file"))
+        Err(invalid_path(path, "it is no file"))
     } else if !overwrite {
         Err(exists(path))
     } else {
@@ -262,7 +265,7 @@ fn exists(path: &Path) -> Error {
     )
 }
 
-fn wrong(path: &Path, why: impl std::fmt::Display) -> Error {
+fn invalid_path(path: &Path, why: impl std::fmt::Display) -> Error {
     let message = format!("no backup can be written to {}: {why}", path.display());
     Error::config("CONFIG_BACKUP_PATH", message)
 }

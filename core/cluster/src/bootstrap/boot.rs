@@ -13,17 +13,18 @@ use quorumlite_log::{Log, LogOptions};
 use quorumlite_sqlite::Database;
 use quorumlite_transport::ClusterId;
 
-use crate::backup_file::with_unpacked;
+use crate::backup_file::with_decompressed;
 use crate::config::Config;
-use crate::consensus::agreement::random_id;
-use crate::consensus::{MemberInfo, repair};
+use crate::consensus::MemberInfo;
+use crate::consensus::integrity::repair;
+use crate::consensus::integrity::startup_check::random_id;
 use crate::directory::{DataDirectory, StoredIdentity, directory_error};
 use crate::identity::random_node_id;
 
 /// Where the database is made, within the directory.
 pub(super) const FOLDER: &str = "quorumlite.boot";
 /// Where files are made ready that take the place of the content of the cluster, within the directory.
-pub(crate) const LOADING: &str = "quorumlite.load";
+pub(crate) const STAGING_DIR: &str = "quorumlite.load";
 
 /// Fills `directory` with the content of the file that is to be booted, if there is one, unless it has any. Blocks.
 ///
@@ -42,7 +43,7 @@ pub(crate) fn boot(directory: &DataDirectory, config: &Config) -> Result<()> {
         return Err(Error::config("CONFIG_BOOT", message));
     }
     remove(&made)?;
-    remove(&path.join(LOADING))?;
+    remove(&path.join(STAGING_DIR))?;
     let Some(file) = &config.boot else { return Ok(()) };
     let Some(stored) = vacant(directory)? else {
         tracing::info!(file = %file.display(), "there is a database already: nothing is loaded");
@@ -58,7 +59,7 @@ pub(crate) fn boot(directory: &DataDirectory, config: &Config) -> Result<()> {
 /// Makes a database in `folder` of a file of SQLite's, which may be compressed. Blocks.
 pub(super) fn adopt(folder: &Path, file: &Path) -> Result<()> {
     files::create_dir_all(folder).map_err(|e| directory_error(folder, e))?;
-    with_unpacked(file, folder, &Cancel::new(), |file| Database::adopt(folder, file))
+    with_decompressed(file, folder, &Cancel::new(), |file| Database::adopt(folder, file))
 }
 
 /// What `directory` says of itself, unless it has a database.
@@ -100,7 +101,7 @@ pub(super) fn begin(
     let identity = StoredIdentity {
         node_id,
         cluster_id: Some(cluster.map_or_else(random_id, Ok)?),
-        founder: true,
+        is_bootstrap_node: true,
         directory_id: Some(directory_id),
         recovering: false,
         booting: true,

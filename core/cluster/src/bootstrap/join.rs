@@ -20,14 +20,14 @@ use crate::consensus::codec;
 use crate::proto::{self, Method};
 use crate::routing::leader::remaining_ms;
 
-const MIN_PAUSE: Duration = Duration::from_millis(50);
-const MAX_PAUSE: Duration = Duration::from_millis(500);
+const MIN_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
 /// How long one peer may take to say hello.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What this node wants the membership to say of it.
 #[derive(Debug, Clone)]
-pub struct Wanted {
+pub struct JoinOptions {
     pub address: String,
     pub role: Role,
     pub(crate) failure_domain: String,
@@ -40,7 +40,7 @@ pub struct Wanted {
 impl ClusterCore {
     /// Whether the membership says of this node what it wants, and no join of it was left half-way. Its role
     /// may be another one by now, where a call or the cluster itself gave it that.
-    pub(crate) fn is_member_as(&self, wanted: &Wanted) -> bool {
+    pub(crate) fn is_member_as(&self, wanted: &JoinOptions) -> bool {
         self.consensus.members().iter().any(|m| {
             m.node_id == self.consensus.node_id()
                 && m.info.address == wanted.address
@@ -50,7 +50,7 @@ impl ClusterCore {
     }
 
     /// Whether the membership says of this node with what it fails together.
-    pub(super) fn has_failure_domain(&self, wanted: &Wanted) -> bool {
+    pub(super) fn has_failure_domain(&self, wanted: &JoinOptions) -> bool {
         self.consensus
             .members()
             .iter()
@@ -59,7 +59,7 @@ impl ClusterCore {
 
     /// Has the membership say that, where there is somebody to do it: a label is not worth to wait for others,
     /// nor to fail.
-    pub(super) async fn update_failure_domain(&self, wanted: &Wanted, deadline: Instant) {
+    pub(super) async fn update_failure_domain(&self, wanted: &JoinOptions, deadline: Instant) {
         if !self.has_failure_domain(wanted)
             && let Err(error) = self.join(wanted, deadline).await
         {
@@ -74,25 +74,25 @@ impl ClusterCore {
     /// `Forbidden` at once where a peer that it was told to ask, or all that it knows, refuse this node for good
     /// (another secret, another cluster), `Config` where the cluster refuses the request or there is nobody to ask
     /// (`CONFIG_JOIN`), `Unavailable` (`JOIN_FAILED`) when the deadline passes.
-    pub async fn join(&self, wanted: &Wanted, deadline: Instant) -> Result<()> {
+    pub async fn join(&self, wanted: &JoinOptions, deadline: Instant) -> Result<()> {
         tokio::select! {
-            joined = self.join_in_turn(wanted, deadline) => joined,
-            never = self.greet(wanted) => match never {},
+            joined = self.join_any(wanted, deadline) => joined,
+            never = self.announce_address(wanted) => match never {},
         }
     }
 
     /// Says to all who may not know it where this node is now, where it is a member. Without that nobody may
     /// be able to lead, and to take it into the membership.
-    pub(super) async fn greet(&self, wanted: &Wanted) -> Infallible {
+    pub(super) async fn announce_address(&self, wanted: &JoinOptions) -> Infallible {
         while !self.consensus.is_fresh() {
             let others = self.candidates(wanted);
-            self.greet_all(others).await;
-            env::sleep(MAX_PAUSE).await;
+            self.handshake_all(others).await;
+            env::sleep(MAX_BACKOFF).await;
         }
         std::future::pending().await
     }
 
-    async fn join_in_turn(&self, wanted: &Wanted, deadline: Instant) -> Result<()> {
+    async fn join_any(&self, wanted: &JoinOptions, deadline: Instant) -> Result<()> {
         if self.candidates(wanted).is_empty() {
             return Err(Error::config(
                 "CONFIG_JOIN",
@@ -103,15 +103,15 @@ impl ClusterCore {
                 ),
             ));
         }
-        let mut pause = MIN_PAUSE;
+        let mut pause = MIN_BACKOFF;
         let mut last: Option<Error> = None;
         loop {
             // All say hello side by side: one that does not answer keeps nobody waiting.
-            let mut hellos = self.hellos_as_they_come(self.candidates(wanted), deadline);
+            let mut handshakes = self.handshake_stream(self.candidates(wanted), deadline);
             let mut refusal = None;
             // By those whom it was not told to ask; and whether anybody may still come.
             let (mut refused_elsewhere, mut is_open) = (None, false);
-            while let Some((address, hello)) = hellos.next().await {
+            while let Some((address, hello)) = handshakes.next().await {
                 // Where a member was that has moved another cluster may be now.
                 let decides = hello.is_ok() || !self.is_only_remembered(&address, wanted);
                 let joined = match hello {
@@ -142,7 +142,7 @@ impl ClusterCore {
                     return Err(e);
                 }
             }
-            drop(hellos);
+            drop(handshakes);
             if let Some(refusal) = refusal.or(refused_elsewhere.filter(|_| !is_open)) {
                 return Err(refusal);
             }
@@ -159,7 +159,7 @@ impl ClusterCore {
                 ));
             }
             env::sleep(pause).await;
-            pause = (pause * 2).min(MAX_PAUSE);
+            pause = (pause * 2).min(MAX_BACKOFF);
         }
     }
 
@@ -171,10 +171,10 @@ impl ClusterCore {
     /// `Forbidden` (`FORBIDDEN_CLUSTER`).
     pub(crate) async fn refuse_other_clusters(
         &self,
-        wanted: &Wanted,
+        wanted: &JoinOptions,
         deadline: Instant,
     ) -> Result<()> {
-        for (address, hello) in self.hellos(self.candidates(wanted), deadline).await {
+        for (address, hello) in self.handshakes(self.candidates(wanted), deadline).await {
             match hello {
                 Err(e) if e.code() == "FORBIDDEN_CLUSTER" => {
                     return Err(e.context(format!("cannot join through {address}")));
@@ -191,7 +191,7 @@ impl ClusterCore {
     ///
     /// # Errors
     /// The refusal, `Forbidden`.
-    pub(crate) async fn refuse_if_shut_out(&self, deadline: Instant) -> Result<()> {
+    pub(crate) async fn check_not_rejected(&self, deadline: Instant) -> Result<()> {
         let members = self.consensus.members();
         let voters = members.iter().filter(|m| m.role == Role::Voter).count();
         let others = members.into_iter().filter(|m| m.node_id != self.consensus.node_id());
@@ -228,11 +228,11 @@ impl ClusterCore {
     }
 
     /// Asks all addresses at once who is there, and gives each some time.
-    pub async fn greet_all(&self, addresses: Vec<String>) -> Vec<(String, Result<Peer>)> {
-        self.hellos(addresses, env::now() + HELLO_TIMEOUT).await
+    pub async fn handshake_all(&self, addresses: Vec<String>) -> Vec<(String, Result<Peer>)> {
+        self.handshakes(addresses, env::now() + HELLO_TIMEOUT).await
     }
 
-    async fn hellos(
+    async fn handshakes(
         &self,
         addresses: Vec<String>,
         deadline: Instant,
@@ -241,13 +241,13 @@ impl ClusterCore {
         let asked = addresses.into_iter().map(|address| async {
             let anybody = is_local_network(&address);
             let nodes = nodes_of(address).await.into_iter();
-            join_all(nodes.map(|node| self.say_hello(node, anybody, deadline))).await
+            join_all(nodes.map(|node| self.handshake(node, anybody, deadline))).await
         });
         join_all(asked).await.into_iter().flatten().collect()
     }
 
     /// Asks each machine behind these addresses who it is, and gives the answers as they come.
-    fn hellos_as_they_come(
+    fn handshake_stream(
         &self,
         addresses: Vec<String>,
         deadline: Instant,
@@ -261,7 +261,7 @@ impl ClusterCore {
                 };
                 let found = env::timeout(HELLO_TIMEOUT, all).await;
                 let found = found.unwrap_or_else(|_| vec![address]);
-                let hello = |a| Box::pin(self.say_hello(a, anybody, deadline));
+                let hello = |a| Box::pin(self.handshake(a, anybody, deadline));
                 let asked = found.into_iter().map(hello);
                 asked.collect::<FuturesUnordered<_>>()
             };
@@ -271,7 +271,7 @@ impl ClusterCore {
     }
 
     /// `anybody`: the address was heard on the local network, where there may be other clusters, and strangers.
-    async fn say_hello(
+    async fn handshake(
         &self,
         address: String,
         anybody: bool,
@@ -295,14 +295,15 @@ impl ClusterCore {
 
     /// Whether `address`, as [`machines`] gives it, is one that this member remembers of another, and that it was not told
     /// to ask.
-    fn is_only_remembered(&self, address: &str, wanted: &Wanted) -> bool {
+    fn is_only_remembered(&self, address: &str, wanted: &JoinOptions) -> bool {
         let named = address.split('@').next().unwrap_or(address);
-        let is_told = wanted.join.iter().any(|told| told == named);
-        !is_told && self.consensus.members().iter().any(|m| self.consensus.address_of(m) == named)
+        let is_configured = wanted.join.iter().any(|seed| seed == named);
+        !is_configured
+            && self.consensus.members().iter().any(|m| self.consensus.address_of(m) == named)
     }
 
     /// The addresses to ask, each once, without this node's own.
-    fn candidates(&self, wanted: &Wanted) -> Vec<String> {
+    fn candidates(&self, wanted: &JoinOptions) -> Vec<String> {
         let mut addresses = wanted.join.clone();
         addresses.extend(
             self.consensus
@@ -326,7 +327,7 @@ impl ClusterCore {
         &self,
         address: &str,
         peer: Peer,
-        wanted: &Wanted,
+        wanted: &JoinOptions,
         deadline: Instant,
     ) -> Result<u64> {
         if peer.node_id == self.consensus.node_id() {
@@ -351,7 +352,7 @@ impl ClusterCore {
             self.take_over_name(address, wanted, deadline).await?;
             self.set_admitted();
         }
-        match self.ask_to_join(address, self.join_request(wanted, deadline), deadline).await {
+        match self.send_join(address, self.join_request(wanted, deadline), deadline).await {
             Ok(joined) => Ok(joined.index),
             Err(e) if e.code() != "MEMBER_REPLACED" => Err(e),
             Err(e) if self.consensus.is_fresh() => {
@@ -378,7 +379,7 @@ impl ClusterCore {
     async fn take_over_name(
         &self,
         address: &str,
-        wanted: &Wanted,
+        wanted: &JoinOptions,
         deadline: Instant,
     ) -> Result<()> {
         let mut replaces = None;
@@ -389,7 +390,7 @@ impl ClusterCore {
                 ..self.join_request(wanted, deadline)
             };
             let mine = request.directory.clone();
-            match self.ask_to_join(address, request, deadline).await?.listed {
+            match self.send_join(address, request, deadline).await?.listed {
                 None => return Ok(()),
                 Some(listed) if listed.directory == mine => {
                     return match listed.votes && !self.admitted() {
@@ -411,7 +412,11 @@ impl ClusterCore {
     }
 
     /// What this node asks of the leader.
-    pub(crate) fn join_request(&self, wanted: &Wanted, deadline: Instant) -> proto::JoinRequest {
+    pub(crate) fn join_request(
+        &self,
+        wanted: &JoinOptions,
+        deadline: Instant,
+    ) -> proto::JoinRequest {
         let applied = self.consensus.database().applied().position;
         proto::JoinRequest {
             node_id: self.identity.node_id(),
@@ -419,7 +424,7 @@ impl ClusterCore {
             learner: wanted.role == Role::Learner,
             timeout_ms: remaining_ms(deadline),
             prepare: false,
-            instance: self.identities.instance(),
+            instance: self.request_ids.instance(),
             directory: self.consensus.directory_id().to_vec(),
             failure_domain: wanted.failure_domain.clone(),
             replaces: None,
@@ -428,7 +433,7 @@ impl ClusterCore {
         }
     }
 
-    async fn ask_to_join(
+    async fn send_join(
         &self,
         address: &str,
         request: proto::JoinRequest,
@@ -451,7 +456,7 @@ fn is_own(address: &str, advertised: &str, bound: Option<SocketAddr>) -> bool {
     if address == advertised {
         return true;
     }
-    let place = |address| {
+    let parse = |address| {
         let (host, port) = split_address(address)?;
         let ip = match host {
             "localhost" => IpAddr::V4(Ipv4Addr::LOCALHOST),
@@ -459,8 +464,8 @@ fn is_own(address: &str, advertised: &str, bound: Option<SocketAddr>) -> bool {
         };
         Some(SocketAddr::new(ip, port))
     };
-    let Some(named) = place(address) else { return false };
-    place(advertised) == Some(named)
+    let Some(named) = parse(address) else { return false };
+    parse(advertised) == Some(named)
         || bound.is_some_and(|bound| {
             let everywhere = bound.ip().is_unspecified() && named.ip().is_loopback();
             bound.port() == named.port() && (bound.ip() == named.ip() || everywhere)

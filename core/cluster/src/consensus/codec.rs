@@ -10,7 +10,9 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::role::Role;
 use quorumlite_base::statement::{DeclaredTypes, ExecuteResult, Params, Rows, Statement};
 use quorumlite_base::value::Value;
-use quorumlite_sqlite::{StepKind, RecordedCalls, Command, Key, LoadAction, LoadStep, Observed, Step};
+use quorumlite_sqlite::{
+    Command, Key, LoadAction, LoadStep, Observed, RecordedCalls, Step, StepKind,
+};
 
 use super::member::{self, MemberEntry, MemberInfo};
 use super::membership;
@@ -36,9 +38,9 @@ const COMMANDS: [u8; 5] =
     [ENTRY_COMMANDS, ENTRY_TRANSACTIONS, ENTRY_KEYS, ENTRY_KNOWN_READS, ENTRY_ANSWERS];
 
 /// The largest piece of a load, uncompressed, in bytes.
-const LARGEST_PIECE: usize = 1 << 20;
+const MAX_CHUNK_BYTES: usize = 1 << 20;
 /// With pieces of 256 KiB this is more than SQLite's largest database.
-const MOST_PIECES: u64 = 1 << 31;
+const MAX_CHUNKS: u64 = 1 << 31;
 
 /// The error for bytes that do not decode.
 pub fn malformed(what: &str) -> Error {
@@ -215,7 +217,9 @@ pub(super) fn kind_of<'a>(commands: impl Iterator<Item = &'a Command> + Clone) -
 /// Encodes the commands of one log entry, as a proposer would.
 #[cfg(any(test, feature = "testing"))]
 pub fn batch_to_entry(batch: &proto::CommandBatch) -> EntryData {
-    super::proposed::ProposedBatch::from_proto(batch.clone()).expect("well formed").to_entry()
+    super::propose::command::ProposedBatch::from_proto(batch.clone())
+        .expect("well formed")
+        .to_entry()
 }
 
 fn to_entry<M: Message>(kind: u8, message: &M) -> EntryData {
@@ -267,7 +271,7 @@ pub(crate) fn load_step_to_proto(step: &LoadStep) -> proto::LoadEntry {
     use proto::load_entry::Act;
     let act = match &step.act {
         LoadAction::Keep { number, crc, bytes } => {
-            Act::Keep(proto::LoadPiece { number: *number, crc: *crc, bytes: bytes.clone() })
+            Act::Keep(proto::LoadChunk { number: *number, crc: *crc, bytes: bytes.clone() })
         }
         LoadAction::Install { chunks: pieces } => Act::Install(proto::LoadEnd { pieces: *pieces }),
         LoadAction::Abandon => Act::Abandon(proto::LoadAbandoned {}),
@@ -280,15 +284,14 @@ pub(crate) fn load_step_from_proto(step: proto::LoadEntry) -> Result<LoadStep> {
     use proto::load_entry::Act;
     let wrong = || malformed("a step of a load");
     let act = match step.act.ok_or_else(wrong)? {
-        Act::Keep(piece) => {
-            let (size, _) =
-                lz4_flex::block::uncompressed_size(&piece.bytes).map_err(|_| wrong())?;
-            if size > LARGEST_PIECE || piece.number >= MOST_PIECES {
+        Act::Keep(part) => {
+            let (size, _) = lz4_flex::block::uncompressed_size(&part.bytes).map_err(|_| wrong())?;
+            if size > MAX_CHUNK_BYTES || part.number >= MAX_CHUNKS {
                 return Err(wrong());
             }
-            LoadAction::Keep { number: piece.number, crc: piece.crc, bytes: piece.bytes }
+            LoadAction::Keep { number: part.number, crc: part.crc, bytes: part.bytes }
         }
-        Act::Install(end) if (1..=MOST_PIECES).contains(&end.pieces) => {
+        Act::Install(end) if (1..=MAX_CHUNKS).contains(&end.pieces) => {
             LoadAction::Install { chunks: end.pieces }
         }
         Act::Install(_) => return Err(wrong()),
@@ -419,7 +422,8 @@ fn key_from_proto(key: &proto::Key) -> Result<Key> {
     }
 }
 
-const ACTS: [StepKind; 4] = [StepKind::Run, StepKind::Savepoint, StepKind::Return, StepKind::Release];
+const ACTS: [StepKind; 4] =
+    [StepKind::Run, StepKind::Savepoint, StepKind::Return, StepKind::Release];
 
 pub(crate) fn step_to_proto(step: &Step) -> proto::Step {
     let act = ACTS.iter().position(|act| *act == step.act).unwrap_or_default();

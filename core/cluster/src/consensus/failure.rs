@@ -18,8 +18,8 @@ use tokio::sync::watch;
 use super::types::{Metrics, TypeConfig};
 
 /// Who has lost the answer of a node that failed learns the cause within this time.
-const SOON: Duration = Duration::from_secs(1);
-const LOOK: Duration = Duration::from_millis(5);
+const CAUSE_TIMEOUT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The one state of a node that has failed; it never ends.
 #[derive(Clone)]
@@ -29,8 +29,8 @@ pub struct Failure {
     log: Log,
     database: Database,
     /// What ended anything else.
-    rest: Arc<watch::Sender<Option<Error>>>,
-    rest_seen: watch::Receiver<Option<Error>>,
+    other: Arc<watch::Sender<Option<Error>>>,
+    other_rx: watch::Receiver<Option<Error>>,
 }
 
 impl Failure {
@@ -42,41 +42,41 @@ impl Failure {
         if applying.borrow().is_some() {
             applying.mark_changed();
         }
-        let (rest, rest_seen) = watch::channel(None);
-        Failure { applying, log, database, rest: Arc::new(rest), rest_seen }
+        let (other, other_rx) = watch::channel(None);
+        Failure { applying, log, database, other: Arc::new(other), other_rx }
     }
 
     /// The cause, if this node has failed: of several the one that says most. Every call asks, so while there is none this
     /// takes no lock.
     pub fn get(&self) -> Option<Error> {
         // Nothing is ever marked as seen on these two.
-        let look = |cause: &watch::Receiver<Option<Error>>| match cause.has_changed() {
+        let read = |cause: &watch::Receiver<Option<Error>>| match cause.has_changed() {
             Ok(false) => None,
             _ => cause.borrow().clone(),
         };
-        look(&self.applying)
+        read(&self.applying)
             .or_else(|| self.log.error())
             .or_else(|| self.database.failure())
-            .or_else(|| look(&self.rest_seen))
+            .or_else(|| read(&self.other_rx))
     }
 
     /// The cause, for somebody whose answer was lost; that this node was closed where there is no other.
     pub(super) async fn cause(&self) -> Error {
-        let patience = env::now() + SOON;
+        let deadline = env::now() + CAUSE_TIMEOUT;
         loop {
             match self.get() {
                 Some(cause) => return cause,
-                None if env::now() >= patience => return Error::closed(),
-                None => env::sleep(LOOK).await,
+                None if env::now() >= deadline => return Error::closed(),
+                None => env::sleep(POLL_INTERVAL).await,
             }
         }
     }
 
     /// Returns when the apply thread or Raft has ended. The disk's failures have to be looked for.
-    pub(super) async fn happens(&self) {
+    pub(super) async fn wait(&self) {
         tokio::select! {
             true = is_set(self.applying.clone()) => {}
-            true = is_set(self.rest.subscribe()) => {}
+            true = is_set(self.other.subscribe()) => {}
             else => std::future::pending().await,
         }
     }
@@ -87,7 +87,7 @@ impl Failure {
     }
 
     fn set(&self, cause: Error) {
-        self.rest.send_if_modified(|first| {
+        self.other.send_if_modified(|first| {
             let fresh = first.is_none();
             first.get_or_insert(cause);
             fresh

@@ -13,9 +13,9 @@ use quorumlite_base::value::Value;
 use quorumlite_sqlite::{Database, Entry, EntryKind, Position};
 
 use super::codec;
-use super::incoming::Incoming;
 use super::member::MemberInfo;
-use super::proposed::{Proposed, ProposedBatch};
+use super::propose::command::{Proposed, ProposedBatch};
+use super::snapshot::receive::SnapshotReceiver;
 use super::types::{Membership, NodeId, Payload, SharedInfo};
 use crate::proto;
 
@@ -197,7 +197,7 @@ fn a_damaged_snapshot_is_refused() {
     let (bytes, begin) = image();
     let dir = tempfile::tempdir().unwrap();
     let (database, _writer) = Database::open(dir.path()).unwrap();
-    let incoming = Incoming::new(dir.path().join("incoming"), database).unwrap();
+    let incoming = SnapshotReceiver::new(dir.path().join("incoming"), database).unwrap();
     fuzz::run("snapshot decoder", |random| {
         let mut image = bytes.clone();
         // Either the image is damaged before it is sent, or one of the messages on its way.
@@ -206,12 +206,12 @@ fn a_damaged_snapshot_is_refused() {
             random.mutate(&mut image);
         }
         let mut messages = vec![begin.encode_to_vec()];
-        for (i, piece) in image.chunks(8192).enumerate() {
+        for (i, part) in image.chunks(8192).enumerate() {
             let chunk = proto::SnapshotChunk {
                 transfer: 1,
-                runs: vec![i as u64 * 8192, piece.len() as u64],
-                crc: crc32c::crc32c(piece),
-                data: lz4_flex::block::compress_prepend_size(piece).into(),
+                runs: vec![i as u64 * 8192, part.len() as u64],
+                crc: crc32c::crc32c(part),
+                data: lz4_flex::block::compress_prepend_size(part).into(),
             };
             messages.push(chunk.encode_to_vec());
         }

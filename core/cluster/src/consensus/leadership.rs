@@ -13,22 +13,22 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_transport::{Client, Lane};
 use tokio::sync::watch;
 
-use super::agreement::DirectoryId;
+use super::apply::fast_path::FastPath;
+use super::integrity::startup_check::DirectoryId;
 use super::raft::Consensus;
-use super::shortcuts::Shortcuts;
 use super::types::{Membership, Metrics, NodeId, Raft, TypeConfig, Vote};
 use super::{MemberEntry, MemberInfo};
 
 /// A leader that was not heard for so long is not called one any more: some heartbeats may be late,
 /// twice the longest election timeout is not.
-pub const LEADER_FORGOTTEN: Duration = Duration::from_millis(2000);
+pub const LEADER_TIMEOUT: Duration = Duration::from_millis(2000);
 /// How long a leader that leaves waits for another one, and how long for each voter that is to be it.
-const HAND_OVER: Duration = Duration::from_secs(1);
-const TAKE_OVER: Duration = Duration::from_millis(500);
+const STEP_DOWN_TIMEOUT: Duration = Duration::from_secs(1);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a voter that is to take over may need for the end of the log.
-const CATCH_UP: Duration = Duration::from_secs(1);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// A voter that did not answer for so long is not asked to take over.
-const SILENT: Duration = Duration::from_millis(500);
+const CONTACT_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Consensus {
     /// The id of the node that leads, as far as this node knows. Raft itself remembers the last
@@ -38,7 +38,7 @@ impl Consensus {
     }
 
     /// Whether this node believes that it leads.
-    pub fn leads(&self) -> bool {
+    pub fn is_leader(&self) -> bool {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         // One that has removed itself may never hear of another leader.
@@ -47,14 +47,14 @@ impl Consensus {
     }
 
     /// Whether this node leads, and a majority has followed it a moment ago.
-    pub fn leads_a_majority(&self) -> bool {
-        self.leads() && self.has_majority()
+    pub fn is_leader_with_quorum(&self) -> bool {
+        self.is_leader() && self.has_majority()
     }
 
     /// Whether there is no other member, and everything that was ever committed is applied here: then whatever a client
     /// was told of is there, without asking anybody. To become more than one, the cluster needs entries that this node
     /// has applied long before others can commit any.
-    pub fn is_whole_cluster(&self) -> bool {
+    pub fn is_single_node(&self) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         metrics.state == ServerState::Leader
@@ -75,7 +75,9 @@ impl Consensus {
         };
         let lives = match id == self.node_id {
             true => self.has_majority(),
-            false => self.silence().is_some_and(|silence| silence < LEADER_FORGOTTEN),
+            false => {
+                self.since_contact().is_some_and(|since_contact| since_contact < LEADER_TIMEOUT)
+            }
         };
         lives.then(|| (id.as_str().to_owned(), address))
     }
@@ -84,12 +86,12 @@ impl Consensus {
     fn has_majority(&self) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
-        metrics.last_quorum_acked.is_none_or(|at| at.elapsed() < LEADER_FORGOTTEN)
+        metrics.last_quorum_acked.is_none_or(|at| at.elapsed() < LEADER_TIMEOUT)
             || metrics.membership_config.voter_ids().eq([self.node_id.clone()])
     }
 
     /// How long ago a leader was last heard.
-    pub(crate) fn silence(&self) -> Option<Duration> {
+    pub(crate) fn since_contact(&self) -> Option<Duration> {
         self.service.last_contact().map(env::since)
     }
 
@@ -100,8 +102,8 @@ impl Consensus {
 
     /// Hands the leadership over, if this node has it, so that nobody has to notice first that it has left.
     /// Returns when another node leads, or none takes over.
-    pub(crate) async fn hand_over(&self) {
-        hand_over(&self.raft, &self.client).await;
+    pub(crate) async fn step_down(&self) {
+        step_down(&self.raft, &self.client).await;
     }
 
     /// The process of `leader` has ended: this node votes for another one as soon as it is asked. None where
@@ -121,9 +123,11 @@ impl Consensus {
 
     /// Asks the other voters whether they would vote for this node, and if so, to do it. False where there
     /// is a leader after the one of the vote `ended`.
-    pub(crate) async fn stand_for_election(&self, ended: &Vote) -> bool {
+    pub(crate) async fn campaign(&self, ended: &Vote) -> bool {
         match self.vote().await {
-            Some(vote) if (vote == *ended || !vote.committed) && !self.is_behind_namesake() => {
+            Some(vote)
+                if (vote == *ended || !vote.committed) && !self.is_replaying_predecessor() =>
+            {
                 self.raft.trigger().elect(true).await.is_ok()
             }
             _ => false,
@@ -131,9 +135,9 @@ impl Consensus {
     }
 
     /// Whether this node has replaced a member of its name, and its log has not come that far yet.
-    pub(crate) fn is_behind_namesake(&self) -> bool {
+    pub(crate) fn is_replaying_predecessor(&self) -> bool {
         let is_other = |m: &MemberEntry| {
-            m.node_id == self.node_id() && is_namesake(&m.info, self.directory_id)
+            m.node_id == self.node_id() && is_predecessor(&m.info, self.directory_id)
         };
         self.members().iter().any(is_other)
     }
@@ -149,8 +153,8 @@ impl Consensus {
 
     /// # Errors
     /// `Unavailable` (`NOT_LEADER`) where another node leads, or none.
-    pub(crate) fn check_leads(&self) -> Result<()> {
-        if self.leads() {
+    pub(crate) fn check_leader(&self) -> Result<()> {
+        if self.is_leader() {
             return Ok(());
         }
         let last = self.raft.server_metrics().borrow_watched().current_leader.clone();
@@ -163,7 +167,7 @@ impl Consensus {
     /// `Config` (`CONFIG_TRANSFER`) where `to` does not get the whole log soon: nothing could be written until
     /// it had, or another one was elected.
     pub async fn transfer_leadership(&self, to: &str) -> Result<()> {
-        self.check_leads()?;
+        self.check_leader()?;
         let id = NodeId::from(to);
         if id == self.node_id {
             // Raft would wait for itself to take over, and take no writes meanwhile.
@@ -177,7 +181,7 @@ impl Consensus {
         let has_all = |m: &Metrics| m.replication.is_none() || stored(m) >= end;
         if self
             .raft
-            .wait(Some(CATCH_UP))
+            .wait(Some(CATCH_UP_TIMEOUT))
             .metrics(has_all, "the next leader has the log")
             .await
             .is_err()
@@ -212,7 +216,9 @@ impl Consensus {
             let stored = logs.get(id).cloned().flatten().map(|at| at.index);
             Follower {
                 node_id: id.as_str().to_owned(),
-                silence: answered.as_ref().map(|at: &SerdeInstantOf<TypeConfig>| at.elapsed()),
+                since_contact: answered
+                    .as_ref()
+                    .map(|at: &SerdeInstantOf<TypeConfig>| at.elapsed()),
                 lag: stored.map(|stored| end.saturating_sub(stored)),
             }
         };
@@ -225,14 +231,14 @@ impl Consensus {
 pub struct Follower {
     pub node_id: String,
     /// How long ago it answered; none where it has not since this node leads.
-    pub(crate) silence: Option<Duration>,
+    pub(crate) since_contact: Option<Duration>,
     /// Entries of the log that it lacks; none where this leader does not know.
     pub lag: Option<u64>,
 }
 
-/// See [`Consensus::hand_over`].
-pub(super) async fn hand_over(raft: &Raft, client: &Client) {
-    let until = env::now() + HAND_OVER;
+/// See [`Consensus::step_down`].
+pub(super) async fn step_down(raft: &Raft, client: &Client) {
+    let until = env::now() + STEP_DOWN_TIMEOUT;
     let mut server = raft.server_metrics();
     let mut asked = Vec::new();
     while env::now() < until
@@ -251,13 +257,13 @@ pub(super) async fn hand_over(raft: &Raft, client: &Client) {
                 }
             }
         };
-        if env::timeout(TAKE_OVER, taken_over).await.is_ok() {
+        if env::timeout(TAKEOVER_TIMEOUT, taken_over).await.is_ok() {
             // Where a third node is missing, the next leader cannot commit its first entry without this one, nor say that
             // what came before is committed: it would stand there with writes that are acknowledged, and not show them.
             let begun = async {
                 while log.borrow_watched().last_log_index <= end && log.changed().await.is_ok() {}
             };
-            _ = env::timeout(TAKE_OVER, begun).await;
+            _ = env::timeout(TAKEOVER_TIMEOUT, begun).await;
             return;
         }
         asked.push(next);
@@ -265,28 +271,28 @@ pub(super) async fn hand_over(raft: &Raft, client: &Client) {
 }
 
 /// Whether `listed`, under the name of the node in `directory`, is an earlier member whose place it has taken.
-fn is_namesake(listed: &MemberInfo, directory: DirectoryId) -> bool {
+fn is_predecessor(listed: &MemberInfo, directory: DirectoryId) -> bool {
     listed.directory.is_some_and(|other| other != directory) && !Mistake::NamesakeStands.is_made()
 }
 
-/// Tells `shortcuts` whether there is another member.
+/// Tells `fast_path` whether there is another member.
 ///
 /// And lets Raft stand for election only while the membership means this `directory`. Raft knows members by their names, and a
 /// node that has replaced one of its name goes through all old memberships while it catches up: in the first of them it may be
 /// the only voter, and would elect itself. Elections begin switched off, so this cannot come too late.
-pub(super) async fn follow_membership(raft: Raft, directory: DirectoryId, shortcuts: Shortcuts) {
+pub(super) async fn follow_membership(raft: Raft, directory: DirectoryId, fast_path: FastPath) {
     let mut metrics = raft.server_metrics();
     loop {
-        let (alone, is_meant) = {
+        let (alone, is_this_node) = {
             let now = metrics.borrow_and_update();
             let membership = now.membership_config.membership();
             // One that is not listed any more may still have to see its removal committed.
             let committed = || now.committed_membership_config.membership().get_node(&now.id);
             let listed = membership.get_node(&now.id).or_else(committed);
-            (leads_alone(&now), listed.is_some_and(|listed| !is_namesake(listed, directory)))
+            (leads_alone(&now), listed.is_some_and(|listed| !is_predecessor(listed, directory)))
         };
-        shortcuts.set_alone(alone);
-        raft.runtime_config().elect(is_meant);
+        fast_path.set_alone(alone);
+        raft.runtime_config().elect(is_this_node);
         if metrics.changed().await.is_err() {
             return;
         }
@@ -312,7 +318,7 @@ fn successor(raft: &Raft, client: &Client, asked: &[NodeId]) -> Option<NodeId> {
     let membership = metrics.membership_config.membership();
     let reached = |id: &NodeId| {
         let answered = answers.get(id).and_then(Option::as_ref);
-        answered.is_some_and(|at| at.elapsed() < SILENT)
+        answered.is_some_and(|at| at.elapsed() < CONTACT_TIMEOUT)
             && membership
                 .get_node(id)
                 .is_some_and(|m| client.is_connected(&m.address, Lane::Control))
@@ -328,7 +334,7 @@ pub struct LeaderWatch {
 }
 
 /// The pause in the place of a change that cannot come.
-const STOPPED: Duration = Duration::from_millis(20);
+const STOPPED_DELAY: Duration = Duration::from_millis(20);
 
 impl LeaderWatch {
     fn new(raft: &Raft, contacts: watch::Receiver<Option<Instant>>) -> LeaderWatch {
@@ -352,7 +358,7 @@ impl LeaderWatch {
             Ok(true) => true,
             Ok(false) => {
                 // Nobody may spin on a Raft that has stopped.
-                env::sleep_until(deadline.min(env::now() + STOPPED)).await;
+                env::sleep_until(deadline.min(env::now() + STOPPED_DELAY)).await;
                 false
             }
             Err(_) => false,

@@ -6,8 +6,8 @@ use quorumlite_base::error::Result;
 use quorumlite_base::role::Role;
 use quorumlite_base::voter_policy::VoterPolicy;
 
-use super::agreement::DirectoryId;
 use super::codec::malformed;
+use super::integrity::startup_check::DirectoryId;
 use crate::proto;
 
 /// What the membership says of a node.
@@ -28,7 +28,7 @@ pub struct MemberInfo {
     /// It was let in as a learner and votes once it has caught up.
     pub joining: bool,
     /// In whose place it votes, while that member is away.
-    pub(crate) stands_in_for: Option<String>,
+    pub(crate) substitute_for: Option<String>,
     /// It is to be no member any more once its vote is gone.
     pub(crate) leaving: bool,
     /// How the cluster keeps its voters. The same in all members: Raft's membership has no place for what
@@ -63,7 +63,7 @@ impl MemberInfo {
             failure_domain: self.failure_domain.clone(),
             opened_as: role_number(self.opened_as),
             wanted: role_number(self.wanted),
-            stands_in_for: self.stands_in_for.clone().unwrap_or_default(),
+            substitute_for: self.substitute_for.clone().unwrap_or_default(),
             leaving: self.leaving,
             joining: self.joining,
             later: self.later.clone(),
@@ -88,7 +88,7 @@ impl MemberInfo {
             failure_domain: node.failure_domain,
             opened_as: stored_role(node.opened_as)?,
             wanted: stored_role(node.wanted)?,
-            stands_in_for: Some(node.stands_in_for).filter(|id| !id.is_empty()),
+            substitute_for: Some(node.substitute_for).filter(|id| !id.is_empty()),
             leaving: node.leaving,
             joining: node.joining,
             voter_policy,
@@ -181,7 +181,7 @@ mod tests {
             failure_domain: "rack 1".to_owned(),
             opened_as: Role::Voter,
             wanted: Role::Learner,
-            stands_in_for: Some("n9".to_owned()),
+            substitute_for: Some("n9".to_owned()),
             leaving: true,
             joining: true,
             voter_policy: Some(VoterPolicy::new(5).remove_after(Duration::from_secs(60))),

@@ -18,7 +18,7 @@ use super::raft::Consensus;
 use super::types::{LogId, Membership, Metrics, NodeId, Raft, SharedInfo, TypeConfig, term_of};
 
 /// A member may vote once it is this close to the end of the log, in entries.
-const CLOSE: u64 = 64;
+const MAX_PROMOTION_LAG: u64 = 64;
 
 /// The membership as the leader had it at one moment. What was decided by it is carried out only while there
 /// is no other one.
@@ -199,7 +199,8 @@ impl Consensus {
             }
             let end = m.last_log_index.unwrap_or(0);
             replication.get(&id).is_some_and(|at| {
-                at.as_ref().is_some_and(|at| at.index >= index && end <= at.index + CLOSE)
+                at.as_ref()
+                    .is_some_and(|at| at.index >= index && end <= at.index + MAX_PROMOTION_LAG)
             })
         };
         let waited = self.raft.wait(None).metrics(stored, "the member has the log").await;
@@ -255,7 +256,7 @@ impl Consensus {
 }
 
 /// How long until a change is tried again that was refused.
-const AGAIN: Duration = Duration::from_millis(100);
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Completes, while this node leads, what nobody completes any more: who had begun a change of the members has
 /// left, leads no longer, or has given up. Until then it takes the majority of the old voters as well as
@@ -279,7 +280,7 @@ pub(super) async fn complete_changes(raft: Raft, changing: Arc<tokio::sync::Mute
             Err(RaftError::Fatal(_)) => return,
             Err(e) => {
                 tracing::debug!(error = %e, "a change of the members is not completed yet");
-                env::sleep(AGAIN).await;
+                env::sleep(RETRY_INTERVAL).await;
             }
         }
     }

@@ -22,28 +22,29 @@ use quorumlite_transport::Client;
 use tokio::sync::watch;
 use tracing::Instrument;
 
-use super::addresses::Addresses;
-use super::agreement::{self, DirectoryId};
+use super::apply::replica_hashes::ReplicaHashes;
 use super::clock::Clock;
-use super::closing::{Patience, release};
+use super::compaction::{Compaction, CompactionTask};
 use super::failure::{Failure, stopped, stopped_maybe_applied};
-use super::freshness::Freshness;
-use super::history::{self, History};
-use super::incoming::Incoming;
+use super::integrity::history::History;
+use super::integrity::startup_check::DirectoryId;
+use super::integrity::{history, startup_check};
 use super::leadership::{self, not_leader};
-use super::log_store::LogStore;
-use super::maintenance::{Maintenance, MaintenanceTask};
 use super::member::MemberInfo;
-use super::network::Network;
-use super::progress::Transfers;
-use super::proposed::Proposed;
-use super::proposer::{Few, Proposer, Room, TurnGuard};
-use super::pulse::Pulse;
-use super::replica_hashes::ReplicaHashes;
-use super::runtime::PATIENCE;
-use super::service::RaftService;
-use super::start::{make_tables, start_failed, start_raft};
-use super::state_machine::{ApplyQueue, ApplyThread, StateMachine, TRANSACTION_ENTRIES};
+use super::network::addresses::Addresses;
+use super::network::client::Network;
+use super::network::service::RaftService;
+use super::propose::command::Proposed;
+use super::propose::proposer::{Few, Proposer, QueuePermit, ReservationGuard};
+use super::read::freshness::Freshness;
+use super::runtime::RPC_TIMEOUT;
+use super::snapshot::progress::Transfers;
+use super::snapshot::receive::SnapshotReceiver;
+use super::start::{init_histogram_tables, start_failed, start_raft};
+use super::storage::log_store::LogStore;
+use super::storage::shutdown::{ShutdownTimer, release};
+use super::storage::state_machine::{ApplyQueue, ApplyThread, StateMachine, TRANSACTION_ENTRIES};
+use super::tick_timer::TickTimer;
 use super::types::{Metrics, NodeId, Raft};
 use super::{codec, membership};
 use crate::config::Config;
@@ -59,14 +60,14 @@ pub struct Consensus {
     pub(super) log: Log,
     pub(super) database: Database,
     pub(super) applied: watch::Receiver<u64>,
-    pub(super) handed_over: watch::Receiver<u64>,
+    pub(super) queued_index: watch::Receiver<u64>,
     pub(super) failure: Failure,
     pub(super) hashes: ReplicaHashes,
     pub(super) apply_queue: ApplyQueue,
     pub(super) clock: Clock,
     pub(super) service: RaftService,
     pub(super) proposer: Proposer,
-    pub(super) maintenance: Maintenance,
+    pub(super) compaction: Compaction,
     pub(super) freshness: Arc<Freshness>,
     pub(super) transfers: Transfers,
     /// One change of the membership at a time.
@@ -97,19 +98,19 @@ impl Consensus {
         let levels = config.levels();
         let log_span = tracing::info_span!("log", node = node_id);
         let (log, database, writer, directory_id) = blocking::run(move || {
-            history::check_mark(&state_dir)?;
+            history::check_divergence_marker(&state_dir)?;
             let (database, mut writer) = Database::open(&state_dir)?;
             writer.support(levels)?;
             let options = LogOptions { segment_bytes, owner: directory_id, ..Default::default() };
             let log = log_span.in_scope(|| Log::open(&log_dir, options))?;
-            let id = agreement::establish(directory_id, &log, &database, &mut writer)
+            let id = startup_check::establish(directory_id, &log, &database, &mut writer)
                 // Nothing may be made of it that was not there.
                 .inspect_err(|e| log.give_up(&std::io::Error::other(e.clone())))?;
             Ok::<_, Error>((log, database, writer, id))
         })
         .await
         .map_err(|e| Error::closed().with_source(e))??;
-        let incoming = Incoming::new(dir.join("incoming"), database.clone())?;
+        let incoming = SnapshotReceiver::new(dir.join("incoming"), database.clone())?;
         let (machine, apply_thread) =
             tracing::info_span!("sqlite", node = node_id).in_scope(|| {
                 StateMachine::start(
@@ -124,11 +125,15 @@ impl Consensus {
         let applied = machine.applied();
         let failure = Failure::new(machine.failure(), log.clone(), database.clone());
         let hashes = machine.hashes();
-        let own_batches = machine.own_batches();
+        let batch_cache = machine.batch_cache();
         let apply_queue = machine.queue();
-        let kept_log = machine.kept_log();
-        env::spawn(watch_pace(database.monitor(), machine.handed_over(), machine.applied()));
-        let handed_over = machine.handed_over();
+        let retention = machine.retention();
+        env::spawn(watch_apply_progress(
+            database.monitor(),
+            machine.queued_index(),
+            machine.applied(),
+        ));
+        let queued_index = machine.queued_index();
 
         let node_id = NodeId::from(node_id);
         let freshness = Arc::<Freshness>::default();
@@ -141,17 +146,17 @@ impl Consensus {
             freshness: freshness.clone(),
             history: history.clone(),
             transfers: transfers.clone(),
-            kept_log: kept_log.clone(),
+            retention: retention.clone(),
         };
         let tasks = TaskGroup::new();
-        let shortcuts = machine.shortcuts();
+        let fast_path = machine.fast_path();
         let mut log_store =
-            LogStore::new(log.clone(), database.clone(), tasks.clone(), shortcuts.clone());
+            LogStore::new(log.clone(), database.clone(), tasks.clone(), fast_path.clone());
         // What stopped the state machine or the log says more than that Raft did not start.
         let stopped = |e: &dyn std::fmt::Display| failure.get().unwrap_or_else(|| start_failed(e));
         let state = log_store.get_log_state().await.map_err(|e| stopped(&e))?;
         let fresh = state.last_log_id.is_none() && log.vote().is_none();
-        make_tables();
+        init_histogram_tables();
         let starting = start_raft(node_id.clone(), network, log_store, machine);
         let raft = match tasks.scope(starting.instrument(span.clone())).await {
             Ok(raft) => raft,
@@ -167,22 +172,22 @@ impl Consensus {
         let proposer = span.in_scope(|| {
             let (clock, database) = (clock.clone(), database.clone());
             let (raft, log, failure) = (raft.clone(), log.clone(), failure.clone());
-            Proposer::start(&tasks, raft, log, seed, clock, database, own_batches, failure)
+            Proposer::start(&tasks, raft, log, seed, clock, database, batch_cache, failure)
         });
-        let maintained = MaintenanceTask {
+        let task = CompactionTask {
             raft: raft.clone(),
             client: client.clone(),
             log: log.clone(),
-            kept_log,
+            retention,
             database: database.clone(),
             failure: failure.clone(),
             addresses: addresses.clone(),
             applied: applied.clone(),
             max_log_bytes,
         };
-        let maintenance = span.in_scope(|| Maintenance::start(maintained));
+        let compaction = span.in_scope(|| Compaction::start(task));
         env::spawn(failure.clone().watch_raft(raft.metrics(), raft.server_metrics()));
-        env::spawn(leadership::follow_membership(raft.clone(), directory_id, shortcuts));
+        env::spawn(leadership::follow_membership(raft.clone(), directory_id, fast_path));
         let membership_change = Arc::<tokio::sync::Mutex<()>>::default();
         env::spawn(membership::complete_changes(raft.clone(), membership_change.clone()));
         let service = RaftService::new(
@@ -194,9 +199,12 @@ impl Consensus {
             transfers.clone(),
             levels,
         );
-        let pulse =
-            Pulse { raft: raft.clone(), freshness: freshness.clone(), contact: service.contacts() };
-        tasks.spawn(failure.clone().guard("the pulse", pulse.run()));
+        let timer = TickTimer {
+            raft: raft.clone(),
+            freshness: freshness.clone(),
+            contact: service.contacts(),
+        };
+        tasks.spawn(failure.clone().guard("the pulse", timer.run()));
         if !fresh {
             service.admit();
         }
@@ -209,14 +217,14 @@ impl Consensus {
             log,
             database,
             applied,
-            handed_over,
+            queued_index,
             failure,
             hashes,
             apply_queue,
             clock,
             service,
             proposer,
-            maintenance,
+            compaction,
             freshness,
             transfers,
             membership_change,
@@ -269,8 +277,8 @@ impl Consensus {
     }
 
     /// Follows the index up to which committed entries were handed to the apply thread.
-    pub fn handed_over(&self) -> watch::Receiver<u64> {
-        self.handed_over.clone()
+    pub fn queued_index(&self) -> watch::Receiver<u64> {
+        self.queued_index.clone()
     }
 
     /// The database of this node.
@@ -293,26 +301,26 @@ impl Consensus {
     }
 
     /// Waits for the turn of a transaction, and gives a log index that it must have applied; only the leader can.
-    pub async fn take_turn(&self, turn: u64) -> Result<(u64, TurnGuard)> {
-        match self.proposer.take_turn(turn).await {
+    pub async fn reserve_writes(&self, reservation: u64) -> Result<(u64, ReservationGuard)> {
+        match self.proposer.reserve_writes(reservation).await {
             Err(e) if e.kind() == ErrorKind::Closed => Err(self.failure.cause().await),
             result => result,
         }
     }
 
-    /// Waits until commands of so many bytes may be proposed, as part of a `turn` where that is not 0: the command
+    /// Waits until commands of so many bytes may be proposed, as part of a `reservation` where that is not 0: the command
     /// is best built after that.
-    pub async fn room(&self, bytes: usize, turn: u64) -> Room {
-        self.proposer.room(bytes, turn).await
+    pub async fn queue_permit(&self, bytes: usize, reservation: u64) -> QueuePermit {
+        self.proposer.queue_permit(bytes, reservation).await
     }
 
     /// As [`Consensus::propose_together`], for one command.
     pub(crate) fn propose(
         &self,
         command: Proposed,
-        room: Room,
+        queue_permit: QueuePermit,
     ) -> impl Future<Output = Result<CommandResult>> {
-        self.propose_together([command].into(), room).map(|results| {
+        self.propose_together([command].into(), queue_permit).map(|results| {
             results?.pop().ok_or_else(|| codec::malformed("the results of an entry"))
         })
     }
@@ -325,11 +333,11 @@ impl Consensus {
     pub(crate) fn propose_together(
         &self,
         commands: Few<Proposed>,
-        room: Room,
+        queue_permit: QueuePermit,
     ) -> impl Future<Output = Result<Few<CommandResult>>> {
         let proposed = match self.failure().or_else(|| Some(self.database.halted()?.error())) {
             Some(e) => Err(e),
-            None => Ok(self.proposer.propose(commands, room)),
+            None => Ok(self.proposer.propose(commands, queue_permit)),
         };
         async move {
             let effect = match proposed?.await {
@@ -349,7 +357,7 @@ impl Consensus {
         if Mistake::ReadIndexWithoutQuorum.is_made() {
             return Ok(self.commit_index());
         }
-        let fresh = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(PATIENCE);
+        let fresh = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(RPC_TIMEOUT);
         match self.raft.get_read_log_id(fresh).await {
             Ok((read, _)) => Ok(read.index()),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(f))) => {
@@ -425,8 +433,8 @@ impl Consensus {
     /// Stops Raft, lets what is committed be applied, and releases all files.
     pub async fn shutdown(&self) {
         self.database.watchdog().close();
-        let _patience = Patience::begin(self.database.clone());
-        self.maintenance.stop().await;
+        let _timer = ShutdownTimer::begin(self.database.clone());
+        self.compaction.stop().await;
         self.failure.close();
         if let Err(e) = self.raft.shutdown().await {
             tracing::warn!(error = %e, "raft did not stop cleanly");
@@ -437,22 +445,22 @@ impl Consensus {
 }
 
 /// How often is looked whether one transaction takes long.
-const PACE: Duration = Duration::from_millis(500);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
-async fn watch_pace(
+async fn watch_apply_progress(
     pace: std::sync::Weak<ApplyMonitor>,
-    mut handed_over: watch::Receiver<u64>,
+    mut queued_index: watch::Receiver<u64>,
     applied: watch::Receiver<u64>,
 ) {
     let mut seen = 0;
     while let Some(pace) = pace.upgrade() {
         seen = pace.watch(seen);
         drop(pace);
-        if *applied.borrow() >= *handed_over.borrow_and_update()
-            && handed_over.changed().await.is_err()
+        if *applied.borrow() >= *queued_index.borrow_and_update()
+            && queued_index.changed().await.is_err()
         {
             return;
         }
-        env::sleep(PACE).await;
+        env::sleep(PROGRESS_INTERVAL).await;
     }
 }

@@ -20,16 +20,16 @@ use super::start::HEARTBEAT;
 /// Answers are waited for at least so long. openraft gives a heartbeat up when the next one would be due, and
 /// a vote after the shortest election timeout: where a round trip takes longer, nobody could ever lead.
 /// Who cannot answer at all is noticed otherwise: by the connection, and by what has not been heard.
-pub(super) const PATIENCE: Duration = Duration::from_secs(2);
+pub(super) const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 /// As long for a heartbeat: a follower answers none while its disk stalls, and is sent the next one after that.
 /// So it hears of its leader before it would stand for election.
-const PATIENCE_WITH_HEARTBEATS: Duration = Duration::from_millis(800);
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(800);
 
-/// How often, on average, Raft looks whether an election is due, while its clock runs: see [`super::pulse`].
+/// How often, on average, Raft looks whether an election is due, while its clock runs: see [`super::tick_timer`].
 const TICK: Duration = Duration::from_millis(100);
 
 /// A shorter sleep is none between two ticks.
-const SHORTEST: Duration = Duration::from_millis(1);
+const MIN_TICK: Duration = Duration::from_millis(1);
 
 /// The time until the next tick. By chance: the clocks of all followers are started by the same silence, and those that ticked
 /// together would stand against each other.
@@ -99,7 +99,7 @@ impl AsyncRuntime for Runtime {
         if deadline <= now + Duration::from_micros(1) {
             return Either::Left(ready(()));
         }
-        let is_tick = deadline > now + SHORTEST;
+        let is_tick = deadline > now + MIN_TICK;
         Either::Right(Inner::sleep_until(if is_tick {
             deadline.max(now + tick())
         } else {
@@ -111,7 +111,7 @@ impl AsyncRuntime for Runtime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        let least = if duration == HEARTBEAT { PATIENCE_WITH_HEARTBEATS } else { PATIENCE };
+        let least = if duration == HEARTBEAT { HEARTBEAT_TIMEOUT } else { RPC_TIMEOUT };
         let least = if Mistake::ImpatientHeartbeats.is_made() { duration } else { least };
         Inner::timeout(duration.max(least), future)
     }

@@ -9,9 +9,9 @@ use quorumlite_base::env::Mistake;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::fork;
 
-use super::log_store::LogStore;
-use super::network::Network;
-use super::state_machine::StateMachine;
+use super::network::client::Network;
+use super::storage::log_store::LogStore;
+use super::storage::state_machine::StateMachine;
 use super::types::{Metrics, NodeId, Raft};
 
 pub(super) const HEARTBEAT: Duration = Duration::from_millis(200);
@@ -51,7 +51,7 @@ pub(super) fn start_failed(e: &dyn std::fmt::Display) -> Error {
 
 /// Makes the tables with which openraft counts. That takes long enough for a fork to come in between, and a
 /// child would wait for ever for the thread that makes them.
-pub(super) fn make_tables() {
+pub(super) fn init_histogram_tables() {
     static MADE: OnceLock<()> = OnceLock::new();
     fork::once(&MADE, || _ = LogScale::get(LogScale::DEFAULT_WIDTH));
 }

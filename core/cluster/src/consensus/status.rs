@@ -52,12 +52,12 @@ impl Consensus {
     }
 
     /// Why the snapshot that this node needs cannot be received, where that is this node's own trouble.
-    pub(crate) fn snapshot_trouble(&self) -> Option<Error> {
-        self.service.snapshot_trouble()
+    pub(crate) fn snapshot_error(&self) -> Option<Error> {
+        self.service.snapshot_error()
     }
 
     /// Whether this node leads, or a leader has sent it something since it was opened.
-    pub(crate) fn in_touch(&self) -> bool {
+    pub(crate) fn has_contact(&self) -> bool {
         self.service.last_contact().is_some()
             || self.raft.metrics().borrow_watched().last_quorum_acked.is_some()
     }

@@ -89,9 +89,10 @@ pub type Snapshot = openraft::Snapshot<
     CommittedLeaderId,
     NodeId,
     SharedInfo,
-    crate::consensus::snapshot::SnapshotData,
+    crate::consensus::snapshot::send::SnapshotData,
 >;
-pub(crate) type Raft = openraft::Raft<TypeConfig, crate::consensus::state_machine::StateMachine>;
+pub(crate) type Raft =
+    openraft::Raft<TypeConfig, crate::consensus::storage::state_machine::StateMachine>;
 pub(crate) type Metrics = openraft::RaftMetrics<TypeConfig>;
 
 /// What the membership says of a node, shared: Raft's errors carry it too.

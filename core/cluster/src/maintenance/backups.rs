@@ -1,4 +1,4 @@
-//! [`Backing`]: the automatic backups of one node, which makes them while it leads. This is their life and what is told
+//! [`BackupService`]: the automatic backups of one node, which makes them while it leads. This is their life and what is told
 //! of them; what is written when is in [`shipper`](super::shipper).
 
 use std::sync::Arc;
@@ -17,14 +17,14 @@ use crate::ClusterCore;
 use crate::archive::{Archive, Backups};
 
 /// How long closing waits for what is not in the store yet.
-const LAST_WORDS: Duration = Duration::from_secs(5);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The first pause after a failure.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const MIN_BACKOFF: Duration = Duration::from_secs(1);
 
 /// See the module's documentation.
 #[derive(Default)]
-pub struct Backing {
-    told: Mutex<Told>,
+pub struct BackupService {
+    progress: Mutex<Progress>,
     /// What is applied is to be sent once more.
     pub(super) closing: Cancel,
     /// Ends everything.
@@ -34,7 +34,7 @@ pub struct Backing {
 }
 
 #[derive(Default)]
-struct Told {
+struct Progress {
     index: u64,
     /// Of each kind of [`Work`].
     errors: [Option<String>; 2],
@@ -57,18 +57,18 @@ pub(super) struct Backoff {
 
 impl Backoff {
     pub(super) fn new(work: Work) -> Backoff {
-        Backoff { work, pause: FIRST_PAUSE, until: env::now() }
+        Backoff { work, pause: MIN_BACKOFF, until: env::now() }
     }
 
     /// Tells of `error`, unless it came from closing or from another node's leading.
     pub(super) fn failed(&mut self, core: &ClusterCore, error: &Error) {
-        if !core.leads() || core.backing.cancel.ended() {
+        if !core.is_leader() || core.backups.cancel.ended() {
             return;
         }
         let text = format!("{}: {}", error.code(), error.message());
         let again = self.pause.as_secs();
         tracing::warn!(error = text, again, "a backup has failed");
-        core.backing.told.lock().errors[self.work as usize] = Some(text.clone());
+        core.backups.progress.lock().errors[self.work as usize] = Some(text.clone());
         let message = format!("a backup has failed, and is tried again in {again} s: {text}");
         core.events.send(Event::new(EventKind::BackupFailed, message).about(core.node_id()));
         self.until = env::now() + self.pause;
@@ -82,26 +82,26 @@ impl Backoff {
 
     pub(super) fn succeeded(&mut self, core: &ClusterCore) {
         *self = Backoff::new(self.work);
-        core.backing.told.lock().errors[self.work as usize] = None;
+        core.backups.progress.lock().errors[self.work as usize] = None;
     }
 }
 
-impl Backing {
+impl BackupService {
     /// Up to where the store can restore, as far as this node has seen; and what fails.
     pub(super) fn status(&self) -> (u64, Option<String>) {
-        let told = self.told.lock();
-        (told.index, told.errors.iter().flatten().next().cloned())
+        let progress = self.progress.lock();
+        (progress.index, progress.errors.iter().flatten().next().cloned())
     }
 
     pub(super) fn reaches(&self, index: u64) {
-        self.told.lock().index = index;
+        self.progress.lock().index = index;
     }
 
     /// Lets what is applied go to the store, unless that fails or takes long, and ends all work.
     pub async fn stop(&self) {
         self.closing.close();
         self.tasks.close();
-        if env::timeout(LAST_WORDS, self.tasks.wait()).await.is_err() {
+        if env::timeout(FLUSH_TIMEOUT, self.tasks.wait()).await.is_err() {
             tracing::warn!("the node closes before its backup is complete");
         }
         self.cancel.close();
@@ -116,28 +116,28 @@ pub async fn prepare(options: Option<&Backups>) -> Result<Option<(Archive, Backu
     Ok(Some((archive, options.clone())))
 }
 
-/// Starts the task of one node; it ends with [`Backing::stop`].
+/// Starts the task of one node; it ends with [`BackupService::stop`].
 pub fn start(core: &Arc<ClusterCore>, prepared: Option<(Archive, Backups)>) {
     let Some((archive, options)) = prepared else { return };
     let (core, archive, options) = (core.clone(), Arc::new(archive), Arc::new(options));
-    let tasks = core.backing.tasks.clone();
+    let tasks = core.backups.tasks.clone();
     let task = async move {
         let mut panics = Backoff::new(Work::Log);
         // The library of the stores panics at some credentials and answers. That must not end backups in silence.
         loop {
             let shipper = Shipper::new(core.clone(), archive.clone(), options.clone());
-            if env::spawn_tracked(&core.backing.tasks, shipper.run().in_current_span())
+            if env::spawn_tracked(&core.backups.tasks, shipper.run().in_current_span())
                 .await
                 .is_ok()
             {
                 return;
             }
-            panics.failed(&core, &super::shipper::did_not_end());
+            panics.failed(&core, &super::shipper::task_failed());
             let pause = async {
                 env::sleep_until(panics.until).await;
                 Ok(())
             };
-            if core.backing.closing.unless(pause).await.is_err() {
+            if core.backups.closing.unless(pause).await.is_err() {
                 return;
             }
         }

@@ -17,14 +17,14 @@ impl ClusterCore {
             step: Some(codec::load_step_to_proto(step)),
             timeout_ms: remaining_ms(deadline),
         };
-        let local = || self.carry_out_load(step);
+        let local = || self.handle_load(step);
         self.member_change(deadline, Method::Load, codec::encode(&request), local).await
     }
 
     /// # Errors
     /// `Busy` (`BUSY_DISK`) where this node, which leads, has no room for what comes of the step: others may have less, but
     /// they were asked before.
-    pub(crate) async fn carry_out_load(&self, step: &LoadStep) -> Result<u64> {
+    pub(crate) async fn handle_load(&self, step: &LoadStep) -> Result<u64> {
         check(self.node_id(), self.consensus.database().free_bytes(), step.disk_bytes())?;
         self.consensus.load(step).await
     }
@@ -33,7 +33,7 @@ impl ClusterCore {
     ///
     /// # Errors
     /// `Busy` (`BUSY_DISK`) where one has not: its node would stop in the middle.
-    pub async fn check_room_everywhere(&self, bytes: u64) -> Result<()> {
+    pub async fn check_free_space(&self, bytes: u64) -> Result<()> {
         check(self.node_id(), self.consensus.database().free_bytes(), bytes)?;
         let others = self.consensus.members().into_iter().filter(|m| m.node_id != self.node_id());
         let asked = others.map(|m| async move {

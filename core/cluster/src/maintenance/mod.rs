@@ -5,7 +5,7 @@ mod load;
 pub(super) mod observer;
 pub(super) mod peers;
 pub(super) mod replica_check;
-pub(super) mod runaway;
 mod shipper;
 pub(super) mod status;
 mod void;
+pub(super) mod watchdog;

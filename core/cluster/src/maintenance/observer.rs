@@ -17,7 +17,7 @@ use crate::ClusterCore;
 
 /// What changes without a change of the leader or the members is noticed by others, who call
 /// [`ClusterCore::observe`].
-const AT_THE_LATEST: Duration = Duration::from_secs(3600);
+const MAX_WAIT: Duration = Duration::from_secs(3600);
 
 /// See the module's documentation.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -33,7 +33,7 @@ pub struct Observed {
 
 impl Observed {
     /// What has happened since this.
-    fn until(&self, now: &Observed) -> Vec<Event> {
+    fn diff(&self, now: &Observed) -> Vec<Event> {
         let mut events = Vec::new();
         if self.leader != now.leader {
             events.push(match &now.leader {
@@ -44,7 +44,7 @@ impl Observed {
                 None => Event::new(EventKind::LeaderChanged, "no node leads any more"),
             });
         }
-        self.members_until(now, &mut events);
+        self.diff_members(now, &mut events);
         for id in now.unreachable.difference(&self.unreachable) {
             let message = format!("{id} does not answer this node");
             events.push(Event::new(EventKind::PeerUnreachable, message).about(id));
@@ -76,7 +76,7 @@ impl Observed {
         events
     }
 
-    fn members_until(&self, now: &Observed, events: &mut Vec<Event>) {
+    fn diff_members(&self, now: &Observed, events: &mut Vec<Event>) {
         for member in &now.members {
             let (id, address, role) = member;
             let (kind, what) = match self.members.iter().find(|(before, ..)| before == id) {
@@ -96,9 +96,9 @@ impl Observed {
     }
 
     /// The events for somebody who knows nothing but the members.
-    fn news(&self) -> Vec<Event> {
+    fn initial_events(&self) -> Vec<Event> {
         let before = Observed { members: self.members.clone(), ..Observed::default() };
-        before.until(self)
+        before.diff(self)
     }
 }
 
@@ -107,8 +107,8 @@ impl ClusterCore {
     pub(crate) fn observe(&self) {
         // Held meanwhile: events come in the order of what they tell.
         let mut before = self.observed.lock();
-        let now = self.look();
-        for event in before.until(&now) {
+        let now = self.capture();
+        for event in before.diff(&now) {
             if event.kind == EventKind::LeaderChanged && event.node_id.is_some() {
                 // One that was not heard for a while is no new one.
                 self.counters.elected(event.term.unwrap_or(0));
@@ -118,7 +118,7 @@ impl ClusterCore {
         *before = now;
     }
 
-    fn look(&self) -> Observed {
+    fn capture(&self) -> Observed {
         let answers = self.peers.answers();
         let silent = answers.into_iter().filter(|(_, answer)| answer.is_none());
         let failure = self.consensus.failure().filter(|e| e.kind() != ErrorKind::Closed);
@@ -137,7 +137,7 @@ impl ClusterCore {
     pub fn subscribe(&self, closing: &Cancel) -> EventStream {
         self.observe();
         let observed = self.observed.lock();
-        self.events.subscribe(observed.news(), closing)
+        self.events.subscribe(observed.initial_events(), closing)
     }
 }
 
@@ -152,7 +152,7 @@ pub fn start(core: &Arc<ClusterCore>) {
                 return;
             }
             drop(core);
-            watch.changed(env::now() + AT_THE_LATEST).await;
+            watch.changed(env::now() + MAX_WAIT).await;
         }
     };
     env::spawn(task.in_current_span());
@@ -179,7 +179,7 @@ mod tests {
             unreachable: ["n2".into(), "n3".into()].into(),
             ..Observed::default()
         };
-        assert_eq!(before.until(&before), []);
+        assert_eq!(before.diff(&before), []);
         let mut now = Observed {
             leader: Some(("n1".into(), 2)),
             members: vec![
@@ -190,7 +190,7 @@ mod tests {
             unreachable: ["n4".into()].into(),
             ..Observed::default()
         };
-        let events = before.until(&now);
+        let events = before.diff(&now);
         assert_eq!(
             kinds(&events),
             [
@@ -208,9 +208,9 @@ mod tests {
         now.stopped = Some("the disk is full".into());
         now.halted = Some(Halted { index: 7, attempts: 2, reason: "killed".into() });
         // Who comes now hears what is wrong; that there is no leader it sees by not hearing of one.
-        let news = now.news();
+        let initial_events = now.initial_events();
         assert_eq!(
-            kinds(&news),
+            kinds(&initial_events),
             [
                 ("peer_unreachable", Some("n4")),
                 ("halted", None),
@@ -218,12 +218,15 @@ mod tests {
                 ("stopped", None)
             ]
         );
-        assert_eq!((news[1].index, news[3].message.as_str()), (Some(7), "the disk is full"));
         assert_eq!(
-            kinds(&now.until(&Observed { halted: None, ..now.clone() })),
+            (initial_events[1].index, initial_events[3].message.as_str()),
+            (Some(7), "the disk is full")
+        );
+        assert_eq!(
+            kinds(&now.diff(&Observed { halted: None, ..now.clone() })),
             [("resumed", None)]
         );
         let leaderless = Observed { leader: None, ..before.clone() };
-        assert_eq!(kinds(&before.until(&leaderless)), [("leader_changed", None)]);
+        assert_eq!(kinds(&before.diff(&leaderless)), [("leader_changed", None)]);
     }
 }

@@ -17,11 +17,11 @@ use crate::consensus::MemberEntry;
 /// How often the members are asked.
 const INTERVAL: Duration = Duration::from_secs(5);
 /// Connections that end together are one reason to ask.
-const TOGETHER: Duration = Duration::from_millis(50);
+const DEBOUNCE: Duration = Duration::from_millis(50);
 
 /// What a member said.
 #[derive(Debug, Clone)]
-pub(super) struct Answer {
+pub(super) struct PeerHealth {
     pub applied_index: u64,
     /// How long it took, with the connecting where that was necessary.
     pub round_trip: Duration,
@@ -34,18 +34,18 @@ pub(super) struct Answer {
 /// The last answers, by the members' ids; none of those that did not answer.
 #[derive(Default)]
 pub struct Peers {
-    answers: Mutex<BTreeMap<String, Option<Answer>>>,
-    ask: Arc<Notify>,
+    answers: Mutex<BTreeMap<String, Option<PeerHealth>>>,
+    wake: Arc<Notify>,
 }
 
 impl Peers {
-    pub(super) fn answers(&self) -> BTreeMap<String, Option<Answer>> {
+    pub(super) fn answers(&self) -> BTreeMap<String, Option<PeerHealth>> {
         self.answers.lock().clone()
     }
 
     /// A connection to this node has ended: somebody may have gone.
-    pub(crate) fn ask_soon(&self) {
-        self.ask.notify_one();
+    pub(crate) fn poll_soon(&self) {
+        self.wake.notify_one();
     }
 }
 
@@ -57,10 +57,10 @@ impl ClusterCore {
     }
 
     /// Asks all other members how they are.
-    pub(crate) async fn ask_peers(&self) {
+    pub(crate) async fn poll_all(&self) {
         let others = self.consensus.members().into_iter().filter(|m| m.node_id != self.node_id());
         let asked = others.map(|m| async move {
-            let answer = self.ask_peer(&m).await;
+            let answer = self.poll_member(&m).await;
             (m.node_id, answer)
         });
         let answers = futures_util::future::join_all(asked).await;
@@ -68,14 +68,14 @@ impl ClusterCore {
         self.observe();
     }
 
-    async fn ask_peer(&self, member: &MemberEntry) -> Option<Answer> {
+    async fn poll_member(&self, member: &MemberEntry) -> Option<PeerHealth> {
         let (before, begun) = (self.consensus.clock().now_us(), env::now());
         let pong = self.ping(&self.consensus.address_of(member), &member.node_id).await?;
         let round_trip = env::since(begun);
         let halfway = before + round_trip.as_micros() as i64 / 2;
         let clock_offset_us = (pong.clock_us != 0).then(|| pong.clock_us.saturating_sub(halfway));
         let version = Some(pong.version).filter(|version| !version.is_empty());
-        Some(Answer { applied_index: pong.applied_index, round_trip, clock_offset_us, version })
+        Some(PeerHealth { applied_index: pong.applied_index, round_trip, clock_offset_us, version })
     }
 
     fn compare_clocks(&self) {
@@ -88,15 +88,15 @@ impl ClusterCore {
 /// Starts the task of one node; it ends with it.
 pub fn start(core: &Arc<ClusterCore>) {
     let weak: Weak<ClusterCore> = Arc::downgrade(core);
-    let ask = core.peers.ask.clone();
+    let wake = core.peers.wake.clone();
     let task = async move {
         while let Some(core) = weak.upgrade().filter(|core| core.stopped().is_none()) {
-            core.ask_peers().await;
+            core.poll_all().await;
             core.compare_clocks();
             drop(core);
             tokio::select! {
                 () = env::sleep(env::in_step(INTERVAL)) => {}
-                () = ask.notified() => env::sleep(TOGETHER).await,
+                () = wake.notified() => env::sleep(DEBOUNCE).await,
             }
         }
     };

@@ -14,7 +14,7 @@ use crate::consensus::codec;
 use crate::proto::{self, Method};
 
 /// How long another replica may take to answer once.
-const ASK_TIMEOUT: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// A replica that has no hash yet is asked again after this pause...
 const PAUSE: Duration = Duration::from_millis(250);
 /// ...so often; it may hash a large database, or have been away when the mark was applied.
@@ -22,10 +22,10 @@ const ATTEMPTS: u32 = 240;
 
 /// What the comparisons found.
 #[derive(Default)]
-pub struct ReplicaCheck(Mutex<Found>);
+pub struct ReplicaCheck(Mutex<Outcome>);
 
 #[derive(Default, Clone)]
-pub struct Found {
+pub struct Outcome {
     /// The latest index at which this replica and all that answered were equal.
     pub checked_index: u64,
     /// The first difference that was found. It stays: a replica does not become equal by itself.
@@ -33,7 +33,7 @@ pub struct Found {
 }
 
 impl ReplicaCheck {
-    pub(crate) fn found(&self) -> Found {
+    pub(crate) fn found(&self) -> Outcome {
         self.0.lock().clone()
     }
 
@@ -49,18 +49,18 @@ impl ReplicaCheck {
 
 /// Starts the tasks of one node; they end with it. Every node compares, whoever asked for it.
 pub fn start(core: &Arc<ClusterCore>, interval: Option<Duration>) {
-    env::spawn(compare_always(Arc::downgrade(core)).in_current_span());
+    env::spawn(compare_hashes(Arc::downgrade(core)).in_current_span());
     if let Some(interval) = interval {
-        env::spawn(mark_always(Arc::downgrade(core), interval).in_current_span());
+        env::spawn(request_hashes(Arc::downgrade(core), interval).in_current_span());
     }
 }
 
-async fn mark_always(core: Weak<ClusterCore>, interval: Duration) {
+async fn request_hashes(core: Weak<ClusterCore>, interval: Duration) {
     let mut ticks = env::interval(interval);
     loop {
         ticks.tick().await;
         let Some(core) = core.upgrade().filter(|core| core.stopped().is_none()) else { return };
-        if core.leads()
+        if core.is_leader()
             && let Err(e) = core.consensus.check_replicas().await
         {
             tracing::debug!(error = %e, "no replica check this time");
@@ -68,7 +68,7 @@ async fn mark_always(core: Weak<ClusterCore>, interval: Duration) {
     }
 }
 
-async fn compare_always(weak: Weak<ClusterCore>) {
+async fn compare_hashes(weak: Weak<ClusterCore>) {
     let Some(mut latest) = weak.upgrade().map(|core| core.consensus.hashes().latest()) else {
         return;
     };
@@ -115,7 +115,7 @@ impl ClusterCore {
                 Lane::Control,
                 method,
                 body.clone(),
-                ASK_TIMEOUT,
+                REQUEST_TIMEOUT,
             );
             if let Ok(body) = asked.await
                 && let Ok(answer) = codec::decode::<proto::HashResponse>(body, "a replica's hash")

@@ -22,24 +22,24 @@ use tracing::Instrument;
 use super::backups::{Backoff, Work};
 use crate::ClusterCore;
 use crate::archive::{Archive, Backups, Kind, Name, Point};
-use crate::consensus::agreement::random_u64;
+use crate::consensus::integrity::startup_check::random_u64;
 
 /// A segment has so many bytes of entries, or one entry.
 const SEGMENT: usize = 4 << 20;
 /// How often is looked at the least whether this node leads, and whether a base is due.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Surveys without a reason are no closer than this. They notice what somebody has taken out of the store.
-const SURVEYS: Duration = Duration::from_secs(60);
+const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
 /// The base is looked for as often, or once in the time of so many segments where that is sooner.
-const SEGMENTS_UNSEEN: u32 = 60;
+const SEGMENTS_PER_CHECK: u32 = 60;
 /// How long a base waits for a moment without open transactions, which it would end; the log goes on meanwhile.
-const SPARED: Duration = Duration::from_secs(60);
+const MAX_BASE_DELAY: Duration = Duration::from_secs(60);
 /// How long it may take to make sure that this node leads.
-const CONFIRM: Duration = Duration::from_secs(30);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// What is the same for all that a leader does after one survey.
 #[derive(Clone)]
-struct Turn {
+struct LeaderTerm {
     core: Arc<ClusterCore>,
     archive: Arc<Archive>,
     options: Arc<Backups>,
@@ -56,11 +56,11 @@ struct Upload {
 
 /// See the module's documentation.
 pub(super) struct Shipper {
-    turn: Turn,
+    leader: LeaderTerm,
     /// Where the log in the store ends, if this node can go on from there.
     tip: Option<Point>,
     /// Whether a base that leads there is in the store.
-    is_rooted: bool,
+    has_base: bool,
     /// The last base, unless a new one is needed at once.
     base: Option<Name>,
     upload: Option<Upload>,
@@ -75,9 +75,9 @@ impl Shipper {
         options: Arc<Backups>,
     ) -> Shipper {
         Shipper {
-            turn: Turn { core, archive, options, term: 0, epoch: 0 },
+            leader: LeaderTerm { core, archive, options, term: 0, epoch: 0 },
             tip: None,
-            is_rooted: false,
+            has_base: false,
             base: None,
             upload: None,
             logs: Backoff::new(Work::Log),
@@ -87,16 +87,16 @@ impl Shipper {
 
     /// Ends with the node.
     pub(super) async fn run(mut self) {
-        let core = self.turn.core.clone();
+        let core = self.leader.core.clone();
         // Its failure, not that it is closed: then there is something left to do.
         while core.consensus.failure().is_none() {
-            let is_last = core.backing.closing.ended();
-            if !core.leads() {
+            let is_last = core.backups.closing.ended();
+            if !core.is_leader() {
                 core.consensus.keep_log_from(None);
                 self.logs.succeeded(&core);
                 self.bases.succeeded(&core);
             } else if is_last || env::now() >= self.logs.until {
-                let led = core.backing.cancel.unless(self.lead()).await;
+                let led = core.backups.cancel.unless(self.lead()).await;
                 if let Some(upload) = self.upload.take() {
                     upload.cancel.close();
                 }
@@ -109,23 +109,24 @@ impl Shipper {
             if is_last {
                 return;
             }
-            self.pause(LOOK).await;
+            self.pause(POLL_INTERVAL).await;
         }
     }
 
     /// From one survey to the next. True where the node closes.
     async fn lead(&mut self) -> Result<bool> {
-        let (core, options) = (self.turn.core.clone(), self.turn.options.clone());
-        self.survey().await?;
-        let (surveyed, mut shipped) = (env::now(), None::<Instant>);
-        let (mut looked, mut due) = (surveyed, None::<Instant>);
-        let pause = if options.is_continuous() { options.continuous } else { LOOK };
-        let unseen = if options.is_continuous() { pause * SEGMENTS_UNSEEN } else { SURVEYS };
-        let pause = pause.min(options.interval).min(LOOK);
-        while self.turn.lasts() {
-            let is_last = core.backing.closing.ended();
+        let (core, options) = (self.leader.core.clone(), self.leader.options.clone());
+        self.resync().await?;
+        let (resynced, mut shipped) = (env::now(), None::<Instant>);
+        let (mut checked, mut due) = (resynced, None::<Instant>);
+        let pause = if options.is_continuous() { options.continuous } else { POLL_INTERVAL };
+        let check_interval =
+            if options.is_continuous() { pause * SEGMENTS_PER_CHECK } else { RESYNC_INTERVAL };
+        let pause = pause.min(options.interval).min(POLL_INTERVAL);
+        while self.leader.is_current() {
+            let is_last = core.backups.closing.ended();
             if self.upload.is_none() && env::now() >= self.bases.until && self.is_due().await? {
-                let is_late = env::since(*due.get_or_insert_with(env::now)) >= SPARED;
+                let is_late = env::since(*due.get_or_insert_with(env::now)) >= MAX_BASE_DELAY;
                 if is_last || is_late || !core.consensus.database().readers().is_held() {
                     due = None;
                     self.begin_base().await?;
@@ -149,15 +150,17 @@ impl Shipper {
             if self.upload.as_ref().is_some_and(|upload| upload.task.is_finished()) {
                 self.end_base().await;
             }
-            if self.upload.is_none() && env::since(surveyed) >= options.interval.max(SURVEYS) {
+            if self.upload.is_none()
+                && env::since(resynced) >= options.interval.max(RESYNC_INTERVAL)
+            {
                 break;
             }
             // Without its base the log restores nothing.
             if let Some(base) = self.base.as_ref().filter(|_| self.upload.is_none())
-                && env::since(looked) >= unseen.min(SURVEYS)
+                && env::since(checked) >= check_interval.min(RESYNC_INTERVAL)
             {
-                looked = env::now();
-                if !self.turn.archive.has(base).await {
+                checked = env::now();
+                if !self.leader.archive.has(base).await {
                     break;
                 }
             }
@@ -170,40 +173,40 @@ impl Shipper {
             env::sleep(time).await;
             Ok(())
         };
-        _ = self.turn.core.backing.closing.unless(sleep).await;
+        _ = self.leader.core.backups.closing.unless(sleep).await;
     }
 
-    async fn survey(&mut self) -> Result<()> {
-        let Turn { core, archive, options, .. } = self.turn.clone();
+    async fn resync(&mut self) -> Result<()> {
+        let LeaderTerm { core, archive, options, .. } = self.leader.clone();
         if options.is_continuous() {
             core.consensus.keep_log_from(Some(0));
         }
-        self.turn.term = core.consensus.term();
+        self.leader.term = core.consensus.term();
         let catalog = archive.catalog(&core.cluster_id()).await?;
-        self.turn.confirm().await?;
-        self.turn.epoch = catalog.next_epoch();
+        self.leader.confirm().await?;
+        self.leader.epoch = catalog.next_epoch();
         let latest = catalog.latest();
         let (mut base, mut tip) = (None, None);
         if let (Some(first), Some(last)) = (latest.first(), latest.last())
-            && archive.goes_with(first).await?
+            && archive.is_compatible(first).await?
         {
             let end = last.name.to;
-            let is_ours = self.tip == Some(end) || self.turn.point(end.index).await? == Some(end);
+            let is_ours = self.tip == Some(end) || self.leader.point(end.index).await? == Some(end);
             if is_ours {
-                core.backing.reaches(end.index);
+                core.backups.reaches(end.index);
             }
             tip = (is_ours && options.is_continuous()).then_some(end);
             base = (is_ours || !options.is_continuous()).then(|| first.name.clone());
         }
-        (self.base, self.tip, self.is_rooted) = (base, tip, tip.is_some());
+        (self.base, self.tip, self.has_base) = (base, tip, tip.is_some());
         Ok(())
     }
 
     async fn is_due(&self) -> Result<bool> {
-        let Turn { core, options, .. } = &self.turn;
+        let LeaderTerm { core, options, .. } = &self.leader;
         let Some(base) = &self.base else { return Ok(true) };
         // Also where a clock was far ahead.
-        let age = Duration::from_micros(self.turn.now().abs_diff(base.made().unwrap_or(0)));
+        let age = Duration::from_micros(self.leader.now().abs_diff(base.made().unwrap_or(0)));
         if age < options.interval || !options.only_if_changed {
             return Ok(age >= options.interval);
         }
@@ -211,7 +214,7 @@ impl Shipper {
         let now = match self.tip {
             Some(tip) => Some(tip),
             None if applied == base.to.index => Some(base.to),
-            None => self.turn.point(applied).await?,
+            None => self.leader.point(applied).await?,
         };
         // Elections and changes of the members change nothing that is restored.
         Ok(now.is_none_or(|now| now.time != base.to.time))
@@ -220,14 +223,14 @@ impl Shipper {
     /// Sends the log up to `last`, which is applied.
     async fn ship(&mut self, last: u64) -> Result<()> {
         while let Some(from) = self.tip.filter(|tip| tip.index < last) {
-            let (core, first) = (self.turn.core.clone(), from.index + 1);
-            let read = self.turn.aside(move || {
+            let (core, first) = (self.leader.core.clone(), from.index + 1);
+            let read = self.leader.run_blocking(move || {
                 let entries = core.consensus.to_ship(first, last, SEGMENT)?;
                 Ok((from.after(&entries), entries))
             });
             let (to, entries) = read.await?;
             // The log of a follower that is sent a copy may have entries that were never committed.
-            if !self.turn.lasts() {
+            if !self.leader.is_current() {
                 return Ok(());
             }
             if entries.is_empty() {
@@ -235,19 +238,19 @@ impl Shipper {
                     first,
                     "the log is gone before it was backed up: a full backup follows"
                 );
-                (self.tip, self.base, self.is_rooted) = (None, None, false);
+                (self.tip, self.base, self.has_base) = (None, None, false);
                 break;
             }
             // With force an entry can be taken back that an earlier leader has applied, and sent as such.
             let voids = entries.iter().any(|entry| entry.voids());
-            let Turn { core, archive, options, .. } = &self.turn;
-            let name = self.turn.name(Kind::Segment { from, is_early: !self.is_rooted }, to);
+            let LeaderTerm { core, archive, options, .. } = &self.leader;
+            let name = self.leader.name(Kind::Segment { from, is_early: !self.has_base }, to);
             archive.write_segment(&name, entries, options).await?;
             self.tip = Some(to);
             self.base.take_if(|_| voids);
             core.consensus.keep_log_from(Some(to.index));
-            if self.is_rooted {
-                core.backing.reaches(to.index);
+            if self.has_base {
+                core.backups.reaches(to.index);
             }
         }
         Ok(())
@@ -255,34 +258,34 @@ impl Shipper {
 
     /// Copies the database, lets a segment end where the copy does, and sends that off.
     async fn begin_base(&mut self) -> Result<()> {
-        let core = self.turn.core.clone();
-        let cancel = Cancel::child([&core.backing.cancel]);
-        if self.turn.options.is_continuous() && self.tip.is_none() {
+        let core = self.leader.core.clone();
+        let cancel = Cancel::child([&core.backups.cancel]);
+        if self.leader.options.is_continuous() && self.tip.is_none() {
             core.consensus.keep_log_from(Some(core.consensus.database().applied_index()));
         }
-        let (copy, index) = match self.turn.copy(&cancel).await {
+        let (copy, index) = match self.leader.copy(&cancel).await {
             Ok(copied) => copied,
             Err(e) => {
                 self.bases.failed(&core, &e);
                 return Ok(());
             }
         };
-        let made = self.turn.now();
+        let made = self.leader.now();
         self.ship(index).await?;
         let to = match self.tip.filter(|tip| tip.index == index) {
             Some(tip) => tip,
             None => {
                 // Where the log does not tell, it is a point that nothing else leads to.
                 let unknown = Point { index, mark: random_u64()?, time: made };
-                let to = self.turn.point(index).await?.unwrap_or(unknown);
-                self.tip = self.turn.options.is_continuous().then_some(to);
-                self.is_rooted = false;
+                let to = self.leader.point(index).await?.unwrap_or(unknown);
+                self.tip = self.leader.options.is_continuous().then_some(to);
+                self.has_base = false;
                 to
             }
         };
-        let name = self.turn.name(Kind::Base { made }, to);
-        let upload = self.turn.clone().upload(name.clone(), copy, cancel.clone());
-        let task = env::spawn_tracked(&core.backing.tasks, upload.in_current_span());
+        let name = self.leader.name(Kind::Base { made }, to);
+        let upload = self.leader.clone().upload(name.clone(), copy, cancel.clone());
+        let task = env::spawn_tracked(&core.backups.tasks, upload.in_current_span());
         self.base = Some(name.clone());
         self.upload = Some(Upload { name, cancel, task });
         Ok(())
@@ -291,41 +294,41 @@ impl Shipper {
     /// Waits for the base that is on its way, if one is, and takes away what is not kept.
     async fn end_base(&mut self) {
         let Some(upload) = &mut self.upload else { return };
-        let uploaded = (&mut upload.task).await.unwrap_or_else(|_| Err(did_not_end()));
-        let (name, core) = (upload.name.clone(), self.turn.core.clone());
+        let uploaded = (&mut upload.task).await.unwrap_or_else(|_| Err(task_failed()));
+        let (name, core) = (upload.name.clone(), self.leader.core.clone());
         self.upload = None;
         if let Err(e) = uploaded {
             self.base = None;
-            self.tip.take_if(|_| !self.is_rooted);
+            self.tip.take_if(|_| !self.has_base);
             return self.bases.failed(&core, &e);
         }
-        self.is_rooted = self.tip.is_some();
-        core.backing.reaches(self.tip.unwrap_or(name.to).index);
+        self.has_base = self.tip.is_some();
+        core.backups.reaches(self.tip.unwrap_or(name.to).index);
         let message = format!("the database at log index {} is backed up as {name}", name.to.index);
         tracing::info!(index = name.to.index, %name, "the database is backed up");
         core.events.send(
             Event::new(EventKind::BackupMade, message).about(core.node_id()).at(name.to.index),
         );
-        match self.turn.prune().await {
+        match self.leader.prune().await {
             Ok(()) => self.bases.succeeded(&core),
             Err(e) => self.bases.failed(&core, &e),
         }
     }
 }
 
-impl Turn {
-    fn lasts(&self) -> bool {
+impl LeaderTerm {
+    fn is_current(&self) -> bool {
         let consensus = &self.core.consensus;
-        consensus.leads() && consensus.term() == self.term && consensus.failure().is_none()
+        consensus.is_leader() && consensus.term() == self.term && consensus.failure().is_none()
     }
 
     /// Makes sure that nobody has led since this turn began, and that all is applied that anybody before has sent.
     async fn confirm(&self) -> Result<()> {
         let consensus = &self.core.consensus;
-        let confirmed = env::timeout(CONFIRM, async {
+        let confirmed = env::timeout(CONFIRM_TIMEOUT, async {
             let index = consensus.read_index().await?;
             let applied = consensus.applied().wait_for(|applied| *applied >= index).await.is_ok();
-            Ok::<_, Error>(applied && self.lasts())
+            Ok::<_, Error>(applied && self.is_current())
         });
         if confirmed.await.unwrap_or(Ok(false))? {
             return Ok(());
@@ -344,19 +347,19 @@ impl Turn {
     }
 
     /// Does what may block. Closing waits for it, also where nobody else does any more.
-    async fn aside<T: Send + 'static>(
+    async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let kept = self.core.backing.tasks.token();
+        let kept = self.core.backups.tasks.token();
         let done = blocking::run(move || (work(), kept)).await;
-        done.map_or_else(|_| Err(did_not_end()), |(done, _)| done)
+        done.map_or_else(|_| Err(task_failed()), |(done, _)| done)
     }
 
     /// The point of this node's history at `index`; none where that is not applied, or the log does not tell any more.
     async fn point(&self, index: u64) -> Result<Option<Point>> {
         let core = self.core.clone();
-        self.aside(move || {
+        self.run_blocking(move || {
             if index > core.consensus.database().applied_index() {
                 return Ok(None);
             }
@@ -375,29 +378,29 @@ impl Turn {
         .await
     }
 
-    async fn copy(&self, cancel: &Cancel) -> Result<(Copied, u64)> {
-        let folder = self.core.loading()?.join(format!("{:016x}", random_u64()?));
+    async fn copy(&self, cancel: &Cancel) -> Result<(TempCopy, u64)> {
+        let folder = self.core.staging_dir()?.join(format!("{:016x}", random_u64()?));
         let (database, cancel) = (self.core.consensus.database().clone(), cancel.clone());
-        self.aside(move || {
+        self.run_blocking(move || {
             files::create_dir_all(&folder).map_err(|e| backup_failed("create", &folder, e))?;
-            let copy = Copied(folder);
+            let copy = TempCopy(folder);
             let index = database.copy_replica_to(&copy.file(), &cancel)?;
             Ok((copy, index))
         })
         .await
     }
 
-    async fn upload(self, name: Name, copy: Copied, cancel: Cancel) -> Result<()> {
+    async fn upload(self, name: Name, copy: TempCopy, cancel: Cancel) -> Result<()> {
         let (file, ends) = (copy.file(), cancel.clone());
         let uploaded = async {
-            self.aside(move || check_copy(&file, &ends)).await?;
+            self.run_blocking(move || check_copy(&file, &ends)).await?;
             // That of a deposed leader must not take the place of a newer one.
             self.archive
                 .write_base(&name, &copy.file(), &self.options, &cancel, self.confirm())
                 .await
         };
         let uploaded = uploaded.await;
-        let removed = self.aside(move || {
+        let removed = self.run_blocking(move || {
             drop(copy);
             Ok(())
         });
@@ -421,15 +424,15 @@ impl Turn {
 }
 
 /// A copy of the database, in a folder that goes with this.
-struct Copied(PathBuf);
+struct TempCopy(PathBuf);
 
-impl Copied {
+impl TempCopy {
     fn file(&self) -> PathBuf {
         self.0.join("base")
     }
 }
 
-impl Drop for Copied {
+impl Drop for TempCopy {
     fn drop(&mut self) {
         if let Err(e) = files::remove_dir_all(&self.0) {
             tracing::warn!(path = %self.0.display(), error = %e, "a copy for a backup is left");
@@ -438,7 +441,7 @@ impl Drop for Copied {
 }
 
 /// Without what a panic has said, which may be anything.
-pub(super) fn did_not_end() -> Error {
+pub(super) fn task_failed() -> Error {
     let message =
         "work on a backup did not end: check the credentials and the options of the store";
     Error::new(ErrorKind::Unavailable, "BACKUP_FAILED", message)

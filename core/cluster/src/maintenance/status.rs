@@ -15,7 +15,7 @@ use tracing::Instrument;
 use crate::ClusterCore;
 
 /// How often the application's recorder is told.
-const RECORDS: Duration = Duration::from_secs(2);
+const RECORD_INTERVAL: Duration = Duration::from_secs(2);
 
 impl ClusterCore {
     /// See `Node::status`.
@@ -30,7 +30,7 @@ impl ClusterCore {
         let build = self.build();
         let found = self.replica_check.found();
         let (running_reads, waiting_reads) = database.readers().load();
-        let (backup_index, backup_error) = self.backing.status();
+        let (backup_index, backup_error) = self.backups.status();
         Status {
             node_id: self.node_id().to_owned(),
             cluster_id: self.cluster_id(),
@@ -72,7 +72,7 @@ impl ClusterCore {
     pub(crate) fn known_members(&self) -> Vec<Member> {
         let answers = self.peers.answers();
         let lags = self.consensus.lags();
-        let mut snapshots = self.consensus.transfers().under_way();
+        let mut snapshots = self.consensus.transfers().in_progress();
         let applied_index = self.consensus.database().applied_index();
         let known = self.consensus.members().into_iter().map(|m| {
             let me = m.node_id == self.node_id();
@@ -107,7 +107,7 @@ impl ClusterCore {
         let why = self
             .stopped()
             .or_else(|| self.removed())
-            .or_else(|| self.check_not_missed().err())
+            .or_else(|| self.check_not_claimed().err())
             .or_else(|| self.consensus.database().halted().map(|halted| halted.error()));
         if let Some(why) = why {
             return Some(why.message().to_owned());
@@ -155,7 +155,7 @@ impl ClusterCore {
 }
 
 /// How long closing waits for the application's recorder.
-const END: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl ClusterCore {
     /// Tells the recorder that the node is gone. It is the application's code: whatever it does, closing goes on.
@@ -171,13 +171,13 @@ impl ClusterCore {
                 env::sleep(Duration::from_millis(1)).await;
             }
         };
-        let Ok(mut recorded) = env::timeout(END, free).await else { return };
+        let Ok(mut recorded) = env::timeout(FLUSH_TIMEOUT, free).await else { return };
         if !recorded.is_heard() {
             return;
         }
         let figures = figures(&self.status(), &self.counted());
-        let told = blocking::run(move || recorded.end(figures));
-        match env::timeout(END, told).await {
+        let flushed = blocking::run(move || recorded.end(figures));
+        match env::timeout(FLUSH_TIMEOUT, flushed).await {
             Ok(Ok(())) => {}
             Ok(Err(e)) => tracing::warn!(error = %e, "the recorder of metrics failed"),
             Err(_) => tracing::warn!("the recorder of metrics takes long: closing goes on"),
@@ -201,7 +201,7 @@ pub fn start(core: &Arc<ClusterCore>) {
             if stopped {
                 return;
             }
-            env::sleep(RECORDS).await;
+            env::sleep(RECORD_INTERVAL).await;
         }
     };
     env::spawn(task.in_current_span());

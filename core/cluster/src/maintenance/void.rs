@@ -13,7 +13,7 @@ use crate::proto::{self, Method};
 use crate::routing::leader::remaining_ms;
 
 /// What a member says when the leader asks it before a decision.
-struct Said {
+struct MemberProgress {
     node_id: String,
     applied_index: u64,
     halted_index: u64,
@@ -23,7 +23,7 @@ impl ClusterCore {
     /// Has the leader void the commands at log index `index`; returns the index of the decision.
     pub async fn void_on_leader(&self, index: u64, force: bool, deadline: Instant) -> Result<u64> {
         let request = proto::VoidRequest { index, force, timeout_ms: remaining_ms(deadline) };
-        let local = || self.carry_out_void(index, force);
+        let local = || self.handle_void(index, force);
         self.member_change(deadline, Method::VoidCommand, codec::encode(&request), local).await
     }
 
@@ -31,7 +31,7 @@ impl ClusterCore {
     ///
     /// # Errors
     /// `Config` (`CONFIG_VOID`) where a node is known to have applied them.
-    pub(crate) async fn carry_out_void(&self, index: u64, force: bool) -> Result<u64> {
+    pub(crate) async fn handle_void(&self, index: u64, force: bool) -> Result<u64> {
         // Only the leader may answer, even where there is nothing to do; and what it has applied is
         // known only once it knows that it leads.
         // Not an entry of its own, which would be applied behind what holds everything up.
@@ -57,7 +57,7 @@ impl ClusterCore {
             return Err(refused(format!("the entry at log index {index} holds no command")));
         }
         if !force && self.consensus.applying() == Some(index) {
-            return self.take_back(index).await.map_err(refused);
+            return self.void_running(index).await.map_err(refused);
         }
         if !force {
             self.check_nobody_applied(index).await?;
@@ -66,7 +66,7 @@ impl ClusterCore {
     }
 
     async fn check_nobody_applied(&self, index: u64) -> Result<()> {
-        let members = self.ask_members().await;
+        let members = self.member_progress().await;
         if let Some(ahead) = members.iter().find(|m| m.applied_index >= index) {
             return Err(refused(format!(
                 "{} has applied the entry at log index {index} and would differ from all others. Let \
@@ -86,11 +86,11 @@ impl ClusterCore {
     }
 
     /// What the other members that answer have applied.
-    async fn ask_members(&self) -> Vec<Said> {
+    async fn member_progress(&self) -> Vec<MemberProgress> {
         let others = self.consensus.members().into_iter().filter(|m| m.node_id != self.node_id());
         let asked = others.map(|m| async move {
             let pong = self.ping(&m.info.address, &m.node_id).await?;
-            Some(Said {
+            Some(MemberProgress {
                 node_id: m.node_id,
                 applied_index: pong.applied_index,
                 halted_index: pong.halted_index,
@@ -119,8 +119,8 @@ impl ClusterCore {
     }
 
     /// Hands the leadership to a voter that has applied what this node has not.
-    pub(super) async fn hand_over_if_halted(&self) {
-        let Some(halted) = self.consensus.database().halted().filter(|_| self.leads()) else {
+    pub(super) async fn transfer_if_halted(&self) {
+        let Some(halted) = self.consensus.database().halted().filter(|_| self.is_leader()) else {
             return;
         };
         let voters: Vec<_> = self
@@ -131,7 +131,7 @@ impl ClusterCore {
             .map(|m| m.node_id)
             .collect();
         let able = self
-            .ask_members()
+            .member_progress()
             .await
             .into_iter()
             .filter(|m| m.applied_index >= halted.index && voters.contains(&m.node_id))

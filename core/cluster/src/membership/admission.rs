@@ -17,7 +17,7 @@ use crate::consensus::{CurrentMembership, MemberChange, MemberEntry, MemberInfo}
 use crate::{ClusterCore, proto};
 
 /// How long the leader tries to reach a node that it is to let in: a new connection takes some round trips.
-const REACH: Duration = Duration::from_secs(4);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 impl ClusterCore {
     /// Carries out a join on this node, which must lead: see [`proto::JoinRequest`]. Others may join and leave
@@ -27,7 +27,7 @@ impl ClusterCore {
     /// `Config` (`CONFIG_NODE_ID`) where the name belongs to another node that is alive, `Conflict`
     /// (`MEMBER_REPLACED`) where it belongs to another directory by now, `Forbidden` (`FORBIDDEN_REMOVED`)
     /// where the node was removed, `Corruption` where its data is not that of the cluster.
-    pub(crate) async fn carry_out_join(
+    pub(crate) async fn handle_join(
         &self,
         request: &proto::JoinRequest,
     ) -> Result<proto::MemberResponse> {
@@ -37,7 +37,7 @@ impl ClusterCore {
             return Err(no_level_yet());
         }
         if request.prepare {
-            return self.make_way(request, index).await;
+            return self.remove_predecessor(request, index).await;
         }
         let id = &request.node_id;
         let (mut was_member, mut stored) = (false, false);
@@ -63,20 +63,20 @@ impl ClusterCore {
                 continue;
             };
             was_member = true;
-            let told =
+            let update =
                 |joining| MemberChange::Set(id.clone(), MemberInfo { joining, ..info.clone() });
             let changes = match (info.wanted, member.role) {
                 // The cluster has the voters that it keeps.
-                _ if info.joining && !has_room(&seen) => vec![told(false)],
+                _ if info.joining && !has_voter_slot(&seen) => vec![update(false)],
                 (Role::Voter, Role::Learner) if info.joining => {
                     if !stored {
                         self.consensus.wait_until_stored(&seen, id, index).await?;
                         stored = true;
                         // A lot may have happened meanwhile.
-                        self.consensus.check_leads()?;
+                        self.consensus.check_leader()?;
                         continue;
                     }
-                    vec![told(false), MemberChange::Promote(id.clone())]
+                    vec![update(false), MemberChange::Promote(id.clone())]
                 }
                 (Role::Learner, Role::Voter) => {
                     self.check_quorum_without(id, &seen).await?;
@@ -93,7 +93,7 @@ impl ClusterCore {
     }
 
     /// Removes the earlier member whose directory the request names, and says who has the name then.
-    async fn make_way(
+    async fn remove_predecessor(
         &self,
         request: &proto::JoinRequest,
         mut index: u64,
@@ -102,7 +102,7 @@ impl ClusterCore {
             let seen = self.consensus.current_membership().await?;
             let listed = seen.find(&request.node_id);
             let directory = |member: &MemberEntry| directory_to_proto(member.info.directory);
-            let may_go = |member: &MemberEntry| {
+            let is_replaced = |member: &MemberEntry| {
                 let directory = directory(member);
                 request.replaces.as_ref() == Some(&directory) && directory != request.directory
                     || Mistake::LatePrepare.is_made()
@@ -110,7 +110,7 @@ impl ClusterCore {
             if listed.as_ref().is_some_and(|member| directory(member) != request.directory) {
                 self.refuse_if_elsewhere(request, &seen).await?;
             }
-            if !listed.as_ref().is_some_and(may_go) {
+            if !listed.as_ref().is_some_and(is_replaced) {
                 let listed = listed.map(|member| proto::ListedMember {
                     directory: directory(&member),
                     votes: member.role == Role::Voter,
@@ -131,7 +131,7 @@ impl ClusterCore {
         request: &proto::JoinRequest,
         seen: &CurrentMembership,
     ) -> Result<()> {
-        let me = (request.node_id == self.node_id()).then(|| self.identities.instance());
+        let me = (request.node_id == self.node_id()).then(|| self.request_ids.instance());
         if let Some(member) = seen.find(&request.node_id) {
             let instance = match &me {
                 Some(mine) => Some(mine.clone()),
@@ -148,7 +148,7 @@ impl ClusterCore {
         if me.is_some() {
             return Ok(());
         }
-        match self.try_ping(&request.address, &request.node_id, REACH).await {
+        match self.try_ping(&request.address, &request.node_id, CONNECT_TIMEOUT).await {
             Ok(pong) if pong.instance == request.instance => return Ok(()),
             // It says which of the two must be upgraded.
             Err(e) if e.code() == "FORBIDDEN_VERSION" => return Err(e),
@@ -236,7 +236,7 @@ fn role(request: &proto::JoinRequest) -> Role {
 }
 
 /// Whether one more member may vote.
-pub(super) fn has_room(seen: &CurrentMembership) -> bool {
+pub(super) fn has_voter_slot(seen: &CurrentMembership) -> bool {
     seen.voter_policy().is_none_or(|policy| seen.voters() < policy.voters as usize)
 }
 

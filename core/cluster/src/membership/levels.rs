@@ -14,13 +14,13 @@ use crate::ClusterCore;
 use crate::consensus::{CurrentMembership, MemberEntry};
 
 /// How often the leader looks whether all members can do more...
-const LOOK: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// ...and how often at least is looked whether this node leads, where nothing says that it has changed.
-const REST: Duration = Duration::from_secs(60);
+const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 
 impl ClusterCore {
     /// From here on this node says to others at which level its cluster is.
-    pub(crate) fn say_level(&self) {
+    pub(crate) fn publish_level(&self) {
         self.identity.follow_level(self.consensus.database().level());
     }
 
@@ -57,7 +57,7 @@ impl ClusterCore {
         let others = members.iter().filter(|m| m.node_id != self.node_id());
         let asked = join_all(others.map(|m| self.newest_level_of(m))).await;
         let known = asked.into_iter().chain([Some(build.newest_level)]).min().flatten()?;
-        let coming = self.known_by_founders(&members).await;
+        let coming = self.supported_by_initial_peers(&members).await;
         if members.len() == 1 && coming.contains(&None) {
             // All of them have met, and one is away again: it may know no more than this.
             return Some(build.oldest_level);
@@ -72,16 +72,16 @@ impl ClusterCore {
     }
 
     /// The newest levels of those in `peers` that have not joined yet; none for one that does not answer.
-    async fn known_by_founders(&self, members: &[MemberEntry]) -> Vec<Option<u32>> {
-        if members.len() >= self.founders.len() {
+    async fn supported_by_initial_peers(&self, members: &[MemberEntry]) -> Vec<Option<u32>> {
+        if members.len() >= self.initial_peers.len() {
             return Vec::new();
         }
         let is_other = |address: &&String| {
             !self.is_own(address) && !members.iter().any(|m| m.info.address == **address)
         };
-        let others = self.founders.iter().filter(is_other).cloned().collect();
-        let hellos = self.greet_all(others).await.into_iter();
-        hellos
+        let others = self.initial_peers.iter().filter(is_other).cloned().collect();
+        let handshakes = self.handshake_all(others).await.into_iter();
+        handshakes
             // One that says where it is has been a member.
             .filter(|(_, hello)| hello.as_ref().map_or(true, |peer| peer.address.is_none()))
             .map(|(_, hello)| Some(hello.ok()?.build.newest_level))
@@ -107,17 +107,17 @@ pub fn start(core: &Arc<ClusterCore>) {
                 return;
             }
             // Before it is looked: nothing may change in between.
-            let mut news = core.consensus.watch_leader();
-            if !core.leads() {
+            let mut leader_watch = core.consensus.watch_leader();
+            if !core.is_leader() {
                 drop(core);
-                news.changed(env::now() + REST).await;
+                leader_watch.changed(env::now() + IDLE_INTERVAL).await;
                 continue;
             }
             if let Err(e) = core.raise_level().await {
                 tracing::debug!(error = %e, "the apply level is left as it is for now");
             }
             drop(core);
-            env::sleep(LOOK).await;
+            env::sleep(POLL_INTERVAL).await;
         }
     };
     env::spawn(task.in_current_span());

@@ -9,7 +9,7 @@ use quorumlite_base::status::Member;
 use quorumlite_transport::{CallError, Lane};
 
 use crate::ClusterCore;
-use crate::bootstrap::join::Wanted;
+use crate::bootstrap::join::JoinOptions;
 use crate::config::Config;
 use crate::consensus::{MemberEntry, codec};
 use crate::proto::{self, Method};
@@ -45,7 +45,7 @@ impl ClusterCore {
             self.consensus.forget_address(node_id, address);
         }
         let pong = codec::decode(answer.map_err(CallError::into_error)?, "the answer to a ping")?;
-        self.hear_membership(&pong);
+        self.record_membership(&pong);
         Ok(pong)
     }
 
@@ -57,7 +57,7 @@ impl ClusterCore {
 
     /// All members, each asked how it is.
     pub async fn ping_members(&self) -> Vec<Member> {
-        self.ask_peers().await;
+        self.poll_all().await;
         self.known_members()
     }
 
@@ -66,13 +66,13 @@ impl ClusterCore {
     ///
     /// # Errors
     /// `Config` (`CONFIG_NODE_ID`).
-    pub(crate) async fn refuse_if_running_elsewhere(&self, wanted: &Wanted) -> Result<()> {
+    pub(crate) async fn refuse_if_running_elsewhere(&self, wanted: &JoinOptions) -> Result<()> {
         let me = self.consensus.members().into_iter().find(|m| m.node_id == self.node_id());
         let elsewhere =
             |me: &MemberEntry| !me.info.address.is_empty() && me.info.address != wanted.address;
         if let Some(me) = me.filter(elsewhere)
             && let Some(pong) = self.ping(&me.info.address, &me.node_id).await
-            && pong.instance != self.identities.instance()
+            && pong.instance != self.request_ids.instance()
         {
             return Err(belongs_to(&me));
         }

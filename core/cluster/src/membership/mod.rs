@@ -1,10 +1,10 @@
 //! Who belongs to the cluster, who votes, and which builds may take part: changed on the leader, asked for anywhere.
 
 mod admission;
+mod changes;
 pub(super) mod levels;
-mod member_changes;
 mod members;
 pub(super) mod removal;
 mod transfer;
 mod voter_choice;
-pub(super) mod voter_keeper;
+pub(super) mod voter_manager;

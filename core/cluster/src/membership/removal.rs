@@ -12,9 +12,9 @@ use quorumlite_base::sync::Mutex;
 use crate::{ClusterCore, proto};
 
 /// How often a member that starts again, and hears of no leader, asks the others.
-const ASK: Duration = Duration::from_millis(250);
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How often is looked whether there is a leader.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The term and index of a committed membership without this node; none where there is none.
 #[derive(Default)]
@@ -32,7 +32,7 @@ impl ClusterCore {
     }
 
     /// Takes in what another member has said of the membership.
-    pub(super) fn hear_membership(&self, pong: &proto::PingResponse) {
+    pub(super) fn record_membership(&self, pong: &proto::PingResponse) {
         let Some(known) = pong.membership else { return };
         // A node that joins is not in the memberships before that.
         if !pong.listed
@@ -51,17 +51,17 @@ impl ClusterCore {
     }
 
     /// Asks the other members until one of them knows that this node was removed.
-    pub(crate) async fn learn_removal(&self) {
+    pub(crate) async fn wait_for_removal(&self) {
         loop {
-            self.ask_for_membership().await;
+            self.poll_membership().await;
             if self.removed().is_some() {
                 return;
             }
-            env::sleep(ASK).await;
+            env::sleep(STARTUP_POLL_INTERVAL).await;
         }
     }
 
-    async fn ask_for_membership(&self) {
+    async fn poll_membership(&self) {
         let members = self.consensus.members();
         let others = members.iter().filter(|m| m.node_id != self.node_id());
         futures_util::future::join_all(others.map(|m| self.answers(m))).await;
@@ -74,10 +74,10 @@ pub fn start(core: &Arc<ClusterCore>) {
     env::spawn(async move {
         while let Some(core) = weak.upgrade().filter(|core| core.stopped().is_none()) {
             if core.consensus.leader().is_none() && core.removed().is_none() {
-                core.ask_for_membership().await;
+                core.poll_membership().await;
             }
             drop(core);
-            env::sleep(LOOK).await;
+            env::sleep(POLL_INTERVAL).await;
         }
     });
 }

@@ -6,14 +6,14 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::role::Role;
 
-use super::member_changes::unknown_member;
+use super::changes::unknown_member;
 use crate::ClusterCore;
 use crate::consensus::codec;
 use crate::proto::{self, Method};
 use crate::routing::leader::remaining_ms;
 
 /// How often is looked who leads, while nothing else says that it has changed.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl ClusterCore {
     /// Hands leadership over and waits until the new leader is known. It is asked for once.
@@ -27,7 +27,7 @@ impl ClusterCore {
             timeout_ms: remaining_ms(deadline),
             ..Default::default()
         };
-        let local = || self.carry_out_transfer(node_id);
+        let local = || self.handle_transfer(node_id);
         let body = codec::encode(&request);
         let term = self.member_change(deadline, Method::TransferLeadership, body, local).await?;
         let mut watch = self.consensus.watch_leader();
@@ -38,7 +38,7 @@ impl ClusterCore {
                 Some(leader) if now > term => format!("{leader} leads now"),
                 _ if env::now() >= deadline => "nobody has in time".to_owned(),
                 _ => {
-                    watch.changed(deadline.min(env::now() + LOOK)).await;
+                    watch.changed(deadline.min(env::now() + POLL_INTERVAL)).await;
                     if let Some(e) = self.stopped() {
                         return Err(e);
                     }
@@ -54,8 +54,8 @@ impl ClusterCore {
     }
 
     /// Hands over from this node, which must lead, and returns the term in which it has led.
-    pub(crate) async fn carry_out_transfer(&self, node_id: &str) -> Result<u64> {
-        self.consensus.check_leads()?;
+    pub(crate) async fn handle_transfer(&self, node_id: &str) -> Result<u64> {
+        self.consensus.check_leader()?;
         let term = self.consensus.term();
         let members = self.consensus.members();
         let Some(member) = members.iter().find(|m| m.node_id == node_id) else {

@@ -21,9 +21,9 @@ pub(super) struct Candidate {
     /// Empty: it fails alone.
     pub(super) failure_domain: String,
     /// In whose place it votes.
-    pub(super) stands_in_for: Option<String>,
+    pub(super) substitute_for: Option<String>,
     /// Whether it answers.
-    pub(super) answers: bool,
+    pub(super) reachable: bool,
     /// How long that has been so.
     pub(super) since: Duration,
     /// Whether it has the log, but for its end.
@@ -37,8 +37,8 @@ pub(super) enum Choice {
     Promote(String),
     /// A voter becomes a learner.
     Demote(String),
-    /// Both at once. `seat`: the member in whose place it votes from then on, if in anybody's.
-    Replace { voter: String, by: String, seat: Option<String> },
+    /// Both at once. `replaces`: the member in whose place it votes from then on, if in anybody's.
+    Replace { voter: String, by: String, replaces: Option<String> },
     /// A member that was away for long is removed.
     Remove(String),
 }
@@ -48,13 +48,13 @@ impl Candidate {
     fn is_ready(&self, policy: &VoterPolicy) -> bool {
         !self.votes
             && self.may_vote
-            && self.answers
+            && self.reachable
             && self.caught_up
             && self.since >= policy.replace_after
     }
 
-    fn is_away(&self, at_least: Duration) -> bool {
-        !self.answers && self.since >= at_least
+    fn is_down(&self, at_least: Duration) -> bool {
+        !self.reachable && self.since >= at_least
     }
 }
 
@@ -67,19 +67,19 @@ pub(super) fn choose(members: &[Candidate], policy: &VoterPolicy) -> Option<Choi
     }
     let wanted = policy.voters as usize;
     let choices = [
-        (voters.len() > wanted).then(|| one_too_many(&voters)).flatten(),
-        replace_one_away(members, &voters, policy),
-        (voters.len() < wanted).then(|| one_too_few(members, policy)).flatten(),
-        give_back_seat(members, &voters, policy),
+        (voters.len() > wanted).then(|| demote_surplus(&voters)).flatten(),
+        replace_failed(members, &voters, policy),
+        (voters.len() < wanted).then(|| promote_missing(members, policy)).flatten(),
+        reinstate(members, &voters, policy),
         spread(members, &voters, policy),
-        remove_one_gone(members, policy),
+        remove_failed(members, policy),
     ];
     // They keep to that by themselves; whoever adds one cannot forget it.
     choices.into_iter().flatten().find(|choice| is_quorum(&after(members, choice)))
 }
 
 fn is_quorum(voters: &[&Candidate]) -> bool {
-    voters.iter().filter(|m| m.answers).count() > voters.len() / 2
+    voters.iter().filter(|m| m.reachable).count() > voters.len() / 2
 }
 
 /// The voters that there are once a choice is carried out.
@@ -93,7 +93,7 @@ fn after<'a>(members: &'a [Candidate], choice: &Choice) -> Vec<&'a Candidate> {
 }
 
 /// How unevenly the voters are spread over failure domains: the sum of the squares.
-fn crowding(voters: &[&Candidate]) -> usize {
+fn imbalance(voters: &[&Candidate]) -> usize {
     let mut domains = BTreeMap::<_, usize>::new();
     for m in voters {
         // One without a label shares nothing with anybody.
@@ -105,79 +105,76 @@ fn crowding(voters: &[&Candidate]) -> usize {
 
 /// The best of `choices`: it leaves the voters spread best, and among equals comes first.
 fn best(members: &[Candidate], choices: impl Iterator<Item = Choice>) -> Option<Choice> {
-    choices.min_by_key(|choice| crowding(&after(members, choice)))
+    choices.min_by_key(|choice| imbalance(&after(members, choice)))
 }
 
-fn one_too_many(voters: &[&Candidate]) -> Option<Choice> {
+fn demote_surplus(voters: &[&Candidate]) -> Option<Choice> {
     let others = voters.iter().filter(|m| !m.leads);
     let without = |gone: &str| {
         let left: Vec<_> = voters.iter().copied().filter(|m| m.node_id != gone).collect();
-        crowding(&left)
+        imbalance(&left)
     };
-    let least = others.min_by_key(|m| (m.answers, m.stands_in_for.is_none(), without(&m.node_id)));
+    let least =
+        others.min_by_key(|m| (m.reachable, m.substitute_for.is_none(), without(&m.node_id)));
     least.map(|m| Choice::Demote(m.node_id.clone()))
 }
 
-fn one_too_few(members: &[Candidate], policy: &VoterPolicy) -> Option<Choice> {
+fn promote_missing(members: &[Candidate], policy: &VoterPolicy) -> Option<Choice> {
     let ready = members.iter().filter(|m| m.is_ready(policy));
     best(members, ready.map(|m| Choice::Promote(m.node_id.clone())))
 }
 
-fn replace_one_away(
+fn replace_failed(
     members: &[Candidate],
     voters: &[&Candidate],
     policy: &VoterPolicy,
 ) -> Option<Choice> {
-    let away = voters.iter().find(|m| m.is_away(policy.replace_after))?;
-    let seat = away.stands_in_for.as_ref().unwrap_or(&away.node_id);
+    let away = voters.iter().find(|m| m.is_down(policy.replace_after))?;
+    let replaces = away.substitute_for.as_ref().unwrap_or(&away.node_id);
     let ready = members.iter().filter(|m| m.is_ready(policy));
     let replace = |m: &Candidate| Choice::Replace {
         voter: away.node_id.clone(),
         by: m.node_id.clone(),
         // Whoever comes back to its own seat stands in for nobody.
-        seat: Some(seat.clone()).filter(|seat| *seat != m.node_id),
+        replaces: Some(replaces.clone()).filter(|replaces| *replaces != m.node_id),
     };
     best(members, ready.map(replace))
 }
 
 /// A member that is back votes again in place of the one that stood in for it, unless the voters are spread
 /// better as they are.
-fn give_back_seat(
-    members: &[Candidate],
-    voters: &[&Candidate],
-    policy: &VoterPolicy,
-) -> Option<Choice> {
-    let back = |deputy: &&Candidate| {
-        let owner = deputy.stands_in_for.as_ref()?;
+fn reinstate(members: &[Candidate], voters: &[&Candidate], policy: &VoterPolicy) -> Option<Choice> {
+    let back = |substitute: &&Candidate| {
+        let owner = substitute.substitute_for.as_ref()?;
         let owner = members.iter().find(|m| m.node_id == *owner && m.is_ready(policy))?;
         Some(Choice::Replace {
-            voter: deputy.node_id.clone(),
+            voter: substitute.node_id.clone(),
             by: owner.node_id.clone(),
-            seat: None,
+            replaces: None,
         })
     };
-    let now = crowding(voters);
-    voters.iter().filter_map(back).find(|choice| crowding(&after(members, choice)) <= now)
+    let now = imbalance(voters);
+    voters.iter().filter_map(back).find(|choice| imbalance(&after(members, choice)) <= now)
 }
 
 fn spread(members: &[Candidate], voters: &[&Candidate], policy: &VoterPolicy) -> Option<Choice> {
-    let now = crowding(voters);
+    let now = imbalance(voters);
     let ready: Vec<_> = members.iter().filter(|m| m.is_ready(policy)).collect();
     let replaceable = voters.iter().filter(|m| !m.leads);
     let swaps = replaceable.flat_map(|voter| {
         ready.iter().map(|by| Choice::Replace {
             voter: voter.node_id.clone(),
             by: by.node_id.clone(),
-            seat: None,
+            replaces: None,
         })
     });
-    best(members, swaps).filter(|choice| crowding(&after(members, choice)) < now)
+    best(members, swaps).filter(|choice| imbalance(&after(members, choice)) < now)
 }
 
 /// A voter is not removed: while nobody can vote in its place, it may be needed again.
-fn remove_one_gone(members: &[Candidate], policy: &VoterPolicy) -> Option<Choice> {
+fn remove_failed(members: &[Candidate], policy: &VoterPolicy) -> Option<Choice> {
     let away = policy.remove_after?;
-    let gone = members.iter().find(|m| !m.votes && m.is_away(away))?;
+    let gone = members.iter().find(|m| !m.votes && m.is_down(away))?;
     Some(Choice::Remove(gone.node_id.clone()))
 }
 

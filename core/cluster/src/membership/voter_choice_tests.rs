@@ -13,8 +13,8 @@ fn member(node_id: &str, votes: bool) -> Candidate {
         leads: false,
         may_vote: true,
         failure_domain: String::new(),
-        stands_in_for: None,
-        answers: true,
+        substitute_for: None,
+        reachable: true,
         since: LONG,
         caught_up: true,
     }
@@ -29,7 +29,7 @@ fn cluster(count: usize, voters: usize) -> Vec<Candidate> {
 }
 
 fn away(member: &mut Candidate, since: Duration) {
-    (member.answers, member.since, member.caught_up) = (false, since, false);
+    (member.reachable, member.since, member.caught_up) = (false, since, false);
 }
 
 fn in_domains(members: &mut [Candidate], domains: &[&str]) {
@@ -38,26 +38,26 @@ fn in_domains(members: &mut [Candidate], domains: &[&str]) {
     }
 }
 
-fn replace(voter: &str, by: &str, seat: Option<&str>) -> Option<Choice> {
+fn replace(voter: &str, by: &str, replaces: Option<&str>) -> Option<Choice> {
     Some(Choice::Replace {
         voter: voter.to_owned(),
         by: by.to_owned(),
-        seat: seat.map(str::to_owned),
+        replaces: replaces.map(str::to_owned),
     })
 }
 
-fn carry_out(members: &mut Vec<Candidate>, choice: &Choice) {
-    let mut set = |id: &str, votes: bool, seat: Option<String>| {
+fn apply(members: &mut Vec<Candidate>, choice: &Choice) {
+    let mut set = |id: &str, votes: bool, replaces: Option<String>| {
         let member = members.iter_mut().find(|m| m.node_id == id).expect("a member");
         assert_ne!(member.votes, votes, "{choice:?} changes nothing");
-        (member.votes, member.stands_in_for) = (votes, seat);
+        (member.votes, member.substitute_for) = (votes, replaces);
     };
     match choice {
         Choice::Promote(id) => set(id, true, None),
         Choice::Demote(id) => set(id, false, None),
-        Choice::Replace { voter, by, seat } => {
+        Choice::Replace { voter, by, replaces } => {
             set(voter, false, None);
-            set(by, true, seat.clone());
+            set(by, true, replaces.clone());
         }
         Choice::Remove(id) => members.retain(|m| m.node_id != *id),
     }
@@ -91,9 +91,9 @@ fn who_comes_back_gets_its_vote_back_after_a_while() {
     let mut members = cluster(4, 3);
     away(&mut members[1], LONG);
     let choice = choose(&members, &policy).expect("a replacement");
-    carry_out(&mut members, &choice);
+    apply(&mut members, &choice);
     assert_eq!(choose(&members, &policy), None);
-    (members[1].answers, members[1].caught_up) = (true, true);
+    (members[1].reachable, members[1].caught_up) = (true, true);
     members[1].since = Duration::from_secs(3);
     assert_eq!(choose(&members, &policy), None, "it may go again");
     members[1].since = LONG;
@@ -111,7 +111,7 @@ fn the_number_of_voters_is_kept() {
     assert_eq!(choose(&cluster(3, 1), &policy), Some(Choice::Promote("n2".to_owned())));
     let mut members = cluster(5, 5);
     assert_eq!(choose(&members, &policy), Some(Choice::Demote("n2".to_owned())), "not the leader");
-    members[3].stands_in_for = Some("n9".to_owned());
+    members[3].substitute_for = Some("n9".to_owned());
     assert_eq!(choose(&members, &policy), Some(Choice::Demote("n4".to_owned())));
     away(&mut members[4], Duration::ZERO);
     assert_eq!(choose(&members, &policy), Some(Choice::Demote("n5".to_owned())));
@@ -130,7 +130,7 @@ fn voters_are_spread_over_failure_domains() {
     // A seat is not given back where that would crowd the voters.
     let mut members = cluster(4, 4);
     in_domains(&mut members, &["a", "b", "a", "c"]);
-    (members[2].votes, members[3].stands_in_for) = (false, Some("n3".to_owned()));
+    (members[2].votes, members[3].substitute_for) = (false, Some("n3".to_owned()));
     assert_eq!(choose(&members, &policy), None);
 }
 
@@ -164,8 +164,8 @@ fn a_member_that_comes_and_goes_moves_no_votes() {
         let mut members = cluster(4, 3);
         for second in 0..1_000 {
             let since = Duration::from_secs(second % 29);
-            let answers = second / 29 % 2 == 0;
-            (members[flapping].answers, members[flapping].since) = (answers, since);
+            let reachable = second / 29 % 2 == 0;
+            (members[flapping].reachable, members[flapping].since) = (reachable, since);
             assert_eq!(choose(&members, &policy), None, "n{} at {second}", flapping + 1);
         }
     }
@@ -175,14 +175,14 @@ fn random_cluster(random: &mut Random) -> Vec<Candidate> {
     let count = 1 + random.below(9);
     let mut members = cluster(count, 1 + random.below(count));
     for member in &mut members {
-        let seat = format!("n{}", 1 + random.below(10));
-        member.answers = member.leads || random.below(3) > 0;
+        let replaces = format!("n{}", 1 + random.below(10));
+        member.reachable = member.leads || random.below(3) > 0;
         member.since = [Duration::ZERO, Duration::from_secs(29), LONG][random.below(3)];
         member.caught_up = random.below(4) > 0;
         member.may_vote = random.below(5) > 0;
         member.failure_domain = ["", "a", "b", "c"][random.below(4)].to_owned();
-        if member.votes && seat != member.node_id && random.below(3) == 0 {
-            member.stands_in_for = Some(seat);
+        if member.votes && replaces != member.node_id && random.below(3) == 0 {
+            member.substitute_for = Some(replaces);
         }
     }
     members
@@ -206,18 +206,18 @@ fn a_majority_always_answers_and_the_changes_end() {
                 && members.iter().any(|m| m.leads && m.node_id == *voter)
             {
                 // It hands over first.
-                let next = members.iter().position(|m| m.votes && m.answers && !m.leads);
+                let next = members.iter().position(|m| m.votes && m.reachable && !m.leads);
                 let next = next.expect("somebody to lead");
                 members.iter_mut().for_each(|m| m.leads = false);
                 members[next].leads = true;
             }
-            carry_out(&mut members, &choice);
+            apply(&mut members, &choice);
             assert!(is_quorum(&members.iter().filter(is_voter).collect::<Vec<_>>()), "{choice:?}");
             let count = |members: &[Candidate]| members.iter().filter(is_voter).count();
             let wanted = policy.voters as usize;
             assert!(count(&members).abs_diff(wanted) <= count(&before).abs_diff(wanted));
             let state: Vec<_> =
-                members.iter().map(|m| (m.votes, m.stands_in_for.clone())).collect();
+                members.iter().map(|m| (m.votes, m.substitute_for.clone())).collect();
             assert!(!past.contains(&state), "{choice:?} leads back: {begun:?}");
             past.push(state);
         }

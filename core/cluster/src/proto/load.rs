@@ -20,7 +20,7 @@ pub(crate) mod load_entry {
     #[derive(Clone, PartialEq, prost::Oneof)]
     pub enum Act {
         #[prost(message, tag = "2")]
-        Keep(super::LoadPiece),
+        Keep(super::LoadChunk),
         #[prost(message, tag = "3")]
         Install(super::LoadEnd),
         #[prost(message, tag = "4")]
@@ -30,7 +30,7 @@ pub(crate) mod load_entry {
 
 /// A piece of the file.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct LoadPiece {
+pub struct LoadChunk {
     /// Its place, from 0 on. The first one ends every other load.
     #[prost(uint64, tag = "1")]
     pub number: u64,

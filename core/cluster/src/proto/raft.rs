@@ -48,7 +48,7 @@ pub struct MemberNode {
     #[prost(uint32, tag = "6")]
     pub wanted: u32,
     #[prost(string, tag = "7")]
-    pub stands_in_for: String,
+    pub substitute_for: String,
     #[prost(bool, tag = "8")]
     pub leaving: bool,
     #[prost(bool, tag = "9")]
@@ -120,15 +120,15 @@ pub struct AppendRequest {
     pub directory: Vec<u8>,
     /// When it was sent; older nodes do not tell.
     #[prost(message, optional, tag = "9")]
-    pub echo: Option<Echo>,
+    pub echo: Option<TimestampEcho>,
 }
 
 /// A reading of a follower's clock that comes back to it; see `consensus/echo.rs`.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
-pub struct Echo {
+pub struct TimestampEcho {
     /// That of its last answer, where there was one lately.
     #[prost(fixed64, optional, tag = "1")]
-    pub stamp: Option<u64>,
+    pub timestamp: Option<u64>,
     /// For how long the leader has had it.
     #[prost(uint64, tag = "2")]
     pub held_us: u64,
@@ -144,9 +144,9 @@ pub struct AppendResponse {
     pub log_id: Option<LogId>,
     #[prost(message, optional, tag = "3")]
     pub vote: Option<Vote>,
-    /// To be sent back in an [`Echo`]; older nodes have none.
+    /// To be sent back in an [`TimestampEcho`]; older nodes have none.
     #[prost(fixed64, optional, tag = "4")]
-    pub stamp: Option<u64>,
+    pub timestamp: Option<u64>,
 }
 
 /// Raft's RequestVote, and the Pre-Vote (Raft thesis 9.6).

@@ -13,7 +13,7 @@ pub struct ExecuteRequest {
     pub timeout_ms: u64,
     /// The turn in which it is proposed; 0 for none.
     #[prost(fixed64, tag = "3")]
-    pub turn: u64,
+    pub reservation: u64,
 }
 
 /// Writes on their way to the leader, to be carried out one after the other, each for itself.
@@ -43,10 +43,10 @@ pub struct GroupResult {
 
 /// A transaction asks for a turn, or ends it.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct TurnRequest {
+pub struct ReservationRequest {
     /// Chosen by who asks; never 0.
     #[prost(fixed64, tag = "1")]
-    pub turn: u64,
+    pub reservation: u64,
     /// Who asks.
     #[prost(string, tag = "2")]
     pub node_id: String,

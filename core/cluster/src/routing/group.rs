@@ -11,11 +11,11 @@ use quorumlite_base::statement::Statement;
 use quorumlite_sqlite::{CommandResult, Key, refuse_early, result_dropped};
 use quorumlite_transport::WireError;
 
+use super::dispatch::{deadline, deadline_exceeded, replaced};
 use super::leader::{MAX_ATTEMPT, Request, maybe_applied, remaining_ms};
-use super::router::{deadline, replaced, too_late};
 use super::writes::check_size;
 use crate::ClusterCore;
-use crate::consensus::{MAX_COMMANDS, Proposed, codec, time_on_the_way};
+use crate::consensus::{MAX_COMMANDS, Proposed, codec, transfer_time};
 use crate::proto::{self, Method};
 
 /// What the results of a group may take in a message, in bytes: as much as those of one write.
@@ -40,17 +40,17 @@ impl ClusterCore {
     ) -> Vec<CommandResult> {
         let mut refusals = Vec::with_capacity(writes.len());
         for GroupedWrite { statement, .. } in writes {
-            refusals.push(self.refuse(statement, deadline).await.err());
+            refusals.push(self.validate(statement, deadline).await.err());
         }
         let accepted = writes.iter().zip(&refusals).filter(|(_, refusal)| refusal.is_none());
         let accepted: Vec<_> =
-            accepted.map(|(write, _)| (write, self.identities.begin())).collect();
+            accepted.map(|(write, _)| (write, self.request_ids.begin())).collect();
         let mut bytes = 0;
         let commands: Vec<_> = accepted
             .iter()
-            .map(|(GroupedWrite { statement, key }, identity)| {
+            .map(|(GroupedWrite { statement, key }, request_id)| {
                 bytes += statement.size();
-                identity.command(std::slice::from_ref(statement), &[], key.as_ref())
+                request_id.command(std::slice::from_ref(statement), &[], key.as_ref())
             })
             .collect();
         let sent = match commands.len() {
@@ -68,7 +68,7 @@ impl ClusterCore {
     }
 
     /// What is wrong with a write before it goes anywhere.
-    async fn refuse(&self, statement: &Statement, deadline: Instant) -> Result<()> {
+    async fn validate(&self, statement: &Statement, deadline: Instant) -> Result<()> {
         check_size(statement.size(), 1)?;
         refuse_early(std::slice::from_ref(statement))?;
         self.preflight(std::iter::once(statement.sql.as_str()), deadline).await
@@ -81,14 +81,14 @@ impl ClusterCore {
         deadline: Instant,
     ) -> Result<Vec<CommandResult>> {
         // It is sent again after that: no leader shall keep many copies. To the leader, and from there to the others.
-        let attempt = MAX_ATTEMPT + time_on_the_way(2 * bytes);
+        let attempt = MAX_ATTEMPT + transfer_time(2 * bytes);
         let timeout_ms = remaining_ms(deadline.min(env::now() + attempt));
         let body = codec::encode(&proto::GroupRequest { commands: commands.clone(), timeout_ms });
         let local = || async {
-            let room = self.consensus.room(bytes, 0).await;
+            let permit = self.consensus.queue_permit(bytes, 0).await;
             let commands = commands.iter().cloned().map(Proposed::from_proto);
             let commands = commands.collect::<Result<_>>()?;
-            self.consensus.propose_together(commands, room).await.map(|few| few.into_vec())
+            self.consensus.propose_together(commands, permit).await.map(|few| few.into_vec())
         };
         let request = Request::new(Method::ExecuteGroup, body);
         self.on_leader(false, deadline, request, local, |body| {
@@ -99,7 +99,7 @@ impl ClusterCore {
     }
 
     /// Carries out writes of another node.
-    pub(super) async fn answer_group(&self, body: Bytes) -> Result<Bytes> {
+    pub(super) async fn handle_group(&self, body: Bytes) -> Result<Bytes> {
         let bytes = body.len();
         let proto::GroupRequest { commands, timeout_ms } = codec::decode(body, "writes")?;
         if commands.len() > MAX_COMMANDS {
@@ -116,7 +116,7 @@ impl ClusterCore {
                     refusals.push(None);
                 }
                 // An earlier leader may have proposed it.
-                Err(e) if e.kind() == ErrorKind::Timeout => return Err(too_late()),
+                Err(e) if e.kind() == ErrorKind::Timeout => return Err(deadline_exceeded()),
                 // Its sender has compiled it: this node is slower, and an earlier leader may have proposed it.
                 Err(e) => refusals.push(Some(maybe_applied(e.message()))),
             }
@@ -124,15 +124,15 @@ impl ClusterCore {
         let mut results = Vec::new().into_iter();
         if !accepted.is_empty() {
             let proposed = async {
-                let room = self.consensus.room(bytes, 0).await;
+                let permit = self.consensus.queue_permit(bytes, 0).await;
                 self.consensus
-                    .propose_together(accepted.into(), room)
+                    .propose_together(accepted.into(), permit)
                     .await
                     .map(|few| few.into_vec())
             };
             let (me, at) = ((self.node_id(), ""), deadline(timeout_ms));
             let proposed = self.unless_replaced(me, Method::ExecuteGroup, at, proposed).await;
-            results = proposed.ok_or_else(replaced)?.map_err(|_| too_late())??.into_iter();
+            results = proposed.ok_or_else(replaced)?.map_err(|_| deadline_exceeded())??.into_iter();
         }
         let mut left = MAX_RESULTS;
         let next = |refusal: Option<_>| match refusal {

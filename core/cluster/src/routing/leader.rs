@@ -11,18 +11,18 @@ use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_transport::{CallError, Lane};
 
 use crate::ClusterCore;
-use crate::consensus::{codec, stopped_maybe_applied, time_on_the_way};
+use crate::consensus::{codec, stopped_maybe_applied, transfer_time};
 use crate::proto::{self, Method};
 
-/// The first pause between two tries; it doubles up to [`MAX_PAUSE`].
-const MIN_PAUSE: Duration = Duration::from_millis(5);
-const MAX_PAUSE: Duration = Duration::from_millis(200);
+/// The first pause between two tries; it doubles up to [`MAX_BACKOFF`].
+const MIN_BACKOFF: Duration = Duration::from_millis(5);
+const MAX_BACKOFF: Duration = Duration::from_millis(200);
 /// A forwarded request is given up on a leader that does not answer for so long, and tried again:
 /// with the same identity that is safe.
 pub(super) const MAX_ATTEMPT: Duration = Duration::from_secs(5);
 
 /// How long is tried to tell the leader that nobody waits for a read.
-const CANCEL: Duration = Duration::from_secs(5);
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What is sent to the leader.
 pub(super) struct Request {
@@ -65,7 +65,7 @@ impl ClusterCore {
         Fut: Future<Output = Result<T>>,
     {
         let mut watch = self.consensus.watch_leader();
-        let mut pause = MIN_PAUSE;
+        let mut pause = MIN_BACKOFF;
         let mut asked = None;
         loop {
             if let Some(e) = self.stopped() {
@@ -74,19 +74,19 @@ impl ClusterCore {
             if let Some(e) = self.removed() {
                 return Err(if unknown { stopped_maybe_applied(&e) } else { e });
             }
-            self.check_not_missed()?;
+            self.check_not_claimed()?;
             let last;
             let leader = self.consensus.leader_address();
             if leader != asked {
                 // Another leader deserves a try at once, and is not to blame for the last one.
-                pause = MIN_PAUSE;
+                pause = MIN_BACKOFF;
                 asked.clone_from(&leader);
             }
             let attempt = match leader {
                 Some((id, address)) => {
                     let asked = async {
                         if id != self.consensus.node_id() {
-                            return self.ask(&id, &address, deadline, &request, &decode).await;
+                            return self.send(&id, &address, deadline, &request, &decode).await;
                         }
                         classify(local().await)
                     };
@@ -134,11 +134,11 @@ impl ClusterCore {
                 return Err(if unknown { maybe_applied(last.message()) } else { last });
             }
             watch.changed(deadline.min(now + pause)).await;
-            pause = (pause * 2).min(MAX_PAUSE);
+            pause = (pause * 2).min(MAX_BACKOFF);
         }
     }
 
-    async fn ask<T>(
+    async fn send<T>(
         &self,
         leader: &str,
         address: &str,
@@ -152,8 +152,8 @@ impl ClusterCore {
             Method::Query => (Lane::Data, left),
             method if is_write(method) => {
                 // To the leader, and from there to the others.
-                let on_the_way = time_on_the_way(2 * request.body.len());
-                (Lane::Data, left.min(MAX_ATTEMPT + on_the_way))
+                let transfer = transfer_time(2 * request.body.len());
+                (Lane::Data, left.min(MAX_ATTEMPT + transfer))
             }
             // All of a file, or the end of it, for which every replica writes its database anew.
             Method::Load => (Lane::Bulk, left),
@@ -178,8 +178,8 @@ impl ClusterCore {
     ///
     /// # Errors
     /// `Forbidden` where this node has begun a cluster alone and another cluster misses it.
-    pub fn check_not_missed(&self) -> Result<()> {
-        match self.identity.missed_elsewhere() {
+    pub fn check_not_claimed(&self) -> Result<()> {
+        match self.identity.claimed_elsewhere() {
             Some(e) if self.consensus.members().len() < 2 => Err(e),
             _ => Ok(()),
         }
@@ -209,8 +209,8 @@ impl ClusterCore {
     }
 
     /// Whether this node believes that it leads.
-    pub fn leads(&self) -> bool {
-        self.consensus.leads()
+    pub fn is_leader(&self) -> bool {
+        self.consensus.is_leader()
     }
 
     pub(super) async fn index_from_leader<Fut>(
@@ -235,8 +235,8 @@ impl ClusterCore {
         request: proto::JoinRequest,
         deadline: Instant,
     ) -> Result<proto::MemberResponse> {
-        let local = || self.carry_out_join(&request);
-        self.ask_leader(deadline, Method::Join, codec::encode(&request), local).await
+        let local = || self.handle_join(&request);
+        self.call_leader(deadline, Method::Join, codec::encode(&request), local).await
     }
 
     /// Has the leader let the time of commands go back to its clock.
@@ -263,7 +263,7 @@ impl ClusterCore {
     }
 
     /// Has the leader answer with a message; `local` gives it where this node leads.
-    pub(crate) async fn ask_leader<M, Fut>(
+    pub(crate) async fn call_leader<M, Fut>(
         &self,
         deadline: Instant,
         method: Method,
@@ -285,7 +285,7 @@ fn is_write(method: Method) -> bool {
 }
 
 /// Whether the same request may succeed if it is tried again now.
-pub(crate) fn passes(e: &Error) -> bool {
+pub(crate) fn is_transient(e: &Error) -> bool {
     e.kind() == ErrorKind::Unavailable && e.retryable()
 }
 
@@ -307,7 +307,7 @@ fn other_node_ended(node: &str, e: Error) -> Error {
 fn classify<T>(result: Result<T>) -> Attempt<T> {
     match result {
         Err(e) if e.effect() == Effect::Unknown => Attempt::Unknown(e),
-        Err(e) if passes(&e) => Attempt::NotSent(e),
+        Err(e) if is_transient(&e) => Attempt::NotSent(e),
         done => Attempt::Done(done),
     }
 }
@@ -346,7 +346,8 @@ impl Drop for AbandonedRead<'_> {
         // know this, and reads on.
         self.core.runtime.spawn(async move {
             let method = Method::CancelQuery as u32;
-            let sent = client.call(&address, Some(&leader), Lane::Control, method, body, CANCEL);
+            let sent =
+                client.call(&address, Some(&leader), Lane::Control, method, body, CANCEL_TIMEOUT);
             if let Err(error) = sent.await {
                 tracing::debug!(%leader, %error, "a read there was not cancelled");
             }

@@ -1,15 +1,15 @@
 //! The way to the leader for what only the leader can do, and what is answered to other nodes.
 
+pub(super) mod dispatch;
+mod failover;
+pub(super) mod forwarded_reads;
 mod group;
 pub(super) mod leader;
-pub(super) mod peers_reads;
 mod reads;
-pub(super) mod router;
-mod succession;
-pub(super) mod turns;
-pub(super) mod write_identity;
+pub(super) mod request_id;
+pub(super) mod reservations;
 mod writes;
 
 pub use group::GroupedWrite;
-pub use turns::Turn;
+pub use reservations::WriteReservation;
 pub use writes::{MAX_COMMAND_BYTES, MAX_STATEMENTS, check_size};

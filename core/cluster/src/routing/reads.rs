@@ -11,7 +11,7 @@ use quorumlite_base::env;
 use quorumlite_base::env::{Mistake, blocking};
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_base::statement::{Rows, Statement};
-use quorumlite_sqlite::{ReadKind, Permit, Readers};
+use quorumlite_sqlite::{Permit, ReadKind, Readers};
 
 use super::leader::{Request, remaining_ms};
 use crate::ClusterCore;
@@ -20,7 +20,7 @@ use crate::consensus::member::directory_to_proto;
 use crate::proto::{self, Method};
 
 /// How long a read that has reached its deadline may take to notice before nobody waits any longer.
-const NOTICE: Duration = Duration::from_millis(200);
+const INTERRUPT_GRACE: Duration = Duration::from_millis(200);
 
 impl ClusterCore {
     /// Reads on the node that leads, once that has applied the log index `after`; if this is dropped, the read ends there too.
@@ -30,7 +30,7 @@ impl ClusterCore {
         after: u64,
         deadline: Instant,
         cancel: &Cancel,
-        kept: impl Clone + Send + 'static,
+        guard: impl Clone + Send + 'static,
     ) -> Result<(Rows, u64)> {
         let read = env::random::u64().unwrap_or_default();
         let body = codec::encode(&proto::QueryRequest {
@@ -41,7 +41,7 @@ impl ClusterCore {
         });
         let request = Request { method: Method::Query, body, read };
         let local =
-            || self.query_as_leader(statement.clone(), after, deadline, cancel, kept.clone());
+            || self.query_as_leader(statement.clone(), after, deadline, cancel, guard.clone());
         self.on_leader(false, deadline, request, local, |body| {
             let response: proto::QueryResponse = codec::decode(body, "the result of a read")?;
             Ok((codec::rows_from_proto(response.rows)?, response.index))
@@ -58,20 +58,20 @@ impl ClusterCore {
         after: u64,
         deadline: Instant,
         cancel: &Cancel,
-        kept: impl Send + 'static,
+        guard: impl Send + 'static,
     ) -> Result<(Rows, u64)> {
-        self.wait_applied(after.max(self.opened_behind.load(Ordering::Acquire)), deadline).await?;
-        self.query_local(statement, deadline, cancel, kept).await
+        self.wait_applied(after.max(self.replay_target.load(Ordering::Acquire)), deadline).await?;
+        self.query_local(statement, deadline, cancel, guard).await
     }
 
     /// Reads this node's database, off the runtime's threads unless it ends at once. If this is dropped, the read ends.
-    /// `kept` is dropped when it has ended.
+    /// `guard` is dropped when it has ended.
     pub async fn query_local(
         &self,
         statement: Arc<Statement>,
         deadline: Instant,
         cancel: &Cancel,
-        kept: impl Send + 'static,
+        guard: impl Send + 'static,
     ) -> Result<(Rows, u64)> {
         // A task that does nothing but read must let others run.
         tokio::task::coop::consume_budget().await;
@@ -83,16 +83,16 @@ impl ClusterCore {
         let work = move |readers: &Readers, cancel: &Cancel, place| {
             readers.read(&statement, deadline, cancel, place)
         };
-        self.on_reader(deadline, cancel, kept, work).await
+        self.on_reader(deadline, cancel, guard, work).await
     }
 
     /// Calls `work` with the readers of this node's database, off the runtime's threads. If this is dropped, what it
-    /// reads ends. `kept` is dropped when it has ended.
+    /// reads ends. `guard` is dropped when it has ended.
     pub async fn on_reader<T: Send + 'static>(
         &self,
         deadline: Instant,
         cancel: &Cancel,
-        kept: impl Send + 'static,
+        guard: impl Send + 'static,
         work: impl FnOnce(&Readers, &Cancel, Permit) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let readers = self.consensus.database().readers().clone();
@@ -105,10 +105,10 @@ impl ClusterCore {
                 let _on_drop = cancel.on_drop();
                 let read = blocking::run(move || {
                     let result = work(&readers, &cancel, place);
-                    drop(kept);
+                    drop(guard);
                     result
                 });
-                let at = deadline + NOTICE;
+                let at = deadline + INTERRUPT_GRACE;
                 match env::timeout_at(at, read).await {
                     Ok(done) => done.unwrap_or_else(|e| Err(Error::closed().with_source(e))),
                     // One of SQLite's instructions takes long: the interrupt reaches it after that.
@@ -123,7 +123,7 @@ impl ClusterCore {
     /// A read that is alone does not wait for the leader to name the log index that it must have seen
     /// (Raft thesis 6.4): it runs meanwhile, and counts if this node had applied that much before it
     /// began. If not, it is given up, and another one follows.
-    pub async fn read_beside_barrier<T, F>(
+    pub async fn read_linearizable<T, F>(
         &self,
         deadline: Instant,
         read: impl Fn() -> F,
@@ -152,11 +152,11 @@ impl ClusterCore {
 
     /// The log index that covers everything acknowledged before this call.
     pub(crate) async fn read_index(&self, deadline: Instant) -> Result<u64> {
-        let witness = self.consensus.witness();
+        let follower_ack = self.consensus.follower_ack();
         let request = proto::ReadIndexRequest {
             timeout_ms: remaining_ms(deadline),
-            term: witness.map_or(0, |witness| witness.term),
-            directory: directory_to_proto(witness.map(|witness| witness.directory)),
+            term: follower_ack.map_or(0, |follower_ack| follower_ack.term),
+            directory: directory_to_proto(follower_ack.map(|follower_ack| follower_ack.directory)),
         };
         let local = || self.consensus.read_index();
         self.index_from_leader(deadline, Method::ReadIndex, codec::encode(&request), local)

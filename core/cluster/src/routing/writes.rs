@@ -12,8 +12,8 @@ use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_sqlite::{Key, Step, refuse_early, too_complex};
 use tokio::sync::oneshot;
 
-use super::leader::{Request, maybe_applied, passes, remaining_ms};
-use super::write_identity::WriteIdentity;
+use super::leader::{Request, is_transient, maybe_applied, remaining_ms};
+use super::request_id::RequestId;
 use crate::ClusterCore;
 use crate::consensus::codec;
 use crate::proto::{self, Method};
@@ -40,16 +40,16 @@ impl ClusterCore {
     }
 
     /// As [`ClusterCore::execute`], for the statements of a transaction that was tried; without `steps` they are
-    /// ordinary ones. `turn`: in which turn; 0 for none.
+    /// ordinary ones. `reservation`: in which turn; 0 for none.
     pub async fn commit(
         &self,
         statements: &Arc<[Statement]>,
         steps: &[Step],
         key: Option<&Key>,
-        turn: u64,
+        reservation: u64,
         deadline: Instant,
     ) -> Result<Vec<ExecuteResult>> {
-        let result = self.commit_once(statements, steps, key, turn, deadline).await;
+        let result = self.commit_once(statements, steps, key, reservation, deadline).await;
         result.map_err(|e| match key {
             Some(_) if e.effect() == Effect::Unknown => e.with_advice(
                 "ask again with the same idempotency key, which tells and never writes twice",
@@ -64,7 +64,7 @@ impl ClusterCore {
         statements: &Arc<[Statement]>,
         steps: &[Step],
         key: Option<&Key>,
-        turn: u64,
+        reservation: u64,
         deadline: Instant,
     ) -> Result<Vec<ExecuteResult>> {
         let bytes = statements.iter().map(Statement::size).sum::<usize>()
@@ -73,28 +73,28 @@ impl ClusterCore {
         refuse_early(statements)?;
         // Here before it goes anywhere: what ends a process must not end one leader after the other.
         self.preflight(statements.iter().map(|s| s.sql.as_str()), deadline).await?;
-        self.check_not_missed()?;
-        let identity = self.identities.begin();
-        let write = Write { identity, statements, steps, key, bytes, turn, deadline };
+        self.check_not_claimed()?;
+        let request_id = self.request_ids.begin();
+        let write = Write { request_id, statements, steps, key, bytes, reservation, deadline };
         let mut unknown = false;
-        if self.leads() {
+        if self.is_leader() {
             let (me, proposed) = ((self.node_id(), ""), pin!(self.propose(&write)));
             unknown = match self.unless_replaced(me, Method::Execute, deadline, proposed).await {
                 None => true,
-                Some(Ok(Err(e))) if passes(&e) => e.effect() == Effect::Unknown,
+                Some(Ok(Err(e))) if is_transient(&e) => e.effect() == Effect::Unknown,
                 Some(Ok(result)) => return result,
                 Some(Err(_)) => return Err(maybe_applied("the write was not committed in time")),
             };
         }
-        self.execute_anywhere(&write, unknown).await
+        self.forward(&write, unknown).await
     }
 
     async fn propose(&self, write: &Write<'_>) -> Result<Vec<ExecuteResult>> {
-        let Write { identity, statements, steps, key, .. } = write;
-        let room = self.consensus.room(write.bytes, write.turn).await;
+        let Write { request_id, statements, steps, key, .. } = write;
+        let permit = self.consensus.queue_permit(write.bytes, write.reservation).await;
         let proposed = {
-            let command = identity.proposed(Arc::clone(statements), steps, *key)?;
-            self.consensus.propose(command, room)
+            let command = request_id.proposed(Arc::clone(statements), steps, *key)?;
+            self.consensus.propose(command, permit)
         };
         proposed.await?
     }
@@ -119,14 +119,14 @@ impl ClusterCore {
     fn compile(&self, unknown: Vec<(u64, String)>, deadline: Instant) -> Boxed<'_, Result<()>> {
         boxed(async move {
             let database = self.consensus.database().clone();
-            let patience = PREFLIGHT + PREFLIGHT_TEXT.saturating_mul(unknown.len() as u32);
+            let timeout = PREFLIGHT + PREFLIGHT_TEXT.saturating_mul(unknown.len() as u32);
             let (begin, begun) = oneshot::channel();
             let compiled = blocking::run(move || {
                 database.preflight().check(&unknown, deadline, || _ = begin.send(()))
             });
             // What goes before it does not count; where its turn does not come, the other side says so.
             _ = begun.await;
-            match env::timeout(patience, compiled).await {
+            match env::timeout(timeout, compiled).await {
                 Ok(Ok(result)) => result,
                 Ok(Err(e)) => Err(Error::closed().with_source(e)),
                 Err(_) => Err(too_complex()),
@@ -135,7 +135,7 @@ impl ClusterCore {
     }
 
     /// `unknown`: it may have been applied already.
-    fn execute_anywhere<'a>(
+    fn forward<'a>(
         &'a self,
         write: &'a Write<'_>,
         unknown: bool,
@@ -143,7 +143,7 @@ impl ClusterCore {
         let body = codec::encode(&proto::ExecuteRequest {
             command: Some(write.command()),
             timeout_ms: remaining_ms(write.deadline),
-            turn: write.turn,
+            reservation: write.reservation,
         });
         let (request, local) =
             (Request::new(Method::Execute, body), move || boxed(self.propose(write)));
@@ -155,18 +155,18 @@ impl ClusterCore {
 
 /// A command, however often it is sent.
 struct Write<'a> {
-    identity: WriteIdentity,
+    request_id: RequestId,
     statements: &'a Arc<[Statement]>,
     steps: &'a [Step],
     key: Option<&'a Key>,
     bytes: usize,
-    turn: u64,
+    reservation: u64,
     deadline: Instant,
 }
 
 impl Write<'_> {
     fn command(&self) -> proto::Command {
-        self.identity.command(self.statements, self.steps, self.key)
+        self.request_id.command(self.statements, self.steps, self.key)
     }
 }
 

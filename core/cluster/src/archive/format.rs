@@ -1,0 +1,294 @@
+//! The format of an object.
+//!
+//! ```text
+//! header   "QLBACKUP", version (1), encrypted (1), salt (32), check of the key (8), the build's fingerprint (16),
+//!          length of the name (1), the name
+//! frames   flags (1), length of the body (4, little-endian), body, tag (16)
+//! ```
+//!
+//! A body is at most 1 MiB, compressed where that is shorter. Its tag covers the header, the frame's number and its
+//! flags, one of which marks the last frame: so an object is refused that was cut, reordered, put together from others or
+//! given another name. With a key that is AES-256-GCM, under a key of this object alone (HKDF-SHA256 with the salt);
+//! without one it is the beginning of a SHA-256.
+
+use hkdf::Hkdf;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_sqlite::fingerprint;
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use ring::digest::{Context, Digest, SHA256, digest};
+use sha2::Sha256;
+
+use super::name::Name;
+use crate::consensus::integrity::startup_check::random_id;
+
+pub(super) const MAGIC: &[u8; 8] = b"QLBACKUP";
+const VERSION: u8 = 1;
+/// The header without the name, and the longest with one.
+const FIXED: usize = 67;
+pub(super) const MAX_HEADER: u64 = FIXED as u64 + 255;
+/// The most that one frame has in it.
+pub(super) const FRAME: usize = 1 << 20;
+const HEAD: usize = 5;
+const TAG: usize = 16;
+const LAST: u8 = 1;
+const COMPRESSED: u8 = 2;
+
+/// The beginning of an object. Nothing of it is sure before a frame was opened.
+pub(super) struct Header<'a>(&'a [u8]);
+
+impl Header<'_> {
+    /// `key`: where the object lies that `bytes` are the first of.
+    pub(super) fn parse<'a>(bytes: &'a [u8], key: &str) -> Result<Header<'a>> {
+        let whole = bytes.get(FIXED - 1).and_then(|name| bytes.get(..FIXED + usize::from(*name)));
+        match whole.filter(|header| header.starts_with(MAGIC)) {
+            Some(header) if header[8] == VERSION => Ok(Header(header)),
+            Some(_) => Err(Error::config(
+                "FORMAT_TOO_NEW",
+                format!("{key} was written by a newer version of quorumlite: upgrade this one"),
+            )),
+            None => Err(damaged(key, "it does not begin as a backup does")),
+        }
+    }
+
+    pub(super) fn name(&self) -> Option<Name> {
+        Name::parse(std::str::from_utf8(&self.0[FIXED..]).ok()?)
+    }
+
+    /// Whether this build makes the same of a log as the one that has written it.
+    pub(super) fn is_of_this_build(&self) -> bool {
+        self.0[50..66] == *fingerprint().as_bytes()
+    }
+
+    /// # Errors
+    /// `CONFIG_BACKUP_KEY` where it was not written with `secret`.
+    pub(super) fn frames(&self, secret: Option<&str>, key: &str) -> Result<Frames> {
+        let derived = secret.map(|secret| derive(secret, &self.0[10..42])).transpose()?;
+        let why = match (derived, self.0[9] != 0) {
+            (None, false) => return Ok(Frames::new(self.0, None)),
+            (Some((cipher, check)), true) if check == self.0[42..50] => {
+                return Ok(Frames::new(self.0, Some(cipher)));
+            }
+            (Some(_), true) => "was encrypted with another key",
+            (None, true) => "is encrypted: give its key",
+            // Whoever can write to the store could have made it.
+            (Some(_), false) => "is not encrypted: leave the key out, if that is as it should be",
+        };
+        Err(Error::config("CONFIG_BACKUP_KEY", format!("{key} {why}")))
+    }
+}
+
+fn derive(secret: &str, salt: &[u8]) -> Result<(LessSafeKey, [u8; 8])> {
+    let (mut key, mut check) = ([0; 32], [0; 8]);
+    let hkdf = Hkdf::<Sha256>::new(Some(salt), secret.as_bytes());
+    hkdf.expand(b"quorumlite backup key", &mut key).map_err(|_| no_cipher())?;
+    hkdf.expand(b"quorumlite backup check", &mut check).map_err(|_| no_cipher())?;
+    Ok((LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &key).map_err(|_| no_cipher())?), check))
+}
+
+/// What protects the frames of one object, one after the other.
+pub(super) struct Frames {
+    header: Digest,
+    cipher: Option<LessSafeKey>,
+    number: u64,
+}
+
+impl Frames {
+    fn new(header: &[u8], cipher: Option<LessSafeKey>) -> Frames {
+        Frames { header: digest(&SHA256, header), cipher, number: 0 }
+    }
+
+    /// Of the next frame: its nonce, and what its tag covers beside the body.
+    fn next(&mut self, head: &[u8]) -> (Nonce, Vec<u8>) {
+        let mut nonce = [0; 12];
+        nonce[..8].copy_from_slice(&self.number.to_le_bytes());
+        self.number += 1;
+        (Nonce::assume_unique_for_key(nonce), [self.header.as_ref(), &nonce, head].concat())
+    }
+}
+
+fn checksum(aad: &[u8], body: &[u8]) -> Vec<u8> {
+    let mut hash = Context::new(&SHA256);
+    hash.update(aad);
+    hash.update(body);
+    hash.finish().as_ref()[..TAG].to_vec()
+}
+
+/// Makes an object.
+pub(super) struct Encoder {
+    frames: Frames,
+    compress: bool,
+    /// What is made and was not taken away.
+    pub made: Vec<u8>,
+}
+
+impl Encoder {
+    pub(super) fn new(name: &Name, secret: Option<&str>, compress: bool) -> Result<Encoder> {
+        let salt = [random_id()?, random_id()?].concat();
+        let (cipher, check) = secret.map(|secret| derive(secret, &salt)).transpose()?.unzip();
+        let name = name.to_string();
+        let made = [
+            &MAGIC[..],
+            &[VERSION, cipher.is_some().into()],
+            &salt,
+            &check.unwrap_or_default(),
+            fingerprint().as_bytes(),
+            // Of a few numbers: at most 200.
+            &[name.len() as u8],
+            name.as_bytes(),
+        ]
+        .concat();
+        Ok(Encoder { frames: Frames::new(&made, cipher), compress, made })
+    }
+
+    /// Adds at most [`FRAME`] bytes.
+    pub(super) fn frame(&mut self, plain: &[u8], is_last: bool) -> Result<()> {
+        let compressed = self.compress.then(|| lz4_flex::block::compress(plain));
+        let compressed = compressed.filter(|compressed| compressed.len() < plain.len());
+        let flags =
+            if is_last { LAST } else { 0 } | if compressed.is_some() { COMPRESSED } else { 0 };
+        let mut body = compressed.unwrap_or_else(|| plain.to_vec());
+        let head = [&[flags][..], &(body.len() as u32).to_le_bytes()].concat();
+        let (nonce, aad) = self.frames.next(&head);
+        match &self.frames.cipher {
+            Some(cipher) => cipher
+                .seal_in_place_append_tag(nonce, Aad::from(aad), &mut body)
+                .map_err(|_| no_cipher())?,
+            None => body.extend(checksum(&aad, &body)),
+        }
+        self.made.extend_from_slice(&head);
+        self.made.extend_from_slice(&body);
+        Ok(())
+    }
+}
+
+/// Takes an object apart as it comes.
+pub(super) struct Decoder {
+    frames: Frames,
+    key: String,
+    /// How much of the header is still to come.
+    skip: usize,
+    waiting: Vec<u8>,
+    has_ended: bool,
+}
+
+impl Decoder {
+    /// For the object at `key`, which has to be what `name` says.
+    pub(super) fn new(
+        header: &Header<'_>,
+        name: &Name,
+        key: &str,
+        secret: Option<&str>,
+    ) -> Result<Decoder> {
+        if header.name().as_ref() != Some(name) {
+            return Err(damaged(key, "it was written under another name"));
+        }
+        let (frames, skip) = (header.frames(secret, key)?, header.0.len());
+        Ok(Decoder { frames, key: key.to_owned(), skip, waiting: Vec::new(), has_ended: false })
+    }
+
+    /// Takes the next bytes of the object, and gives `each` what is in the frames that are complete with them.
+    pub(super) fn take(
+        &mut self,
+        bytes: &[u8],
+        mut each: impl FnMut(&[u8]) -> Result<()>,
+    ) -> Result<()> {
+        let skipped = self.skip.min(bytes.len());
+        self.skip -= skipped;
+        self.waiting.extend_from_slice(&bytes[skipped..]);
+        let changed = || damaged(&self.key, "it is not what was written");
+        let mut at = 0;
+        while let Some(&head) = self.waiting[at..].first_chunk::<HEAD>() {
+            let [flags, length @ ..] = head;
+            let length = u32::from_le_bytes(length) as usize;
+            if self.has_ended || length > FRAME {
+                return Err(changed());
+            }
+            let end = at + HEAD + length + TAG;
+            let Some(frame) = self.waiting.get_mut(at + HEAD..end) else { break };
+            let (nonce, aad) = self.frames.next(&head);
+            let is_valid = match &self.frames.cipher {
+                Some(cipher) => cipher.open_in_place(nonce, Aad::from(aad), frame).is_ok(),
+                None => checksum(&aad, &frame[..length]) == frame[length..],
+            };
+            match flags & COMPRESSED {
+                _ if !is_valid => return Err(changed()),
+                0 => each(&frame[..length])?,
+                _ => each(
+                    &lz4_flex::block::decompress(&frame[..length], FRAME).map_err(|_| changed())?,
+                )?,
+            }
+            self.has_ended = flags & LAST != 0;
+            at = end;
+        }
+        self.waiting.drain(..at);
+        Ok(())
+    }
+
+    /// # Errors
+    /// What came is not the whole object.
+    pub(super) fn finish(self) -> Result<()> {
+        if self.has_ended && self.waiting.is_empty() {
+            return Ok(());
+        }
+        Err(damaged(&self.key, "it does not end where it did"))
+    }
+}
+
+pub(super) fn damaged(key: &str, why: &str) -> Error {
+    Error::new(
+        ErrorKind::Corruption,
+        "CORRUPTION_BACKUP",
+        format!(
+            "{key} is damaged: {why}. Restore to an index before it; or, if it is a full backup, take it out of the store"
+        ),
+    )
+}
+
+fn no_cipher() -> Error {
+    Error::new(ErrorKind::Unavailable, "BACKUP_FAILED", "the backup cannot be encrypted")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::name::{Kind, Point};
+    use super::*;
+
+    fn open(bytes: &[u8], name: &Name, secret: Option<&str>) -> Result<Vec<u8>> {
+        let mut decoder = Decoder::new(&Header::parse(bytes, "it")?, name, "it", secret)?;
+        let mut plain = Vec::new();
+        for part in bytes.chunks(7) {
+            decoder.take(part, |some| {
+                plain.extend_from_slice(some);
+                Ok(())
+            })?;
+        }
+        decoder.finish().map(|()| plain)
+    }
+
+    #[test]
+    fn every_change_of_an_object_is_seen() {
+        let kind = Kind::Base { made: 1 };
+        let name = Name { cluster: "0".repeat(32), epoch: 1, kind, to: Point::default() };
+        for secret in [None, Some("a key of sixteen bytes")] {
+            let mut encoder = Encoder::new(&name, secret, true).expect("a header");
+            let header = encoder.made.len();
+            for (plain, is_last) in [(&b"one"[..], false), (b"two", false), (&[7; 99], true)] {
+                encoder.frame(plain, is_last).expect("a frame");
+            }
+            let whole = encoder.made;
+            let plain = open(&whole, &name, secret).expect("it opens");
+            assert_eq!(plain, [&b"onetwo"[..], &[7; 99]].concat());
+            for at in 0..whole.len() {
+                let mut changed = whole.clone();
+                changed[at] ^= 1;
+                assert!(open(&changed, &name, secret).is_err(), "byte {at}");
+                assert!(open(&whole[..at], &name, secret).is_err(), "cut at {at}");
+            }
+            let (mut swapped, frame) = (whole.clone(), HEAD + 3 + TAG);
+            swapped[header..header + 2 * frame].rotate_left(frame);
+            assert!(open(&swapped, &name, secret).is_err());
+            assert!(open(&[&whole[..], &[0]].concat(), &name, secret).is_err());
+            assert!(open(&whole, &Name { epoch: 2, ..name.clone() }, secret).is_err());
+        }
+    }
+}

@@ -1,0 +1,285 @@
+//! How a node that was just opened becomes part of its cluster: it begins one, joins one, or comes back.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::role::Role;
+use quorumlite_base::voter_policy::VoterPolicy;
+use quorumlite_transport::Local;
+use tracing::Instrument;
+
+use super::initial_peers;
+use super::join::JoinOptions;
+use crate::ClusterCore;
+use crate::config::Config;
+use crate::consensus::MemberInfo;
+use crate::consensus::integrity::startup_check::{older_identity, random_id};
+use crate::membership::levels::no_level_yet;
+use crate::membership::removal::not_a_member;
+use crate::proto::JoinRequest;
+use crate::waits::POLL_INTERVAL;
+
+/// How long a member that starts again waits for a leader before `open` returns without one: when a
+/// whole cluster is started, somebody has to be the first. Calls wait by themselves.
+const RESTART_WAIT: Duration = Duration::from_secs(3);
+
+/// What a node that is alone gets to lead, at least.
+const GRACE: Duration = Duration::from_secs(2);
+
+/// How long one try takes to say where a node is that was opened behind.
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl ClusterCore {
+    pub(crate) async fn enter_cluster(&self, config: &Config, deadline: Instant) -> Result<()> {
+        let me = self.consensus.node_id().to_owned();
+        let wanted = self.wanted(config);
+        let members = self.consensus.members();
+        if !members.is_empty() && self.identity.cluster_id().is_none() {
+            return Err(older_identity());
+        }
+        if !config.peers.is_empty()
+            && self.consensus.is_fresh()
+            && self.identity.cluster_id().is_none()
+            && wanted.role == Role::Voter
+        {
+            initial_peers::refuse_shared_names(&config.peers).await?;
+            let entered = self.bootstrap_or_join(&config.peers, &wanted, deadline).await;
+            self.identity.set_peers_digest(None);
+            return entered;
+        }
+        // It was stopped while it caught up: what its log says of its name is about the member that it replaces.
+        if self.consensus.is_replaying_predecessor() {
+            return match wanted.join.is_empty() {
+                true => Err(needs_join()),
+                false => self.join(&wanted, deadline).await,
+            };
+        }
+        let alone = members.iter().all(|m| m.node_id == me);
+        if !alone || self.consensus.database().applied().has_level() {
+            self.publish_level();
+        }
+        if alone && self.identity.is_bootstrap_node() {
+            match self.consensus.is_fresh() {
+                // It was cut off while it began its cluster.
+                true => self.bootstrap(&wanted, deadline).await?,
+                false => self.restart_alone(&wanted, deadline).await?,
+            }
+            return match &config.peers[..] {
+                [] => Ok(()),
+                peers => self.wait_for_peers(peers, deadline).await,
+            };
+        }
+        if !wanted.join.is_empty() && members.is_empty() {
+            return self.join(&wanted, deadline).await;
+        }
+        if self.consensus.is_fresh() {
+            return self.bootstrap(&wanted, deadline).await;
+        }
+        if members.is_empty() {
+            return Err(needs_join());
+        }
+        if alone {
+            return self.restart_alone(&wanted, deadline).await;
+        }
+        if self.address.is_none() {
+            let members: Vec<_> = members.into_iter().map(|m| m.node_id).collect();
+            return Err(Error::config(
+                "CONFIG_NEEDS_LISTEN",
+                format!(
+                    "this directory is a member of the cluster of {}; open it with listen (and the \
+                     cluster's secret), or it cannot take part",
+                    members.join(", ")
+                ),
+            ));
+        }
+        self.restart_member(&wanted, deadline).await
+    }
+
+    fn wanted(&self, config: &Config) -> JoinOptions {
+        let me = self.node_id();
+        let listed = self.consensus.members().into_iter().find(|m| m.node_id == me);
+        let before = listed.filter(|_| config.keeps_role).map(|m| m.info.opened_as);
+        JoinOptions {
+            address: self.address.clone().unwrap_or_default(),
+            role: before.unwrap_or(config.role),
+            failure_domain: config.failure_domain.clone(),
+            join: [&config.join[..], &config.peers].concat(),
+            voter_policy: config.voters.map(VoterPolicy::new),
+        }
+    }
+
+    /// An empty directory without `join` becomes a cluster of its own.
+    pub(super) async fn bootstrap(&self, wanted: &JoinOptions, deadline: Instant) -> Result<()> {
+        if wanted.role == Role::Learner {
+            return Err(Error::config(
+                "CONFIG_ROLE",
+                "the first node of a cluster cannot be a learner; give it join, or leave role out",
+            ));
+        }
+        if !self.identity.create_cluster(random_id()?)? {
+            return Err(needs_join());
+        }
+        self.set_admitted();
+        let me = MemberInfo {
+            address: wanted.address.clone(),
+            directory: Some(self.consensus.directory_id()),
+            failure_domain: wanted.failure_domain.clone(),
+            voter_policy: wanted.voter_policy,
+            ..MemberInfo::default()
+        };
+        self.consensus.bootstrap(me).await?;
+        self.wait_ready(deadline).await
+    }
+
+    /// The only member needs nobody's vote; it may have got an address, or lost one.
+    async fn restart_alone(&self, wanted: &JoinOptions, deadline: Instant) -> Result<()> {
+        self.refuse_other_clusters(wanted, deadline).await?;
+        self.consensus.elect().await?;
+        self.wait_ready(deadline).await?;
+        // It may have become ready only within the grace.
+        let deadline = deadline.max(env::now() + GRACE);
+        // See `publish_address_later`.
+        if self.is_behind() { Ok(()) } else { self.publish_address(wanted, deadline).await }
+    }
+
+    /// Has the membership say where a lone node is now.
+    async fn publish_address(&self, wanted: &JoinOptions, deadline: Instant) -> Result<()> {
+        let is_published = self.is_member_as(wanted) && self.has_failure_domain(wanted);
+        if self.address.is_some() && !is_published {
+            let request = JoinRequest { learner: false, ..self.join_request(wanted, deadline) };
+            self.join_on_leader(request, deadline).await?;
+        }
+        Ok(())
+    }
+
+    /// As [`ClusterCore::publish_address`], for a node that has opened behind what its log holds, once it has applied that.
+    pub(crate) fn publish_address_later(self: &Arc<Self>, config: &Config) {
+        let me = self.node_id();
+        if !self.is_behind() || self.consensus.members().iter().any(|m| m.node_id != me) {
+            return;
+        }
+        let (core, wanted) = (Arc::downgrade(self), self.wanted(config));
+        let task = async move {
+            while let Some(core) = core.upgrade().filter(|core| core.stopped().is_none()) {
+                let deadline = env::now() + PUBLISH_TIMEOUT;
+                let behind = core.replay_target.load(Ordering::Acquire);
+                let published = async {
+                    core.wait_applied(behind, deadline).await?;
+                    core.publish_address(&wanted, deadline).await
+                };
+                match published.await {
+                    Ok(()) => return,
+                    Err(error) => {
+                        tracing::debug!(%error, "the membership does not say yet where this node is")
+                    }
+                }
+                // Nobody who closes the node waits for this.
+                drop(core);
+                env::sleep(POLL_INTERVAL).await;
+            }
+        };
+        env::spawn(task.in_current_span());
+    }
+
+    async fn restart_member(&self, wanted: &JoinOptions, deadline: Instant) -> Result<()> {
+        if !self.is_member_as(wanted) {
+            self.refuse_if_running_elsewhere(wanted).await?;
+            self.identity.set_address(self.address.clone());
+            return match self.join(wanted, deadline).await {
+                Err(e) if e.code() == "FORBIDDEN_REMOVED" => Err(not_a_member()),
+                joined => joined,
+            };
+        }
+        self.identity.set_address(self.address.clone());
+        self.wait_caught_up(self.consensus.commit_index(), deadline).await?;
+        let until = deadline.min(env::now() + RESTART_WAIT);
+        // No leader looks for one that was removed, and all that it could ask may have moved since: `join` tells where to.
+        let look_for_members = async {
+            env::sleep(RESTART_WAIT / 3).await;
+            self.announce_address(wanted).await
+        };
+        tokio::select! {
+            never = look_for_members => match never {},
+            has_contact = self.wait_for_contact(until) => match has_contact? {
+                true => {
+                    self.update_failure_domain(wanted, deadline).await;
+                    Ok(())
+                }
+                false => self.check_not_rejected(deadline).await,
+            },
+            () = self.wait_for_removal() => match wanted.join.is_empty() {
+                true => Err(not_a_member()),
+                false => self.join(wanted, deadline).await,
+            },
+        }
+    }
+
+    /// Waits until this node leads, or a leader has sent it something since it was opened: the log
+    /// still names the last leader, which need not be there any more. False when the deadline
+    /// passes.
+    async fn wait_for_contact(&self, deadline: Instant) -> Result<bool> {
+        loop {
+            if let Some(e) = self.stopped() {
+                return Err(e);
+            }
+            if self.consensus.leader().is_some() && self.consensus.has_contact() {
+                return Ok(true);
+            }
+            let now = env::now();
+            if now >= deadline {
+                return Ok(false);
+            }
+            // Hearing from a known leader changes nothing that Raft reports: there is nothing to
+            // watch.
+            env::sleep(POLL_INTERVAL.min(deadline - now)).await;
+        }
+    }
+
+    /// Waits until this node leads and has applied everything that its log held, unless one transaction takes
+    /// longer than `deadline`.
+    async fn wait_ready(&self, deadline: Instant) -> Result<()> {
+        let before = self.consensus.database().applied_index();
+        let mut ready = self.lead_and_catch_up(deadline).await;
+        if let Err(e) = &ready
+            && e.retryable()
+            && (e.code() == "NO_LEADER" || !self.consensus.database().applied().has_level())
+        {
+            // Who is alone leads within milliseconds: the time has passed while this process was stopped, or had no
+            // processor.
+            ready = self.lead_and_catch_up(env::now() + GRACE).await;
+        }
+        match ready {
+            // Nobody else has a vote: what is in the log will be committed.
+            Err(e) if e.retryable() && self.consensus.database().applied().has_level() => {
+                self.open_while_replaying(before, self.consensus.last_log_index(), e)
+            }
+            result => result,
+        }
+    }
+
+    async fn lead_and_catch_up(&self, deadline: Instant) -> Result<()> {
+        self.wait_for_leader(deadline).await?;
+        let index = self.read_index(deadline).await?;
+        self.wait_caught_up(index, deadline).await?;
+        // Before anybody writes or joins: a new database begins at the newest level.
+        match env::timeout_at(deadline, self.raise_level()).await {
+            Ok(raised) => raised?,
+            // What is being applied for long holds it up: it is done later.
+            Err(_) if self.consensus.database().applied().has_level() => {}
+            Err(_) => return Err(no_level_yet()),
+        }
+        self.publish_level();
+        Ok(())
+    }
+}
+
+fn needs_join() -> Error {
+    Error::config(
+        "CONFIG_NEEDS_JOIN",
+        "this directory began to join a cluster and did not finish: open it with join, or remove it and begin \
+         again (it holds no data)",
+    )
+}

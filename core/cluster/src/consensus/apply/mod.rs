@@ -1,0 +1,7 @@
+//! The apply thread, which executes committed entries on SQLite.
+
+pub(super) mod batch_cache;
+pub(super) mod deferred;
+pub(super) mod fast_path;
+pub(super) mod replica_hashes;
+pub(super) mod worker;

@@ -1,0 +1,236 @@
+//! [`Compaction`]: what a node does on its own, off the apply path: checkpoints, purging the log
+//! behind a durable barrier, following the members' addresses, stopping Raft when storage failed.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use openraft::async_runtime::watch::WatchReceiver;
+use quorumlite_base::env;
+use quorumlite_base::env::Mistake;
+use quorumlite_base::sync::Mutex;
+use quorumlite_log::Log;
+use quorumlite_sqlite::{CHECKPOINT_INTERVAL, CheckpointPolicy, Database};
+use quorumlite_transport::Client;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tracing::Instrument;
+
+use super::failure::Failure;
+use super::leadership::step_down;
+use super::network::addresses::Addresses;
+use super::snapshot::retention::LogRetention;
+use super::types::Raft;
+
+/// A node at rest looks so often whether its files are still there.
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// For what is not backed up yet the log may grow to so many times its bound.
+const BACKUP_RETENTION_FACTOR: u64 = 8;
+/// And for a member that takes it more slowly than it is written. That one is then sent a snapshot.
+const FOLLOWER_RETENTION_FACTOR: u64 = 8;
+
+/// What one purge remembers for the next.
+#[derive(Default)]
+struct Purges {
+    /// How far Raft was last asked to purge.
+    requested: u64,
+    /// The most bytes that were kept for a snapshot since the log was within its bound.
+    backlog: u64,
+}
+
+/// The background task of one node.
+pub struct Compaction {
+    stop: watch::Sender<bool>,
+    task: Mutex<Option<JoinHandle<()>>>,
+    keep_from: Arc<AtomicU64>,
+}
+
+/// What the task works with.
+pub(super) struct CompactionTask {
+    pub(super) raft: Raft,
+    pub(super) client: Client,
+    pub(super) log: Log,
+    pub(super) retention: LogRetention,
+    pub(super) database: Database,
+    pub(super) failure: Failure,
+    pub(super) addresses: Addresses,
+    /// The index that is applied.
+    pub(super) applied: watch::Receiver<u64>,
+    pub(super) max_log_bytes: u64,
+}
+
+impl Compaction {
+    pub(super) fn start(task: CompactionTask) -> Compaction {
+        let (stop, stopped) = watch::channel(false);
+        let keep_from = Arc::new(AtomicU64::new(u64::MAX));
+        let running = env::spawn(task.run(stopped, keep_from.clone()).in_current_span());
+        Compaction { stop, task: Mutex::new(Some(running)), keep_from }
+    }
+
+    /// Backups still need the log from this index on.
+    pub(super) fn keep_from(&self, index: u64) {
+        self.keep_from.store(index, Ordering::Relaxed);
+    }
+
+    /// Stops the task and waits for it.
+    pub async fn stop(&self) {
+        self.stop.send_replace(true);
+        let task = self.task.lock().take();
+        if let Some(task) = task
+            && let Err(e) = task.await
+        {
+            tracing::error!(error = %e, "the maintenance task panicked");
+        }
+    }
+}
+
+impl CompactionTask {
+    async fn run(mut self, mut stop: watch::Receiver<bool>, keep_from: Arc<AtomicU64>) {
+        // Not all metrics: those change several times with every write.
+        let mut metrics = self.raft.server_metrics();
+        let mut checkpoints = CheckpointPolicy::default();
+        let mut next_check = env::now();
+        let (mut idle, mut purges) = (false, Purges::default());
+        loop {
+            tokio::select! {
+                biased;
+                _ = stop.changed() => return,
+                () = self.failure.wait() => {
+                    self.stop_raft().await;
+                    return wait_for(stop).await;
+                }
+                changed = metrics.changed() => {
+                    if changed.is_err() {
+                        return wait_for(stop).await;
+                    }
+                    let now = metrics.borrow_and_update();
+                    self.addresses.update(now.membership_config.membership().nodes());
+                }
+                // Also where the apply thread has ended: why, is known in a moment.
+                _ = self.applied.changed(), if idle => {
+                    idle = false;
+                    next_check = next_check.min(env::now() + CHECKPOINT_INTERVAL);
+                }
+                () = env::sleep_until(next_check) => {
+                    if let Err(e) = self.database.check_files() {
+                        self.log.give_up(&io::Error::other(e));
+                    }
+                    if self.failure.get().is_some() {
+                        self.stop_raft().await;
+                        return wait_for(stop).await;
+                    }
+                    self.applied.mark_unchanged();
+                    let due = checkpoints.checkpoint(&self.database).await;
+                    self.purge(keep_from.load(Ordering::Relaxed), &mut purges).await;
+                    idle = checkpoints.nothing_left;
+                    let due = if idle { env::in_step(IDLE_INTERVAL) } else { due };
+                    next_check = env::now() + due;
+                }
+            }
+        }
+    }
+
+    /// A node that has failed must neither vote nor acknowledge anything any more.
+    async fn stop_raft(&self) {
+        let cause = self.failure.get().map(|e| e.to_string()).unwrap_or_default();
+        tracing::error!(cause, "this node leaves the cluster until it is opened again");
+        step_down(&self.raft, &self.client).await;
+        if let Err(e) = self.raft.shutdown().await {
+            tracing::warn!(error = %e, "raft did not stop cleanly");
+        }
+    }
+
+    /// Purges the log once it is too large, or lacks a file: first the state machine makes what it has applied
+    /// durable, then everything before that may go, except for what lagging followers may need.
+    async fn purge(&self, for_backups: u64, purges: &mut Purges) {
+        if self.waits_for_a_member(purges) {
+            return;
+        }
+        let requested = &mut purges.requested;
+        // A later build may not know any more what entries of an earlier level mean.
+        let mut upto = self.database.last_of_other_levels();
+        if self.log.size_bytes() > self.max_log_bytes && !Mistake::NeverPurge.is_made() {
+            let keep_from = self.log.index_to_keep(self.max_log_bytes / 2);
+            let within_limit =
+                self.log.size_bytes() / BACKUP_RETENTION_FACTOR <= self.max_log_bytes;
+            let keep_from = if within_limit { keep_from.min(Some(for_backups)) } else { keep_from };
+            upto = upto.max(keep_from.map_or(0, |index| index.saturating_sub(1)));
+        }
+        // Who tidies up old files called *.log takes nothing away that the database does not hold.
+        upto = upto.max(self.log.last_lost().unwrap_or(0));
+        if self.log.state().purged.map_or(0, |purged| purged.index) >= upto {
+            return;
+        }
+        // A leader puts a purge off while it sends those entries. Where it then loses the leadership, openraft neither
+        // comes back to that, nor takes the same request again.
+        if upto <= *requested && !self.raft.server_metrics().borrow_watched().state.is_leader() {
+            upto = *requested + 1;
+        }
+        if let Some(image) = self.database.applied_of_image() {
+            upto = upto.min(image.index());
+        }
+        upto = self.retention.limit(upto);
+        if let Some(halted) = self.database.halted() {
+            upto = upto.min(halted.index - 1);
+        }
+        let (durable, purged) = {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            let index = |id: Option<super::types::LogId>| id.map_or(0, |id| id.index);
+            (index(metrics.snapshot), index(metrics.purged))
+        };
+        let trigger = self.raft.trigger();
+        let purge = match self.retention.release(durable.min(upto)) {
+            purgeable if purgeable > purged => {
+                *requested = purgeable;
+                trigger.purge_log(purgeable).await
+            }
+            _ => Ok(()),
+        };
+        let record = if durable < upto { trigger.snapshot().await } else { Ok(()) };
+        if let Err(e) = purge.and(record) {
+            tracing::debug!(error = %e, "the log was not purged");
+        }
+    }
+
+    /// Whether the last purge is put off for a member that is still sent those entries, and may be. Raft purges all that it is
+    /// asked to or nothing: were it asked for more and more, it would never purge beside a member that stays behind.
+    fn waits_for_a_member(&self, purges: &mut Purges) -> bool {
+        let size = self.log.size_bytes();
+        purges.backlog = match self.retention.limit(u64::MAX) {
+            _ if size <= self.max_log_bytes => 0,
+            u64::MAX => purges.backlog,
+            kept => purges.backlog.max(self.log.bytes_after(kept)),
+        };
+        let requested = purges.requested;
+        if self.log.state().purged.map_or(0, |purged| purged.index) >= requested {
+            return false;
+        }
+        let behind: Vec<_> = {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            let members = metrics.replication.iter().flatten();
+            let behind = members.filter(|(_, has)| has.map_or(0, |id| id.index) < requested);
+            behind.map(|(member, _)| member.as_str().to_owned()).collect()
+        };
+        if behind.is_empty() {
+            return false;
+        }
+        // While one that is faster than the writes takes its backlog, less than as much again is written.
+        if size.saturating_sub(2 * purges.backlog) / FOLLOWER_RETENTION_FACTOR <= self.max_log_bytes
+        {
+            return true;
+        }
+        if !self.retention.is_abandoned(requested) {
+            tracing::warn!(members = ?behind, "the log is not kept for members that are so far behind: they get a snapshot");
+            self.retention.abandon(requested);
+        }
+        false
+    }
+}
+
+async fn wait_for(mut stop: watch::Receiver<bool>) {
+    let _ = stop.wait_for(|stop| *stop).await;
+}

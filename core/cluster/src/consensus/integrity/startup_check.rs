@@ -1,0 +1,300 @@
+//! Whether a node's directory, its log and its database belong together.
+//!
+//! Each of them says whose it is: a number that was made with the directory. And the log goes on where the
+//! database ends, with the same entry there. A part that was copied or restored alone fails one of the two.
+
+use std::io;
+use std::sync::mpsc;
+
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::disk;
+use quorumlite_base::host::disk::Cause;
+use quorumlite_log::{Done, Log, LogPosition};
+use quorumlite_sqlite::{Applied, Database, Writer};
+
+/// A number that is made with a data directory. Its log and its database carry it too.
+pub type DirectoryId = [u8; 16];
+
+/// Makes sure that what was just opened belongs together, takes the log into use, and gives the
+/// directory's id. Where the directory does not say one yet, an older version made it: then log and
+/// database are told one here, durably. Blocks.
+///
+/// # Errors
+/// `Corruption` (`CORRUPTION_AGREEMENT`) where they do not, `Unavailable` where the disk fails.
+pub(crate) fn establish(
+    directory: Option<DirectoryId>,
+    log: &Log,
+    database: &Database,
+    writer: &mut Writer,
+) -> Result<DirectoryId> {
+    let applied = writer.applied();
+    check_owners(directory, log, writer.owner(), &applied)?;
+    check_positions(log, &applied)?;
+    let id = match directory.or(log.owner()).or(writer.owner()) {
+        Some(id) => id,
+        None => random_id()?,
+    };
+    if writer.owner() != Some(id) {
+        writer.set_owner(id)?;
+    }
+    if directory.is_none() || gap(log, &applied).is_some() {
+        // Before the directory says whose it is, or the log lets go of what the database holds.
+        database.barrier()?;
+    }
+    close_gap(log, &applied)?;
+    // Where it had been closed, it does not count as that from here on.
+    if log.owner() != Some(id) || log.was_closed() {
+        durable(|done| log.save_owner(id, done))?;
+    }
+    Ok(id)
+}
+
+/// A random name for what is soon forgotten.
+pub fn random_u64() -> Result<u64> {
+    env::random::u64().map_err(no_randomness)
+}
+
+fn no_randomness(e: env::random::Error) -> Error {
+    Error::new(
+        ErrorKind::Unavailable,
+        "NO_RANDOMNESS",
+        format!("the operating system gives no randomness: {e}"),
+    )
+}
+
+/// A random id for a new directory.
+pub(crate) fn random_id() -> Result<DirectoryId> {
+    let mut id = DirectoryId::default();
+    env::random::fill(&mut id).map_err(no_randomness)?;
+    Ok(id)
+}
+
+/// Lets a log that ends before the database does go on after it: what the database holds needs no log.
+/// Until then a crash, or a snapshot that was installed, has left a gap between them. What the database holds
+/// must be durable.
+pub(crate) fn close_gap(log: &Log, applied: &Applied) -> Result<()> {
+    match gap(log, applied) {
+        Some(upto) => durable(|done| log.purge(upto, done)),
+        None => Ok(()),
+    }
+}
+
+/// Where the database ends, if the log ends before that.
+fn gap(log: &Log, applied: &Applied) -> Option<LogPosition> {
+    let end = applied.position?;
+    let is_before = log.state().last.is_none_or(|last| last.index < end.index);
+    is_before.then_some(LogPosition { term: end.term, index: end.index })
+}
+
+/// Whether log and database are those of `directory`.
+///
+/// # Errors
+/// `Corruption` where one of them is another directory's.
+pub(crate) fn check_owners(
+    directory: Option<DirectoryId>,
+    log: &Log,
+    database: Option<DirectoryId>,
+    applied: &Applied,
+) -> Result<()> {
+    // A database that has nothing yet may have lost its owner in a power cut, or be new.
+    let database = database.or_else(|| applied.position.is_none().then_some(directory)?);
+    let sound = match directory {
+        Some(id) => log.owner() == Some(id) && database == Some(id),
+        // An older directory: the two may have been told already, but not both by different ones.
+        None => log.owner().is_none() || database.is_none() || log.owner() == database,
+    };
+    if sound {
+        return Ok(());
+    }
+    let which = match directory {
+        Some(id) if log.owner() == Some(id) => "the database is that of another directory",
+        Some(id) if database == Some(id) => "the log is that of another directory",
+        Some(_) if log.owner() == database => {
+            "the file that names the node is that of another directory"
+        }
+        _ => "they are those of different directories",
+    };
+    Err(mismatch(which))
+}
+
+/// Whether the log goes on where the database ends: no entry between them is missing, and both name
+/// the same entry there. After a crash the log may end before the database does: an entry may be
+/// committed, and applied, before this node's own log has written it. A log that was closed has all.
+///
+/// # Errors
+/// `Corruption` where they do not fit, or the log cannot be read.
+pub(crate) fn check_positions(log: &Log, applied: &Applied) -> Result<()> {
+    let state = log.state();
+    let Some(end) = applied.position else {
+        return match state.purged {
+            Some(purged) => Err(lost_between(0, purged)),
+            None => Ok(()),
+        };
+    };
+    if let Some(purged) = state.purged {
+        if end.index < purged.index {
+            return Err(lost_between(end.index, purged));
+        }
+        if end.index == purged.index && end.term != purged.term {
+            return Err(other_entry(end.index, end.term, purged.term));
+        }
+    }
+    let last = state.last.map_or(0, |last| last.index);
+    // An older version may have closed a log with such a gap.
+    if last < end.index && log.was_closed() && log.owner().is_some() {
+        return Err(mismatch(format!(
+            "the database has applied entries up to {}, and the log, which was closed, ends at {last}",
+            end.index
+        )));
+    }
+    let records = log.read(end.index..end.index + 1, 0).map_err(|e| read_error(&e))?;
+    match records.first() {
+        Some(record) if record.term != end.term => {
+            Err(other_entry(end.index, end.term, record.term))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn lost_between(applied: u64, purged: LogPosition) -> Error {
+    mismatch(format!(
+        "the database ends at index {applied}, and the log begins after index {}: what lies between \
+         them is lost",
+        purged.index
+    ))
+}
+
+fn other_entry(index: u64, applied: u64, logged: u64) -> Error {
+    mismatch(format!(
+        "the database has applied entry {index} of term {applied}, the log has one of term {logged}"
+    ))
+}
+
+/// The error of a node that has members and does not know their cluster: it learns that before it has any.
+pub(crate) fn older_identity() -> Error {
+    mismatch("the file that names the node is from before it had a cluster")
+}
+
+pub(crate) fn mismatch(what: impl std::fmt::Display) -> Error {
+    Error::new(
+        ErrorKind::Corruption,
+        "CORRUPTION_AGREEMENT",
+        format!(
+            "the log and the database of this node do not belong together: {what}. Was a part of the \
+             directory copied or restored alone? Restore this node: remove its directory and let it \
+             join the cluster again"
+        ),
+    )
+}
+
+pub(crate) fn read_error(e: &io::Error) -> Error {
+    let inner = e.get_ref().and_then(|inner| inner.downcast_ref::<Error>()).cloned();
+    let cause = Cause::of(e);
+    if inner.is_none() && cause == Cause::TooManyFiles {
+        return disk::too_many_files(format!("the log cannot be read: {e}"));
+    }
+    inner.unwrap_or_else(|| {
+        Error::new(
+            ErrorKind::Unavailable,
+            "STORAGE_FAILED",
+            format!("the log cannot be read: {e}; {}, then open the node again", cause.advice()),
+        )
+        .with_retryable(false)
+    })
+}
+
+/// Waits until a change of the log is on disk.
+pub(crate) fn durable(start: impl FnOnce(Done) -> io::Result<()>) -> Result<()> {
+    let (tx, rx) = mpsc::channel();
+    let done: Done = Box::new(move |result| {
+        let _ = tx.send(result);
+    });
+    start(done).map_err(|e| read_error(&e))?;
+    match rx.recv() {
+        Ok(result) => result.map_err(|e| read_error(&e)),
+        Err(_) => Err(Error::closed()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorumlite_log::{LogOptions, Record};
+    use quorumlite_sqlite::{Entry, EntryKind, Position};
+
+    use super::*;
+
+    struct Node {
+        log: Log,
+        database: Database,
+        writer: Writer,
+        dir: tempfile::TempDir,
+    }
+
+    impl Node {
+        fn open(dir: tempfile::TempDir, owner: Option<DirectoryId>) -> Node {
+            let (database, writer) = Database::open(dir.path()).unwrap();
+            let options = LogOptions { owner, ..Default::default() };
+            let log = Log::open(&dir.path().join("log"), options).unwrap();
+            Node { log, database, writer, dir }
+        }
+
+        fn establish(&mut self, directory: Option<DirectoryId>) -> Result<DirectoryId> {
+            establish(directory, &self.log, &self.database, &mut self.writer)
+        }
+
+        fn append(&self, index: u64) {
+            let record = Record { term: 1, index, payload: Default::default() };
+            durable(|done| self.log.append(vec![record], done)).unwrap();
+        }
+
+        fn apply(&mut self, index: u64) {
+            let entry = Entry { position: Position { term: 1, index }, kind: EntryKind::Blank };
+            self.writer.apply(vec![entry]).unwrap();
+        }
+
+        fn reopen(self, directory: Option<DirectoryId>) -> Node {
+            let Node { log, database, writer, dir } = self;
+            drop(writer);
+            database.close();
+            let _ = log.close();
+            drop(log);
+            Node::open(dir, directory)
+        }
+    }
+
+    #[test]
+    fn an_older_directory_is_given_its_id_when_it_opens() {
+        let mut node = Node::open(tempfile::tempdir().unwrap(), None);
+        node.append(1);
+        // An older version could close the log like this.
+        (1..=2).for_each(|index| node.apply(index));
+        let mut node = node.reopen(None);
+        assert_eq!((node.log.owner(), node.writer.owner()), (None, None));
+        let id = node.establish(None).unwrap();
+        // Should the directory not have been told: once more, and the same.
+        let mut node = node.reopen(None);
+        assert_eq!(node.establish(None).unwrap(), id);
+        let mut node = node.reopen(Some(id));
+        assert_eq!((node.log.owner(), node.writer.owner()), (Some(id), Some(id)));
+        assert_eq!(node.establish(Some(id)).unwrap(), id);
+        assert_eq!(node.establish(Some([7; 16])).unwrap_err().code(), "CORRUPTION_AGREEMENT");
+    }
+
+    #[test]
+    fn only_a_crash_may_leave_a_log_that_ends_before_the_database() {
+        let id = Some([1; 16]);
+        let mut node = Node::open(tempfile::tempdir().unwrap(), id);
+        node.establish(id).unwrap();
+        node.append(1);
+        (1..=2).for_each(|index| node.apply(index));
+        // As a crash: the log is not closed.
+        node.log.give_up(&io::Error::other("the process ends"));
+        let mut node = node.reopen(id);
+        node.establish(id).unwrap();
+        assert_eq!(node.log.state().last, Some(LogPosition { term: 1, index: 2 }));
+        node.apply(3);
+        let mut node = node.reopen(id);
+        assert_eq!(node.establish(id).unwrap_err().code(), "CORRUPTION_AGREEMENT");
+    }
+}

@@ -1,0 +1,103 @@
+//! [`Addresses`]: where the other members are reached.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use quorumlite_base::env::Mistake;
+use quorumlite_base::sync::RwLock;
+
+use crate::consensus::types::{NodeId, SharedInfo};
+
+/// The latest known address of every member.
+#[derive(Clone, Default)]
+pub struct Addresses(Arc<RwLock<HashMap<NodeId, MemberAddress>>>);
+
+#[derive(Default)]
+struct MemberAddress {
+    /// What the membership says; empty where it has not been read yet.
+    listed: String,
+    /// What the member itself has said after that. It may have moved while nobody led: then no majority can
+    /// write its address into the membership before some have found it there.
+    announced: Option<String>,
+}
+
+impl Addresses {
+    /// Takes over the addresses of a membership.
+    pub(crate) fn update<'a>(&self, members: impl Iterator<Item = (&'a NodeId, &'a SharedInfo)>) {
+        let mut all = self.0.write();
+        for (id, info) in members {
+            let known = all.entry(id.clone()).or_default();
+            if known.listed != info.address {
+                if !known.listed.is_empty() {
+                    known.announced = None;
+                }
+                known.listed.clone_from(&info.address);
+            }
+        }
+    }
+
+    /// The member `node_id` says that it is at `address`.
+    pub(crate) fn record(&self, node_id: &str, address: &str) {
+        let id = NodeId::from(node_id);
+        let news =
+            |known: &MemberAddress| known.announced.as_deref().unwrap_or(&known.listed) != address;
+        if self.0.read().get(&id).is_none_or(news) && !Mistake::IgnoreNewAddress.is_made() {
+            tracing::info!(node_id, address, "a member has moved");
+            self.0.write().entry(id).or_default().announced = Some(address.to_owned());
+        }
+    }
+
+    /// Nobody answers at `address`: back to what the membership says, until the member says it again.
+    pub(crate) fn forget(&self, id: &NodeId, address: &str) {
+        let is_heard = |known: &MemberAddress| known.announced.as_deref() == Some(address);
+        if self.0.read().get(id).is_some_and(is_heard)
+            && let Some(known) = self.0.write().get_mut(id)
+            && is_heard(known)
+        {
+            known.announced = None;
+        }
+    }
+
+    /// Where `id` is; none where nobody has said.
+    pub fn get(&self, id: &NodeId) -> Option<String> {
+        let all = self.0.read();
+        let known = all.get(id)?;
+        let address = known.announced.as_ref().unwrap_or(&known.listed);
+        (!address.is_empty()).then(|| address.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::consensus::MemberInfo;
+
+    #[test]
+    fn what_was_said_last_counts() {
+        let addresses = Addresses::default();
+        let id = NodeId::from("n1");
+        let list = |address: &str| {
+            let info = MemberInfo { address: address.to_owned(), ..Default::default() };
+            let info = SharedInfo::from(info);
+            addresses.update([(&id, &info)].into_iter());
+        };
+        assert_eq!(addresses.get(&id), None);
+        // Before the membership was read.
+        addresses.record("n1", "b:1");
+        for (listed, expected) in [("a:1", "b:1"), ("a:1", "b:1"), ("c:1", "c:1")] {
+            list(listed);
+            assert_eq!(addresses.get(&id).as_deref(), Some(expected));
+        }
+        addresses.record("n1", "d:1");
+        assert_eq!(addresses.get(&id).as_deref(), Some("d:1"));
+        addresses.forget(&id, "e:1");
+        assert_eq!(addresses.get(&id).as_deref(), Some("d:1"));
+        addresses.forget(&id, "d:1");
+        assert_eq!(addresses.get(&id).as_deref(), Some("c:1"));
+        addresses.record("n1", "d:1");
+        // Back again.
+        addresses.record("n1", "c:1");
+        list("c:1");
+        assert_eq!(addresses.get(&id).as_deref(), Some("c:1"));
+    }
+}

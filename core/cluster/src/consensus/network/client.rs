@@ -1,0 +1,456 @@
+//! [`Network`]: Raft's messages to the other nodes, over the transport's lanes: votes and heartbeats
+//! on one connection, entries on another, snapshots on a third, so that none waits for another.
+
+use std::collections::VecDeque;
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{Stream, StreamExt};
+use openraft::OptionalSend;
+use openraft::base::{BoxFuture, BoxStream};
+use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+};
+use quorumlite_base::env::Mistake;
+use quorumlite_base::env::simulation::{Observed, observe};
+use quorumlite_sqlite::Database;
+use quorumlite_transport::{CallError, Client, Lane, PendingCall};
+
+use super::addresses::Addresses;
+use super::timestamps::TimestampEcho;
+use crate::consensus::codec;
+use crate::consensus::integrity::history::History;
+use crate::consensus::integrity::startup_check::DirectoryId;
+use crate::consensus::member::directory_to_proto;
+use crate::consensus::read::freshness::Freshness;
+use crate::consensus::runtime::RPC_TIMEOUT;
+use crate::consensus::snapshot::progress::Transfers;
+use crate::consensus::snapshot::retention::LogRetention;
+use crate::consensus::snapshot::send;
+use crate::consensus::snapshot::send::SnapshotData;
+use crate::consensus::types::{LogId, NodeId, Payload, SharedInfo, Snapshot, TypeConfig, Vote};
+use crate::proto::{self, Method};
+
+/// Appends on their way to one follower at once.
+const WINDOW: usize = 8;
+/// How long a follower may take to answer one append, once its bytes are over: its disk may stall. A dead
+/// connection is noticed earlier, by the transport's pings.
+const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
+/// The rate, in bytes a second, at which they are over at the latest. An append that is given up begins
+/// again from nothing, and on a link that is too slow for it would do so for ever. A link of 64 kbit/s carries 8000,
+/// with what TCP and TLS add.
+const MIN_BANDWIDTH: u64 = 7000;
+
+/// The first and the longest pause before entries are sent again that a follower has not taken.
+const MIN_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
+
+/// How long so many bytes may be on their way.
+pub fn transfer_time(bytes: usize) -> Duration {
+    Duration::from_secs(bytes as u64 / MIN_BANDWIDTH)
+}
+
+/// Makes the connections to other nodes.
+#[derive(Clone)]
+pub struct Network {
+    pub client: Client,
+    pub addresses: Addresses,
+    pub database: Database,
+    pub(crate) freshness: Arc<Freshness>,
+    pub history: Arc<History>,
+    pub(crate) transfers: Transfers,
+    pub(crate) retention: LogRetention,
+}
+
+impl Network {
+    fn peer(&self, target: NodeId, info: &SharedInfo, lane: Lane) -> PeerNetwork {
+        PeerNetwork {
+            client: self.client.clone(),
+            addresses: self.addresses.clone(),
+            database: self.database.clone(),
+            freshness: self.freshness.clone(),
+            history: self.history.clone(),
+            transfers: self.transfers.clone(),
+            retention: self.retention.clone(),
+            fallback: info.address.clone(),
+            directory: info.directory,
+            echo: TimestampEcho::default(),
+            target,
+            lane,
+        }
+    }
+}
+
+impl RaftNetworkFactory<TypeConfig> for Network {
+    type Network = PeerNetwork;
+
+    async fn new_client(&mut self, target: NodeId, node: &SharedInfo) -> PeerNetwork {
+        self.peer(target, node, Lane::Data)
+    }
+
+    async fn new_heartbeat_client(&mut self, target: NodeId, node: &SharedInfo) -> PeerNetwork {
+        self.peer(target, node, Lane::Control)
+    }
+
+    async fn new_snapshot_client(&mut self, target: NodeId, node: &SharedInfo) -> PeerNetwork {
+        self.peer(target, node, Lane::Bulk)
+    }
+}
+
+/// Raft's messages to one other node.
+pub struct PeerNetwork {
+    client: Client,
+    addresses: Addresses,
+    database: Database,
+    freshness: Arc<Freshness>,
+    history: Arc<History>,
+    transfers: Transfers,
+    retention: LogRetention,
+    fallback: String,
+    directory: Option<DirectoryId>,
+    echo: TimestampEcho,
+    target: NodeId,
+    lane: Lane,
+}
+
+type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
+
+impl PeerNetwork {
+    fn address(&self) -> String {
+        self.addresses.get(&self.target).unwrap_or_else(|| self.fallback.clone())
+    }
+
+    async fn post(
+        &self,
+        lane: Lane,
+        method: Method,
+        body: bytes::Bytes,
+        timeout: Duration,
+    ) -> RpcResult<PendingCall> {
+        let address = self.address();
+        self.client
+            .send(&address, Some(self.target.as_str()), lane, method as u32, body, timeout)
+            .await
+            .inspect_err(|_| self.addresses.forget(&self.target, &address))
+            .map_err(rpc_error)
+    }
+
+    async fn call<M: prost::Message + Default>(
+        &self,
+        method: Method,
+        message: &impl prost::Message,
+        timeout: Duration,
+    ) -> RpcResult<M> {
+        let call = self.post(Lane::Control, method, codec::encode(message), timeout).await?;
+        let body = call.wait().await.map_err(rpc_error)?;
+        codec::decode(body, "an answer").map_err(|e| RPCError::Network(NetworkError::new(&e)))
+    }
+
+    async fn vote_round(
+        &self,
+        rpc: VoteRequest<TypeConfig>,
+        pre_vote: bool,
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
+        let request = proto::VoteRequest {
+            vote: Some(codec::vote_to_proto(&rpc.vote)),
+            last_log_id: rpc.last_log_id.as_ref().map(codec::log_id_to_proto),
+            leadership_transfer: rpc.leadership_transfer,
+            pre_vote,
+            directory: directory_to_proto(self.directory),
+        };
+        let response: proto::VoteResponse = self.call(Method::Vote, &request, RPC_TIMEOUT).await?;
+        let vote = codec::vote_from_proto(response.vote)
+            .map_err(|e| RPCError::Network(NetworkError::new(&e)))?;
+        let last_log_id = response.last_log_id.as_ref().map(codec::log_id_from_proto);
+        Ok(VoteResponse::new(vote, last_log_id, response.granted))
+    }
+}
+
+fn rpc_error(e: CallError) -> RPCError<TypeConfig> {
+    match e {
+        CallError::NotSent(e) => RPCError::Unreachable(Unreachable::new(&e)),
+        CallError::Lost(e) | CallError::TimedOut(e) | CallError::Remote(e) => {
+            RPCError::Network(NetworkError::new(&e))
+        }
+    }
+}
+
+fn milliseconds(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// How long to wait for the answer where so many bytes are on their way.
+fn append_timeout(bytes: usize) -> Duration {
+    APPEND_TIMEOUT + transfer_time(bytes)
+}
+
+/// An append on its way, with the range of log ids that it carries.
+struct InFlight {
+    bytes: usize,
+    answer: BoxFuture<'static, Result<bytes::Bytes, CallError>>,
+    prev: Option<LogId>,
+    /// The index of its first entry; 0 without one.
+    first: u64,
+    last: Option<LogId>,
+}
+
+impl InFlight {
+    /// The result, and whether the stream may go on after it.
+    fn finish(
+        self,
+        answer: Result<bytes::Bytes, CallError>,
+        echo: &TimestampEcho,
+    ) -> (RpcResult<StreamAppendResult<TypeConfig>>, bool) {
+        let response = match answer.map_err(rpc_error).and_then(|body| append_response(body, echo))
+        {
+            Ok(response) => response,
+            Err(e) => return (Err(e), false),
+        };
+        if response.is_conflict() && self.prev.is_none() {
+            let e = codec::malformed("the answer to an append");
+            return (Err(RPCError::Network(NetworkError::new(&e))), false);
+        }
+        let complete = match &response {
+            AppendEntriesResponse::Success => true,
+            AppendEntriesResponse::PartialSuccess(upto) => *upto == self.last,
+            _ => false,
+        };
+        (Ok(response.into_stream_result(self.prev, self.last)), complete)
+    }
+}
+
+fn too_far_behind() -> RPCError<TypeConfig> {
+    RPCError::Network(NetworkError::from_string("it is too far behind"))
+}
+
+fn append_response(
+    body: bytes::Bytes,
+    echo: &TimestampEcho,
+) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
+    let decode = || {
+        let response: proto::AppendResponse = codec::decode(body, "the answer to an append")?;
+        echo.record(response.timestamp);
+        Ok(match response.outcome {
+            0 => AppendEntriesResponse::Success,
+            1 => AppendEntriesResponse::PartialSuccess(
+                response.log_id.as_ref().map(codec::log_id_from_proto),
+            ),
+            2 => AppendEntriesResponse::Conflict,
+            3 => AppendEntriesResponse::HigherVote(codec::vote_from_proto(response.vote)?),
+            _ => return Err(codec::malformed("the answer to an append")),
+        })
+    };
+    decode().map_err(|e: quorumlite_base::error::Error| RPCError::Network(NetworkError::new(&e)))
+}
+
+/// Sends appends in order with up to [`WINDOW`] unanswered, and gives their results in order.
+struct Pipeline<'a, S> {
+    network: &'a PeerNetwork,
+    input: S,
+    input_ended: bool,
+    in_flight: VecDeque<InFlight>,
+}
+
+impl<S> Pipeline<'_, S>
+where
+    S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
+{
+    async fn send(&mut self, rpc: AppendEntriesRequest<TypeConfig>) -> RpcResult<()> {
+        let first = rpc.entries.first().map_or(0, |e| e.log_id.index);
+        if self.network.retention.is_abandoned(first) {
+            return Err(too_far_behind());
+        }
+        let prev = rpc.prev_log_id;
+        let last = rpc.entries.last().map(|e| e.log_id).or(prev);
+        // Followers may hear of it before this node's own log does.
+        if let Some(id) = &rpc.leader_commit {
+            observe(|| Observed::Committed {
+                index: id.index,
+                term: crate::consensus::types::term_of(id),
+            });
+        }
+        let voided = self.network.database.voided();
+        // Heartbeats are enough: few, and they name the last entry that both should have.
+        let named = prev.as_ref().filter(|_| rpc.entries.is_empty());
+        let prev_checksum = named.and_then(|prev| self.network.history.checksum(prev));
+        let request = proto::AppendRequest {
+            vote: Some(codec::vote_to_proto(&rpc.vote)),
+            prev_log_id: prev.as_ref().map(codec::log_id_to_proto),
+            leader_commit: rpc.leader_commit.as_ref().map(codec::log_id_to_proto),
+            entries: rpc
+                .entries
+                .iter()
+                .map(|e| proto::Entry {
+                    term: crate::consensus::types::term_of(&e.log_id),
+                    index: e.log_id.index,
+                    body: codec::payload_to_bytes(&e.payload),
+                    voided: voided.contains(&e.log_id.index),
+                })
+                .collect(),
+            quorum_age_ms: Some(milliseconds(self.network.freshness.quorum_age())),
+            echo: Some(self.network.echo.to_proto()),
+            prev_checksum,
+            directory: directory_to_proto(self.network.directory),
+            earlier_levels_upto: match rpc.entries[..] {
+                [] => 0,
+                _ => self.network.database.last_of_earlier_levels(),
+            },
+        };
+        let body = codec::encode(&request);
+        let bytes = body.len();
+        let before: usize = self.in_flight.iter().map(|append| append.bytes).sum();
+        let timeout = append_timeout(before + bytes);
+        let call = self.network.post(self.network.lane, Method::Append, body, timeout);
+        let mut answer: BoxFuture<'static, _> = Box::pin(call.await?.wait());
+        let is_commands =
+            matches!(&rpc.entries[..], [e] if matches!(e.payload, Payload::Normal(_)));
+        if Mistake::AnswerBeforeQuorum.is_made() && is_commands && prev == rpc.leader_commit {
+            answer = Box::pin(async { Ok(codec::encode(&proto::AppendResponse::default())) });
+        }
+        self.in_flight.push_back(InFlight { bytes, answer, prev, first, last });
+        Ok(())
+    }
+
+    /// The next result; the second value says whether the stream may go on.
+    async fn next(&mut self) -> Option<(RpcResult<StreamAppendResult<TypeConfig>>, bool)> {
+        loop {
+            let Some(mut oldest) = self.in_flight.pop_front() else {
+                if self.input_ended {
+                    return None;
+                }
+                let rpc = self.input.next().await?;
+                if let Err(e) = self.send(rpc).await {
+                    return Some((Err(e), false));
+                }
+                continue;
+            };
+            let full = self.input_ended || self.in_flight.len() + 1 >= WINDOW;
+            let rpc = tokio::select! {
+                biased;
+                answer = &mut oldest.answer => return Some(oldest.finish(answer, &self.network.echo)),
+                rpc = self.input.next(), if !full => rpc,
+                // The answer may take minutes, and the log is not purged before this stream has ended.
+                () = self.network.retention.abandoned(oldest.first) => {
+                    return Some((Err(too_far_behind()), false));
+                }
+            };
+            self.in_flight.push_front(oldest);
+            match rpc {
+                None => self.input_ended = true,
+                Some(rpc) => {
+                    if let Err(e) = self.send(rpc).await {
+                        // What is on its way is answered first, then the stream ends.
+                        tracing::debug!(error = %e, "an append was not sent");
+                        self.input_ended = true;
+                    }
+                }
+            }
+        }
+    }
+}
+
+impl RaftNetworkV2<TypeConfig> for PeerNetwork {
+    type SnapshotData = SnapshotData;
+
+    /// While there is no connection the transport makes the pauses, and ends them when the follower is back. Raft's own
+    /// cannot be ended.
+    fn backoff(&self) -> Option<Backoff> {
+        let (client, address) = (self.client.clone(), self.address());
+        let mut pause = MIN_BACKOFF / 2;
+        let next = move || {
+            let is_refusing = client.is_connected(&address, Lane::Data);
+            pause = if is_refusing { MAX_BACKOFF.min(pause * 2) } else { MIN_BACKOFF };
+            pause
+        };
+        (self.lane == Lane::Data).then(|| Backoff::new(std::iter::repeat_with(next)))
+    }
+
+    async fn append_entries(
+        &mut self,
+        rpc: AppendEntriesRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
+        let input = futures_util::stream::empty::<AppendEntriesRequest<TypeConfig>>();
+        let mut pipeline =
+            Pipeline { network: self, input, input_ended: true, in_flight: VecDeque::new() };
+        pipeline.send(rpc).await?;
+        match pipeline.in_flight.pop_front() {
+            Some(only) => {
+                append_response(only.answer.await.map_err(rpc_error)?, &pipeline.network.echo)
+            }
+            None => Err(RPCError::Unreachable(Unreachable::from_string("the append was not sent"))),
+        }
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        _option: RPCOption,
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<StreamAppendResult<TypeConfig>>>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
+    {
+        let pipeline =
+            Pipeline { network: self, input, input_ended: false, in_flight: VecDeque::new() };
+        let results = futures_util::stream::unfold(Some(pipeline), |state| async move {
+            let mut pipeline = state?;
+            let (result, proceed) = pipeline.next().await?;
+            let proceed = proceed && matches!(result, Ok(Ok(_)));
+            Some((result, proceed.then_some(pipeline)))
+        });
+        let results: BoxStream<'s, _> = Box::pin(results);
+        Box::pin(async move { Ok(results) })
+    }
+
+    async fn vote(
+        &mut self,
+        rpc: VoteRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
+        self.vote_round(rpc, false).await
+    }
+
+    async fn pre_vote(
+        &mut self,
+        rpc: VoteRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> RpcResult<VoteResponse<TypeConfig>> {
+        self.vote_round(rpc, true).await
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        _option: RPCOption,
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let address = self.address();
+        let target = self.target.as_str();
+        tokio::select! {
+            closed = cancel => Err(StreamingError::Closed(closed)),
+            sent = send::send(&self.client, &self.transfers, &address, target, self.directory, &vote, snapshot) => {
+                sent.map(SnapshotResponse::new).map_err(|e| rpc_error(e).into())
+            }
+        }
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        req: TransferLeaderRequest<TypeConfig>,
+        _option: RPCOption,
+    ) -> RpcResult<TransferLeaderResponse<TypeConfig>> {
+        let request = proto::TransferRequest {
+            from_leader: Some(codec::vote_to_proto(req.from_leader())),
+            to: req.to_node_id().as_str().to_owned(),
+            last_log_id: req.last_log_id().map(codec::log_id_to_proto),
+        };
+        // A refusal only means that the target waits for the lease to end, like everybody else.
+        let _: proto::SnapshotResponse = self.call(Method::Transfer, &request, RPC_TIMEOUT).await?;
+        Ok(Ok(()))
+    }
+}

@@ -1,0 +1,343 @@
+//! [`RaftService`]: answers Raft's messages from other nodes.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest,
+};
+use quorumlite_base::env;
+use quorumlite_base::env::{Mistake, blocking};
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::status::SnapshotProgress;
+use quorumlite_sqlite::{Database, Levels};
+use tokio::sync::watch;
+
+use super::timestamps::FollowerClock;
+use crate::consensus::integrity::history::History;
+use crate::consensus::integrity::startup_check::DirectoryId;
+use crate::consensus::leadership::LEADER_TIMEOUT;
+use crate::consensus::read::freshness::Freshness;
+use crate::consensus::snapshot::progress::Transfers;
+use crate::consensus::snapshot::receive::SnapshotReceiver;
+use crate::consensus::types::{Entry, NodeId, Raft, TypeConfig, Vote};
+use crate::consensus::{codec, types};
+use crate::proto;
+
+/// Raft's server side.
+pub struct RaftService {
+    raft: Raft,
+    incoming: SnapshotReceiver,
+    database: Database,
+    /// False while this node is empty and the leader has not admitted it. It may be a member whose
+    /// disk was lost: its vote could then elect a leader without the entries that it had
+    /// acknowledged, and an append would find its log reverted.
+    admitted: AtomicBool,
+    /// When a leader was last heard. Changes, for those who watch, when one is heard again after a while.
+    contact: watch::Sender<Option<Instant>>,
+    freshness: Arc<Freshness>,
+    follower_clock: FollowerClock,
+    history: Arc<History>,
+    transfers: Transfers,
+    /// What this build can apply.
+    levels: Levels,
+}
+
+fn fatal(e: impl std::error::Error + Send + Sync + 'static) -> Error {
+    Error::new(ErrorKind::Unavailable, "NODE_STOPPED", format!("the node has stopped: {e}"))
+        .with_source(e)
+}
+
+/// Raft knows members by their names, and counts on each to remember what it has acknowledged. So this node, in `directory`,
+/// neither votes nor acknowledges where the sender's membership has `recipient` another one under its name: the one that it has
+/// replaced, or the one that has replaced it.
+fn check_recipient(recipient: &[u8], directory: DirectoryId) -> Result<()> {
+    if recipient.is_empty() || recipient == directory || Mistake::EmptyNodeVotes.is_made() {
+        return Ok(());
+    }
+    Err(Error::new(
+        ErrorKind::Unavailable,
+        "NOT_A_MEMBER",
+        "the node of this name has another data directory than the member that is meant: one of the two has replaced \
+         the other",
+    ))
+}
+
+impl RaftService {
+    pub fn new(
+        raft: Raft,
+        incoming: SnapshotReceiver,
+        database: Database,
+        freshness: Arc<Freshness>,
+        history: Arc<History>,
+        transfers: Transfers,
+        levels: Levels,
+    ) -> Self {
+        RaftService {
+            raft,
+            incoming,
+            database,
+            admitted: AtomicBool::new(false),
+            contact: watch::Sender::new(None),
+            freshness,
+            follower_clock: FollowerClock::new(),
+            history,
+            transfers,
+            levels,
+        }
+    }
+
+    /// This node has a log, or the leader has made sure that no earlier membership of it is left.
+    pub fn admit(&self) {
+        self.admitted.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_admitted(&self) -> bool {
+        self.admitted.load(Ordering::Acquire)
+    }
+
+    /// Why this node cannot receive a snapshot, where that is its own trouble.
+    pub(crate) fn snapshot_error(&self) -> Option<Error> {
+        self.incoming.last_error()
+    }
+
+    /// How far the reception of a snapshot is.
+    pub(crate) fn snapshot_progress(&self) -> Option<SnapshotProgress> {
+        self.incoming.progress()
+    }
+
+    /// When a leader was last heard.
+    pub(crate) fn last_contact(&self) -> Option<Instant> {
+        *self.contact.borrow()
+    }
+
+    /// Notices when a leader is heard that was forgotten.
+    pub(crate) fn contacts(&self) -> watch::Receiver<Option<Instant>> {
+        self.contact.subscribe()
+    }
+
+    /// There is none any more.
+    pub(crate) fn forget_leader(&self) {
+        self.contact.send_replace(None);
+    }
+
+    fn record_leader_contact(&self) {
+        self.contact.send_if_modified(|last| {
+            let before = last.replace(env::now());
+            before.is_none_or(|at| env::since(at) >= LEADER_TIMEOUT)
+        });
+    }
+
+    fn check_admitted(&self) -> Result<()> {
+        if self.is_admitted() || Mistake::EmptyNodeVotes.is_made() {
+            return Ok(());
+        }
+        Err(Error::new(
+            ErrorKind::Unavailable,
+            "NOT_A_MEMBER",
+            "this node has not joined the cluster yet",
+        ))
+    }
+
+    /// This node's history is not that of `leader`: see [`History::stop`].
+    async fn stop(&self, leader: Vote, what: String) -> Error {
+        let history = self.history.clone();
+        let stopped = blocking::run(move || history.stop(&leader, &what)).await;
+        stopped.unwrap_or_else(|e| Error::closed().with_source(e))
+    }
+
+    /// A leader has sent what cannot be decoded. Where only a later version can, this node stops: it cannot follow
+    /// any more.
+    fn refuse_entries(&self, leader: &Vote, e: Error) -> Error {
+        if e.code() == "FORMAT_TOO_NEW" && leader.committed && *leader >= self.vote() {
+            tracing::error!(error = %e, "this node stops");
+            self.history.give_up(&e);
+        }
+        e
+    }
+
+    /// Entries that this build cannot apply any more are not taken in: it gets a snapshot instead, once the leader has
+    /// purged them.
+    fn check_entries_supported(&self, append: &proto::AppendRequest) -> Result<()> {
+        let applied = self.database.applied_index();
+        let lacks = |e: &proto::Entry| e.index > applied && e.index <= append.earlier_levels_upto;
+        if self.levels.has_first() || !append.entries.iter().any(lacks) {
+            return Ok(());
+        }
+        Err(Error::new(
+            ErrorKind::Unavailable,
+            "SNAPSHOT_NOT_READY",
+            format!(
+                "{:?} does not know the apply level of these entries any more: it waits for a snapshot",
+                self.node_id().as_str()
+            ),
+        ))
+    }
+
+    fn node_id(&self) -> NodeId {
+        use openraft::async_runtime::watch::WatchReceiver;
+        self.raft.server_metrics().borrow_watched().id.clone()
+    }
+
+    fn vote(&self) -> Vote {
+        use openraft::async_runtime::watch::WatchReceiver;
+        self.raft.metrics().borrow_watched().vote.clone()
+    }
+
+    /// The part up to the first await hands the entries to Raft, so appends keep their order.
+    pub async fn append(&self, body: Bytes, directory: DirectoryId) -> Result<Bytes> {
+        self.check_admitted()?;
+        let request: proto::AppendRequest = codec::decode(body, "an append")?;
+        check_recipient(&request.directory, directory)?;
+        self.check_entries_supported(&request)?;
+        // Known before the entries are.
+        let voided = request.entries.iter().filter(|e| e.voided).map(|e| e.index);
+        self.database.hint_voided(voided);
+        let entries = request
+            .entries
+            .into_iter()
+            .map(|e| {
+                // A copy: the body is a slice of the connection's buffer, and entries are kept.
+                let body = Bytes::copy_from_slice(&e.body);
+                Ok(Entry {
+                    log_id: types::log_id(e.term, e.index),
+                    payload: codec::payload_from_bytes(body)?,
+                })
+            })
+            .collect::<Result<Vec<_>>>();
+        let vote = codec::vote_from_proto(request.vote)?;
+        let entries = entries.map_err(|e| self.refuse_entries(&vote, e))?;
+        let prev_log_id = request.prev_log_id.as_ref().map(codec::log_id_from_proto);
+        // Raft assumes entries without holes; a peer with a bug must not be able to break that.
+        let mut next = prev_log_id.map_or(0, |id| id.index.saturating_add(1));
+        for entry in &entries {
+            if entry.log_id.index != next {
+                return Err(codec::malformed("an append"));
+            }
+            next = next.saturating_add(1);
+        }
+        let too_early =
+            entries.last().filter(|_| Mistake::ApplyBeforeCommit.is_made()).map(|e| e.log_id);
+        let rpc = AppendEntriesRequest::<TypeConfig> {
+            vote,
+            prev_log_id,
+            leader_commit: too_early
+                .or(request.leader_commit.as_ref().map(codec::log_id_from_proto)),
+            entries,
+        };
+        if let Err(what) = self.history.check(&rpc, request.prev_checksum) {
+            return Err(self.stop(rpc.vote, what).await);
+        }
+        let (term, leader_commit) = (rpc.vote.leader_id.term, rpc.leader_commit);
+        let quorum_age = Duration::from_millis(request.quorum_age_ms.unwrap_or(0));
+        let followed =
+            self.follower_clock.sent(request.echo).and_then(|at| at.checked_sub(quorum_age));
+        let response = self.raft.append_entries(rpc).await.map_err(fatal)?;
+        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+            self.record_leader_contact();
+            if let Some(followed) = followed {
+                self.freshness.follow(term, leader_commit.as_ref(), followed);
+            }
+        }
+        let mut out = proto::AppendResponse {
+            timestamp: Some(self.follower_clock.now()),
+            ..Default::default()
+        };
+        match response {
+            AppendEntriesResponse::Success => {}
+            AppendEntriesResponse::PartialSuccess(upto) => {
+                out.outcome = 1;
+                out.log_id = upto.as_ref().map(codec::log_id_to_proto);
+            }
+            AppendEntriesResponse::Conflict => out.outcome = 2,
+            AppendEntriesResponse::HigherVote(vote) => {
+                out.outcome = 3;
+                out.vote = Some(codec::vote_to_proto(&vote));
+            }
+        }
+        Ok(codec::encode(&out))
+    }
+
+    pub(crate) async fn request_vote(&self, body: Bytes, directory: DirectoryId) -> Result<Bytes> {
+        self.check_admitted()?;
+        let request: proto::VoteRequest = codec::decode(body, "a vote request")?;
+        check_recipient(&request.directory, directory)?;
+        let mut rpc = VoteRequest::new(
+            codec::vote_from_proto(request.vote)?,
+            request.last_log_id.as_ref().map(codec::log_id_from_proto),
+        );
+        rpc.leadership_transfer = request.leadership_transfer;
+        let response = if request.pre_vote {
+            self.raft.pre_vote(rpc).await
+        } else {
+            self.raft.vote(rpc).await
+        }
+        .map_err(fatal)?;
+        Ok(codec::encode(&proto::VoteResponse {
+            vote: Some(codec::vote_to_proto(&response.vote)),
+            granted: response.vote_granted,
+            last_log_id: response.last_log_id.as_ref().map(codec::log_id_to_proto),
+        }))
+    }
+
+    pub(crate) async fn transfer(&self, body: Bytes) -> Result<Bytes> {
+        self.check_admitted()?;
+        let request: proto::TransferRequest = codec::decode(body, "a leadership transfer")?;
+        let rpc = TransferLeaderRequest::new(
+            codec::vote_from_proto(request.from_leader)?,
+            NodeId::from(request.to),
+            request.last_log_id.as_ref().map(codec::log_id_from_proto),
+        );
+        if let Err(refusal) = self.raft.handle_transfer_leader(rpc).await.map_err(fatal)? {
+            tracing::info!(%refusal, "did not take over the leadership");
+        }
+        self.snapshot_response(self.vote())
+    }
+
+    pub(crate) async fn snapshot_begin(
+        &self,
+        body: Bytes,
+        directory: DirectoryId,
+    ) -> Result<Bytes> {
+        self.check_admitted()?;
+        let begin: proto::SnapshotBegin = codec::decode(body, "a snapshot")?;
+        check_recipient(&begin.directory, directory)?;
+        if begin.level != 0 {
+            self.levels.check(begin.level)?;
+        }
+        if let Some(last) = begin.last_log_id.as_ref().map(codec::log_id_from_proto) {
+            let leader = codec::vote_from_proto(begin.vote.clone())?;
+            if let Err(what) = self.history.check_snapshot(&last, &leader) {
+                return Err(self.stop(leader, what).await);
+            }
+        }
+        let bytes = begin.length;
+        let compare = self.incoming.begin(begin).await?;
+        self.transfers.receive(&self.node_id(), bytes);
+        Ok(codec::encode(&proto::SnapshotBeginResponse { compare }))
+    }
+
+    pub(crate) async fn snapshot_pages(&self, body: Bytes) -> Result<Bytes> {
+        let pages = self.incoming.pages(body).await?.into();
+        Ok(codec::encode(&proto::SnapshotPagesResponse { pages }))
+    }
+
+    pub(crate) async fn snapshot_chunk(&self, body: Bytes) -> Result<Bytes> {
+        self.incoming.chunk(body).await.map(|()| Bytes::new())
+    }
+
+    pub(crate) async fn snapshot_end(&self, body: Bytes) -> Result<Bytes> {
+        let arrived = self.incoming.end(body).await?;
+        let response =
+            self.raft.install_full_snapshot(arrived.vote, arrived.snapshot).await.map_err(fatal)?;
+        self.transfers.install(&self.node_id());
+        self.snapshot_response(response.vote)
+    }
+
+    fn snapshot_response(&self, vote: Vote) -> Result<Bytes> {
+        let vote = Some(codec::vote_to_proto(&vote));
+        Ok(codec::encode(&proto::SnapshotResponse { vote }))
+    }
+}

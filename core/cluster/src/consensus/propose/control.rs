@@ -1,0 +1,218 @@
+//! What the leader writes into the log beside the commands of callers, and what it must know to decide that.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use openraft::ServerState;
+use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
+use openraft::impls::ProgressResponder;
+use quorumlite_base::env;
+use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_sqlite::{Hold, LoadStep};
+
+use super::command::ProposedBatch;
+use crate::consensus::codec;
+use crate::consensus::integrity::startup_check;
+use crate::consensus::leadership::not_leader;
+use crate::consensus::membership::CurrentMembership;
+use crate::consensus::raft::Consensus;
+use crate::consensus::start::HEARTBEAT;
+use crate::consensus::types::{NodeId, Payload, TypeConfig};
+
+/// How long is waited until a decision is applied.
+const DECISION_TIMEOUT: Duration = Duration::from_secs(10);
+
+impl Consensus {
+    /// Commits an empty entry and returns its index; only the leader can.
+    pub async fn log_barrier(&self) -> Result<u64> {
+        match self.raft.write_blank().await {
+            Ok(response) => Ok(response.log_id.index),
+            Err(e) => Err(self.write_error(e)),
+        }
+    }
+
+    /// Has every replica hash its content at the same index; only the leader can.
+    pub(crate) async fn check_replicas(&self) -> Result<()> {
+        let batch = ProposedBatch { timestamp_us: 0, commands: Vec::new(), check_replicas: true };
+        match self.raft.client_write(batch.to_entry()).await {
+            Ok(_) => Ok(()),
+            Err(e) => Err(self.write_error(e)),
+        }
+    }
+
+    /// Voids the commands at log index `index`, which nobody may have applied; only the leader can. With 0
+    /// it says that nothing is voided, to those who hold an entry.
+    pub(crate) async fn void_command(&self, index: u64) -> Result<u64> {
+        match self.raft.client_write(codec::void_to_entry(index)).await {
+            Ok(response) => Ok(response.log_id.index),
+            Err(e) => Err(self.write_error(e)),
+        }
+    }
+
+    /// What a member must know to hold the entry `index` for this leader, until the log says more.
+    ///
+    /// None: it does not lead.
+    pub(crate) fn hold(&self, index: u64) -> Option<Hold> {
+        let metrics = self.metrics();
+        let after = metrics.last_log_index.unwrap_or(0);
+        let hold = Hold { index, term: metrics.current_term, after };
+        (metrics.state == ServerState::Leader).then_some(hold)
+    }
+
+    /// Whether nobody can have been told that the entry `index` is applied who is no member now: this
+    /// leader proposed it, and answers for it; or it is older, and nobody has come or gone since.
+    pub(crate) fn is_unanswered(&self, index: u64) -> bool {
+        let metrics = self.metrics();
+        let settled = metrics.membership_config.log_id().is_none_or(|id| id.index < index);
+        settled || self.is_of_this_term(index)
+    }
+
+    fn is_of_this_term(&self, index: u64) -> bool {
+        self.log.term_at(index) == Some(self.metrics().current_term)
+    }
+
+    /// Whether a member cannot have applied the entry `index`: this leader proposed it, and the member's log
+    /// ends before it.
+    pub fn is_behind(&self, node_id: &str, index: u64) -> bool {
+        let metrics = self.metrics();
+        let matched = metrics.replication.as_ref().and_then(|r| r.get(&NodeId::from(node_id)));
+        matched.is_some_and(|at| at.as_ref().is_none_or(|at| at.index < index))
+            && self.is_of_this_term(index)
+    }
+
+    /// Writes into the log what was decided about `hold`: to take the entry back, or nothing. Whoever holds it
+    /// waits for that, or for the end of the leader's term. Gives the index of the decision once it is applied.
+    pub(crate) async fn decide(&self, hold: Hold, voids: bool) -> Option<u64> {
+        let index = if voids { hold.index } else { 0 };
+        while self.metrics().current_term == hold.term && self.failure().is_none() {
+            let (responder, result) = ProgressResponder::<TypeConfig, _>::complete_only();
+            let leader = crate::consensus::types::log_id(hold.term, 0).leader_id;
+            let entry = self.raft.write(codec::void_to_entry(index)).with_leader(leader);
+            if entry.responder(responder).await.is_err() {
+                return None;
+            }
+            match env::timeout(DECISION_TIMEOUT, result).await {
+                // Its lease has run out for a moment.
+                Ok(Ok(Err(e))) => {
+                    tracing::debug!(error = %e, "a decision is not in the log yet");
+                    env::sleep(HEARTBEAT).await;
+                }
+                Ok(Ok(Ok(response))) => return Some(response.log_id.index),
+                // One that takes nothing back is applied behind what goes on: nobody waits for that.
+                _ => return None,
+            }
+        }
+        None
+    }
+
+    /// Lets the time of commands go back to this node's clock; only the leader can.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_CLOCK`) where it is not ahead of it.
+    pub(crate) async fn reset_clock(&self) -> Result<u64> {
+        let recorded = self.database.applied().timestamp_us;
+        let now = self.clock.stamp_us(recorded);
+        if recorded <= now {
+            return Err(Error::config(
+                "CONFIG_CLOCK",
+                "the time of the last command is not ahead of the leader's clock: there is nothing to \
+                 reset. If that clock is wrong, mend it first, or let another node lead",
+            ));
+        }
+        match self.raft.client_write(codec::clock_to_entry(now)).await {
+            Ok(response) => Ok(response.log_id.index),
+            Err(e) => Err(self.write_error(e)),
+        }
+    }
+
+    /// Carries out a step of a load; only the leader can. Gives the index at which that is applied.
+    ///
+    /// # Errors
+    /// What every replica answers: `Conflict` (`LOAD_SUPERSEDED`), `Config` (`CONFIG_LOAD`).
+    pub async fn load(&self, step: &LoadStep) -> Result<u64> {
+        let mut entry = codec::load_step_to_proto(step);
+        entry.timestamp_us = self.clock.stamp_us(self.database.applied().timestamp_us);
+        let entry = codec::load_to_entry(&entry);
+        let response = self.raft.client_write(entry).await.map_err(|e| self.write_error(e))?;
+        match response.data.into_iter().next() {
+            Some(result) => result.map(|_| response.log_id.index),
+            // It is held back.
+            None => {
+                let halted = self.database.halted();
+                let error = halted.map_or_else(Error::closed, |halted| halted.error());
+                Err(error.with_effect(Effect::Unknown))
+            }
+        }
+    }
+
+    /// The apply level at the end of what this node knows to be committed; 0 while its database has seen no log.
+    pub fn level(&self) -> u32 {
+        self.database.level().load(Ordering::Acquire)
+    }
+
+    /// Raises the cluster to `level`, which all members of `seen` know; only the leader can, in the term in which it
+    /// saw them. Gives the log index once that is committed; none where there is another membership, or term, by now.
+    ///
+    /// What has begun goes on where nobody waits for it any more: until it has ended nobody else may come in.
+    pub async fn raise_level(&self, seen: &CurrentMembership, level: u32) -> Result<Option<u64>> {
+        let one = self.membership_change.clone().lock_owned().await;
+        if !self.current_membership().await?.is(seen) {
+            return Ok(None);
+        }
+        let (raft, leader) =
+            (self.raft.clone(), crate::consensus::types::log_id(seen.term(), 0).leader_id);
+        let raised = env::spawn(async move {
+            let _one = one;
+            let (responder, result) = ProgressResponder::<TypeConfig, _>::complete_only();
+            let entry = raft.write(codec::level_to_entry(level)).with_leader(leader);
+            entry.responder(responder).await.ok()?;
+            result.await.ok()
+        });
+        match raised.await.ok().flatten() {
+            Some(Ok(response)) => Ok(Some(response.log_id.index)),
+            Some(Err(e)) => Err(self.write_error(RaftError::APIError(e))),
+            None => Err(self.stopped(&"the apply level was not raised")),
+        }
+    }
+
+    /// How many commands the entry at log index `index` holds; none where it holds something else,
+    /// or is not in the log (any more).
+    pub(crate) fn commands_at(&self, index: u64) -> Result<Option<usize>> {
+        let records =
+            self.log.read(index..index + 1, 0).map_err(|e| startup_check::read_error(&e))?;
+        let Some(record) = records.into_iter().next() else { return Ok(None) };
+        match codec::payload_from_bytes(record.payload)? {
+            // It is taken back as they are.
+            Payload::Normal(data) if codec::installs(&data) => Ok(Some(1)),
+            Payload::Normal(data) if codec::is_commands(&data) => {
+                Ok(Some(codec::batch_from_entry(data)?.commands.len()))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    pub(crate) fn write_error(
+        &self,
+        e: RaftError<TypeConfig, ClientWriteError<TypeConfig>>,
+    ) -> Error {
+        match e {
+            RaftError::Fatal(e) => self.stopped(&e),
+            RaftError::APIError(e) => match e {
+                ClientWriteError::ForwardToLeader(f) | ClientWriteError::LogEntryDiscarded(f) => {
+                    not_leader(f.leader_id)
+                }
+                ClientWriteError::ChangeMembershipError(
+                    ChangeMembershipError::EmptyMembership(_),
+                ) => Error::config(
+                    "CONFIG_LAST_VOTER",
+                    "this is the last voter of the cluster and cannot be removed",
+                ),
+                e => Error::new(
+                    ErrorKind::Unavailable,
+                    "MEMBERSHIP_CHANGING",
+                    format!("the membership cannot be changed now: {e}"),
+                ),
+            },
+        }
+    }
+}

@@ -1,0 +1,459 @@
+//! [`Proposer`]: puts many commands into one log entry. Whatever arrives while a few entries are on
+//! their way goes into the next one, so that one fsync and one round serve hundreds of callers.
+
+use std::collections::VecDeque;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::errors::{ClientWriteError, RaftError};
+use openraft::impls::ProgressResponder;
+use quorumlite_base::env;
+use quorumlite_base::env::TaskGroup;
+use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
+use quorumlite_log::Log;
+use quorumlite_sqlite::{CommandResult, Database};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tracing::Instrument;
+
+use super::command::{Proposed, ProposedBatch};
+use super::pacing::{Pacing, Slot, yield_while_growing};
+use crate::consensus::apply::batch_cache::BatchCache;
+use crate::consensus::clock::Clock;
+use crate::consensus::failure::Failure;
+use crate::consensus::leadership::not_leader;
+use crate::consensus::types::{Raft, TypeConfig};
+
+/// Commands in one log entry.
+pub const MAX_COMMANDS: usize = 512;
+/// Bytes after which no further command joins an entry.
+pub const MAX_BYTES: usize = 1024 * 1024;
+/// Commands that may wait to be proposed.
+const QUEUE: usize = 4096;
+/// What they may take together, in units of [`UNIT`] bytes: 64 MiB.
+const QUEUE_UNITS: usize = 64 * 1024;
+const UNIT: usize = 1024;
+
+/// How long others wait for the transaction that has its turn, at most.
+pub const MAX_RESERVATION: Duration = Duration::from_millis(250);
+/// How long what was proposed before a turn may take to be applied. Others wait meanwhile, too.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Mostly one.
+pub type Few<T> = smallvec::SmallVec<[T; 1]>;
+
+struct Proposal {
+    /// They come into one entry, in this order.
+    commands: Few<Proposed>,
+    queue_permit: QueuePermit,
+    /// The outer error says that this node does not lead or has stopped, the inner ones are the commands'
+    /// own results.
+    reply: oneshot::Sender<Result<Few<CommandResult>>>,
+}
+
+/// A transaction that wants to be alone.
+struct ReservationRequest {
+    reservation: u64,
+    /// Gets a log index that covers all that was proposed before.
+    granted: oneshot::Sender<Result<u64>>,
+    /// The other end goes when the turn is over.
+    released: oneshot::Receiver<()>,
+}
+
+/// A place among what waits to be proposed, for so many bytes.
+#[derive(Debug)]
+pub struct QueuePermit {
+    bytes: usize,
+    /// The turn to which it belongs; 0 for none.
+    reservation: u64,
+    _units: Option<OwnedSemaphorePermit>,
+}
+
+#[expect(clippy::large_enum_variant, reason = "nearly all are proposals")]
+enum Request {
+    Propose(Proposal),
+    WriteReservation(ReservationRequest),
+}
+
+impl Request {
+    fn bytes(&self) -> usize {
+        match self {
+            Request::Propose(proposal) => proposal.queue_permit.bytes,
+            Request::WriteReservation(_) => 0,
+        }
+    }
+}
+
+/// While it lives, and for [`MAX_RESERVATION`] at most, nothing is proposed but the command of that turn.
+pub struct ReservationGuard(#[expect(dead_code)] oneshot::Sender<()>);
+
+/// Proposes commands on the leader.
+#[derive(Clone)]
+pub struct Proposer {
+    queue: mpsc::Sender<Request>,
+    units: Arc<Semaphore>,
+}
+
+impl Proposer {
+    /// Starts the proposer task among Raft's `tasks`; it ends when all handles are gone.
+    #[expect(clippy::too_many_arguments)]
+    pub(crate) fn start(
+        tasks: &TaskGroup,
+        raft: Raft,
+        log: Log,
+        seed: u64,
+        clock: Clock,
+        database: Database,
+        batch_cache: BatchCache,
+        failure: Failure,
+    ) -> Proposer {
+        let (queue, proposals) = mpsc::channel(QUEUE);
+        let task = ProposerTask {
+            raft,
+            proposals,
+            waiting: VecDeque::new(),
+            pacing: Pacing::new(),
+            log,
+            tasks: tasks.clone(),
+            failure: failure.clone(),
+            gathered: 0,
+            clock,
+            database,
+            batch_cache,
+            seed: SplitMix64(seed),
+        };
+        tasks.spawn(failure.guard("the proposer", task.run()).in_current_span());
+        Proposer { queue, units: Arc::new(Semaphore::new(QUEUE_UNITS)) }
+    }
+
+    /// How many commands wait to be put into an entry.
+    pub fn waiting(&self) -> usize {
+        self.queue.max_capacity() - self.queue.capacity()
+    }
+
+    /// Waits until commands of so many bytes may wait: build them afterwards. What belongs to a `reservation` (not 0) need
+    /// not wait, since what waits does so for the end of that turn.
+    pub async fn queue_permit(&self, bytes: usize, reservation: u64) -> QueuePermit {
+        let units = (bytes / UNIT + 1).min(QUEUE_UNITS) as u32;
+        // The semaphore is never closed.
+        let units = match reservation {
+            0 => self.units.clone().acquire_many_owned(units).await.ok(),
+            _ => None,
+        };
+        QueuePermit { bytes, reservation, _units: units }
+    }
+
+    /// Proposes commands, in one entry, and waits for their results. There are no more of them than
+    /// [`MAX_COMMANDS`].
+    ///
+    /// # Errors
+    /// A retryable `Unavailable` where this node does not lead (`NOT_LEADER`), or does not any more
+    /// (`LEADER_CHANGED`); `Closed` where it stops, for whatever cause. Their [`Effect`] says whether the
+    /// commands may be applied all the same: then only the same identities may be proposed again.
+    pub(crate) fn propose(
+        &self,
+        commands: Few<Proposed>,
+        queue_permit: QueuePermit,
+    ) -> impl Future<Output = Result<Few<CommandResult>>> {
+        let (reply, result) = oneshot::channel();
+        // At once: a future that held the commands would make all those above it larger, and each is copied for each write.
+        let sent =
+            self.queue.try_send(Request::Propose(Proposal { commands, queue_permit, reply }));
+        let later = sent.err().map(|unsent| Box::pin(self.queue.send(unsent.into_inner())));
+        async move {
+            if let Some(send) = later
+                && send.await.is_err()
+            {
+                return Err(Error::closed());
+            }
+            result.await.unwrap_or_else(|_| Err(lost()))
+        }
+    }
+
+    /// Waits until all that was asked before is proposed, and holds back what comes after. Gives a log index that
+    /// includes everything proposed until then.
+    ///
+    /// # Errors
+    /// A retryable `Unavailable` where this node does not lead; `Timeout` where that takes too long; `Closed`.
+    pub async fn reserve_writes(&self, reservation: u64) -> Result<(u64, ReservationGuard)> {
+        let (granted, index) = oneshot::channel();
+        let (guard, released) = oneshot::channel();
+        if self
+            .queue
+            .send(Request::WriteReservation(ReservationRequest { reservation, granted, released }))
+            .await
+            .is_err()
+        {
+            return Err(Error::closed());
+        }
+        let index = index.await.unwrap_or_else(|_| Err(Error::closed()))?;
+        Ok((index, ReservationGuard(guard)))
+    }
+}
+
+struct ProposerTask {
+    raft: Raft,
+    proposals: mpsc::Receiver<Request>,
+    /// Was received before: it did not fit into the last entry, or came in a turn that was not its own.
+    waiting: VecDeque<Request>,
+    pacing: Pacing,
+    log: Log,
+    tasks: TaskGroup,
+    failure: Failure,
+    /// Callers in the entry before.
+    gathered: usize,
+    clock: Clock,
+    database: Database,
+    batch_cache: BatchCache,
+    seed: SplitMix64,
+}
+
+impl ProposerTask {
+    async fn run(mut self) {
+        // The place first: while none is free, proposals gather into a larger entry.
+        while let Some(slot) = self.pacing.slot().await {
+            match self.next().await {
+                Some(Request::Propose(cancelled)) if cancelled.reply.is_closed() => {}
+                Some(first @ Request::Propose(_)) => {
+                    self.waiting.push_front(first);
+                    self.gather(&slot).await;
+                    let batch = self.collect();
+                    if !batch.is_empty() {
+                        self.propose(batch, slot).await;
+                    }
+                }
+                Some(Request::WriteReservation(request)) => {
+                    self.serve_reservation(request, slot).await;
+                    self.prioritize_writes();
+                }
+                None => return,
+            }
+        }
+    }
+
+    async fn next(&mut self) -> Option<Request> {
+        match self.waiting.pop_front() {
+            Some(request) => Some(request),
+            None => self.proposals.recv().await,
+        }
+    }
+
+    /// Lets more come to the proposal at the front of those that wait, where that pays: see [`Pacing`].
+    async fn gather(&mut self, slot: &Slot) {
+        if let Some(linger_timeout) = self.pacing.linger_timeout() {
+            self.wait_for_callers(slot, linger_timeout).await;
+        }
+        if self.gathered > 1 {
+            yield_while_growing(MAX_COMMANDS, || self.waiting.len() + self.proposals.len()).await;
+        }
+    }
+
+    async fn wait_for_callers(&mut self, slot: &Slot, linger_timeout: Duration) {
+        let mut others = 0;
+        if !self.pacing.is_idle(slot) {
+            let answered = env::timeout(linger_timeout, self.pacing.wait_idle(slot));
+            if !matches!(self.receive(MAX_COMMANDS, answered).await, Some(Ok(()))) {
+                return;
+            }
+            others = self.waiting.len();
+        }
+        let Some(last) = self.pacing.last().filter(|last| env::now() < last.linger_until()) else {
+            return;
+        };
+        // Some may have gone.
+        let expected = others + last.callers - last.callers / 8;
+        let is_over = self.receive(expected, env::sleep_until(last.linger_until())).await.is_some();
+        self.pacing.waited(!is_over);
+    }
+
+    /// Receives until `end`; None where before that `count` wait, or enough for an entry, or no more will come.
+    async fn receive<T>(&mut self, count: usize, end: impl Future<Output = T>) -> Option<T> {
+        let mut end = pin!(end);
+        let mut bytes: usize = self.waiting.iter().map(Request::bytes).sum();
+        while self.waiting.len() < count.min(MAX_COMMANDS) && bytes < MAX_BYTES / 2 {
+            let request = tokio::select! {
+                biased;
+                end = &mut end => return Some(end),
+                request = self.proposals.recv() => request?,
+            };
+            bytes += request.bytes();
+            self.waiting.push_back(request);
+        }
+        None
+    }
+
+    /// The proposals of the next entry, from the front of those that wait.
+    fn collect(&mut self) -> Vec<Proposal> {
+        let (mut bytes, mut commands) = (0_usize, 0);
+        let mut batch = Vec::with_capacity(self.gathered);
+        while commands < MAX_COMMANDS {
+            let waiting = self.waiting.pop_front();
+            match waiting.or_else(|| self.proposals.try_recv().ok()) {
+                Some(Request::Propose(cancelled)) if cancelled.reply.is_closed() => {}
+                Some(Request::Propose(next))
+                    if batch.is_empty()
+                        || bytes.saturating_add(next.queue_permit.bytes) <= MAX_BYTES
+                            && commands + next.commands.len() <= MAX_COMMANDS =>
+                {
+                    bytes += next.queue_permit.bytes;
+                    commands += next.commands.len();
+                    batch.push(next);
+                }
+                Some(later) => {
+                    self.waiting.push_front(later);
+                    break;
+                }
+                None => break,
+            }
+        }
+        self.gathered = batch.len();
+        batch
+    }
+
+    /// Lets one transaction read, decide and commit while the others wait.
+    async fn serve_reservation(&mut self, request: ReservationRequest, slot: Slot) {
+        let ReservationRequest { reservation, mut granted, mut released } = request;
+        if granted.is_closed() {
+            return;
+        }
+        // Behind all that is on its way: answered once that is applied.
+        let before = env::timeout(DRAIN_TIMEOUT, self.raft.write_blank());
+        let before = tokio::select! {
+            biased;
+            () = granted.closed() => return,
+            before = before => before,
+        };
+        let index = match before {
+            Ok(Ok(response)) => Ok(response.log_id.index),
+            Ok(Err(RaftError::Fatal(_))) => Err(Error::closed()),
+            Ok(Err(_)) => Err(not_leader(None)),
+            Err(_) => Err(reservation_timeout()),
+        };
+        let until = env::now() + MAX_RESERVATION;
+        let failed = index.is_err();
+        if granted.send(index).is_err() || failed {
+            return;
+        }
+        let end = env::sleep_until(until);
+        tokio::pin!(end);
+        while self.waiting.len() < QUEUE {
+            tokio::select! {
+                biased;
+                _ = &mut released => return,
+                () = &mut end => return,
+                request = self.proposals.recv() => match request {
+                    Some(Request::Propose(proposal)) if proposal.queue_permit.reservation == reservation => {
+                        return self.propose(vec![proposal], slot).await;
+                    }
+                    Some(other) => self.waiting.push_back(other),
+                    None => return,
+                },
+            }
+        }
+    }
+
+    /// What has waited for the turn goes before the next one: however many transactions want one, a write waits for no more
+    /// than the one that is under way.
+    fn prioritize_writes(&mut self) {
+        while self.waiting.len() < QUEUE
+            && let Ok(request) = self.proposals.try_recv()
+        {
+            self.waiting.push_back(request);
+        }
+        let is_write = |request: &Request| matches!(request, Request::Propose(_));
+        let (writes, reservations): (VecDeque<_>, VecDeque<_>) =
+            self.waiting.drain(..).partition(is_write);
+        self.waiting = writes.into_iter().chain(reservations).collect();
+    }
+
+    async fn propose(&mut self, batch: Vec<Proposal>, slot: Slot) {
+        let mut commands = Vec::with_capacity(batch.len());
+        let mut replies = Vec::with_capacity(batch.len());
+        let mut queue_permits = Vec::with_capacity(batch.len());
+        for proposal in batch {
+            queue_permits.push(proposal.queue_permit);
+            replies.push((proposal.reply, proposal.commands.len()));
+            for mut proposed in proposal.commands {
+                proposed.command.seed = self.seed.next();
+                commands.push(proposed);
+            }
+        }
+        let batch = ProposedBatch {
+            timestamp_us: self.clock.stamp_us(self.database.applied().timestamp_us),
+            commands,
+            check_replicas: false,
+        };
+        let entry = batch.to_entry();
+        self.batch_cache.keep(&entry, batch.into_batch());
+        let (responder, result) = ProgressResponder::<TypeConfig, _>::complete_only();
+        if let Err(fatal) = self.raft.write(entry).responder(responder).await {
+            let e = lost().with_source(fatal);
+            return replies.into_iter().for_each(|(reply, _)| drop(reply.send(Err(e.clone()))));
+        }
+        drop(queue_permits);
+        let (flight, log) = (self.pacing.begin(slot), self.log.clone());
+        let answer = async move {
+            let outcome = match result.await {
+                Ok(Ok(response)) => Ok(response.data),
+                Ok(Err(e)) => Err(not_written(&e)),
+                // The state machine has stopped without an answer.
+                Err(_) => Err(lost()),
+            };
+            flight.end(replies.len(), log.last_sync());
+            match outcome {
+                Ok(results) => {
+                    let mut results = results.into_iter();
+                    for (reply, count) in replies {
+                        let _ = reply.send(Ok(results.by_ref().take(count).collect()));
+                    }
+                }
+                Err(e) => {
+                    for (reply, _) in replies {
+                        let _ = reply.send(Err(e.clone()));
+                    }
+                }
+            }
+        };
+        self.tasks.spawn(self.failure.clone().guard("the proposer", answer));
+    }
+}
+
+/// The error of a command that this node has taken and will not answer.
+fn lost() -> Error {
+    Error::closed().with_effect(Effect::Unknown)
+}
+
+fn reservation_timeout() -> Error {
+    Error::new(
+        ErrorKind::Timeout,
+        "TIMEOUT",
+        "the writes before the transaction took too long for it to have a turn of its own",
+    )
+}
+
+fn not_written(e: &ClientWriteError<TypeConfig>) -> Error {
+    let leader = match e {
+        // It was never appended.
+        ClientWriteError::ForwardToLeader(f) => return not_leader(f.leader_id.clone()),
+        ClientWriteError::LogEntryDiscarded(f) => {
+            f.leader_id.as_ref().map(|id| id.as_str().to_owned())
+        }
+        _ => None,
+    };
+    Error::new(ErrorKind::Unavailable, "LEADER_CHANGED", "the leader changed during the write")
+        .with_effect(Effect::Unknown)
+        .with_leader(leader)
+}
+
+/// Steele, Lea and Flood, "Fast splittable pseudorandom number generators" (OOPSLA 2014).
+struct SplitMix64(u64);
+
+impl SplitMix64 {
+    fn next(&mut self) -> u64 {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut z = self.0;
+        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        z ^ (z >> 31)
+    }
+}

@@ -1,0 +1,97 @@
+//! [`FollowerAck`]: a follower that asks for a read index is one of the quorum itself.
+//!
+//! Before a leader names a read index, it has to know that no later one had been elected when the read began. It does once a
+//! quorum has said, after that, that it is still in this term (Raft thesis 6.4). A follower that sends its term with the
+//! question says just what its answer to a heartbeat would. So where these two are a quorum, as of three voters, one round trip
+//! is enough. No clock has a part in it.
+
+use openraft::ServerState;
+
+use crate::consensus::integrity::startup_check::DirectoryId;
+use crate::consensus::raft::Consensus;
+use crate::consensus::types::{Membership, NodeId};
+use crate::consensus::{codec, types};
+use crate::proto;
+
+/// What a node says of itself after a read has begun there.
+#[derive(Debug, Clone, Copy)]
+pub struct FollowerAck {
+    /// It has voted in no later term, and followed nobody in one.
+    pub term: u64,
+    /// Who it is: another directory under its name knows nothing of its votes.
+    pub directory: DirectoryId,
+}
+
+impl FollowerAck {
+    /// Whether it is a quorum with `leader`, who leads in `term`; of both sets of voters, where these are being changed.
+    fn confirms(&self, leader: &NodeId, term: u64, membership: &Membership) -> bool {
+        let is_sender = |id: &NodeId| {
+            membership.get_node(id).is_some_and(|member| member.directory == Some(self.directory))
+        };
+        self.term == term
+            && membership.get_joint_config().iter().all(|voters| {
+                let agreeing = voters.iter().filter(|id| *id == leader || is_sender(id)).count();
+                agreeing > voters.len() / 2
+            })
+    }
+}
+
+impl Consensus {
+    /// This node, now; none where it would not answer a heartbeat either.
+    pub fn follower_ack(&self) -> Option<FollowerAck> {
+        // That of the log, which has a vote before anybody is told of it. Raft's metrics come later.
+        let vote = codec::decode::<proto::Vote>(self.log.vote()?, "the stored vote").ok()?;
+        let term = codec::vote_from_proto(Some(vote)).ok()?.leader_id.term;
+        self.service.is_admitted().then_some(FollowerAck { term, directory: self.directory_id })
+    }
+
+    /// As [`Consensus::read_index`], without asking anybody else. None where that is not enough.
+    pub async fn read_index_from_ack(&self, follower_ack: FollowerAck) -> Option<u64> {
+        let me = self.node_id.clone();
+        let found = self.raft.with_raft_state(move |state| {
+            let term = state.vote_ref().leader_id.term;
+            // Before it has committed an entry of its own, a leader does not know what is committed.
+            let committed = state.local_committed().filter(|id| types::term_of(id) == term)?;
+            let membership = state.membership_state.effective().membership();
+            (state.server_state == ServerState::Leader
+                && follower_ack.confirms(&me, term, membership))
+            .then_some(committed.index)
+        });
+        found.await.ok()?
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::{BTreeMap, BTreeSet};
+
+    use super::*;
+    use crate::consensus::MemberInfo;
+
+    /// Of seven members, named by their numbers, with these sets of voters.
+    fn membership(sets: &[&[u8]]) -> Membership {
+        let id = |n: &u8| NodeId::from(&*n.to_string());
+        let member = |n: u8| MemberInfo { directory: Some([n; 16]), ..MemberInfo::default() };
+        let nodes: BTreeMap<_, _> = (1..=7).map(|n| (id(&n), member(n).into())).collect();
+        let sets = sets.iter().map(|set| set.iter().map(id).collect::<BTreeSet<_>>());
+        Membership::new(sets.collect(), nodes).unwrap()
+    }
+
+    #[test]
+    fn only_a_voter_in_the_same_term_that_makes_a_quorum_saves_the_round() {
+        let confirms = |term, member, sets: &[&[u8]]| {
+            let follower_ack = FollowerAck { term, directory: [member; 16] };
+            follower_ack.confirms(&NodeId::from("1"), 5, &membership(sets))
+        };
+        assert!(confirms(5, 2, &[&[1, 2, 3]]));
+        assert!(confirms(5, 2, &[&[1, 2]]));
+        assert!(confirms(5, 2, &[&[1, 2, 3], &[1, 2, 4]]));
+        assert!(!confirms(6, 2, &[&[1, 2, 3]]), "it may have elected another one");
+        assert!(!confirms(5, 4, &[&[1, 2, 3]]), "a learner");
+        assert!(!confirms(5, 9, &[&[1, 2, 3]]), "no member's directory");
+        assert!(!confirms(5, 1, &[&[1, 2, 3]]), "the leader counts once");
+        assert!(!confirms(5, 2, &[&[1, 2, 3, 4]]), "half of them");
+        assert!(!confirms(5, 2, &[&[1, 2, 3], &[1, 3, 4]]), "a voter that leaves");
+        assert!(!confirms(5, 2, &[&[2, 3, 4]]), "a leader that leaves");
+    }
+}

@@ -1,0 +1,7 @@
+//! Sending and receiving snapshots of the database.
+
+pub(super) mod live_database;
+pub(super) mod progress;
+pub(super) mod receive;
+pub(super) mod retention;
+pub(super) mod send;

@@ -1,0 +1,131 @@
+//! How far the other nodes are, as a leader knows it: what they lack of the log, and [`Transfers`], the copies of
+//! the database that they receive.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use openraft::async_runtime::watch::WatchReceiver;
+use quorumlite_base::events::{Event, EventKind, Events};
+use quorumlite_base::status::SnapshotProgress;
+use quorumlite_base::sync::Mutex;
+
+use crate::consensus::raft::Consensus;
+use crate::consensus::types::NodeId;
+
+impl Consensus {
+    /// How many entries of this leader's log each member lacks; empty where this node does not lead.
+    pub(crate) fn lags(&self) -> BTreeMap<String, u64> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let last = metrics.last_log_index.unwrap_or(0);
+        let matched = metrics.replication.iter().flatten();
+        let lag = matched.map(|(id, at)| {
+            let has = at.as_ref().map_or(0, |at| at.index);
+            (id.as_str().to_owned(), last.saturating_sub(has))
+        });
+        lag.collect()
+    }
+
+    /// Who leads, as far as this node knows, and in which term.
+    pub(crate) fn leader_in_term(&self) -> Option<(String, u64)> {
+        let leader = self.leader()?;
+        let server = self.raft.server_metrics();
+        let term = server.borrow_watched().vote.leader_id.term;
+        Some((leader, term))
+    }
+}
+
+/// The copies of the database that are on their way. Clones are one.
+#[derive(Clone)]
+pub struct Transfers(Arc<Inner>);
+
+struct Inner {
+    events: Events,
+    in_progress: Mutex<BTreeMap<String, SnapshotProgress>>,
+    sent: AtomicU64,
+    installed: AtomicU64,
+}
+
+impl Transfers {
+    pub(crate) fn new(events: Events) -> Transfers {
+        Transfers(Arc::new(Inner {
+            events,
+            in_progress: Mutex::default(),
+            sent: AtomicU64::new(0),
+            installed: AtomicU64::new(0),
+        }))
+    }
+
+    /// How far those are that this node sends, by their receivers.
+    pub(crate) fn in_progress(&self) -> BTreeMap<String, SnapshotProgress> {
+        self.0.in_progress.lock().clone()
+    }
+
+    /// How many were sent that are installed.
+    pub fn sent(&self) -> u64 {
+        self.0.sent.load(Ordering::Relaxed)
+    }
+
+    /// How many this node has installed.
+    pub(crate) fn installed(&self) -> u64 {
+        self.0.installed.load(Ordering::Relaxed)
+    }
+
+    /// This node begins to send a copy of `bytes` to `target`.
+    pub(crate) fn begin(&self, target: &str, bytes: u64) -> Transfer {
+        let progress = SnapshotProgress { total_bytes: bytes, present_bytes: 0, received_bytes: 0 };
+        self.0.in_progress.lock().insert(target.to_owned(), progress);
+        self.0.events.send(begun(target, bytes));
+        Transfer { all: self.clone(), target: target.to_owned() }
+    }
+
+    /// This node, `me`, begins to receive one.
+    pub(crate) fn receive(&self, me: &NodeId, bytes: u64) {
+        self.0.events.send(begun(me.as_str(), bytes));
+    }
+
+    /// This node, `me`, has installed one.
+    pub(crate) fn install(&self, me: &NodeId) {
+        self.0.installed.fetch_add(1, Ordering::Relaxed);
+        self.0.events.send(installed(me.as_str()));
+    }
+}
+
+fn begun(receiver: &str, bytes: u64) -> Event {
+    let message = format!("{receiver} begins to receive a copy of the database, {bytes} bytes");
+    Event::new(EventKind::SnapshotBegun, message).about(receiver)
+}
+
+fn installed(receiver: &str) -> Event {
+    let message = format!("{receiver} has installed a copy of the database");
+    Event::new(EventKind::SnapshotInstalled, message).about(receiver)
+}
+
+/// One copy that this node sends, until it is dropped.
+pub(crate) struct Transfer {
+    all: Transfers,
+    target: String,
+}
+
+impl Transfer {
+    /// The receiver has `bytes` more of the copy, or will have them, and `sent` bytes went over for that.
+    pub(crate) fn advance(&self, bytes: u64, sent: u64) {
+        if let Some(progress) = self.all.0.in_progress.lock().get_mut(&self.target) {
+            progress.present_bytes += bytes;
+            progress.received_bytes += sent;
+        }
+    }
+
+    /// The receiver has installed it.
+    pub(crate) fn complete(&self) {
+        self.all.0.sent.fetch_add(1, Ordering::Relaxed);
+        self.all.0.events.send(installed(&self.target));
+    }
+}
+
+impl Drop for Transfer {
+    fn drop(&mut self) {
+        self.all.0.in_progress.lock().remove(&self.target);
+    }
+}

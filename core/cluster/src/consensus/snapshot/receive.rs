@@ -1,0 +1,479 @@
+//! [`SnapshotReceiver`]: receiving a snapshot beside the live file.
+//!
+//! Whatever of it this node has already need not be sent: pages of its live database, wherever they
+//! lie in it, and those that an earlier transfer brought before it broke. A page is known by 128
+//! bits of its SHA-256.
+
+#[cfg(test)]
+#[path = "receive_tests.rs"]
+mod tests;
+
+use std::collections::HashMap;
+use std::fs::File;
+use std::io::{Read, Seek, SeekFrom, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use quorumlite_base::env;
+use quorumlite_base::env::Mistake;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::descriptors::above_standard;
+use quorumlite_base::host::disk::check_room;
+use quorumlite_base::host::{files, private};
+use quorumlite_base::status::SnapshotProgress;
+use quorumlite_sqlite::{Database, Image};
+use sha2::{Digest, Sha256};
+use tokio::sync::{Mutex, OwnedMutexGuard};
+
+use super::send::{PAGES_PER_REQUEST, ReadyImage, SnapshotData, blocking, storage_failed};
+use crate::consensus::types::{Snapshot, SnapshotMeta, StoredMembership, Vote};
+use crate::consensus::{codec, types};
+use crate::proto;
+
+/// The file that collects the pages. What lies in it is never trusted, only compared.
+const FILE: &str = "partial.image";
+/// A file of an earlier transfer is removed when it is older than this: the node came along without.
+const PARTIAL_TTL: Duration = Duration::from_secs(24 * 3600);
+/// A live database smaller than this, in bytes, is not worth comparing.
+const MIN_DIFF_BYTES: u64 = 256 << 10;
+/// A transfer of which nothing was heard for so long is over.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Uncompressed bytes of one chunk, at most.
+const MAX_CHUNK: usize = 1 << 20;
+/// Bytes that are read and hashed at once.
+const HASH_BUFFER: usize = 1 << 20;
+
+/// What a page is known by.
+type PageHash = [u8; 16];
+
+/// See [`PageHash`].
+pub(crate) fn page_hash(page: &[u8]) -> PageHash {
+    let mut hash = PageHash::default();
+    hash.copy_from_slice(&Sha256::digest(page)[..16]);
+    hash
+}
+
+/// Who has it may touch the file that collects the pages: one transfer, also while a call that was given up
+/// goes on, and then the one who installs what it brought.
+pub(crate) type FileGuard = OwnedMutexGuard<()>;
+
+/// The receiving side: at most one transfer at a time, a newer one replaces it.
+pub struct SnapshotReceiver {
+    dir: PathBuf,
+    database: Database,
+    current: Arc<Mutex<Option<Transfer>>>,
+    file_lock: Arc<Mutex<()>>,
+    progress: Arc<quorumlite_base::sync::Mutex<Option<SnapshotProgress>>>,
+    /// Why this node could not take the last piece.
+    last_error: quorumlite_base::sync::Mutex<Option<Error>>,
+}
+
+struct Transfer {
+    id: u64,
+    vote: Vote,
+    meta: SnapshotMeta,
+    length: u64,
+    /// Bytes of the image that are in the file.
+    present: u64,
+    path: PathBuf,
+    file: File,
+    page_size: usize,
+    local: LocalPages,
+    used: Instant,
+    file_lock: FileGuard,
+}
+
+/// What this node had when the transfer began.
+#[derive(Default)]
+struct LocalPages {
+    /// The pages in the file, each in its place.
+    partial: Vec<PageHash>,
+    /// The live database, and where each page is in it.
+    live: Option<(Image, HashMap<PageHash, u64>)>,
+}
+
+/// A complete, verified image that is ready to be installed.
+pub struct Received {
+    pub vote: Vote,
+    pub snapshot: Snapshot,
+}
+
+impl SnapshotReceiver {
+    /// Images are collected in `dir`.
+    pub fn new(dir: PathBuf, database: Database) -> Result<SnapshotReceiver> {
+        let io = |e| storage_failed(&dir, e);
+        files::create_dir_all(&dir).map_err(io)?;
+        for path in files::list(&dir).map_err(io)? {
+            let changed = std::fs::symlink_metadata(&path).and_then(|found| found.modified());
+            let age = changed.ok().and_then(|at| env::wall_clock().duration_since(at).ok());
+            if !path.ends_with(FILE) || age.is_none_or(|age| age > PARTIAL_TTL) {
+                files::remove_file(&path).map_err(io)?;
+            }
+        }
+        Ok(SnapshotReceiver {
+            dir,
+            database,
+            current: Arc::default(),
+            file_lock: Arc::default(),
+            progress: Arc::default(),
+            last_error: quorumlite_base::sync::Mutex::default(),
+        })
+    }
+
+    /// Where images are collected.
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// How far the transfer is that is under way, or how far the last one came.
+    pub fn progress(&self) -> Option<SnapshotProgress> {
+        self.progress.lock().clone()
+    }
+
+    /// Why this node cannot receive a snapshot: a full disk, say.
+    pub(crate) fn last_error(&self) -> Option<Error> {
+        self.last_error.lock().clone()
+    }
+
+    fn record_error<T>(&self, result: Result<T>) -> Result<T> {
+        let last_error = result.as_ref().err().filter(|e| is_local_error(e)).cloned();
+        *self.last_error.lock() = last_error;
+        result
+    }
+
+    /// A transfer begins; one that was under way is given up. Answers whether hashes are wanted.
+    ///
+    /// # Errors
+    /// `Unavailable` (`SNAPSHOT_INSTALLING`) while what an earlier one brought is being installed; and
+    /// where the announcement makes no sense, or the disk fails.
+    pub async fn begin(&self, begin: proto::SnapshotBegin) -> Result<bool> {
+        let membership = begin.membership.ok_or_else(|| codec::malformed("a snapshot"))?;
+        let meta = SnapshotMeta {
+            last_log_id: begin.last_log_id.as_ref().map(codec::log_id_from_proto),
+            last_membership: StoredMembership::new(
+                begin.membership_log_id.as_ref().map(codec::log_id_from_proto),
+                codec::membership_from_proto(membership)?,
+            ),
+        };
+        let vote = codec::vote_from_proto(begin.vote)?;
+        let page_size = begin.page_size as usize;
+        let valid = page_size.is_power_of_two()
+            && (512..=65_536).contains(&page_size)
+            && begin.length.is_multiple_of(page_size as u64);
+        if !valid {
+            return Err(codec::malformed("a snapshot"));
+        }
+        let mut current = self.current.lock().await;
+        drop(current.take());
+        let file_lock = self.file_lock.clone().try_lock_owned().map_err(|_| installing())?;
+        let name = if Mistake::TransferIntoLiveFile.is_made() {
+            "../state/quorumlite.replica"
+        } else {
+            FILE
+        };
+        let (path, database) = (self.dir.join(name), self.database.clone());
+        let length = begin.length;
+        let opened = blocking({
+            let path = path.clone();
+            move || {
+                let (file, local) = open_partial(&path, length, page_size, &database)?;
+                Ok((file, local, file_lock))
+            }
+        });
+        let (file, local, file_lock) = self.record_error(opened.await)?;
+        let compare = !local.partial.is_empty() || local.live.is_some();
+        *self.progress.lock() =
+            Some(SnapshotProgress { total_bytes: length, present_bytes: 0, received_bytes: 0 });
+        *current = Some(Transfer {
+            id: begin.transfer,
+            vote,
+            meta,
+            length,
+            present: 0,
+            path,
+            file,
+            page_size,
+            local,
+            used: env::now(),
+            file_lock,
+        });
+        self.watch(begin.transfer);
+        Ok(compare)
+    }
+
+    /// Gives a transfer up whose sender is gone: while it lasts, the live database makes no
+    /// checkpoints.
+    fn watch(&self, id: u64) {
+        let current = Arc::downgrade(&self.current);
+        env::spawn(async move {
+            loop {
+                env::sleep(IDLE_TIMEOUT).await;
+                let Some(current) = current.upgrade() else { return };
+                let mut current = current.lock().await;
+                let silent = |t: &mut Transfer| env::since(t.used) >= IDLE_TIMEOUT;
+                match current.as_mut().filter(|t| t.id == id).map(silent) {
+                    Some(false) => {}
+                    Some(true) => {
+                        *current = None;
+                        return;
+                    }
+                    None => return,
+                }
+            }
+        });
+    }
+
+    /// Says which of some pages this node lacks, one bit for each.
+    pub(crate) async fn pages(&self, body: Bytes) -> Result<Vec<u8>> {
+        let diff_request: proto::SnapshotPages = codec::decode(body, "a snapshot's pages")?;
+        self.on_transfer(diff_request.transfer, 0, move |transfer| {
+            transfer.find(diff_request.offset, &diff_request.hashes)
+        })
+        .await
+    }
+
+    /// The next pieces of the image.
+    pub(crate) async fn chunk(&self, body: Bytes) -> Result<()> {
+        let received = body.len() as u64;
+        let chunk: proto::SnapshotChunk = codec::decode(body, "a snapshot chunk")?;
+        self.on_transfer(chunk.transfer, received, move |transfer| transfer.write(&chunk)).await
+    }
+
+    /// Runs `f` on the current transfer, one call after the other.
+    async fn on_transfer<T: Send + 'static>(
+        &self,
+        id: u64,
+        received: u64,
+        f: impl FnOnce(&mut Transfer) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let mut current = self.current.lock().await;
+        // Should this call be given up in between, the transfer is over; what it brought is kept.
+        let mut transfer = current.take_if(|t| t.id == id).ok_or_else(replaced)?;
+        let (transfer, result) = blocking(move || {
+            let result = f(&mut transfer);
+            transfer.used = env::now();
+            Ok((transfer, result))
+        })
+        .await?;
+        if let Some(progress) = &mut *self.progress.lock() {
+            progress.present_bytes = transfer.present;
+            progress.received_bytes += received;
+        }
+        // What the disk has no room for would only fill it, also for the node itself.
+        match &result {
+            Err(e) if is_local_error(e) => transfer.discard(),
+            _ => *current = Some(transfer),
+        }
+        self.record_error(result)
+    }
+
+    /// The image is complete: makes it durable and verifies that it is what was announced.
+    pub async fn end(&self, body: Bytes) -> Result<Received> {
+        let end: proto::SnapshotEnd = codec::decode(body, "the end of a snapshot")?;
+        let mut current = self.current.lock().await;
+        let mut transfer = current.take_if(|t| t.id == end.transfer).ok_or_else(replaced)?;
+        blocking(move || {
+            // Nobody may have the live file open when it is replaced.
+            transfer.local = LocalPages::default();
+            if let Err(e) = transfer.verify() {
+                if let Err(e) = std::fs::remove_file(&transfer.path) {
+                    tracing::warn!(error = %e, "cannot remove a damaged snapshot");
+                }
+                return Err(e);
+            }
+            Ok(Received {
+                vote: transfer.vote,
+                snapshot: Snapshot {
+                    meta: transfer.meta,
+                    snapshot: SnapshotData::Received(ReadyImage::new(
+                        transfer.path,
+                        Some(transfer.file_lock),
+                    )),
+                },
+            })
+        })
+        .await
+    }
+}
+
+/// Whether an error is this node's own trouble, and not with what it was sent.
+fn is_local_error(e: &Error) -> bool {
+    matches!(e.code(), "STORAGE_FAILED" | "TOO_MANY_OPEN_FILES")
+}
+
+fn replaced() -> Error {
+    Error::new(
+        ErrorKind::Unavailable,
+        "SNAPSHOT_REPLACED",
+        "this snapshot transfer was replaced by another one",
+    )
+}
+
+fn installing() -> Error {
+    Error::new(
+        ErrorKind::Unavailable,
+        "SNAPSHOT_INSTALLING",
+        "a snapshot that arrived before is being installed; another one may come after it",
+    )
+}
+
+/// Opens the file that collects an image of `length` bytes, and looks at what is there already.
+fn open_partial(
+    path: &Path,
+    length: u64,
+    page_size: usize,
+    database: &Database,
+) -> Result<(File, LocalPages)> {
+    let io = |e| storage_failed(path, e);
+    let file = private::create_file().read(true).truncate(false).open(path);
+    let mut file = file.and_then(above_standard).map_err(io)?;
+    let found = file.metadata().map_err(io)?;
+    // What came of an earlier transfer is not thrown away for an estimate.
+    if found.len() == 0 {
+        check_room(&file, length, 0).map_err(io)?;
+    }
+    let mut local = LocalPages::default();
+    let mut left = found.len().min(length);
+    let mut buffer = vec![0; HASH_BUFFER];
+    while left >= page_size as u64 {
+        let part = usize::try_from(left).map_or(HASH_BUFFER, |n| n.min(HASH_BUFFER));
+        let part = &mut buffer[..part - part % page_size];
+        file.read_exact(part).map_err(io)?;
+        local.partial.extend(part.chunks(page_size).map(page_hash));
+        left -= part.len() as u64;
+    }
+    // Without an old copy, or while it is being changed too much, all is sent.
+    local.live = match database.image() {
+        Ok(image) if image.len() >= MIN_DIFF_BYTES && image.page_size() as usize == page_size => {
+            let pages = pages_of(&image, page_size)?;
+            Some((image, pages))
+        }
+        Ok(_) => None,
+        Err(e) => {
+            tracing::info!(error = %e, "the snapshot is received without the help of the old copy");
+            None
+        }
+    };
+    let compared = !local.partial.is_empty() || local.live.is_some();
+    file.set_len(if compared { length } else { 0 }).map_err(io)?;
+    Ok((file, local))
+}
+
+fn pages_of(image: &Image, page_size: usize) -> Result<HashMap<PageHash, u64>> {
+    let mut pages = HashMap::new();
+    let mut offset = 0;
+    while offset < image.len() {
+        let bytes = image.read(offset, HASH_BUFFER)?;
+        for page in bytes.chunks(page_size) {
+            pages.entry(page_hash(page)).or_insert(offset);
+            offset += page.len() as u64;
+        }
+    }
+    Ok(pages)
+}
+
+impl Transfer {
+    /// Ends it, and frees what its file takes.
+    fn discard(self) {
+        if let Err(e) = self.file.set_len(0) {
+            tracing::warn!(error = %e, "a snapshot that cannot be received still takes room");
+        }
+    }
+
+    /// Puts the pages from `offset` on that this node has into the file, and gives a bit for each
+    /// that it lacks.
+    fn find(&mut self, offset: u64, hashes: &[u8]) -> Result<Vec<u8>> {
+        let count = hashes.len() / size_of::<PageHash>();
+        let bytes = (count * self.page_size) as u64;
+        let valid = hashes.len().is_multiple_of(size_of::<PageHash>())
+            && count <= PAGES_PER_REQUEST
+            && offset.is_multiple_of(self.page_size as u64)
+            && offset.checked_add(bytes).is_some_and(|end| end <= self.length);
+        if !valid {
+            return Err(codec::malformed("a snapshot's pages"));
+        }
+        let mut wanted = vec![0; count.div_ceil(8)];
+        let mut at = offset;
+        for (i, hash) in hashes.chunks_exact(size_of::<PageHash>()).enumerate() {
+            let in_place = usize::try_from(at / self.page_size as u64)
+                .ok()
+                .and_then(|page| self.local.partial.get(page))
+                .is_some_and(|local| local == hash);
+            let live = self
+                .local
+                .live
+                .as_ref()
+                .and_then(|(image, pages)| Some((image, *pages.get(hash)?)));
+            if in_place {
+                self.present += self.page_size as u64;
+            } else if let Some((image, from)) = live {
+                let page = image.read(from, self.page_size)?;
+                self.put(at, &page)?;
+            } else {
+                wanted[i / 8] |= 1 << (i % 8);
+            }
+            at += self.page_size as u64;
+        }
+        Ok(wanted)
+    }
+
+    fn write(&mut self, chunk: &proto::SnapshotChunk) -> Result<()> {
+        let claimed = chunk.data.get(..4).and_then(|b| b.try_into().ok()).map(u32::from_le_bytes);
+        if claimed.is_none_or(|n| n as usize > MAX_CHUNK) || !chunk.runs.len().is_multiple_of(2) {
+            return Err(codec::malformed("a snapshot chunk"));
+        }
+        let bytes = lz4_flex::block::decompress_size_prepended(&chunk.data)
+            .map_err(|e| codec::malformed("a snapshot chunk").with_source(e))?;
+        if crc32c::crc32c(&bytes) != chunk.crc {
+            return Err(damaged("was damaged on its way"));
+        }
+        let mut rest = &bytes[..];
+        for run in chunk.runs.chunks_exact(2) {
+            let (offset, length) = (run[0], run[1]);
+            let end = offset.checked_add(length);
+            let split = usize::try_from(length).ok().filter(|length| *length <= rest.len());
+            let (Some(split), true) = (split, end.is_some_and(|end| end <= self.length)) else {
+                return Err(codec::malformed("a snapshot chunk"));
+            };
+            let (run, later) = rest.split_at(split);
+            self.put(offset, run)?;
+            rest = later;
+        }
+        if rest.is_empty() { Ok(()) } else { Err(codec::malformed("a snapshot chunk")) }
+    }
+
+    fn put(&mut self, offset: u64, bytes: &[u8]) -> Result<()> {
+        self.file
+            .seek(SeekFrom::Start(offset))
+            .and_then(|_| self.file.write_all(bytes))
+            .map_err(|e| storage_failed(&self.path, e))?;
+        self.present += bytes.len() as u64;
+        Ok(())
+    }
+
+    fn verify(&mut self) -> Result<()> {
+        self.file.sync_all().map_err(|e| storage_failed(&self.path, e))?;
+        if self.present != self.length {
+            return Err(damaged("is incomplete"));
+        }
+        let applied = quorumlite_sqlite::verify_image(&self.path)?;
+        let last = applied.position.map(|p| types::log_id(p.term, p.index));
+        let stored = codec::stored_membership(
+            applied.membership.map(|(p, bytes)| (p.map(|p| types::log_id(p.term, p.index)), bytes)),
+        )?;
+        if last != self.meta.last_log_id || stored != self.meta.last_membership {
+            return Err(damaged("is not what was announced"));
+        }
+        Ok(())
+    }
+}
+
+fn damaged(what: &str) -> Error {
+    Error::new(
+        ErrorKind::Unavailable,
+        "SNAPSHOT_DAMAGED",
+        format!("the received snapshot {what}; it is sent again"),
+    )
+}

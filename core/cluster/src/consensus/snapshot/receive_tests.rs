@@ -1,0 +1,264 @@
+use openraft::storage::RaftStateMachine;
+use quorumlite_base::statement::Statement;
+use quorumlite_log::{Log, LogOptions};
+use quorumlite_sqlite::{Command, Entry, EntryKind, Position, Writer};
+
+use super::*;
+use crate::consensus::codec::encode;
+use crate::consensus::network::client::transfer_time;
+use crate::consensus::snapshot::send::CHUNK_BYTES;
+use crate::consensus::storage::state_machine::StateMachine;
+
+/// A database of about 3 MB after `entries` commands.
+struct Source {
+    database: Database,
+    writer: Writer,
+    index: u64,
+    _dir: tempfile::TempDir,
+}
+
+impl Source {
+    fn new() -> Source {
+        let dir = tempfile::tempdir().unwrap();
+        let (database, writer) = Database::open(dir.path()).unwrap();
+        let mut source = Source { database, writer, index: 0, _dir: dir };
+        source.execute("CREATE TABLE t(a INTEGER PRIMARY KEY, b)");
+        source.execute(
+            "INSERT INTO t WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n \
+             WHERE i < 1000) SELECT i, randomblob(3000) FROM n",
+        );
+        source
+    }
+
+    fn execute(&mut self, sql: &str) {
+        self.index += 1;
+        let command = Command {
+            client: 1,
+            sequence: self.index,
+            acked_below: self.index,
+            seed: self.index,
+            statements: [Statement::from(sql)].into(),
+            steps: Vec::new(),
+            key: None,
+        };
+        let entry = Entry {
+            position: Position { term: 1, index: self.index },
+            kind: EntryKind::Commands { timestamp_us: 0, commands: vec![command] },
+        };
+        self.writer.apply(vec![entry]).unwrap().remove(0).remove(0).unwrap();
+    }
+
+    fn begin(&self, image: &Image, transfer: u64) -> proto::SnapshotBegin {
+        let vote = codec::vote_to_proto(&types::Vote::new(1, types::NodeId::from("n1")));
+        proto::SnapshotBegin {
+            vote: Some(vote),
+            last_log_id: image
+                .applied()
+                .position
+                .map(|p| codec::log_id_to_proto(&types::log_id(p.term, p.index))),
+            membership_log_id: None,
+            membership: Some(proto::Membership::default()),
+            length: image.len(),
+            transfer,
+            page_size: image.page_size(),
+            level: 0,
+            directory: Vec::new(),
+        }
+    }
+}
+
+fn chunk(image: &Image, transfer: u64, offset: u64, length: usize) -> Bytes {
+    let bytes = image.read(offset, length).unwrap();
+    encode(&proto::SnapshotChunk {
+        transfer,
+        runs: vec![offset, bytes.len() as u64],
+        data: lz4_flex::block::compress_prepend_size(&bytes).into(),
+        crc: crc32c::crc32c(&bytes),
+    })
+}
+
+fn diff_request(image: &Image, transfer: u64, offset: u64) -> Bytes {
+    let page_size = image.page_size() as usize;
+    let bytes = image.read(offset, PAGES_PER_REQUEST * page_size).unwrap();
+    let hashes: Vec<u8> = bytes.chunks(page_size).flat_map(page_hash).collect();
+    encode(&proto::SnapshotPages { transfer, offset, hashes: hashes.into() })
+}
+
+/// Asks about all pages and sends what is wanted; gives the number of pages sent.
+async fn difference(incoming: &SnapshotReceiver, image: &Image, transfer: u64) -> usize {
+    let page_size = image.page_size() as usize;
+    let mut sent = 0;
+    for first in (0..image.len()).step_by(PAGES_PER_REQUEST * page_size) {
+        let wanted = incoming.pages(diff_request(image, transfer, first)).await.unwrap();
+        for page in 0..PAGES_PER_REQUEST.min(wanted.len() * 8) {
+            if wanted[page / 8] >> (page % 8) & 1 == 1 {
+                let at = first + (page * page_size) as u64;
+                incoming.chunk(chunk(image, transfer, at, page_size)).await.unwrap();
+                sent += 1;
+            }
+        }
+    }
+    sent
+}
+
+async fn arrived(incoming: &SnapshotReceiver, transfer: u64) -> Vec<u8> {
+    let arrived = incoming.end(encode(&proto::SnapshotEnd { transfer })).await.unwrap();
+    match arrived.snapshot.snapshot {
+        SnapshotData::Received(image) => std::fs::read(image.path()).unwrap(),
+        _ => panic!("not received"),
+    }
+}
+
+fn empty(dir: &Path) -> SnapshotReceiver {
+    let (database, _writer) = Database::open(&dir.join("node")).unwrap();
+    SnapshotReceiver::new(dir.join("incoming"), database).unwrap()
+}
+
+#[test]
+fn no_link_is_so_slow_that_a_transfer_is_given_up_between_two_chunks() {
+    assert!(transfer_time(CHUNK_BYTES) < IDLE_TIMEOUT / 3 * 2);
+}
+
+#[tokio::test]
+async fn an_empty_node_is_sent_everything() {
+    let (source, dir) = (Source::new(), tempfile::tempdir().unwrap());
+    std::fs::create_dir(dir.path().join("node")).unwrap();
+    let image = source.database.image().unwrap();
+    let incoming = empty(dir.path());
+    assert!(!incoming.begin(source.begin(&image, 1)).await.unwrap());
+    for offset in (0..image.len()).step_by(CHUNK_BYTES) {
+        incoming.chunk(chunk(&image, 1, offset, CHUNK_BYTES)).await.unwrap();
+    }
+    assert_eq!(arrived(&incoming, 1).await, image.read(0, usize::MAX).unwrap());
+}
+
+#[tokio::test]
+async fn what_a_broken_transfer_brought_is_not_sent_again() {
+    let (source, dir) = (Source::new(), tempfile::tempdir().unwrap());
+    std::fs::create_dir(dir.path().join("node")).unwrap();
+    let image = source.database.image().unwrap();
+    let incoming = empty(dir.path());
+    incoming.begin(source.begin(&image, 1)).await.unwrap();
+    incoming.chunk(chunk(&image, 1, 0, CHUNK_BYTES)).await.unwrap();
+    incoming.chunk(chunk(&image, 1, CHUNK_BYTES as u64, CHUNK_BYTES)).await.unwrap();
+
+    // The connection breaks.
+    assert!(incoming.begin(source.begin(&image, 2)).await.unwrap());
+    let late = incoming.chunk(chunk(&image, 1, 0, 10)).await.unwrap_err();
+    assert_eq!(late.code(), "SNAPSHOT_REPLACED");
+    // Then even the process ends.
+    drop(incoming);
+    let (database, _writer) = Database::open(&dir.path().join("node")).unwrap();
+    let incoming = SnapshotReceiver::new(dir.path().join("incoming"), database).unwrap();
+    assert!(incoming.begin(source.begin(&image, 4)).await.unwrap());
+    let pages = (image.len() / u64::from(image.page_size())) as usize;
+    let local = 2 * CHUNK_BYTES / image.page_size() as usize;
+    assert_eq!(difference(&incoming, &image, 4).await, pages - local);
+    let progress = incoming.progress().unwrap();
+    assert_eq!(progress.present_bytes, image.len());
+    assert!(progress.received_bytes < image.len() - 2 * CHUNK_BYTES as u64 + (64 << 10));
+    assert_eq!(arrived(&incoming, 4).await, image.read(0, usize::MAX).unwrap());
+}
+
+#[tokio::test]
+async fn pages_of_an_old_copy_are_not_sent() {
+    let (mut source, dir) = (Source::new(), tempfile::tempdir().unwrap());
+    let node = dir.path().join("node");
+    std::fs::create_dir_all(node.join("state")).unwrap();
+    let old = source.database.image().unwrap();
+    std::fs::write(node.join("state/quorumlite.replica"), old.read(0, usize::MAX).unwrap())
+        .unwrap();
+    drop(old);
+    source.execute("UPDATE t SET b = randomblob(3000) WHERE a % 100 = 0");
+    source.execute("INSERT INTO t SELECT NULL, randomblob(3000) FROM t LIMIT 5");
+    let image = source.database.image().unwrap();
+    let incoming = empty(dir.path());
+    assert!(incoming.begin(source.begin(&image, 1)).await.unwrap());
+    let sent = difference(&incoming, &image, 1).await;
+    let pages = (image.len() / u64::from(image.page_size())) as usize;
+    // 15 rows of nearly a page each, which may share two pages, and those above them.
+    assert!((15..60).contains(&sent) && pages > 700, "{sent} of {pages}");
+    assert_eq!(arrived(&incoming, 1).await, image.read(0, usize::MAX).unwrap());
+}
+
+#[tokio::test]
+async fn a_transfer_that_makes_no_sense_is_refused() {
+    let (source, dir) = (Source::new(), tempfile::tempdir().unwrap());
+    std::fs::create_dir(dir.path().join("node")).unwrap();
+    let image = source.database.image().unwrap();
+    let incoming = empty(dir.path());
+    let begin =
+        |page_size, length| proto::SnapshotBegin { page_size, length, ..source.begin(&image, 1) };
+    for (page_size, length) in
+        [(0, 4096), (3, 4096), (1 << 20, 1 << 20), (4096, 4097), (u32::MAX, u64::MAX)]
+    {
+        assert!(incoming.begin(begin(page_size, length)).await.is_err(), "{page_size} {length}");
+    }
+    incoming.begin(source.begin(&image, 1)).await.unwrap();
+    let data: Bytes = lz4_flex::block::compress_prepend_size(&[7; 100]).into();
+    let crc = crc32c::crc32c(&[7; 100]);
+    for runs in [
+        vec![],
+        vec![0],
+        vec![0, 99],
+        vec![0, 101],
+        vec![image.len(), 100],
+        vec![u64::MAX, 100],
+        vec![0, u64::MAX],
+    ] {
+        let body = encode(&proto::SnapshotChunk {
+            transfer: 1,
+            runs: runs.clone(),
+            data: data.clone(),
+            crc,
+        });
+        assert!(incoming.chunk(body).await.is_err(), "{runs:?}");
+    }
+    for (offset, hashes) in [
+        (0, 15),
+        (1, 16),
+        (image.len(), 16),
+        (u64::MAX - 4095, 16),
+        (0, 16 * (PAGES_PER_REQUEST + 1)),
+    ] {
+        let body =
+            encode(&proto::SnapshotPages { transfer: 1, offset, hashes: vec![0; hashes].into() });
+        assert!(incoming.pages(body).await.is_err(), "{offset} {hashes}");
+    }
+    let end = encode(&proto::SnapshotEnd { transfer: 1 });
+    assert_eq!(incoming.end(end).await.err().unwrap().code(), "SNAPSHOT_DAMAGED");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_transfer_begins_while_the_last_one_is_being_installed() {
+    let (source, dir) = (Source::new(), tempfile::tempdir().unwrap());
+    let image = source.database.image().unwrap();
+    let (database, writer) = Database::open(dir.path()).unwrap();
+    let log = Log::open(&dir.path().join("log"), LogOptions::default()).unwrap();
+    let incoming = SnapshotReceiver::new(dir.path().join("incoming"), database.clone()).unwrap();
+    let (mut machine, thread) =
+        StateMachine::start(database.clone(), writer, &log, incoming.dir().to_owned(), 1).unwrap();
+    incoming.begin(source.begin(&image, 1)).await.unwrap();
+    for offset in (0..image.len()).step_by(CHUNK_BYTES) {
+        incoming.chunk(chunk(&image, 1, offset, CHUNK_BYTES)).await.unwrap();
+    }
+    let arrived = incoming.end(encode(&proto::SnapshotEnd { transfer: 1 })).await.unwrap();
+    let refused = incoming.begin(source.begin(&image, 2)).await.unwrap_err();
+    assert_eq!(refused.code(), "SNAPSHOT_INSTALLING");
+
+    let held = database.hold_up_applying();
+    let Snapshot { meta, snapshot } = arrived.snapshot;
+    let install = tokio::spawn(async move { machine.install_snapshot(&meta, snapshot).await });
+    // The apply thread has it now, and cannot go on.
+    while !database.checkpointer_is_taken() {
+        tokio::task::yield_now().await;
+    }
+    let refused = incoming.begin(source.begin(&image, 3)).await.unwrap_err();
+    assert_eq!(refused.code(), "SNAPSHOT_INSTALLING");
+    drop(held);
+    install.await.unwrap().unwrap();
+    assert_eq!(database.applied_index(), source.index);
+    incoming.begin(source.begin(&image, 4)).await.unwrap();
+    drop(incoming);
+    thread.join();
+}

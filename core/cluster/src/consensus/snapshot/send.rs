@@ -1,0 +1,396 @@
+//! Sending a snapshot: the live file's pages, streamed without a second copy. A receiver that has an
+//! old copy, or a part of this one, gets the pages' hashes first and then only what it lacks.
+
+#[cfg(test)]
+#[path = "send_tests.rs"]
+mod tests;
+
+use std::collections::VecDeque;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorumlite_base::env;
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::descriptors::above_standard;
+use quorumlite_base::host::disk;
+use quorumlite_base::host::disk::Cause;
+use quorumlite_sqlite::Image;
+use quorumlite_transport::{CallError, Client, Lane, PendingCall};
+
+use super::live_database::LiveDatabase;
+use super::progress::{Transfer, Transfers};
+use super::receive;
+use crate::consensus::codec;
+use crate::consensus::integrity::startup_check::{DirectoryId, random_u64};
+use crate::consensus::member::directory_to_proto;
+use crate::consensus::network::client::transfer_time;
+use crate::consensus::storage::state_machine;
+use crate::consensus::types::{Snapshot, Vote};
+use crate::proto::{self, Method};
+
+/// Uncompressed bytes of one chunk. What breaks off is sent again from the last whole one, and the receiver gives
+/// a transfer up of which none comes for a while: also over the slowest link they come often enough.
+pub(crate) const CHUNK_BYTES: usize = 256 * 1024;
+/// Chunks that may be on their way at once.
+const WINDOW: usize = 16;
+/// Questions about pages that may be on their way at once.
+const DIFF_WINDOW: usize = 4;
+/// Pages whose hashes are sent in one message.
+pub(crate) const PAGES_PER_REQUEST: usize = 1024;
+/// How long the receiver may take to say that it is there.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the receiver may take for one chunk, once its bytes are over.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often is looked whether a transfer holds too much up.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The rate, in bytes a second, at which the receiver's disk can be read at the least.
+const MIN_DISK_RATE: u64 = 10_000_000;
+
+/// How long the receiver of so many bytes may take to see what it has, or to verify and install them: it reads all
+/// of its old copy, or of the new one.
+fn time_to_read(bytes: u64) -> Duration {
+    Duration::from_secs(600 + bytes / MIN_DISK_RATE)
+}
+
+/// What stands for the data of a snapshot.
+pub enum SnapshotData {
+    /// Only the durable applied index was recorded; there is nothing to send.
+    Recorded,
+    /// The live database. Nothing is held still before somebody takes it.
+    Live(LiveDatabase),
+    /// A received and verified image beside the live file.
+    Received(ReadyImage),
+}
+
+/// An image in a file that nobody else touches as long as this lives.
+pub struct ReadyImage {
+    path: PathBuf,
+    _file_lock: Option<receive::FileGuard>,
+}
+
+impl ReadyImage {
+    pub(crate) fn new(path: PathBuf, file_lock: Option<receive::FileGuard>) -> ReadyImage {
+        ReadyImage { path, _file_lock: file_lock }
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+}
+
+impl SnapshotData {
+    /// A file with the image, ready to be swapped in.
+    pub(crate) async fn into_file(self, incoming: &Path) -> Result<ReadyImage> {
+        match self {
+            SnapshotData::Received(image) => Ok(image),
+            SnapshotData::Live(live) => {
+                let path = incoming.join("local.image");
+                let target = path.clone();
+                let image = live.image().await?;
+                blocking(move || copy_image(&image, &target)).await?;
+                Ok(ReadyImage::new(path, None))
+            }
+            SnapshotData::Recorded => Err(Error::new(
+                ErrorKind::Corruption,
+                "CORRUPTION_SNAPSHOT",
+                "a snapshot without data cannot be installed",
+            )),
+        }
+    }
+}
+
+fn copy_image(image: &Image, path: &Path) -> Result<()> {
+    use std::io::Write;
+    let io = |e: std::io::Error| storage_failed(path, e);
+    let file = quorumlite_base::host::private::create_file().truncate(true).open(path);
+    let mut file = file.and_then(above_standard).map_err(io)?;
+    let mut offset = 0;
+    while offset < image.len() {
+        let chunk = image.read(offset, CHUNK_BYTES)?;
+        offset += chunk.len() as u64;
+        file.write_all(&chunk).map_err(io)?;
+    }
+    file.sync_all().map_err(io)
+}
+
+pub(crate) fn storage_failed(path: &Path, e: std::io::Error) -> Error {
+    let cause = Cause::of(&e);
+    if cause == Cause::TooManyFiles {
+        return disk::too_many_files(format!("{}: {e}", path.display()));
+    }
+    Error::new(
+        ErrorKind::Unavailable,
+        "STORAGE_FAILED",
+        format!("cannot write {}: {e}; {}", path.display(), cause.advice()),
+    )
+    .with_retryable(false)
+    .with_source(e)
+}
+
+pub(crate) async fn blocking<T: Send + 'static>(
+    f: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    match blocking::run(f).await {
+        Ok(result) => result,
+        Err(e) => Err(Error::closed().with_source(e)),
+    }
+}
+
+/// Streams `snapshot` to the node at `address` and returns its vote after it has installed it.
+///
+/// Nothing is held still for a node that does not answer, and a write that takes long only delays what
+/// is sent. What comes over may be newer than what `snapshot` said when it was made.
+pub async fn send(
+    client: &Client,
+    transfers: &Transfers,
+    address: &str,
+    target: &str,
+    directory: Option<DirectoryId>,
+    vote: &Vote,
+    snapshot: Snapshot,
+) -> Result<Vote, CallError> {
+    let not_ready = || {
+        let message = "no snapshot is ready to be sent yet";
+        CallError::NotSent(Error::new(ErrorKind::Unavailable, "SNAPSHOT_NOT_READY", message))
+    };
+    let SnapshotData::Live(live) = snapshot.snapshot else { return Err(not_ready()) };
+    let ping = Method::Ping as u32;
+    client.call(address, Some(target), Lane::Bulk, ping, Bytes::new(), ANSWER_TIMEOUT).await?;
+    // A node that was suspended answers seconds later. It would receive all of this, only to need another one.
+    let _retained = live.retain_log().ok_or_else(not_ready)?;
+    let image = Arc::new(live.image().await.map_err(CallError::NotSent)?);
+    // Others may have held it for too long already: it must not be handed on from one attempt to the next.
+    image.check_held_up().map_err(CallError::NotSent)?;
+    let _retained_for_image = live.retain_log_for(&image);
+    let meta = state_machine::meta(image.applied()).map_err(CallError::NotSent)?;
+    let transfer = random_u64().map_err(CallError::NotSent)?;
+    let begin = proto::SnapshotBegin {
+        vote: Some(codec::vote_to_proto(vote)),
+        last_log_id: meta.last_log_id.as_ref().map(codec::log_id_to_proto),
+        membership_log_id: meta.last_membership.log_id().as_ref().map(codec::log_id_to_proto),
+        membership: Some(codec::membership_to_proto(meta.last_membership.membership())),
+        length: image.len(),
+        transfer,
+        page_size: image.page_size(),
+        level: if image.applied().has_level() { image.applied().level() } else { 0 },
+        directory: directory_to_proto(directory),
+    };
+    let progress = transfers.begin(target, image.len());
+    let sender = SnapshotSender { client, address, target, transfer, live, image, progress };
+    let reply = tokio::select! {
+        biased;
+        reply = sender.send(&begin) => reply?,
+        e = held_up(&sender.image) => return Err(CallError::NotSent(e)),
+    };
+    sender.progress.complete();
+    let response: proto::SnapshotResponse =
+        codec::decode(reply, "the answer to a snapshot").map_err(CallError::Remote)?;
+    codec::vote_from_proto(response.vote).map_err(CallError::Remote)
+}
+
+/// Returns when `image` has to go. Reading it says so too, but a receiver whose disk hangs is waited for without that.
+async fn held_up(image: &Image) -> Error {
+    loop {
+        env::sleep(POLL_INTERVAL).await;
+        if let Err(e) = image.check_held_up() {
+            return e;
+        }
+    }
+}
+
+/// One transfer, on the sender's side.
+struct SnapshotSender<'a> {
+    client: &'a Client,
+    address: &'a str,
+    target: &'a str,
+    transfer: u64,
+    live: LiveDatabase,
+    image: Arc<Image>,
+    progress: Transfer,
+}
+
+/// Chunks on their way.
+#[derive(Default)]
+struct InFlight {
+    /// The oldest first, with the bytes of each.
+    chunks: VecDeque<(usize, PendingCall)>,
+    /// The applied index when the last one was sent.
+    applied: u64,
+}
+
+impl InFlight {
+    /// How long the answer to a message of so many bytes may take, which goes behind these.
+    fn timeout(&self, bytes: usize) -> Duration {
+        let before: usize = self.chunks.iter().map(|(bytes, _)| bytes).sum();
+        CHUNK_TIMEOUT + transfer_time(before + bytes)
+    }
+
+    /// Waits until there is room for one more.
+    async fn wait_for_capacity(&mut self) -> Result<(), CallError> {
+        if self.chunks.len() >= WINDOW
+            && let Some((_, oldest)) = self.chunks.pop_front()
+        {
+            oldest.wait().await?;
+        }
+        Ok(())
+    }
+
+    async fn finish(self) -> Result<(), CallError> {
+        for (_, call) in self.chunks {
+            call.wait().await?;
+        }
+        Ok(())
+    }
+}
+
+/// Pages whose hashes were sent.
+struct PendingDiff {
+    offset: u64,
+    bytes: Vec<u8>,
+    answer: PendingCall,
+}
+
+impl SnapshotSender<'_> {
+    /// All of the transfer; gives the answer of the receiver when it has installed it.
+    async fn send(&self, begin: &proto::SnapshotBegin) -> Result<Bytes, CallError> {
+        let read = time_to_read(self.image.len());
+        let answer = self.post(Method::SnapshotBegin, codec::encode(begin), read).await?;
+        let answer: proto::SnapshotBeginResponse =
+            codec::decode(answer.wait().await?, "the answer to a snapshot")
+                .map_err(CallError::Remote)?;
+        if answer.compare {
+            self.send_difference(begin.page_size as usize).await?;
+        } else {
+            self.send_all().await?;
+        }
+        let end = proto::SnapshotEnd { transfer: self.transfer };
+        self.post(Method::SnapshotEnd, codec::encode(&end), read).await?.wait().await
+    }
+
+    async fn post(
+        &self,
+        method: Method,
+        body: Bytes,
+        timeout: Duration,
+    ) -> Result<PendingCall, CallError> {
+        let SnapshotSender { client, address, target, .. } = self;
+        client.send(address, Some(target), Lane::Bulk, method as u32, body, timeout).await
+    }
+
+    /// The image's bytes from `offset` on.
+    async fn read(&self, offset: u64, length: usize) -> Result<Vec<u8>, CallError> {
+        let image = self.image.clone();
+        blocking(move || image.read(offset, length)).await.map_err(CallError::NotSent)
+    }
+
+    /// Sends the whole image.
+    async fn send_all(&self) -> Result<(), CallError> {
+        let mut in_flight = InFlight::default();
+        let mut offset = 0;
+        while offset < self.image.len() {
+            let bytes = self.read(offset, CHUNK_BYTES).await?;
+            if bytes.is_empty() {
+                break;
+            }
+            let length = bytes.len() as u64;
+            self.post_chunk(vec![offset, length], bytes, &mut in_flight).await?;
+            self.progress.advance(length, 0);
+            offset += length;
+        }
+        in_flight.finish().await
+    }
+
+    /// Sends the hashes of all pages, and the pages that the receiver then asks for.
+    async fn send_difference(&self, page_size: usize) -> Result<(), CallError> {
+        let mut in_flight = InFlight::default();
+        let mut pending: VecDeque<PendingDiff> = VecDeque::new();
+        let mut offset = 0;
+        loop {
+            let more = offset < self.image.len();
+            if more {
+                let bytes = self.read(offset, PAGES_PER_REQUEST * page_size).await?;
+                let (bytes, hashes) = blocking(move || {
+                    let hashes = bytes.chunks(page_size).flat_map(receive::page_hash).collect();
+                    Ok::<(_, Vec<u8>), Error>((bytes, hashes))
+                })
+                .await
+                .map_err(CallError::NotSent)?;
+                let length = bytes.len() as u64;
+                let diff_request =
+                    proto::SnapshotPages { transfer: self.transfer, offset, hashes: hashes.into() };
+                let diff_request = codec::encode(&diff_request);
+                let timeout = in_flight.timeout(DIFF_WINDOW * diff_request.len());
+                let answer = self.post(Method::SnapshotPages, diff_request, timeout).await?;
+                pending.push_back(PendingDiff { offset, bytes, answer });
+                offset += length;
+            }
+            if pending.len() >= DIFF_WINDOW || !more {
+                let Some(oldest) = pending.pop_front() else { break };
+                self.send_wanted(oldest, page_size, &mut in_flight).await?;
+            }
+        }
+        in_flight.finish().await
+    }
+
+    /// Waits for the answer, and sends what it asks for.
+    async fn send_wanted(
+        &self,
+        pending: PendingDiff,
+        page_size: usize,
+        in_flight: &mut InFlight,
+    ) -> Result<(), CallError> {
+        let PendingDiff { offset, bytes, answer } = pending;
+        let wanted: proto::SnapshotPagesResponse =
+            codec::decode(answer.wait().await?, "the answer to a snapshot's pages")
+                .map_err(CallError::Remote)?;
+        let mut runs: Vec<u64> = Vec::new();
+        let mut data = Vec::new();
+        for (i, page) in bytes.chunks(page_size).enumerate() {
+            if wanted.pages.get(i / 8).is_none_or(|byte| byte >> (i % 8) & 1 == 0) {
+                continue;
+            }
+            let at = offset + (i * page_size) as u64;
+            let length = page.len() as u64;
+            match runs[..] {
+                [.., start, ref mut run] if start + *run == at => *run += length,
+                _ => runs.extend([at, length]),
+            }
+            data.extend_from_slice(page);
+            if data.len() + page_size > CHUNK_BYTES {
+                let chunk = (std::mem::take(&mut runs), std::mem::take(&mut data));
+                self.post_chunk(chunk.0, chunk.1, in_flight).await?;
+            }
+        }
+        if !data.is_empty() {
+            self.post_chunk(runs, data, in_flight).await?;
+        }
+        self.progress.advance(bytes.len() as u64, 0);
+        Ok(())
+    }
+
+    /// `runs`: offset and length of each piece of `bytes`.
+    async fn post_chunk(
+        &self,
+        runs: Vec<u64>,
+        bytes: Vec<u8>,
+        in_flight: &mut InFlight,
+    ) -> Result<(), CallError> {
+        let transfer = self.transfer;
+        let body = blocking(move || {
+            let crc = crc32c::crc32c(&bytes);
+            let data = lz4_flex::block::compress_prepend_size(&bytes).into();
+            Ok(codec::encode(&proto::SnapshotChunk { transfer, runs, data, crc }))
+        });
+        let body = body.await.map_err(CallError::NotSent)?;
+        in_flight.wait_for_capacity().await?;
+        let length = body.len();
+        self.progress.advance(0, length as u64);
+        let call = self.post(Method::SnapshotChunk, body, in_flight.timeout(length)).await?;
+        in_flight.chunks.push_back((length, call));
+        self.live.throttle(&self.image, &mut in_flight.applied).await;
+        Ok(())
+    }
+}

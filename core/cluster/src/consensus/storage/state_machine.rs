@@ -1,0 +1,432 @@
+//! [`StateMachine`]: hands committed entries to the apply thread, which owns SQLite's writer.
+//!
+//! openraft waits for one `apply` call before it makes the next. So `apply` only queues, and the
+//! apply thread puts everything that is queued into one transaction, across those calls. What
+//! openraft calls applied may therefore run ahead of SQLite; everything that depends on SQLite's
+//! own state (reads, snapshots, purging) uses [`StateMachine::applied`] or the apply thread.
+
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures_util::{Stream, StreamExt};
+use openraft::OptionalSend;
+use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
+use quorumlite_base::env;
+use quorumlite_base::env::simulation::{Observed, observe};
+use quorumlite_base::env::{Mistake, blocking, threads};
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::events::{Event, EventKind, Events};
+use quorumlite_log::Log;
+use quorumlite_sqlite::{Applied, DEEP_STACK, Database, Position, Writer};
+use tokio::sync::{mpsc, oneshot, watch};
+
+use crate::consensus::apply::batch_cache::BatchCache;
+use crate::consensus::apply::deferred;
+use crate::consensus::apply::deferred::Deferred;
+use crate::consensus::apply::fast_path::{FastPath, Inbox};
+use crate::consensus::apply::replica_hashes::ReplicaHashes;
+use crate::consensus::apply::worker::ApplyLoop;
+use crate::consensus::failure::panicked;
+use crate::consensus::snapshot::live_database::LiveDatabase;
+use crate::consensus::snapshot::retention::LogRetention;
+use crate::consensus::snapshot::send::{ReadyImage, SnapshotData};
+use crate::consensus::types::{
+    LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
+};
+use crate::consensus::{codec, types};
+
+/// Chunks that may wait for the apply thread; with [`CHUNK_BYTES`] it bounds memory.
+const QUEUE_CHUNKS: usize = 16;
+/// A chunk of the queue ends at this many bytes of entries...
+const CHUNK_BYTES: usize = 4 * 1024 * 1024;
+/// ...or at this many entries.
+const CHUNK_ENTRIES: usize = 64;
+/// One transaction takes at most this many entries.
+pub const TRANSACTION_ENTRIES: usize = 512;
+/// How long the apply thread is waited for where less will do.
+const SETTLE: Duration = Duration::from_secs(2);
+
+pub(crate) type ToApply = (types::Entry, Option<ApplyResponder<TypeConfig>>);
+
+pub(crate) enum Work {
+    Apply(Vec<ToApply>),
+    /// An entry that is being synced; see [`FastPath`].
+    ApplyAhead(types::Entry),
+    /// An entry waits to be written to the log; see there.
+    WriteLog,
+    /// Reports the applied state once everything queued before is applied.
+    State(oneshot::Sender<Result<Applied>>),
+    /// Replaces the database by a verified image.
+    Install(ReadyImage, oneshot::Sender<Result<Applied>>),
+    /// Tries once more what is halted, and everything after it.
+    Retry(oneshot::Sender<Result<Applied>>),
+    #[cfg(any(test, feature = "testing"))]
+    Panic,
+}
+
+/// The first failure of the apply thread; nothing is applied after it.
+#[derive(Clone)]
+pub(crate) struct ApplyFailure(Arc<watch::Sender<Option<Error>>>);
+
+impl ApplyFailure {
+    pub(crate) fn get(&self) -> Option<Error> {
+        self.0.borrow().clone()
+    }
+
+    pub(crate) fn set(&self, error: Error) {
+        self.0.send_if_modified(|first| {
+            let fresh = first.is_none();
+            first.get_or_insert(error);
+            fresh
+        });
+    }
+}
+
+/// The state machine of one node. Clones share the apply thread.
+#[derive(Clone)]
+pub struct StateMachine {
+    database: Database,
+    work: mpsc::Sender<Work>,
+    applied: watch::Receiver<u64>,
+    queued_index: Arc<watch::Sender<u64>>,
+    failure: ApplyFailure,
+    snapshot_built: Arc<AtomicBool>,
+    incoming: PathBuf,
+    hashes: ReplicaHashes,
+    batch_cache: BatchCache,
+    retention: LogRetention,
+    events: Events,
+}
+
+/// Waits for the apply thread to end.
+pub struct ApplyThread(std::thread::JoinHandle<()>);
+
+impl ApplyThread {
+    /// Returns when the thread has ended, which it does once all handles of its state machine are
+    /// gone and its queue is empty.
+    pub fn join(self) {
+        if self.0.join().is_err() {
+            tracing::error!("the apply thread panicked");
+        }
+    }
+}
+
+impl StateMachine {
+    /// Starts the apply thread. `incoming` is where received snapshot images lie.
+    pub fn start(
+        database: Database,
+        mut writer: Writer,
+        log: &Log,
+        incoming: PathBuf,
+        transaction_entries: usize,
+    ) -> Result<(StateMachine, ApplyThread)> {
+        let (voided, committed) = deferred::look_ahead(log, writer.applied().index())?;
+        voided.into_iter().for_each(|index| writer.void(index));
+        database.watchdog().replaced(committed);
+        if database.monitor().upgrade().is_some_and(|pace| pace.is_after_reboot()) {
+            database.watchdog().assume_applied(log.state().last.map_or(0, |last| last.index));
+        }
+        let (work, queue) = mpsc::channel(QUEUE_CHUNKS);
+        let index = writer.applied().position.map_or(0, |p| p.index);
+        let (applied_tx, applied) = watch::channel(index);
+        let failure = ApplyFailure(Arc::new(watch::Sender::new(None)));
+        let (hashes, batch_cache) = (ReplicaHashes::default(), BatchCache::default());
+        let apply = ApplyLoop {
+            writer,
+            inbox: Inbox::new(queue),
+            applied: applied_tx,
+            failure: failure.clone(),
+            database: database.clone(),
+            hashes: hashes.clone(),
+            batch_cache: batch_cache.clone(),
+            transaction_entries,
+            deferred: Deferred::new(log.clone()),
+        };
+        let panicking = failure.clone();
+        let run = move || {
+            if let Err(panic) = catch_unwind(AssertUnwindSafe(|| apply.run())) {
+                panicking.set(panicked("the apply thread", &*panic));
+            }
+        };
+        let thread = threads::spawn_with_stack("quorumlite-apply", DEEP_STACK, run)
+            .map_err(threads::none_to_be_had)?;
+        let machine = StateMachine {
+            database,
+            work,
+            applied,
+            queued_index: Arc::new(watch::Sender::new(index)),
+            failure,
+            snapshot_built: Arc::default(),
+            incoming,
+            hashes,
+            batch_cache,
+            retention: LogRetention::default(),
+            events: Events::default(),
+        };
+        Ok((machine, ApplyThread(thread)))
+    }
+
+    /// Has commands that are taken back told to those who listen there.
+    pub(crate) fn with_events(self, events: Events) -> StateMachine {
+        StateMachine { events, ..self }
+    }
+
+    /// Follows the index that SQLite has applied.
+    pub fn applied(&self) -> watch::Receiver<u64> {
+        self.applied.clone()
+    }
+
+    /// Follows the index up to which entries wait for the apply thread, or are applied.
+    pub fn queued_index(&self) -> watch::Receiver<u64> {
+        self.queued_index.subscribe()
+    }
+
+    /// The way to ask the apply thread; it does not keep that alive.
+    pub fn queue(&self) -> ApplyQueue {
+        ApplyQueue(self.work.downgrade())
+    }
+
+    /// What the log can ask of the apply thread.
+    pub(crate) fn fast_path(&self) -> FastPath {
+        FastPath::new(self.work.downgrade())
+    }
+
+    /// The hashes that this replica made because the log asked for them.
+    pub(crate) fn hashes(&self) -> ReplicaHashes {
+        self.hashes.clone()
+    }
+
+    /// Where a proposer keeps what it has put into the log.
+    pub(crate) fn batch_cache(&self) -> BatchCache {
+        self.batch_cache.clone()
+    }
+
+    /// What of the log its snapshots need.
+    pub(crate) fn retention(&self) -> LogRetention {
+        self.retention.clone()
+    }
+
+    /// Follows why nothing is applied any more, if that is so.
+    pub fn failure(&self) -> watch::Receiver<Option<Error>> {
+        self.failure.0.subscribe()
+    }
+
+    async fn ask(
+        &self,
+        work: impl FnOnce(oneshot::Sender<Result<Applied>>) -> Work,
+    ) -> Result<Applied> {
+        let (tx, rx) = oneshot::channel();
+        if self.work.send(work(tx)).await.is_err() {
+            return Err(self.stopped());
+        }
+        rx.await.unwrap_or_else(|_| Err(self.stopped()))
+    }
+
+    /// Waits until what is queued is applied, but not for what takes long: openraft asks for the state while it
+    /// starts, before anybody can take back what holds it up, and is content with less. It reads what comes
+    /// after that state from the log.
+    async fn settle(&self) -> Result<()> {
+        match env::timeout(SETTLE, self.ask(Work::State)).await {
+            Ok(result) => result.map(drop),
+            Err(_) => Ok(()),
+        }
+    }
+
+    /// Makes durable what openraft calls applied, not on the apply thread: a sync of megabytes would
+    /// hold up every write.
+    async fn barrier(&self) -> Result<Applied> {
+        self.settle().await?;
+        let database = self.database.clone();
+        let result = blocking::run(move || database.barrier()).await;
+        let result = result.unwrap_or_else(|e| {
+            Err(Error::closed().context(format_args!("making the state durable did not end: {e}")))
+        });
+        if let Err(e) = &result
+            && e.kind() != ErrorKind::Closed
+        {
+            self.failure.set(e.clone());
+        }
+        result
+    }
+
+    fn stopped(&self) -> Error {
+        self.failure.get().unwrap_or_else(Error::closed)
+    }
+}
+
+/// What waits for the apply thread, for those who only ask.
+pub struct ApplyQueue(mpsc::WeakSender<Work>);
+
+impl ApplyQueue {
+    /// Has what is halted tried again. Returns when everything that was held back is applied.
+    pub(crate) async fn retry(&self) -> Result<()> {
+        self.ask(Work::Retry).await
+    }
+
+    /// Returns when all is applied that was queued before.
+    pub(crate) async fn applied(&self) -> Result<()> {
+        self.ask(Work::State).await
+    }
+
+    /// Has the apply thread panic.
+    #[cfg(any(test, feature = "testing"))]
+    pub(crate) async fn panic(&self) {
+        if let Some(queue) = self.0.upgrade() {
+            _ = queue.send(Work::Panic).await;
+        }
+    }
+
+    async fn ask(&self, work: impl FnOnce(oneshot::Sender<Result<Applied>>) -> Work) -> Result<()> {
+        let queue = self.0.upgrade().ok_or_else(Error::closed)?;
+        let (tx, rx) = oneshot::channel();
+        queue.send(work(tx)).await.map_err(|_| Error::closed())?;
+        drop(queue);
+        rx.await.unwrap_or_else(|_| Err(Error::closed())).map(drop)
+    }
+}
+
+fn command_voided(index: u64) -> Event {
+    let message = format!("the commands at log index {index} were taken back on all nodes");
+    Event::new(EventKind::CommandVoided, message).at(index)
+}
+
+fn storage_error(e: Error) -> io::Error {
+    io::Error::other(e)
+}
+
+fn log_id(position: Option<Position>) -> Option<LogId> {
+    position.map(|p| types::log_id(p.term, p.index))
+}
+
+fn membership(stored: Option<(Option<Position>, bytes::Bytes)>) -> Result<StoredMembership> {
+    codec::stored_membership(stored.map(|(position, bytes)| (log_id(position), bytes)))
+}
+
+/// How openraft describes the state `applied`.
+pub(crate) fn meta(applied: &Applied) -> Result<SnapshotMeta> {
+    Ok(SnapshotMeta {
+        last_log_id: log_id(applied.position),
+        last_membership: membership(applied.membership.clone())?,
+    })
+}
+
+impl RaftStateMachine<TypeConfig> for StateMachine {
+    type SnapshotData = SnapshotData;
+    type SnapshotBuilder = Self;
+
+    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
+        self.settle().await.map_err(storage_error)?;
+        let meta = meta(&self.database.applied()).map_err(storage_error)?;
+        let again = u64::from(Mistake::ApplyTwiceAfterRestart.is_made());
+        let last = meta.last_log_id.map(|id| LogId { index: id.index.saturating_sub(again), ..id });
+        Ok((last, meta.last_membership))
+    }
+
+    async fn apply<Strm>(&mut self, mut entries: Strm) -> Result<(), io::Error>
+    where
+        Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
+    {
+        let mut chunk: Vec<ToApply> = Vec::new();
+        let mut bytes = 0;
+        loop {
+            let next = entries.next().await.transpose()?;
+            let end = next.is_none();
+            if let Some((entry, responder)) = next {
+                if let Some(index) = deferred::voided_by(&entry).filter(|index| *index > 0) {
+                    self.events.send(command_voided(index));
+                }
+                if let Payload::Normal(data) = &entry.payload {
+                    bytes += data.0.len();
+                    if let Some(level) = codec::raised_by(data) {
+                        self.database.will_be_raised(level);
+                    }
+                }
+                chunk.push((entry, responder));
+            }
+            let full = chunk.len() >= CHUNK_ENTRIES || bytes >= CHUNK_BYTES;
+            if (full || end)
+                && let Some((last, _)) = chunk.last()
+            {
+                self.queued_index.send_replace(last.log_id.index);
+                let work = Work::Apply(std::mem::take(&mut chunk));
+                bytes = 0;
+                if self.work.send(work).await.is_err() {
+                    return Err(storage_error(self.stopped()));
+                }
+            }
+            if end {
+                return match self.failure.get() {
+                    Some(e) => Err(storage_error(e)),
+                    None => Ok(()),
+                };
+            }
+        }
+    }
+
+    async fn get_snapshot_builder(&mut self) -> Self {
+        self.clone()
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMeta,
+        snapshot: SnapshotData,
+    ) -> Result<(), io::Error> {
+        let image = snapshot.into_file(&self.incoming).await.map_err(storage_error)?;
+        let upto = |id: &LogId| Position { term: types::term_of(id), index: id.index };
+        self.database.watchdog().replaced(meta.last_log_id.as_ref().map(upto));
+        observe(|| Observed::Installing { index: meta.last_log_id.map_or(0, |id| id.index) });
+        let applied = self.ask(|tx| Work::Install(image, tx)).await.map_err(storage_error)?;
+        if log_id(applied.position) != meta.last_log_id {
+            let e = Error::new(
+                ErrorKind::Corruption,
+                "CORRUPTION_SNAPSHOT",
+                "the snapshot's image and its description disagree",
+            );
+            self.failure.set(e.clone());
+            return Err(storage_error(e));
+        }
+        self.snapshot_built.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
+        // There is no second copy of the database: a snapshot is the live file, held still when the
+        // receiver is ready. Before the first one was asked for there is nothing to send.
+        if !self.snapshot_built.load(Ordering::Acquire) {
+            return Ok(None);
+        }
+        if Mistake::BusyKillsStateMachine.is_made() {
+            let database = self.database.clone();
+            crate::consensus::snapshot::send::blocking(move || database.image())
+                .await
+                .map_err(storage_error)?;
+        }
+        // All who receive one at the same time share an image. Told more than that has, openraft would go on with the wrong entries.
+        let applied = self.database.applied_of_image().unwrap_or_else(|| self.database.applied());
+        let live = LiveDatabase::new(
+            self.database.clone(),
+            self.queue(),
+            self.retention(),
+            applied.index(),
+        );
+        let meta = meta(&applied).map_err(storage_error)?;
+        Ok(Some(Snapshot { meta, snapshot: SnapshotData::Live(live) }))
+    }
+}
+
+impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
+    type SnapshotData = SnapshotData;
+
+    /// Records how far the database is durable, which is how far the log may be purged.
+    async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
+        let applied = self.barrier().await.map_err(storage_error)?;
+        self.snapshot_built.store(true, Ordering::Release);
+        let meta = meta(&applied).map_err(storage_error)?;
+        Ok(Snapshot { meta, snapshot: SnapshotData::Recorded })
+    }
+}

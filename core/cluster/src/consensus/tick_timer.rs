@@ -1,0 +1,106 @@
+//! [`TickTimer`]: the one timer that a node at rest needs.
+//!
+//! Raft's own clock ticks ten times a second to look whether a heartbeat or an election is due, and each tick wakes a
+//! thread twice. So it runs only while an election may be near. A leader sends its heartbeats from here, and a follower
+//! sleeps until its leader has been silent.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use openraft::ServerState;
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::metrics::RaftServerMetrics;
+use quorumlite_base::env;
+use quorumlite_base::env::Mistake;
+use tokio::sync::watch;
+
+use super::leadership::leads_alone;
+use super::read::freshness::Freshness;
+use super::start::HEARTBEAT;
+use super::types::{NodeId, Raft, TypeConfig};
+
+/// Raft's clock runs again after so long without a word from the leader: two heartbeats are missing, and the lease is far
+/// from over.
+const CONTACT_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// See the module's documentation.
+pub(super) struct TickTimer {
+    pub(super) raft: Raft,
+    pub(super) freshness: Arc<Freshness>,
+    /// When a leader was last heard.
+    pub(super) contact: watch::Receiver<Option<Instant>>,
+}
+
+/// What a node has to look after.
+#[derive(Clone, Copy, PartialEq)]
+enum Mode {
+    /// It leads, and there is no other member.
+    Alone,
+    Lead,
+    Follow,
+    /// It knows no leader, or one that votes no more and so is about to go.
+    Elect,
+}
+
+impl Mode {
+    fn of(now: &RaftServerMetrics<TypeConfig>) -> Mode {
+        let membership = now.membership_config.membership();
+        let is_followed =
+            |leader: &NodeId| leader != &now.id && membership.voter_ids().any(|v| v == *leader);
+        match now.state {
+            _ if leads_alone(now) => Mode::Alone,
+            ServerState::Leader => Mode::Lead,
+            _ if now.current_leader.as_ref().is_some_and(is_followed) => Mode::Follow,
+            _ => Mode::Elect,
+        }
+    }
+}
+
+impl TickTimer {
+    /// Until Raft has stopped.
+    pub(super) async fn run(self) {
+        let mut server = self.raft.server_metrics();
+        loop {
+            let mode = Mode::of(&server.borrow_and_update());
+            self.raft.runtime_config().tick(mode == Mode::Elect);
+            self.note_freshness();
+            tokio::select! {
+                biased;
+                changed = server.changed() => if changed.is_err() { return },
+                () = self.run_mode(mode) => return,
+            }
+        }
+    }
+
+    /// Returns only where Raft has stopped.
+    async fn run_mode(&self, mode: Mode) {
+        match mode {
+            Mode::Alone => {
+                let mut metrics = self.raft.metrics();
+                while metrics.changed().await.is_ok() {
+                    self.note_freshness();
+                    // They change several times with every write.
+                    env::sleep(HEARTBEAT).await;
+                }
+            }
+            Mode::Lead => {
+                while self.raft.trigger().heartbeat().await.is_ok() {
+                    env::sleep(env::in_step(HEARTBEAT)).await;
+                    self.note_freshness();
+                }
+            }
+            Mode::Follow => loop {
+                let (now, contact) = (env::now(), *self.contact.borrow());
+                let silent_at = contact.map(|at| at + CONTACT_TIMEOUT).filter(|at| *at > now);
+                let ticks = silent_at.is_none() && !Mistake::SleepThroughSilence.is_made();
+                self.raft.runtime_config().tick(ticks);
+                env::sleep_until(silent_at.unwrap_or(now + CONTACT_TIMEOUT)).await;
+            },
+            Mode::Elect => std::future::pending().await,
+        }
+    }
+
+    fn note_freshness(&self) {
+        self.freshness.lead(&self.raft.metrics().borrow_watched());
+    }
+}

@@ -1,0 +1,273 @@
+//! What an application changes about the members: who votes, who goes, how many voters the cluster keeps.
+//!
+//! Whoever asks for a change first learns from the leader which data directory has the name, and then asks for
+//! the change of that one. So a request that arrives late, or again since its answer got lost, changes nobody
+//! who has taken the name since, and is no error.
+
+use std::time::Instant;
+
+use quorumlite_base::error::{Error, Result};
+use quorumlite_base::role::Role;
+use quorumlite_base::voter_policy::VoterPolicy;
+
+use super::admission::has_voter_slot;
+use crate::ClusterCore;
+use crate::consensus::member::{directory_to_proto, policy_from_proto, policy_to_proto};
+use crate::consensus::{CurrentMembership, MemberChange, MemberEntry, MemberInfo, codec};
+use crate::proto::{self, Method};
+use crate::routing::leader::remaining_ms;
+
+impl ClusterCore {
+    /// Has the leader carry out `method` (`Promote`, `Demote` or `RemoveMember`) for a member; returns the log
+    /// index at which it was done.
+    ///
+    /// # Errors
+    /// `Config`: `CONFIG_MEMBER` where there is no such member, `CONFIG_QUORUM` where too few voters would
+    /// answer then, `CONFIG_LAST_VOTER`, `CONFIG_VOTERS` where the cluster has as many as it keeps.
+    pub async fn change_member(
+        &self,
+        method: Method,
+        node_id: &str,
+        force: bool,
+        deadline: Instant,
+    ) -> Result<u64> {
+        let members = self.members_on_leader(deadline).await?;
+        match members.iter().find(|m| m.node_id == node_id) {
+            Some(member) => self.change_listed(method, member, force, deadline).await,
+            None => Err(unknown_member(node_id, &members)),
+        }
+    }
+
+    /// Has the leader remove this node, where it is a member.
+    pub async fn leave(&self, force: bool, deadline: Instant) -> Result<()> {
+        if self.removed().is_some() {
+            return Ok(());
+        }
+        let members = match self.members_on_leader(deadline).await {
+            Err(_) if self.removed().is_some() => return Ok(()),
+            members => members?,
+        };
+        let mine = Some(self.consensus.directory_id());
+        let is_me = |m: &&MemberEntry| {
+            m.node_id == self.node_id() && (m.info.directory.is_none() || m.info.directory == mine)
+        };
+        if let Some(me) = members.iter().find(is_me) {
+            let left = self.change_listed(Method::RemoveMember, me, force, deadline).await;
+            // It may have learned of it before the answer came.
+            if left.is_err() && self.removed().is_some() {
+                return Ok(());
+            }
+            self.left_at(left?);
+        }
+        Ok(())
+    }
+
+    async fn change_listed(
+        &self,
+        method: Method,
+        member: &MemberEntry,
+        force: bool,
+        deadline: Instant,
+    ) -> Result<u64> {
+        let request = proto::MemberRequest {
+            node_id: member.node_id.clone(),
+            timeout_ms: remaining_ms(deadline),
+            directory: directory_to_proto(member.info.directory),
+            force,
+        };
+        let local = || self.handle_change(method, &request);
+        self.member_change(deadline, method, codec::encode(&request), local).await
+    }
+
+    /// The members as the leader lists them.
+    async fn members_on_leader(&self, deadline: Instant) -> Result<Vec<MemberEntry>> {
+        let request = proto::BarrierRequest { timeout_ms: remaining_ms(deadline) };
+        let body = codec::encode(&request);
+        let local = || self.list_members();
+        let listed = self.call_leader(deadline, Method::ListMembers, body, local).await?;
+        codec::members_from_proto(listed)
+    }
+
+    /// All members, on this node, which must lead.
+    pub(crate) async fn list_members(&self) -> Result<proto::Membership> {
+        self.consensus.read_index().await?;
+        Ok(self.consensus.current_membership().await?.to_proto())
+    }
+
+    /// Carries out a change on this node, which must lead: see [`ClusterCore::change_member`].
+    pub async fn handle_change(
+        &self,
+        method: Method,
+        request: &proto::MemberRequest,
+    ) -> Result<u64> {
+        // Only the leader may answer, even where there is nothing to do.
+        let index = self.consensus.log_barrier().await?;
+        let id = &request.node_id;
+        let mut stored = false;
+        loop {
+            let seen = self.consensus.current_membership().await?;
+            let is_target =
+                |m: &MemberEntry| directory_to_proto(m.info.directory) == request.directory;
+            let Some(member) = seen.find(id).filter(is_target) else {
+                return match method {
+                    // This request, or another one, has done it before.
+                    Method::RemoveMember => Ok(index),
+                    _ => Err(unknown_member(id, &seen.members())),
+                };
+            };
+            let votes = member.role == Role::Voter;
+            let update = |wanted| {
+                let info = member.info.clone();
+                let info = MemberInfo { wanted, joining: false, substitute_for: None, ..info };
+                MemberChange::Set(id.clone(), info)
+            };
+            let changes = match method {
+                Method::Promote if votes && member.info.wanted == Role::Voter => return Ok(index),
+                Method::Promote if votes => vec![update(Role::Voter)],
+                Method::Promote if !stored => {
+                    check_voter_slot(&seen)?;
+                    if !self.answers(&member).await {
+                        return Err(unreachable_learner(id));
+                    }
+                    self.consensus.wait_until_stored(&seen, id, index).await?;
+                    self.consensus.check_leader()?;
+                    stored = true;
+                    continue;
+                }
+                Method::Promote => {
+                    check_voter_slot(&seen)?;
+                    vec![update(Role::Voter), MemberChange::Promote(id.clone())]
+                }
+                Method::Demote if votes => {
+                    vec![update(Role::Learner), MemberChange::Demote(id.clone())]
+                }
+                Method::Demote if member.info.wanted == Role::Learner => return Ok(index),
+                Method::Demote => vec![update(Role::Learner)],
+                _ => vec![MemberChange::Remove(id.clone())],
+            };
+            if votes && method != Method::Promote {
+                if !request.force {
+                    self.check_quorum_without(id, &seen).await?;
+                }
+                if id == self.node_id() && seen.voters() > 1 {
+                    // The next leader does it, without a pause for the others.
+                    self.consensus.step_down().await;
+                    self.consensus.check_leader()?;
+                }
+            }
+            if let Some(at) = self.consensus.change_members(&seen, changes).await? {
+                return Ok(at);
+            }
+        }
+    }
+
+    /// Whether a majority of the voters that are left without `node_id` answers now.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_QUORUM`, `CONFIG_LAST_VOTER`).
+    pub(super) async fn check_quorum_without(
+        &self,
+        node_id: &str,
+        seen: &CurrentMembership,
+    ) -> Result<()> {
+        let left: Vec<_> = seen
+            .members()
+            .into_iter()
+            .filter(|m| m.role == Role::Voter && m.node_id != node_id)
+            .collect();
+        if left.is_empty() {
+            return Err(Error::config(
+                "CONFIG_LAST_VOTER",
+                "this is the last voter of the cluster and cannot be removed or become a learner: promote \
+                 another member first, or close it and remove its directory to give the cluster up",
+            ));
+        }
+        let answers = futures_util::future::join_all(left.iter().map(|m| self.answers(m))).await;
+        let silent: Vec<_> = left
+            .iter()
+            .zip(answers)
+            .filter(|(_, answers)| !answers)
+            .map(|(m, _)| m.node_id.as_str())
+            .collect();
+        if left.len() - silent.len() > left.len() / 2 {
+            return Ok(());
+        }
+        Err(Error::config(
+            "CONFIG_QUORUM",
+            format!(
+                "without {node_id:?} {} voters are left, and {} of them ({}) do not answer: no majority could \
+                 acknowledge a write. Start those first, or remove them first if they are gone for good; with \
+                 force it is done all the same, and writes wait until a majority is there",
+                left.len(),
+                silent.len(),
+                silent.join(", ")
+            ),
+        ))
+    }
+
+    /// Has the leader set how the cluster keeps its voters.
+    pub async fn keep_voters(&self, policy: Option<VoterPolicy>, deadline: Instant) -> Result<u64> {
+        let request = proto::KeepVotersRequest {
+            policy: policy.as_ref().map(policy_to_proto),
+            timeout_ms: remaining_ms(deadline),
+        };
+        let local = || self.handle_keep_voters(&request);
+        self.member_change(deadline, Method::KeepVoters, codec::encode(&request), local).await
+    }
+
+    pub(crate) async fn handle_keep_voters(
+        &self,
+        request: &proto::KeepVotersRequest,
+    ) -> Result<u64> {
+        let voter_policy = request.policy.as_ref().map(policy_from_proto);
+        if let Some(policy) = &voter_policy {
+            policy.validate()?;
+        }
+        let index = self.consensus.log_barrier().await?;
+        loop {
+            let seen = self.consensus.current_membership().await?;
+            if seen.voter_policy() == voter_policy {
+                return Ok(index);
+            }
+            let update = |m: MemberEntry| {
+                MemberChange::Set(m.node_id, MemberInfo { voter_policy, ..m.info })
+            };
+            let changes = seen.members().into_iter().map(update).collect();
+            if let Some(at) = self.consensus.change_members(&seen, changes).await? {
+                return Ok(at);
+            }
+        }
+    }
+}
+
+fn check_voter_slot(seen: &CurrentMembership) -> Result<()> {
+    if has_voter_slot(seen) {
+        return Ok(());
+    }
+    Err(Error::config(
+        "CONFIG_VOTERS",
+        format!(
+            "the cluster keeps {} voters by itself, and has them: demote another one first, or let it keep more \
+             (keep_voters)",
+            seen.voters()
+        ),
+    ))
+}
+
+fn unreachable_learner(node_id: &str) -> Error {
+    Error::config(
+        "CONFIG_QUORUM",
+        format!(
+            "{node_id:?} does not answer now, and as a voter it would count towards the majority that every \
+             write needs: start it first"
+        ),
+    )
+}
+
+pub(super) fn unknown_member(node_id: &str, members: &[MemberEntry]) -> Error {
+    let names: Vec<_> = members.iter().map(|m| m.node_id.as_str()).collect();
+    Error::config(
+        "CONFIG_MEMBER",
+        format!("{node_id:?} is no member of this cluster; its members are {}", names.join(", ")),
+    )
+}

@@ -1,0 +1,132 @@
+//! The leader's task that keeps the cluster's voters, where it is told to: it watches who answers, and carries
+//! out one choice after the other. Each is made for one membership, and done only while there is no other.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use quorumlite_base::env;
+use quorumlite_base::error::Result;
+use quorumlite_base::role::Role;
+use quorumlite_base::voter_policy::VoterPolicy;
+
+use super::voter_choice::{Candidate, Choice, choose};
+use crate::ClusterCore;
+use crate::consensus::{CurrentMembership, LEADER_TIMEOUT, MemberChange, MemberInfo};
+
+/// How often the leader looks...
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// ...and how often at least is looked whether that is needed, where nothing says that it has changed.
+const IDLE_INTERVAL: Duration = Duration::from_secs(60);
+/// A learner that lacks more entries of the log than this is not given a vote.
+const MAX_PROMOTION_LAG: u64 = 64;
+
+/// Since when each member answers, or does not. A new leader begins to count anew.
+#[derive(Default)]
+struct Liveness(HashMap<String, (bool, Instant)>);
+
+impl Liveness {
+    fn see(&mut self, node_id: &str, reachable: bool) -> Duration {
+        let now = env::now();
+        let seen = self.0.entry(node_id.to_owned()).or_insert((reachable, now));
+        if seen.0 != reachable {
+            *seen = (reachable, now);
+        }
+        now - seen.1
+    }
+}
+
+impl ClusterCore {
+    async fn keep_voters_once(&self, policy: &VoterPolicy, watch: &mut Liveness) -> Result<()> {
+        let seen = self.consensus.current_membership().await?;
+        let candidates = self.candidates_for_votes(&seen, watch);
+        let Some(choice) = choose(&candidates, policy) else { return Ok(()) };
+        if let Choice::Replace { voter, .. } | Choice::Demote(voter) = &choice
+            && voter == self.node_id()
+        {
+            // The next leader decides it again.
+            self.consensus.step_down().await;
+            return Ok(());
+        }
+        let changes = changes(&seen, &choice);
+        if let Some(index) = self.consensus.change_members(&seen, changes).await? {
+            tracing::info!(?choice, index, "the cluster keeps its voters");
+        }
+        Ok(())
+    }
+
+    fn candidates_for_votes(
+        &self,
+        seen: &CurrentMembership,
+        watch: &mut Liveness,
+    ) -> Vec<Candidate> {
+        let followers: HashMap<_, _> =
+            self.consensus.followers().into_iter().map(|f| (f.node_id.clone(), f)).collect();
+        let members = seen.members();
+        watch.0.retain(|id, _| members.iter().any(|m| m.node_id == *id));
+        let candidate = |m: crate::consensus::MemberEntry| {
+            let leads = m.node_id == self.node_id();
+            let follower = followers.get(&m.node_id);
+            let since_contact = follower.and_then(|f| f.since_contact);
+            let reachable =
+                leads || since_contact.is_some_and(|since_contact| since_contact < LEADER_TIMEOUT);
+            Candidate {
+                votes: m.role == Role::Voter,
+                leads,
+                may_vote: m.info.wanted == Role::Voter,
+                failure_domain: m.info.failure_domain,
+                substitute_for: m.info.substitute_for,
+                reachable,
+                since: watch.see(&m.node_id, reachable),
+                caught_up: leads
+                    || follower.and_then(|f| f.lag).is_some_and(|lag| lag <= MAX_PROMOTION_LAG),
+                node_id: m.node_id,
+            }
+        };
+        members.into_iter().map(candidate).collect()
+    }
+}
+
+fn changes(seen: &CurrentMembership, choice: &Choice) -> Vec<MemberChange> {
+    let set_substitute = |id: &String, replaces: Option<String>| {
+        let info = seen.find(id).map(|m| m.info).unwrap_or_default();
+        MemberChange::Set(
+            id.clone(),
+            MemberInfo { joining: false, substitute_for: replaces, ..info },
+        )
+    };
+    match choice {
+        Choice::Promote(id) => vec![set_substitute(id, None), MemberChange::Promote(id.clone())],
+        Choice::Demote(id) => vec![set_substitute(id, None), MemberChange::Demote(id.clone())],
+        Choice::Replace { voter, by, replaces } => vec![
+            set_substitute(voter, None),
+            set_substitute(by, replaces.clone()),
+            MemberChange::Promote(by.clone()),
+            MemberChange::Demote(voter.clone()),
+        ],
+        Choice::Remove(id) => vec![MemberChange::Remove(id.clone())],
+    }
+}
+
+/// Starts the task of one node; it ends with it.
+pub fn start(core: &Arc<ClusterCore>) {
+    let weak: Weak<ClusterCore> = Arc::downgrade(core);
+    env::spawn(async move {
+        let mut watch = Liveness::default();
+        while let Some(core) = weak.upgrade().filter(|core| core.stopped().is_none()) {
+            // Before it is looked: nothing may change in between.
+            let mut leader_watch = core.consensus.watch_leader();
+            let Some(policy) = core.consensus.voter_policy().filter(|_| core.is_leader()) else {
+                watch.0.clear();
+                drop(core);
+                leader_watch.changed(env::now() + IDLE_INTERVAL).await;
+                continue;
+            };
+            if let Err(e) = core.keep_voters_once(&policy, &mut watch).await {
+                tracing::debug!(error = %e, "the voters are left as they are for now");
+            }
+            drop(core);
+            env::sleep(POLL_INTERVAL).await;
+        }
+    });
+}

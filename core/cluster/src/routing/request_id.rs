@@ -1,0 +1,162 @@
+//! [`RequestIds`]: what tells one write from every other, so that it is applied once however often it is sent.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use quorumlite_base::env;
+use quorumlite_base::env::Mistake;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::statement::Statement;
+use quorumlite_base::sync::Mutex;
+use quorumlite_sqlite::{Key, Step};
+
+use crate::consensus::{Proposed, codec};
+use crate::proto;
+
+/// Gives every write its identity and knows which are answered (the client side of RIFL, Lee et
+/// al., SOSP 2015).
+pub struct RequestIds {
+    instance: u128,
+    window: Mutex<Window>,
+}
+
+struct Window {
+    client: u128,
+    /// All writes below this are answered.
+    floor: u64,
+    /// Whether those from there on are; the first is not.
+    answered: VecDeque<bool>,
+}
+
+/// A write that has no answer after so many later ones keeps its number for itself: replicas remember the answers of one
+/// client up to twice that, and would refuse it as one that they have forgotten.
+const MAX_WINDOW: u64 = 8192;
+
+/// One write's identity; it counts as answered when this is dropped.
+pub struct RequestId {
+    request_ids: Arc<RequestIds>,
+    client: u128,
+    sequence: u64,
+    /// The answers of all writes below this were seen when it began.
+    acked_below: u64,
+}
+
+impl RequestIds {
+    pub fn new() -> Result<Arc<RequestIds>> {
+        let mut client = [0; 16];
+        env::random::fill(&mut client).map_err(|e| {
+            Error::new(
+                ErrorKind::Unavailable,
+                "NO_RANDOMNESS",
+                format!("the operating system gives no randomness: {e}"),
+            )
+        })?;
+        let client = u128::from_be_bytes(client);
+        let window = Window { client, floor: 1, answered: VecDeque::new() };
+        Ok(Arc::new(RequestIds { instance: client, window: Mutex::new(window) }))
+    }
+
+    /// What tells this open node from every other.
+    pub fn instance(&self) -> Vec<u8> {
+        self.instance.to_be_bytes().to_vec()
+    }
+
+    pub fn begin(self: &Arc<Self>) -> RequestId {
+        let mut window = self.window.lock();
+        if window.answered.len() as u64 >= MAX_WINDOW {
+            let client = window.client.wrapping_add(1);
+            *window = Window { client, floor: 1, answered: VecDeque::new() };
+        }
+        let (client, sequence) = (window.client, window.floor + window.answered.len() as u64);
+        window.answered.push_back(false);
+        let acked_below =
+            if Mistake::AcknowledgeOpenWrites.is_made() { sequence } else { window.floor };
+        drop(window);
+        RequestId { request_ids: self.clone(), client, sequence, acked_below }
+    }
+}
+
+impl RequestId {
+    /// The same at each try.
+    pub(crate) fn command(
+        &self,
+        statements: &[Statement],
+        steps: &[Step],
+        key: Option<&Key>,
+    ) -> proto::Command {
+        proto::Command {
+            client: self.client.to_be_bytes().to_vec(),
+            statements: statements.iter().map(codec::statement_to_proto).collect(),
+            ..self.rest(steps, key)
+        }
+    }
+
+    /// As [`RequestId::command`], where this node leads.
+    pub(crate) fn proposed(
+        &self,
+        statements: Arc<[Statement]>,
+        steps: &[Step],
+        key: Option<&Key>,
+    ) -> Result<Proposed> {
+        Proposed::new(self.client, statements, self.rest(steps, key))
+    }
+
+    fn rest(&self, steps: &[Step], key: Option<&Key>) -> proto::Command {
+        proto::Command {
+            sequence: self.sequence,
+            acked_below: self.acked_below,
+            steps: steps.iter().map(codec::step_to_proto).collect(),
+            key: key.map(codec::key_to_proto),
+            ..Default::default()
+        }
+    }
+}
+
+impl Drop for RequestId {
+    fn drop(&mut self) {
+        let mut window = self.request_ids.window.lock();
+        if window.client == self.client {
+            let at = (self.sequence - window.floor) as usize;
+            window.answered[at] = true;
+            while window.answered.front() == Some(&true) {
+                window.answered.pop_front();
+                window.floor += 1;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_that_stays_without_an_answer_is_not_forgotten_behind_the_others() {
+        let request_ids = RequestIds::new().unwrap();
+        let instance = request_ids.instance();
+        let stuck = request_ids.begin();
+        let sequences = (0..20_000).map(|_| {
+            let write = request_ids.begin();
+            (write.client == stuck.client, write.sequence)
+        });
+        let of_the_same = sequences.filter(|(same, _)| *same).map(|(_, sequence)| sequence).max();
+        assert_eq!(of_the_same, Some(MAX_WINDOW));
+        drop(stuck);
+        let later = request_ids.begin();
+        assert_eq!(later.acked_below, later.sequence, "nothing of another client holds it back");
+        assert_eq!(request_ids.instance(), instance);
+    }
+
+    #[test]
+    fn nothing_is_acknowledged_beyond_the_first_write_without_an_answer() {
+        let request_ids = RequestIds::new().unwrap();
+        let [first, second, third] = [(); 3].map(|()| request_ids.begin());
+        drop(second);
+        assert_eq!(request_ids.begin().acked_below, first.sequence);
+        drop(first);
+        assert_eq!(request_ids.begin().acked_below, third.sequence);
+        drop(third);
+        let sixth = request_ids.begin();
+        assert_eq!((sixth.sequence, sixth.acked_below), (6, 6));
+    }
+}
