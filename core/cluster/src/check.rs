@@ -1,4 +1,4 @@
-//! [`check`]: looks at a data directory that no node has open, and says whether it can be trusted.
+//! [`check`]: offline verification of a data directory.
 
 use std::path::Path;
 
@@ -11,13 +11,13 @@ use crate::consensus::integrity::repair::LogSummary;
 use crate::consensus::integrity::{history, repair, startup_check};
 use crate::{DataDirectory, StoredIdentity};
 
-/// How much a [`Finding`] matters.
+/// The severity of a [`Finding`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Severity {
     /// Data is damaged or missing: follow the advice.
     Error,
-    /// Worth knowing, and no damage.
+    /// Information; nothing is damaged.
     Note,
 }
 
@@ -35,7 +35,7 @@ impl Severity {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Finding {
-    /// How much it matters.
+    /// Whether this is damage or only a note.
     pub severity: Severity,
     /// A stable code, such as `CORRUPTION_LOG`.
     pub code: String,
@@ -43,17 +43,17 @@ pub struct Finding {
     pub message: String,
 }
 
-/// What [`check`] says of a data directory.
+/// The result of [`check`].
 ///
-/// Of several copies of one cluster, the one with the highest `last_log_term`, and among these the
-/// highest `last_log_index`, knows most: [`recover_lost_quorum`](crate::recover::recover_lost_quorum) should
-/// be given that one.
+/// Among the directories of one cluster, the most up to date has the highest `last_log_term` and
+/// then the highest `last_log_index`. Pass that one to
+/// [`recover_lost_quorum`](crate::recover::recover_lost_quorum).
 #[derive(Debug, Clone, PartialEq, Default)]
 #[non_exhaustive]
 pub struct CheckReport {
     /// Whether nothing is damaged: no finding is an error.
     pub ok: bool,
-    /// The node's id; empty where the directory does not say.
+    /// The node's ID; empty if the directory has none.
     pub node_id: String,
     /// The cluster's id, 32 hexadecimal digits; empty before the node has joined one.
     pub cluster_id: String,
@@ -61,15 +61,15 @@ pub struct CheckReport {
     pub term: u64,
     /// The term of the last entry in the log.
     pub last_log_term: u64,
-    /// The index of the last entry in the log (0 where it is empty).
+    /// The index of the last entry in the log (0 if it is empty).
     pub last_log_index: u64,
     /// The last index that was purged from the log.
     pub purged_index: u64,
     /// The index up to which entries are applied to the database.
     pub applied_index: u64,
-    /// The members that log and database name last; not asked whether they are there.
+    /// The latest membership in the log or the database. The members are not contacted.
     pub members: Vec<Member>,
-    /// What was found; empty where there is nothing to say.
+    /// The errors and notes; empty for a healthy directory.
     pub findings: Vec<Finding>,
 }
 
@@ -87,13 +87,15 @@ impl CheckReport {
     }
 }
 
-/// Checks the data directory at `path`, which no node may have open: the checksums of the log,
-/// every page of the database, whether the two belong together, and the directory's identity. Reads
-/// all of it, once; changes nothing but what SQLite itself mends after a crash. Blocks.
+/// Checks the data directory at `path`, which must not be open: the log's checksums, every database
+/// page, whether log and database match, and the identity file.
+///
+/// Blocks while it reads the whole directory. Writes nothing, apart from SQLite's own crash
+/// recovery.
 ///
 /// # Errors
-/// `Config` where the directory is in use (`CONFIG_IN_USE`) or holds no node (`CONFIG_DIRECTORY`).
-/// What is wrong with the data is no error but a [`Finding`].
+/// `Config` if the directory is in use (`CONFIG_IN_USE`) or holds no node (`CONFIG_DIRECTORY`).
+/// Damaged data is reported as a [`Finding`].
 pub fn check(path: impl AsRef<Path>) -> Result<CheckReport> {
     let path = path.as_ref();
     let directory = DataDirectory::open_existing(path)?;
@@ -124,7 +126,7 @@ pub fn check(path: impl AsRef<Path>) -> Result<CheckReport> {
                     startup_check::check_owners(directory_id, &log, database.owner, applied);
                 summary.problems.extend(owners.err());
             }
-            // It is not written to, so closing it cannot fail.
+            // The log is read-only, so closing cannot fail.
             let _ = log.close();
             add_log(&mut report, summary);
         }

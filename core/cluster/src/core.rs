@@ -1,5 +1,4 @@
-//! [`ClusterCore`]: one open data directory: identity, transport and consensus, opened and closed
-//! together.
+//! [`ClusterCore`]: connects the components of a node, and orders their start and shutdown.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -64,7 +63,7 @@ pub struct ClusterCore {
     pub(super) recorded: Mutex<Recorded>,
     pub(super) removal: Removal,
     /// What was known to be committed when this node opened without having applied it: reads wait for that, but those
-    /// at `none`. 0 where it had.
+    /// at `none`. 0 if it had.
     pub replay_target: AtomicU64,
     pub(super) reservations: Arc<Reservations>,
     /// What the node was opened on.
@@ -84,9 +83,10 @@ pub struct ClusterCore {
 }
 
 impl ClusterCore {
-    /// Opens the directory and returns when the node has joined and can serve. What was opened is
-    /// closed again where that fails, and where `abandoned` comes first. The future itself must be
-    /// driven to its end.
+    /// Opens the directory, and returns when the node has joined and can serve requests.
+    ///
+    /// Closes everything again on failure, or if `abandoned` completes first. The caller must poll
+    /// this future to completion.
     pub async fn open(
         config: &Config,
         deadline: Instant,
@@ -103,7 +103,7 @@ impl ClusterCore {
         let directory = Arc::new(directory);
         let mut abandoned = std::pin::pin!(abandoned);
         let restored = restore(&directory, config, abandoned.as_mut()).await?;
-        // A large file takes its time.
+        // Time spent loading a file does not count towards the deadline.
         let is_filled = config.boot.is_some() || config.restore.is_some();
         let deadline = if is_filled { deadline + env::since(begun) } else { deadline };
         let request_ids = RequestIds::new()?;
@@ -131,7 +131,7 @@ impl ClusterCore {
             events.clone(),
         )
         .await;
-        // Only now do log and database carry it.
+        // Store the directory ID only after the log and the database carry it.
         let consensus = match consensus {
             Ok(consensus) => match identity.complete(consensus.directory_id()) {
                 Ok(()) => Ok(consensus),
@@ -196,7 +196,7 @@ impl ClusterCore {
                 announcement: Mutex::new(None),
             }
         });
-        // Before it has caught up: this may be what keeps it from that.
+        // Start before catching up: a runaway command may be what blocks the replay.
         tracing::info_span!("cluster", node = core.node_id())
             .in_scope(|| watchdog::start(&core, config.runaway_after));
         let entered = tokio::select! {
@@ -232,8 +232,8 @@ impl ClusterCore {
         }
     }
 
-    /// Tells the local network where this node is. Who looks for members may know an address otherwise: this is not
-    /// worth to fail for.
+    /// Announces this node on the local network. A failure is only logged, because others may know
+    /// the address already.
     async fn announce(&self) {
         match announce(self.address().unwrap_or_default()).await {
             Ok(announcement) => *self.announcement.lock() = Some(announcement),
@@ -241,7 +241,7 @@ impl ClusterCore {
         }
     }
 
-    /// Why this node cannot serve any more, if that is so.
+    /// The error that stopped this node, if any.
     pub fn stopped(&self) -> Option<Error> {
         if self.closed.load(Ordering::Acquire) {
             return Some(Error::closed());
@@ -250,7 +250,7 @@ impl ClusterCore {
     }
 
     /// # Errors
-    /// What [`ClusterCore::stopped`] says.
+    /// The error of [`Replica::stopped`].
     pub fn check_running(&self) -> Result<()> {
         self.stopped().map_or(Ok(()), Err)
     }
@@ -279,13 +279,12 @@ impl ClusterCore {
         self.address.clone()
     }
 
-    /// Whether the path of its directory still leads there; if not, what is there now is another one.
+    /// Whether the directory is still at the path where it was opened.
     pub fn is_in_place(&self) -> bool {
         self.directory.lock().as_ref().is_some_and(|directory| directory.is_in_place())
     }
 
-    /// The folder in which files are made ready that take the place of the content. What is left there goes when the node
-    /// is opened.
+    /// The folder for the temporary files of loads and backups. It is emptied when the node opens.
     pub fn staging_dir(&self) -> Result<PathBuf> {
         let directory = self.directory.lock();
         directory.as_ref().map(|d| d.path().join(STAGING_DIR)).ok_or_else(Error::closed)
@@ -306,7 +305,7 @@ impl ClusterCore {
         self.identity.build()
     }
 
-    /// Which peer was turned away last, and why.
+    /// The last peer that was rejected, and why.
     pub fn last_refusal(&self) -> Option<String> {
         let (peer, why, _) = self.server.as_ref()?.last_refusal()?;
         Some(format!("{peer}: {why}"))
@@ -317,24 +316,24 @@ impl ClusterCore {
         self.handles.load(Ordering::Acquire)
     }
 
-    /// One more handle uses this node.
+    /// Registers a handle.
     pub fn add_handle(&self) {
         self.handles.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// One handle less; true for the last one, who shuts down.
+    /// Unregisters a handle. Returns true for the last one, which must call `shutdown`.
     pub fn drop_handle(&self) -> bool {
         self.handles.fetch_sub(1, Ordering::AcqRel) == 1
     }
 
-    /// Lets another node lead where the last handle is about to go.
+    /// Transfers leadership if only one handle is left.
     pub async fn step_down_if_last(&self) {
         if self.handles.load(Ordering::Acquire) == 1 {
             self.consensus.step_down().await;
         }
     }
 
-    /// Stops everything and releases the directory; bounded in time, harmless when repeated.
+    /// Stops all components and unlocks the directory. Idempotent and bounded in time.
     pub async fn shutdown(&self) {
         if self.closed.swap(true, Ordering::AcqRel) {
             return;

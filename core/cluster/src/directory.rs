@@ -1,4 +1,4 @@
-//! [`DataDirectory`]: one process owns it, and it knows its node and its cluster.
+//! [`DataDirectory`]: the directory lock and the identity file.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind as IoKind, Read, Seek, Write};
@@ -26,11 +26,11 @@ pub fn is_data_directory(path: &Path) -> bool {
     path.join(LOCK_FILE).exists()
 }
 
-/// A locked data directory. Its path is resolved once: what the process makes of its working directory, or
-/// of a symbolic link on the way, later does not matter.
+/// A locked data directory. Its path is resolved once, so later changes to the working directory or
+/// to symbolic links have no effect.
 pub enum DataDirectory {
     Disk(Locked),
-    /// Nobody else can come to it.
+    /// Private to one node, so it needs no lock.
     Memory(Arc<MemoryFolder>),
 }
 
@@ -51,20 +51,20 @@ impl Drop for Locked {
     }
 }
 
-/// Who this directory's node is.
+/// The content of the identity file.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct StoredIdentity {
     pub node_id: String,
     /// None until the node has bootstrapped or found the cluster that it joins.
     pub cluster_id: Option<ClusterId>,
-    /// Its cluster began here, so it may be that nothing of it is in the log yet.
+    /// This node created the cluster, so its log may legitimately be empty.
     pub(crate) is_bootstrap_node: bool,
-    /// The directory's id, which its log and its database carry too. None where an older version made
+    /// The directory's id, which its log and its database carry too. None if an older version made
     /// the directory, until it is opened.
     pub directory_id: Option<DirectoryId>,
-    /// A recovery of this directory has begun and did not end.
+    /// A recovery started and did not finish.
     pub(crate) recovering: bool,
-    /// It is being filled with the content of a file, and has nothing else.
+    /// The directory is being initialized from a file and has no other data.
     pub(crate) booting: bool,
 }
 
@@ -77,7 +77,7 @@ impl DataDirectory {
     /// Locks a directory that holds a node.
     ///
     /// # Errors
-    /// As [`DataDirectory::open`], and `Config` (`CONFIG_DIRECTORY`) where there is none.
+    /// Like [`DataDirectory::open`], and `Config` (`CONFIG_DIRECTORY`) if there is none.
     pub(crate) fn open_existing(path: &Path) -> Result<DataDirectory> {
         if !path.join(LOCK_FILE).is_file() && !path.join(IDENTITY_FILE).is_file() {
             return Err(Error::config(
@@ -101,8 +101,8 @@ impl DataDirectory {
         let folder = Folder::open(path).map_err(failed)?;
         let open = OpenDirectory::new(folder.id())?;
         let mut lock = folder.make_file(LOCK_FILE).map_err(failed)?;
-        // The lock file may be deleted by hand, and then there is another one to lock. The directory
-        // itself is always the same; but not all file systems can lock one.
+        // The lock file can be deleted and recreated, so lock the directory too. Not all file
+        // systems support that.
         let locked = system::try_lock(&lock).map_err(failed)?
             && system::try_lock(folder.handle()).unwrap_or(true);
         if !locked {
@@ -116,7 +116,7 @@ impl DataDirectory {
         Ok(DataDirectory::Disk(Locked { folder, lock, _open: open }))
     }
 
-    /// Where it was when it was opened: an absolute path without symbolic links.
+    /// The absolute path at the time of opening, without symbolic links.
     pub fn path(&self) -> &Path {
         match self {
             DataDirectory::Disk(locked) => locked.folder.path(),
@@ -124,7 +124,7 @@ impl DataDirectory {
         }
     }
 
-    /// Whether its path still leads to it.
+    /// Whether the directory is still at that path.
     pub fn is_in_place(&self) -> bool {
         match self {
             DataDirectory::Disk(locked) => locked.folder.check().is_ok(),
@@ -162,7 +162,7 @@ impl DataDirectory {
         })
     }
 
-    /// The error of a directory that holds a node's data, and not the file that names the node.
+    /// The error for a directory that has data but no identity file.
     pub(crate) fn lost_identity(&self) -> Error {
         Error::new(
             ErrorKind::Corruption,
@@ -175,7 +175,7 @@ impl DataDirectory {
         )
     }
 
-    /// The error of a directory whose node has been part of a cluster and has no log any more.
+    /// The error for a member whose log is missing.
     pub(crate) fn lost_log(&self) -> Error {
         Error::new(
             ErrorKind::Corruption,
@@ -225,9 +225,8 @@ impl DataDirectory {
     }
 }
 
-/// Creates a directory and those above it where they are missing, so that their names survive a power
-/// cut: what is synced in a directory without a name is lost. `make` makes the last one; those above it
-/// may be meant for others too.
+/// Creates a directory and its missing parents, and syncs each new entry so that it survives a
+/// power cut. `make` creates the last component; the parents get default permissions.
 fn create_durably(path: &Path, make: fn(&Path) -> std::io::Result<()>) -> std::io::Result<()> {
     if path.is_dir() {
         return Ok(());
@@ -237,7 +236,7 @@ fn create_durably(path: &Path, make: fn(&Path) -> std::io::Result<()>) -> std::i
         create_durably(above, |path| fs::create_dir(path))?;
     }
     match make(path) {
-        // Somebody else may have been faster.
+        // Another process may have created it first.
         Err(_) if path.is_dir() => {}
         made => made?,
     }
@@ -280,8 +279,8 @@ fn unhex(text: &str) -> Option<ClusterId> {
     (text.len() == 32).then(|| u128::from_str_radix(text, 16).ok())?.map(u128::to_be_bytes)
 }
 
-/// The error of a directory that is locked. `lock` names the process that took the lock last, which need not
-/// be there any more: its children may hold it.
+/// The error for a locked directory. `lock` names the process that locked it last. That process may
+/// have exited while its children still hold the lock.
 fn in_use(path: &Path, lock: &mut File) -> Error {
     let mut owner = String::new();
     let owner = lock.read_to_string(&mut owner).ok().and_then(|_| owner.trim().parse().ok());
@@ -398,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_no_directory() {
+    fn a_file_is_rejected_as_a_data_directory() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("file");
         fs::write(&file, "x").unwrap();

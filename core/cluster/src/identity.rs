@@ -1,4 +1,4 @@
-//! [`Identity`]: who this node is towards the others, and which peers it talks to.
+//! [`Identity`]: what this node presents in handshakes, and which peers it accepts.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -16,29 +16,29 @@ use crate::consensus::integrity::startup_check::random_id;
 use crate::consensus::{Addresses, DirectoryId};
 use crate::directory::{DataDirectory, StoredIdentity, hex};
 
-/// Peers try again all the time: a refusal that does not come again is over.
+/// Peers retry constantly, so a refusal that has not recurred for this long is obsolete.
 const REFUSAL_TTL: Duration = Duration::from_secs(15);
 
 /// This node's identity; it changes once, when a joining node learns its cluster.
 pub struct Identity {
     stored: RwLock<StoredIdentity>,
-    /// None once the node is closed: the directory may then belong to somebody else.
+    /// `None` after shutdown, when another process may own the directory.
     directory: RwLock<Option<Arc<DataDirectory>>>,
     levels: Levels,
     fingerprint: String,
     /// The apply level of its cluster, once that has one.
     level: RwLock<Arc<AtomicU32>>,
-    /// Where this node is reached, once it is a member.
+    /// This node's address, once it is a member.
     address: RwLock<Option<String>>,
-    /// What tells this open node from every other.
+    /// A random ID that changes each time the node is opened.
     instance: Vec<u8>,
-    /// While this node waits for its peers to begin a cluster: the names that it has met, as a digest.
+    /// During bootstrap, a digest of the peers that this node has discovered.
     peers_digest: RwLock<Option<String>>,
-    /// Where the others say that they are.
+    /// The addresses that other members have announced.
     addresses: Addresses,
-    /// The last refusal because of another build, and when that was.
+    /// The last refusal caused by an incompatible build, and its time.
     other_build: RwLock<Option<(Error, Instant)>>,
-    /// When a node of another cluster last took this one for a member of that, and what it means.
+    /// The last time that another cluster claimed this node as its member, and the error to report.
     claimed: RwLock<Option<(Error, Instant)>>,
     traffic: Arc<Traffic>,
 }
@@ -66,46 +66,46 @@ impl Identity {
         }
     }
 
-    /// The addresses that other members have said.
+    /// The addresses that other members have announced.
     pub(crate) fn addresses(&self) -> Addresses {
         self.addresses.clone()
     }
 
-    /// From now on this node says that its cluster is at this level.
+    /// Reports this feature version in later handshakes.
     pub(crate) fn follow_level(&self, level: Arc<AtomicU32>) {
         *self.level.write() = level;
     }
 
-    /// From now on this node says that the member of its name is at `address`.
+    /// Announces `address` in later handshakes.
     pub(crate) fn set_address(&self, address: Option<String>) {
         *self.address.write() = address;
     }
 
-    /// From now on this node says that it waits with these for a cluster, or with nobody.
+    /// Sets or clears the digest that handshakes carry during bootstrap.
     pub(crate) fn set_peers_digest(&self, peers_digest: Option<String>) {
         *self.peers_digest.write() = peers_digest;
     }
 
-    /// Why peers and this node refused each other lately, if their builds differ.
+    /// A recent refusal caused by incompatible builds, if any.
     pub(crate) fn build_refusal(&self) -> Option<Error> {
         unexpired(&self.other_build)
     }
 
-    /// Why this node, which began a cluster of its own in an empty directory, probably should not have:
-    /// another cluster misses a member of its name, and says so.
+    /// An error if this node created a cluster in an empty directory, while another cluster expects
+    /// a member with its name here. The directory was probably lost.
     pub(crate) fn claimed_elsewhere(&self) -> Option<Error> {
         unexpired(&self.claimed)
     }
 
-    /// Lets go of the directory.
+    /// Releases the directory lock.
     pub fn release(&self) {
         self.directory.write().take();
     }
 
-    /// Makes `cluster` the cluster of this directory, for good.
+    /// Binds this directory to `cluster` permanently.
     ///
     /// # Errors
-    /// `Forbidden` where the directory belongs to another one.
+    /// `Forbidden` if it belongs to another cluster.
     pub(crate) fn adopt(&self, cluster: ClusterId) -> Result<()> {
         let mine = self.stored.read().cluster_id;
         match mine {
@@ -115,8 +115,8 @@ impl Identity {
         }
     }
 
-    /// Makes this node the first one of the new cluster `cluster`, or lets it go on with that. False
-    /// where it has begun to join another node's cluster: a second one under that name must never be.
+    /// Records that this node creates `cluster`, or resumes an interrupted bootstrap. Returns false
+    /// if the node has started to join a cluster, whose ID must never be used for a second one.
     pub(crate) fn create_cluster(&self, cluster: ClusterId) -> Result<bool> {
         let (begun, is_bootstrap_node) = {
             let stored = self.stored.read();
@@ -131,17 +131,17 @@ impl Identity {
         Ok(true)
     }
 
-    /// Whether this node has begun its cluster.
+    /// Whether this node created its cluster.
     pub(crate) fn is_bootstrap_node(&self) -> bool {
         self.stored.read().is_bootstrap_node
     }
 
-    /// The directory's id, where it says one.
+    /// The directory's ID, if one is stored.
     pub fn directory_id(&self) -> Option<DirectoryId> {
         self.stored.read().directory_id
     }
 
-    /// Writes the id of a directory that did not say it yet.
+    /// Stores the directory's ID if it is missing.
     pub(crate) fn complete(&self, directory_id: DirectoryId) -> Result<()> {
         if self.stored.read().directory_id == Some(directory_id) {
             return Ok(());
@@ -182,7 +182,7 @@ fn claimed_by(me: &str, peer: &Peer, theirs: &ClusterId) -> Error {
     )
 }
 
-/// Says nothing of the peer's cluster: that goes on without this node.
+/// Not `FORBIDDEN_CLUSTER`: the peer's own cluster is intact and continues without this node.
 fn wrong_node(expected: &str) -> Error {
     Error::new(
         ErrorKind::Forbidden,

@@ -1,5 +1,9 @@
-//! The cluster around one Raft node. [`ClusterCore`] is one open directory; what it does lies in rooms: how it enters
-//! its cluster, who the members are, the way to the leader, and what a node looks after by itself.
+//! Consensus, membership and request routing for one node.
+//!
+//! From the bottom up: `consensus` runs Raft; `replica` and `peers` hold the state of the local
+//! node and of the other members; `routing` takes reads and writes to the leader; `membership`,
+//! `maintenance` and `bootstrap` build on these; `dispatch` answers other nodes. [`ClusterCore`]
+//! connects them.
 //!
 //! This is an internal crate with no stable API. Applications use the `quorumlite` crate.
 

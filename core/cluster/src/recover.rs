@@ -18,28 +18,28 @@ pub struct Recovery {
     pub node_id: String,
     /// The id of the new cluster, 32 hexadecimal digits.
     pub cluster_id: String,
-    /// The index of the last entry of the old cluster that this directory has, and so the new one.
+    /// The index of the last entry that the new cluster inherits.
     pub last_log_index: u64,
-    /// The members of the old cluster that are none of the new one.
+    /// The members of the old cluster that are not in the new one.
     pub removed: Vec<String>,
 }
 
-/// Makes the data directory at `path` the start of a new cluster, of which its node is the only
-/// member, with all the data that it has. For a cluster that lost its majority for good, and for
-/// nothing else: **what only the lost nodes had is lost**, which may be writes that were
-/// acknowledged; and writes that were under way may turn out to be applied.
+/// Turns the data directory at `path` into a new single-node cluster that keeps all its data.
 ///
-/// No node may have the directory open. Take the copy that knows most (see
-/// [`CheckReport`](crate::check::CheckReport)), and keep a copy of the directory. Afterwards open the node,
-/// and let empty directories join it. Members of the old cluster are refused
-/// (`FORBIDDEN_CLUSTER`): stop them and remove their directories.
+/// Use this only when a majority is permanently lost. **Writes that only the lost nodes had are
+/// lost**, even acknowledged ones, and writes that were in flight may become applied.
 ///
-/// After a crash in the middle the directory does not open (`CONFIG_RECOVERY`): call this again.
-/// Blocks.
+/// The directory must not be open. Choose the most up-to-date one (see
+/// [`CheckReport`](crate::check::CheckReport)) and back it up first. Afterwards, open the node and
+/// let empty directories join it. Members of the old cluster are rejected (`FORBIDDEN_CLUSTER`):
+/// stop them and remove their directories.
+///
+/// If recovery is interrupted, the directory does not open (`CONFIG_RECOVERY`) until this is called
+/// again. Blocks.
 ///
 /// # Errors
-/// `Config` where the directory is in use or holds no member of a cluster, `Corruption` where it is
-/// damaged, `Unavailable` where the disk fails.
+/// `Config` if the directory is in use or holds no member, `Corruption` if it is damaged,
+/// `Unavailable` if the disk fails.
 pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
     let path = path.as_ref();
     let directory = DataDirectory::open_existing(path)?;
@@ -48,13 +48,13 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
     let (database, writer) = Database::open(path)?;
     let (applied, owner) = (writer.applied(), writer.owner());
     drop(writer);
-    // The log will let go of what the database holds.
+    // The database must be durable before the log is purged.
     database.barrier()?;
     database.close();
     let options = LogOptions { owner: identity.directory_id, ..Default::default() };
     let log = Log::open(&path.join("log"), options)?;
     let refuse = |e: Error| {
-        // Nothing may be made of it that was not there.
+        // Do not mark the log as cleanly closed.
         log.give_up(&std::io::Error::other(e.clone()));
         e
     };
@@ -76,15 +76,15 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
         ..Default::default()
     };
 
-    // The cluster id first: a log in which this node is alone must never meet the old members under
-    // the old id. The mark keeps the node from opening in between.
+    // Change the cluster ID first: a log in which this node is the only member must never reach the
+    // old members under the old ID. The flag keeps the node from opening in between.
     let cluster = match identity.cluster_id {
         Some(begun) if identity.recovering => begun,
         _ => startup_check::random_id()?,
     };
     let begun = StoredIdentity {
         cluster_id: Some(cluster),
-        // Members of the old cluster may go on to take it for one of theirs.
+        // The old cluster may still claim this node, which must not block writes.
         is_bootstrap_node: false,
         recovering: true,
         ..identity.clone()

@@ -9,14 +9,14 @@ use quorumlite_base::sync::Mutex;
 
 use crate::ClusterCore;
 
-/// The place of one directory: locked while a node is opened or closed there.
+/// The entry of one directory. It is locked while a node opens or closes there.
 pub type Slot = Arc<tokio::sync::Mutex<Weak<ClusterCore>>>;
 
 /// All directories that this process has opened.
 pub struct Registry {
     pid: u32,
     slots: Mutex<HashMap<PathBuf, Slot>>,
-    // After a fork the parent's nodes and locks are copies that nobody serves.
+    // A forked child needs its own registry: no thread serves the inherited nodes and locks.
     child: OnceLock<Box<Registry>>,
 }
 
@@ -40,7 +40,7 @@ impl Registry {
     /// The slot of a directory, named by its canonical path.
     pub fn slot(path: PathBuf) -> Slot {
         let mut slots = Registry::current().slots.lock();
-        // A slot that nobody holds and where nothing is open is as good as none.
+        // Remove unused slots.
         slots.retain(|_, slot| {
             Arc::strong_count(slot) > 1 || slot.try_lock().is_ok_and(|core| core.strong_count() > 0)
         });

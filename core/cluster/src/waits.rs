@@ -8,7 +8,7 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 
 use crate::ClusterCore;
 
-/// How often is looked whether a leader was heard.
+/// The interval at which leader contact is checked.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl ClusterCore {
@@ -29,13 +29,13 @@ impl ClusterCore {
             if now >= deadline {
                 return Err(self.no_leader());
             }
-            // That a known leader was heard again is no change that Raft reports.
+            // Raft reports no change when a known leader becomes reachable again, so poll.
             watch.changed(deadline.min(now + POLL_INTERVAL)).await;
         }
     }
 
-    /// As [`ClusterCore::wait_applied`], for a node that is to open: also one that has stopped applying
-    /// can serve reads.
+    /// Like [`Replica::wait_applied`], during startup. Also succeeds on a halted node, which can
+    /// still serve reads.
     pub(super) async fn wait_caught_up(&self, index: u64, deadline: Instant) -> Result<()> {
         if *self.consensus.applied().borrow() < index
             && let Err(e) = self.check_halted_before(index + 1)
@@ -50,12 +50,12 @@ impl ClusterCore {
         }
     }
 
-    /// Lets a node open that could not do so in time because one transaction took all of it: nothing was applied since
-    /// `before`. If that were cut off now, the next start would begin it again; and a command that does not end is only
-    /// taken back where nodes are open. Reads wait until `index` is applied.
+    /// Lets the node open although one transaction used up the whole deadline, so that nothing was
+    /// applied after `before`. Failing would rerun the transaction at every start, and only open
+    /// nodes can void a runaway command. Reads wait until `index` is applied.
     ///
     /// # Errors
-    /// `error`, if that is not so.
+    /// `error`, if no such transaction is running.
     pub(super) fn open_while_replaying(&self, before: u64, index: u64, error: Error) -> Result<()> {
         if self.consensus.database().applied_index() != before || !self.consensus.is_applying() {
             return Err(error);
@@ -65,7 +65,7 @@ impl ClusterCore {
         Ok(())
     }
 
-    /// Whether this node has not applied yet what its log held when it was opened.
+    /// Whether this node is still replaying the entries that it had when it opened.
     pub(super) fn is_behind(&self) -> bool {
         self.consensus.database().applied_index() < self.replay_target.load(Ordering::Acquire)
     }
@@ -81,8 +81,8 @@ impl ClusterCore {
         self.reach_index(index, deadline).await
     }
 
-    /// As [`ClusterCore::wait_applied`] for the decision at `index` that voids the entry at `voided`. A
-    /// node that has halted before that entry goes on as soon as it hears of the decision.
+    /// Waits until the entry at `index`, which voids the entry at `voided`, is applied. A node that
+    /// halted at `voided` resumes when it receives the decision.
     pub async fn wait_voided(&self, voided: u64, index: u64, deadline: Instant) -> Result<()> {
         self.check_halted_before(voided)?;
         self.reach_index(index, deadline).await?;

@@ -1,4 +1,4 @@
-//! [`Catalog`]: what a store has, and where that leads. Decided by names alone, without side effects.
+//! [`Catalog`]: plans restores and retention from object names alone, without I/O.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::SystemTime;
@@ -8,39 +8,39 @@ use quorumlite_base::error::{Error, Result};
 use super::name::{Kind, Name, Point, system_time, timestamp};
 use super::options::not_restored;
 
-/// The ids of a cluster and of those that were restored from it begin with so many equal bytes.
+/// A restored cluster shares this many leading bytes of its ID with the original.
 pub(super) const FAMILY: usize = 8;
 
-/// A full backup in a store, and how far the log after it leads.
+/// A full backup in a store, and the extent of the log archived after it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct StoredBackup {
-    /// The cluster that has made it, 32 hexadecimal digits.
+    /// The ID of the cluster that made it, 32 hexadecimal digits.
     pub cluster_id: String,
     /// Its name below the prefix.
     pub name: String,
-    /// Its size there, in bytes.
+    /// Its stored size in bytes.
     pub bytes: u64,
-    /// The log index at which that is the content of the database.
+    /// The last log index that it includes.
     pub index: u64,
     /// When it was made.
     pub time: SystemTime,
     /// The last index that can be restored from it.
     pub last_index: u64,
-    /// The time of the last write up to there; `time`, where that is later.
+    /// The time of the last restorable write, or `time` if that is later.
     pub last_time: SystemTime,
 }
 
-/// One object of ours.
+/// A base or a segment in the store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Object {
     pub name: Name,
-    /// Where it lies below the prefix.
+    /// Its path below the prefix.
     pub key: String,
     pub bytes: u64,
 }
 
-/// What is to be restored.
+/// The restore target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Goal {
     Latest,
@@ -49,10 +49,10 @@ pub(super) enum Goal {
     Time(u64),
 }
 
-/// The last object on the way to each point that can be reached.
+/// For each reachable point, the last object in the chain that reaches it.
 type Reached<'a> = HashMap<Point, &'a Object>;
 
-/// See the module's documentation.
+/// The objects in a store.
 #[derive(Debug)]
 pub struct Catalog {
     /// Bases first, then segments by where they begin.
@@ -65,7 +65,8 @@ impl Catalog {
         Catalog { objects }
     }
 
-    /// Whether nothing was ever backed up: a log that has lost its base shows that something was.
+    /// Whether no backup was ever completed. A segment that is not early proves that a base
+    /// existed.
     pub(super) fn is_empty(&self) -> bool {
         let is_early = |object: &Object| {
             matches!(object.name.kind, super::Kind::Segment { is_early: true, .. })
@@ -82,12 +83,12 @@ impl Catalog {
         self.objects.iter().filter_map(|object| Some((object.name.start()?, object)))
     }
 
-    /// Higher than that of all that is there.
+    /// An epoch higher than that of any object.
     pub(crate) fn next_epoch(&self) -> u64 {
         self.objects.iter().map(|o| o.name.epoch.saturating_add(1)).max().unwrap_or(1)
     }
 
-    /// Everything that is of use with `bases`, and the shortest ways.
+    /// The objects reachable from `bases`, and the shortest chain to each point.
     fn follow<'a>(
         &'a self,
         bases: impl Iterator<Item = &'a Object>,
@@ -103,14 +104,14 @@ impl Catalog {
         (usable, reached)
     }
 
-    /// A base and the segments after it that lead to the most recent state. Of one cluster.
+    /// The base and segments that restore the latest state. The catalog must hold only one cluster.
     pub(crate) fn latest(&self) -> Vec<&Object> {
         let (usable, reached) = self.follow(self.bases());
         let last = most_recent(usable.into_iter());
         chain(last.and_then(|last| reached.get(&last.name.to).copied()), &reached)
     }
 
-    /// Whether something more recent could be restored once: somebody has taken an object away.
+    /// Whether an object was deleted, so that the newest segments are unreachable.
     fn has_gap(&self) -> bool {
         let reached = most_recent(self.follow(self.bases()).0.into_iter()).map(|o| o.name.rank());
         self.objects.iter().any(|object| {
@@ -119,10 +120,10 @@ impl Catalog {
         })
     }
 
-    /// As [`Catalog::latest`]; the last segment may lead beyond `goal`.
+    /// The base and segments that restore `goal`. The last segment may extend beyond it.
     ///
     /// # Errors
-    /// `CONFIG_RESTORE` where it is not known what the content was then.
+    /// `CONFIG_RESTORE` if the backups do not cover `goal`.
     pub(super) fn plan(&self, goal: Goal) -> Result<Vec<&Object>> {
         let chain = match goal {
             Goal::Latest if self.has_gap() => Vec::new(),
@@ -138,7 +139,7 @@ impl Catalog {
                 let (usable, reached) = self.follow(before);
                 let begun = |o: &&Object| o.name.start().is_none_or(|from| from.time <= time);
                 let last = most_recent(usable.into_iter().filter(begun));
-                // Otherwise something is missing after it, which may have been written before that time.
+                // Otherwise a gap follows, which may contain writes from before the target time.
                 let is_sure = |last: &&Object| {
                     let to = last.name.to;
                     let end = self.latest().last().map(|end| end.name.to);
@@ -187,7 +188,7 @@ impl Catalog {
         self.bases().map(|base| (base, *ends.get(&base.name.to).unwrap_or(&base.name.to))).collect()
     }
 
-    /// For people, the oldest first.
+    /// The full backups, oldest first.
     pub(super) fn describe(&self) -> Vec<StoredBackup> {
         let described = self.reaches().into_iter().map(|(base, end)| {
             let made = base.name.made().unwrap_or(0);
@@ -206,8 +207,8 @@ impl Catalog {
         all
     }
 
-    /// What goes where only the last `keep` bases stay: the bases first, so that none is left without its log. Of one
-    /// cluster.
+    /// The keys to delete in order to keep the last `keep` bases of one cluster. Bases come first,
+    /// so that an interruption leaves none without its log.
     pub(crate) fn surplus(&self, keep: usize) -> Vec<String> {
         let gone = self.bases().count().saturating_sub(keep);
         let (_, reached) = self.follow(self.bases().skip(gone));
@@ -216,13 +217,13 @@ impl Catalog {
         all.map(|object| object.key.clone()).collect()
     }
 
-    /// What one cluster has written: the one that is named, or the only one, or that whose turn it was among clusters
-    /// that were restored from each other.
+    /// Selects one cluster: the named one, the only one, or, among clusters restored from each
+    /// other, the one that was active at `goal`.
     ///
     /// # Errors
-    /// `CONFIG_RESTORE` where somebody has to say which.
+    /// `CONFIG_RESTORE` if the choice is ambiguous.
     pub(super) fn of_cluster(self, named: Option<&str>, goal: Goal) -> Result<Catalog> {
-        // When each began to write, and when it did last.
+        // The times of each cluster's first and last write.
         let mut clusters: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
         for (base, end) in self.reaches() {
             let made = base.name.made().unwrap_or(0);
@@ -245,7 +246,7 @@ impl Catalog {
             (None, Goal::Time(time)) if sequential => {
                 lifetimes.iter().rfind(|(_, (first, _))| *first <= time).or(lifetimes.first())
             }
-            // An index may be one of each.
+            // The same index can exist in every cluster.
             _ => None,
         };
         let Some(chosen) = chosen.map(|(id, _)| id.to_string()) else {
@@ -253,7 +254,7 @@ impl Catalog {
                 format!("{id} ({} to {})", timestamp(*first), timestamp(*last))
             });
             return Err(not_restored(format_args!(
-                "say with cluster which of those is meant that have backups there: {}",
+                "several clusters have backups there; choose one with the cluster option: {}",
                 all.collect::<Vec<_>>().join(", ")
             )));
         };
@@ -266,7 +267,7 @@ fn most_recent<'a>(objects: impl Iterator<Item = &'a Object>) -> Option<&'a Obje
     objects.max_by_key(|object| object.name.rank())
 }
 
-/// All that leads to `last`, and itself, in order.
+/// The chain of objects that ends with `last`, in order.
 fn chain<'a>(last: Option<&'a Object>, reached: &Reached<'a>) -> Vec<&'a Object> {
     let before = |object: &&'a Object| reached.get(&object.name.start()?).copied();
     let mut chain: Vec<_> = std::iter::successors(last, before).collect();

@@ -1,4 +1,4 @@
-//! What leaders that overlap, gaps and other clusters leave in a store, and what is made of it.
+//! Restore planning with overlapping leaders, gaps and several clusters.
 
 use super::catalog::{Catalog, Goal, Object};
 use super::name::{Kind, Name, Point};
@@ -7,7 +7,7 @@ const ONE: &str = "aaaaaaaaaaaaaaaa1111111111111111";
 const RESTORED: &str = "aaaaaaaaaaaaaaaa2222222222222222";
 const OTHER: &str = "bbbbbbbbbbbbbbbb1111111111111111";
 
-/// Entry `index` was written at ten times that.
+/// Entry `index` has the timestamp `10 * index`.
 fn at(index: u64) -> Point {
     Point { index, mark: index, time: 10 * index }
 }
@@ -33,7 +33,7 @@ fn plan(catalog: &Catalog, goal: Goal) -> Option<Vec<u64>> {
 }
 
 #[test]
-fn what_a_deposed_leader_writes_late_leads_nobody_astray() {
+fn late_uploads_of_a_deposed_leader_are_ignored() {
     let old = [base(1, 5), log(1, 5, 10), log(1, 10, 15), base(1, 15)];
     let catalog = Catalog::new([&old[..], &[log(2, 10, 17), log(2, 17, 20)]].concat());
     assert_eq!(plan(&catalog, Goal::Latest), Some(vec![5, 10, 17, 20]));
@@ -56,7 +56,7 @@ fn nothing_is_restored_across_a_gap_or_within_it() {
 }
 
 #[test]
-fn what_was_taken_away_is_missed_and_what_never_arrived_is_not() {
+fn a_deleted_segment_is_a_gap_but_an_unfinished_base_is_not() {
     let lost = Catalog::new(vec![base(1, 5), log(1, 5, 10), log(1, 12, 14)]);
     assert_eq!(plan(&lost, Goal::Latest), None);
     assert_eq!(plan(&lost, Goal::Time(130)), None);
@@ -67,7 +67,7 @@ fn what_was_taken_away_is_missed_and_what_never_arrived_is_not() {
 }
 
 #[test]
-fn a_history_that_was_put_back_counts_from_when_it_began() {
+fn a_rolled_back_history_takes_over_at_its_first_base() {
     let fork = Point { index: 7, mark: 99, time: 65 };
     let again = object(ONE, 2, Kind::Base { made: 500 }, fork);
     let catalog = Catalog::new(vec![base(1, 5), log(1, 5, 7), log(1, 7, 30), again]);
@@ -76,7 +76,7 @@ fn a_history_that_was_put_back_counts_from_when_it_began() {
 }
 
 #[test]
-fn what_the_kept_bases_need_stays() {
+fn retention_keeps_the_segments_of_retained_bases() {
     let all = vec![base(1, 5), log(1, 5, 10), base(1, 10), log(1, 10, 12), base(1, 12)];
     let catalog = Catalog::new(all.clone());
     assert_eq!(catalog.surplus(2), [all[0].key.clone(), all[1].key.clone()]);

@@ -1,4 +1,4 @@
-//! The way back: a base is fetched, and the log after it is applied by the writer that every replica has.
+//! Restore: downloads a base, and replays the archived log with the writer that replicas use.
 
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
@@ -24,25 +24,25 @@ use super::upload::{Archive, PART, Segment, run_blocking};
 use crate::consensus::TRANSACTION_ENTRIES;
 use crate::consensus::integrity::startup_check::random_id;
 
-/// Requests that are on their way at once, each for a part at most.
+/// The number of concurrent requests, each for at most one part.
 const PREFETCH: usize = 4;
-/// So many bytes SQLite's write-ahead log may have before it is emptied.
+/// The size at which SQLite's write-ahead log is truncated.
 const MAX_WAL_BYTES: u64 = 16 << 20;
 
 /// What a directory was restored to: see `Node::restored`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Restored {
-    /// The cluster whose backups it was, 32 hexadecimal digits.
+    /// The ID of the cluster that made the backups, 32 hexadecimal digits.
     pub cluster_id: String,
-    /// The last index of its log that is in it.
+    /// The last restored log index.
     pub index: u64,
-    /// The time of the last write that is in it.
+    /// The time of the last restored write.
     pub time: SystemTime,
 }
 
 impl Restored {
-    /// An id for the cluster that begins with this, by which it is known for a successor.
+    /// An ID for the restored cluster that identifies it as a successor of the original.
     pub(crate) fn successor(&self) -> Result<[u8; 16]> {
         let before = u128::from_str_radix(&self.cluster_id, 16).unwrap_or(0).to_be_bytes();
         let mut id = random_id()?;
@@ -51,18 +51,18 @@ impl Restored {
     }
 }
 
-/// What [`Restore::url`] stands for.
+/// What [`Restore::url`] points to.
 pub enum Source {
-    /// Backups of ours.
+    /// A backup archive.
     Backups(Box<Archive>, Catalog),
-    /// A file of SQLite's, if of anybody's.
+    /// Any other file, assumed to be an SQLite database.
     File(PathBuf),
-    /// A store without backups, where that will do.
+    /// An empty store, with `or_empty` set.
     Nothing,
 }
 
 impl Source {
-    /// Looks what is there.
+    /// Inspects the URL.
     pub async fn find(restore: &Restore) -> Result<Source> {
         let Restore { url, options, key, .. } = restore;
         let path = Path::new(url);
@@ -95,7 +95,7 @@ impl Source {
         let name = Header::parse(&head, url)?.name().filter(|name| name.made().is_some());
         let (Some(name), Some((folder, file))) = (name, url.rsplit_once(std::path::is_separator))
         else {
-            return Err(not_restored(format_args!("{url} is no full backup")));
+            return Err(not_restored(format_args!("{url} is not a full backup")));
         };
         let archive = Archive::open(&format!("{folder}/"), options, key.as_deref()).await?;
         let object = Object { name, key: file.to_owned(), bytes };
@@ -104,11 +104,11 @@ impl Source {
 }
 
 impl Restore {
-    /// The full backups that are at [`url`](Restore::url), of all clusters, the oldest first. Needs no key.
+    /// Lists the full backups of all clusters at [`url`](Restore::url), oldest first. Needs no key.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_STORE`) for options that are wrong; `Forbidden` (`FORBIDDEN_STORE`) and `Unavailable`
-    /// (`STORE_FAILED`) where the store does not tell.
+    /// `Config` (`CONFIG_STORE`) for invalid options; `Forbidden` (`FORBIDDEN_STORE`) or
+    /// `Unavailable` (`STORE_FAILED`) if the store cannot be listed.
     pub async fn list(&self) -> Result<Vec<StoredBackup>> {
         let restore = Restore { or_empty: true, ..self.clone() }.anchored();
         boxed(async move {
@@ -127,11 +127,11 @@ impl Restore {
     }
 }
 
-/// Makes the database of a replica in `dir`, where there is none. It is on disk when this returns, and nothing has it
-/// open, also after an error.
+/// Creates a durable replica database in `dir`, which must have none. The database is closed on
+/// return, also after an error.
 ///
 /// # Errors
-/// `CONFIG_RESTORE`, `CONFIG_BACKUP_KEY`, `CORRUPTION_BACKUP`; those of the store and of the disk; what `cancel` says.
+/// `CONFIG_RESTORE`, `CONFIG_BACKUP_KEY`, `CORRUPTION_BACKUP`; store and disk errors; cancellation.
 pub async fn fetch(
     archive: &Archive,
     catalog: Catalog,
@@ -144,7 +144,7 @@ pub async fn fetch(
     let plan: Vec<Object> = catalog.plan(goal)?.into_iter().cloned().collect();
     let mut reads = Vec::new();
     for object in &plan {
-        // An empty one too, which is refused then.
+        // Read an empty object too, so that it is rejected.
         for at in (0..object.bytes.max(1)).step_by(PART) {
             reads.push((object.key.clone(), at..object.bytes.min(at + PART as u64)));
         }
@@ -153,7 +153,7 @@ pub async fn fetch(
     let (done, outcome) = oneshot::channel();
     let replay = Replay { parts, secret: archive.secret.clone(), goal, cancel: cancel.clone() };
     let dir = dir.to_owned();
-    // As the apply thread is: what a command does must not depend on where it runs.
+    // Use the apply thread's stack size: a command's result must not depend on its thread.
     let work = move || drop(done.send(replay.run(&plan, &dir)));
     let thread = threads::spawn_with_stack("quorumlite-restore", DEEP_STACK, work)
         .map_err(threads::none_to_be_had)?;
@@ -174,13 +174,17 @@ pub async fn fetch(
     run_blocking(move || Ok(thread.join().is_ok())).await?;
     fetched?;
     outcome.unwrap_or_else(|_| {
-        Err(Error::new(ErrorKind::Unavailable, "START_FAILED", "restoring did not end"))
+        Err(Error::new(
+            ErrorKind::Unavailable,
+            "START_FAILED",
+            "the restore thread failed unexpectedly",
+        ))
     })
 }
 
-/// The side that blocks.
+/// The blocking half of a restore.
 struct Replay {
-    /// Of one object after the other.
+    /// The parts of all objects, in order.
     parts: mpsc::Receiver<Bytes>,
     secret: Option<String>,
     goal: Goal,
@@ -203,7 +207,7 @@ impl Replay {
         match verify_image(&path) {
             Ok(applied) if applied.index() == base.name.to.index => {}
             Err(e) if e.kind() != ErrorKind::Corruption => return Err(e),
-            _ => return Err(damaged(&base.key, "it is not the database that it should be")),
+            _ => return Err(damaged(&base.key, "the database does not match its name")),
         }
         let (database, mut writer) = Database::open(dir)?;
         let applied = self.apply(segments, base.name.to, &database, &mut writer);
@@ -227,7 +231,7 @@ impl Replay {
                 plain.extend_from_slice(bytes);
                 Ok(())
             })?;
-            let wrong = || damaged(&segment.key, "it has other entries than it should");
+            let wrong = || damaged(&segment.key, "its entries do not match its name");
             let mut entries = Segment::decode(Bytes::from(plain)).map_err(|_| wrong())?.entries;
             let follows = entries.iter().zip(at.index + 1..).all(|(e, index)| e.index == index);
             if !follows || at.after(&entries) != segment.name.to {
@@ -256,7 +260,7 @@ impl Replay {
         Ok(at)
     }
 
-    /// Gives `each` what is in the next object.
+    /// Passes the decoded content of the next object to `each`.
     fn open(&mut self, object: &Object, mut each: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
         let Object { name, key, bytes } = object;
         let mut next = || self.parts.blocking_recv().ok_or_else(Error::closed);

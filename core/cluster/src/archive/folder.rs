@@ -1,12 +1,15 @@
-//! Reading a store that is a folder. The library gives a listing up at the first name that it would not have chosen, or link
-//! that it cannot follow, anywhere below; but a folder is shared with people and their programs.
+//! Reads a store that is a local folder.
+//!
+//! `object_store` aborts a listing at the first unusual name or broken link, but a folder may also
+//! hold unrelated files.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::path::Path;
 
-/// The names in `folder` that are text and `wanted`, with what they lead to. None where it is not there.
+/// The UTF-8 names in `folder` that satisfy `wanted`, with their metadata. Empty if the folder is
+/// missing.
 pub(super) fn entries(
     folder: &Path,
     wanted: impl Fn(&str) -> bool,
@@ -31,7 +34,7 @@ pub(super) fn entries(
     Ok(found)
 }
 
-/// Those bytes of `file`, as far as it has them.
+/// Reads `range` from `file`, stopping at its end.
 pub(super) fn read(file: &Path, range: Range<u64>) -> io::Result<Vec<u8>> {
     let (mut file, mut bytes) = (File::open(file)?, Vec::new());
     file.seek(SeekFrom::Start(range.start))?;

@@ -23,21 +23,21 @@ use crate::consensus::integrity::startup_check::random_id;
 
 pub(super) const MAGIC: &[u8; 8] = b"QLBACKUP";
 const VERSION: u8 = 1;
-/// The header without the name, and the longest with one.
+/// The header's size without the name, and its maximum size with it.
 const FIXED: usize = 67;
 pub(super) const MAX_HEADER: u64 = FIXED as u64 + 255;
-/// The most that one frame has in it.
+/// The maximum plaintext size of a frame.
 pub(super) const FRAME: usize = 1 << 20;
 const HEAD: usize = 5;
 const TAG: usize = 16;
 const LAST: u8 = 1;
 const COMPRESSED: u8 = 2;
 
-/// The beginning of an object. Nothing of it is sure before a frame was opened.
+/// An object's header. It is unauthenticated until a frame has been verified.
 pub(super) struct Header<'a>(&'a [u8]);
 
 impl Header<'_> {
-    /// `key`: where the object lies that `bytes` are the first of.
+    /// Parses the first `bytes` of the object at `key`.
     pub(super) fn parse<'a>(bytes: &'a [u8], key: &str) -> Result<Header<'a>> {
         let whole = bytes.get(FIXED - 1).and_then(|name| bytes.get(..FIXED + usize::from(*name)));
         match whole.filter(|header| header.starts_with(MAGIC)) {
@@ -46,7 +46,7 @@ impl Header<'_> {
                 "FORMAT_TOO_NEW",
                 format!("{key} was written by a newer version of quorumlite: upgrade this one"),
             )),
-            None => Err(damaged(key, "it does not begin as a backup does")),
+            None => Err(damaged(key, "it has no backup header")),
         }
     }
 
@@ -54,13 +54,13 @@ impl Header<'_> {
         Name::parse(std::str::from_utf8(&self.0[FIXED..]).ok()?)
     }
 
-    /// Whether this build makes the same of a log as the one that has written it.
+    /// Whether the writer had this build's fingerprint, so that its log replays identically.
     pub(super) fn is_of_this_build(&self) -> bool {
         self.0[50..66] == *fingerprint().as_bytes()
     }
 
     /// # Errors
-    /// `CONFIG_BACKUP_KEY` where it was not written with `secret`.
+    /// `CONFIG_BACKUP_KEY` if it was not written with `secret`.
     pub(super) fn frames(&self, secret: Option<&str>, key: &str) -> Result<Frames> {
         let derived = secret.map(|secret| derive(secret, &self.0[10..42])).transpose()?;
         let why = match (derived, self.0[9] != 0) {
@@ -70,8 +70,8 @@ impl Header<'_> {
             }
             (Some(_), true) => "was encrypted with another key",
             (None, true) => "is encrypted: give its key",
-            // Whoever can write to the store could have made it.
-            (Some(_), false) => "is not encrypted: leave the key out, if that is as it should be",
+            // Anyone with write access to the store could have forged it.
+            (Some(_), false) => "is not encrypted: leave the key out, if that is expected",
         };
         Err(Error::config("CONFIG_BACKUP_KEY", format!("{key} {why}")))
     }
@@ -85,7 +85,7 @@ fn derive(secret: &str, salt: &[u8]) -> Result<(LessSafeKey, [u8; 8])> {
     Ok((LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &key).map_err(|_| no_cipher())?), check))
 }
 
-/// What protects the frames of one object, one after the other.
+/// The authentication state of one object's frames.
 pub(super) struct Frames {
     header: Digest,
     cipher: Option<LessSafeKey>,
@@ -97,7 +97,7 @@ impl Frames {
         Frames { header: digest(&SHA256, header), cipher, number: 0 }
     }
 
-    /// Of the next frame: its nonce, and what its tag covers beside the body.
+    /// The nonce and the associated data of the next frame.
     fn next(&mut self, head: &[u8]) -> (Nonce, Vec<u8>) {
         let mut nonce = [0; 12];
         nonce[..8].copy_from_slice(&self.number.to_le_bytes());
@@ -113,11 +113,11 @@ fn checksum(aad: &[u8], body: &[u8]) -> Vec<u8> {
     hash.finish().as_ref()[..TAG].to_vec()
 }
 
-/// Makes an object.
+/// Encodes an object.
 pub(super) struct Encoder {
     frames: Frames,
     compress: bool,
-    /// What is made and was not taken away.
+    /// Output that the caller has not taken yet.
     pub made: Vec<u8>,
 }
 
@@ -132,7 +132,7 @@ impl Encoder {
             &salt,
             &check.unwrap_or_default(),
             fingerprint().as_bytes(),
-            // Of a few numbers: at most 200.
+            // A name has at most 200 bytes.
             &[name.len() as u8],
             name.as_bytes(),
         ]
@@ -161,7 +161,7 @@ impl Encoder {
     }
 }
 
-/// Takes an object apart as it comes.
+/// Decodes an object incrementally.
 pub(super) struct Decoder {
     frames: Frames,
     key: String,
@@ -172,7 +172,7 @@ pub(super) struct Decoder {
 }
 
 impl Decoder {
-    /// For the object at `key`, which has to be what `name` says.
+    /// A decoder for the object at `key`, whose header must match `name`.
     pub(super) fn new(
         header: &Header<'_>,
         name: &Name,
@@ -186,7 +186,7 @@ impl Decoder {
         Ok(Decoder { frames, key: key.to_owned(), skip, waiting: Vec::new(), has_ended: false })
     }
 
-    /// Takes the next bytes of the object, and gives `each` what is in the frames that are complete with them.
+    /// Consumes `bytes`, and passes the plaintext of each complete frame to `each`.
     pub(super) fn take(
         &mut self,
         bytes: &[u8],
@@ -195,7 +195,7 @@ impl Decoder {
         let skipped = self.skip.min(bytes.len());
         self.skip -= skipped;
         self.waiting.extend_from_slice(&bytes[skipped..]);
-        let changed = || damaged(&self.key, "it is not what was written");
+        let changed = || damaged(&self.key, "its content was modified");
         let mut at = 0;
         while let Some(&head) = self.waiting[at..].first_chunk::<HEAD>() {
             let [flags, length @ ..] = head;
@@ -225,12 +225,12 @@ impl Decoder {
     }
 
     /// # Errors
-    /// What came is not the whole object.
+    /// The object is truncated or has trailing bytes.
     pub(super) fn finish(self) -> Result<()> {
         if self.has_ended && self.waiting.is_empty() {
             return Ok(());
         }
-        Err(damaged(&self.key, "it does not end where it did"))
+        Err(damaged(&self.key, "it is truncated or has trailing data"))
     }
 }
 
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn every_change_of_an_object_is_seen() {
+    fn every_modification_of_an_object_is_detected() {
         let kind = Kind::Base { made: 1 };
         let name = Name { cluster: "0".repeat(32), epoch: 1, kind, to: Point::default() };
         for secret in [None, Some("a key of sixteen bytes")] {

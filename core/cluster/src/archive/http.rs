@@ -1,6 +1,5 @@
-//! [`Connector`]: the HTTP client of the stores.
-//!
-//! That of `object_store` wants a provider of cryptography to be installed for the whole process, which is not ours.
+//! [`Connector`]: the HTTP client for object stores. The default client needs a process-wide
+//! cryptography provider, which a library must not install.
 
 use std::sync::Arc;
 
@@ -11,7 +10,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_platform_verifier::BuilderVerifierExt;
 
-/// The options of a client that have an effect here.
+/// The supported client options.
 pub(super) const KNOWN: [ClientConfigKey; 4] = [
     ClientConfigKey::AllowHttp,
     ClientConfigKey::ConnectTimeout,
@@ -21,7 +20,7 @@ pub(super) const KNOWN: [ClientConfigKey; 4] = [
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// See the module's documentation.
+/// Builds HTTP clients that use `ring`.
 #[derive(Debug)]
 pub(super) struct Connector;
 
@@ -60,7 +59,7 @@ fn tls() -> Result<ClientConfig, Failure> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
-    // Its own verifier would have to be introduced to the Java machine.
+    // Android's platform verifier would need to be initialized through the JVM.
     if cfg!(target_os = "android") {
         let files =
             std::fs::read_dir("/system/etc/security/cacerts").into_iter().flatten().flatten();
@@ -70,7 +69,7 @@ fn tls() -> Result<ClientConfig, Failure> {
         );
         return Ok(builder.with_root_certificates(roots).with_no_client_auth());
     }
-    // A system without certificates trusts nobody, and may still have a store that needs none.
+    // A system without root certificates can still use a store over plain HTTP.
     let trusting = builder.clone().with_platform_verifier().unwrap_or_else(|error| {
         tracing::debug!(%error, "the certificates of the system cannot be used");
         builder.with_root_certificates(RootCertStore::empty())

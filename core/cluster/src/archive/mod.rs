@@ -1,14 +1,12 @@
-//! Backups in an object store, and the way back.
+//! Continuous backup to an object store, and point-in-time recovery.
 //!
-//! Below the prefix each cluster has a folder, named by its id. In it lie **bases**, each the database of a replica with
-//! the tables of the state machine, and **segments** of the log. No object lists others: each is written at once and says
-//! in its name ([`name`]) at which [`Point`] of a history it stands, or from which to which it leads. So there is nothing
-//! that a crash, or a leader that does not know of its successor, could leave half true: a restore goes where a base and
-//! segments that meet lead it ([`catalog`]), and nowhere else.
+//! Each cluster has a folder named after its ID. The folder holds **bases** (a replica's database,
+//! including the internal tables) and **segments** of the log. There is no manifest: each object is
+//! written atomically, and its name states the [`Point`]s of the history that it covers. A crash or
+//! a deposed leader therefore cannot leave the store inconsistent. A restore follows a base and the
+//! segments that connect to it.
 //!
-//! [`options`] is what the application says, [`store`] the only file that names `object_store`, [`seal`] the format of an
-//! object, [`upload`] and [`fetch`] the two directions. When something is written is the affair of
-//! `cluster/upkeep/backups.rs`.
+//! `maintenance/shipper.rs` decides when objects are written.
 
 mod catalog;
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! [`Name`]: what an object is; and [`Point`]: a place in the history of a cluster.
+//! Object names ([`Name`]) and positions in a cluster's history ([`Point`]).
 
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -9,12 +9,14 @@ use sha2::{Digest, Sha256};
 use crate::consensus::ArchivedEntry;
 
 pub(super) const EXTENSION: &str = ".qlb";
-/// What a base is called that takes the place of the one before. Its own name stands in it.
+/// The key of a base that overwrites its predecessor. Its full name is in its header.
 pub(super) const LATEST: &str = "latest.qlb";
 
-/// A place in a history. Index and term would not say in which: a directory that was copied, or put back, goes on under
-/// the same id with the same numbers and other writes. But no two histories share a write without sharing all before it,
-/// for each has the time of its leader, and random numbers.
+/// A position in a history.
+///
+/// Index and term do not identify the history: a copied or rolled-back directory reuses them for
+/// different writes. But each write has a timestamp and a random seed, so two histories that share
+/// a write also share all earlier ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Point {
     /// The last entry.
@@ -26,7 +28,7 @@ pub struct Point {
 }
 
 impl Point {
-    /// Where `entries` lead from here. Where one of them has a time, that is the same from anywhere.
+    /// The point after `entries`. It is independent of `self` if any entry has a timestamp.
     pub fn after(self, entries: &[ArchivedEntry]) -> Point {
         let first = entries.iter().rposition(|entry| entry.time().is_some()).unwrap_or(0);
         entries[first..].iter().fold(self, |before, entry| {
@@ -54,30 +56,30 @@ impl fmt::Display for Point {
     }
 }
 
-/// What is in an object.
+/// The type of an object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// The database, as it was at this time, in microseconds since 1970.
     Base { made: u64 },
-    /// The entries after this point. An early one was written while the first base before it was on its way, which may
-    /// never have arrived.
+    /// The entries after `from`. An early segment was written while its first base was still
+    /// uploading, so that base may never have existed.
     Segment { from: Point, is_early: bool },
 }
 
-/// All that has to be known of an object to plan a restore.
+/// The metadata needed to plan a restore.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Name {
     /// The id of the cluster, in hexadecimal.
     pub cluster: String,
-    /// Rises each time that a leader has looked at the store: what is written later counts more, whatever clocks say.
+    /// Increases each time a leader lists the store. It orders objects independently of clocks.
     pub epoch: u64,
     pub kind: Kind,
-    /// Where a database stands that has all of it.
+    /// The position after this object is applied.
     pub to: Point,
 }
 
 impl Name {
-    /// None for what is not ours.
+    /// Returns `None` for an unrelated object.
     pub(super) fn parse(text: &str) -> Option<Name> {
         let (cluster, file) = text.split_once('/')?;
         let (kind, epoch, to) = match file.strip_suffix(EXTENSION)?.split('-').collect::<Vec<_>>()[..]
@@ -113,7 +115,7 @@ impl Name {
         }
     }
 
-    /// Greater for what is more recent.
+    /// A sort key: newer objects are greater.
     pub(super) fn rank(&self) -> (u64, u64, Option<u64>) {
         (self.epoch, self.to.index, self.made())
     }

@@ -1,4 +1,4 @@
-//! What stands for `store.rs` in a build without stores: none can be opened.
+//! Replaces `store.rs` in builds without the `object-store` feature. Opening always fails.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,4 +1,4 @@
-//! [`Backups`] and [`Restore`]: the options of automatic backups, and of beginning with one.
+//! [`Backups`] and [`Restore`]: the options of automatic backups and of restoring them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,28 +19,28 @@ const LONGEST: Duration = Duration::from_secs(86_400);
 pub struct Backups {
     /// `s3://bucket/prefix`, `gs://bucket/prefix`, `az://container/prefix`, or the path of a folder.
     pub url: String,
-    /// Of the store, such as `endpoint`, `region`, `access_key_id` and `secret_access_key`. They go before what the
-    /// environment says (`AWS_*`, `GOOGLE_*`, `AZURE_*`).
+    /// Store options, such as `endpoint`, `region`, `access_key_id` and `secret_access_key`. They
+    /// override the environment (`AWS_*`, `GOOGLE_*`, `AZURE_*`).
     pub options: BTreeMap<String, String>,
-    /// Everything is encrypted with this random text of at least 16 bytes. Without it nothing can be restored.
+    /// The encryption key: a random string of at least 16 bytes. A restore needs the same key.
     pub key: Option<String>,
-    /// From one full backup to the next: an hour by default, a day at most.
+    /// The time between full backups: one hour by default, at most one day.
     pub interval: Duration,
-    /// How often what was written meanwhile is sent after it: every second by default, never where this is zero.
+    /// The time between uploads of the log: one second by default. Zero disables them.
     pub continuous: Duration,
-    /// How many full backups stay, each with the log after it; 24 by default.
+    /// The number of full backups to keep, each with its log; 24 by default.
     pub keep: u32,
-    /// Whether a full backup is left out where nothing was written since the last; by default it is.
+    /// Skip a full backup if nothing was written since the last one. True by default.
     pub only_if_changed: bool,
-    /// Whether each full backup has a name of its own, as by default. Otherwise each takes the place of the one before,
-    /// and no log is sent.
+    /// Give each full backup its own name. True by default. If false, each overwrites the previous
+    /// one and the log is not uploaded.
     pub timestamped: bool,
-    /// Whether it is compressed (LZ4), as by default.
+    /// Compress with LZ4. True by default.
     pub compress: bool,
 }
 
 impl Backups {
-    /// To `url`, with all defaults.
+    /// Backups to `url` with the default options.
     pub fn new(url: impl Into<String>) -> Backups {
         Backups {
             url: url.into(),
@@ -64,11 +64,11 @@ impl Backups {
         Backups { url: anchored(self.url), ..self }
     }
 
-    /// For the node in `dir`.
+    /// Validates the options for the node in `dir`.
     #[doc(hidden)]
     pub fn validate(&self, dir: &Path) -> Result<()> {
         check_location(&self.url, self.key.as_deref())?;
-        // A drive comes after the third slash.
+        // On Windows the drive letter follows the third slash.
         let scheme = if cfg!(windows) { "file:///" } else { "file://" };
         let folder = Path::new(self.url.strip_prefix(scheme).unwrap_or(&self.url));
         let goes_up = folder.components().any(|part| part.as_os_str() == "..");
@@ -90,28 +90,29 @@ impl Backups {
     }
 }
 
-/// What an empty directory begins with: see [`Config::restore`](crate::config::Config::restore) and `docs/backups.md`.
+/// The backup from which an empty directory is initialized. See
+/// [`Config::restore`](crate::config::Config::restore) and `docs/backups.md`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Restore {
-    /// As [`Backups::url`]; or the path of one full backup out of a store, or of an SQLite file.
+    /// Like [`Backups::url`]; or the path of one full backup out of a store, or of an SQLite file.
     pub url: String,
-    /// As [`Backups::options`].
+    /// Like [`Backups::options`].
     pub options: BTreeMap<String, String>,
-    /// As [`Backups::key`].
+    /// Like [`Backups::key`].
     pub key: Option<String>,
-    /// The content at this index of the log, in place of the latest.
+    /// Restore up to this log index instead of the latest state.
     pub to_index: Option<u64>,
-    /// The content at this time, by the clock of the leaders, in place of the latest.
+    /// Restore up to this time, by the leaders' clocks, instead of the latest state.
     pub to_time: Option<SystemTime>,
-    /// The id of the cluster, where several have written there.
+    /// The ID of the cluster to restore, if the store holds several.
     pub cluster: Option<String>,
-    /// Whether an empty database is begun where the store answers and has no backup at all, as at the very first start.
-    /// By default that is an error.
+    /// Start with an empty database if the store is reachable and has no backup. By default that is
+    /// an error.
     pub or_empty: bool,
 }
 
 impl Restore {
-    /// The latest of what is at `url`.
+    /// Restores the latest state at `url`.
     pub fn new(url: impl Into<String>) -> Restore {
         Restore {
             url: url.into(),
@@ -142,7 +143,7 @@ pub(super) fn is_path(url: &str) -> bool {
     !url.contains("://")
 }
 
-/// A relative path is meant in the working directory of this moment.
+/// Resolves a relative path against the current working directory.
 fn anchored(url: String) -> String {
     match is_path(&url) && !is_mistyped(&url) {
         true => host::absolute((&url).into()).into_os_string().into_string().unwrap_or(url),
@@ -150,7 +151,7 @@ fn anchored(url: String) -> String {
     }
 }
 
-/// Whether it would be a folder of this machine that is called like a store, or `~`.
+/// Whether a local path looks like a mistyped URL or starts with `~`.
 fn is_mistyped(url: &str) -> bool {
     let is_scheme = |(before, _): (&str, _)| {
         before.len() > 1 && before.bytes().all(|b| b.is_ascii_alphanumeric())
@@ -158,7 +159,7 @@ fn is_mistyped(url: &str) -> bool {
     is_path(url) && (url.starts_with('~') || url.split_once(':').is_some_and(is_scheme))
 }
 
-/// Whether there is a place in it at which people put passwords and signatures.
+/// Whether the URL has a password, a query or a fragment, any of which may hold credentials.
 fn may_have_secret(url: &str) -> bool {
     let Some((_, rest)) = url.split_once("://") else { return false };
     rest.contains(['?', '#']) || rest.rsplit_once('@').is_some_and(|(user, _)| user.contains(':'))

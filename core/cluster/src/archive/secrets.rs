@@ -1,26 +1,26 @@
-//! [`Secrets`]: what must not be repeated of the words of a store, which may quote the request that it has refused.
+//! [`Secrets`]: redacts credentials from a store's error messages, which may quote the request.
 
 use std::collections::BTreeMap;
 
-/// Options and variables have one of these in their names where their values are secret.
+/// An option or variable is secret if its name contains one of these.
 const SECRET: [&str; 7] = ["key", "secret", "token", "sas", "password", "proxy", "bearer"];
 const ENVIRONMENT: [&str; 3] = ["AWS_", "AZURE_", "GOOGLE_"];
-/// What is shorter keeps nobody out, and would be found in every text.
+/// Shorter values are not real secrets, and would match ordinary text.
 const SHORTEST: usize = 6;
 const LONGEST_TEXT: usize = 600;
 
-/// See the module's documentation.
+/// The values to redact.
 pub(super) struct Secrets(Vec<String>);
 
 impl Secrets {
-    /// Those in `options` and in the environment.
+    /// Collects the secrets in `options` and in the environment.
     pub(super) fn of(options: &BTreeMap<String, String>) -> Secrets {
         let environment = std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
             .filter(|(name, _)| ENVIRONMENT.iter().any(|prefix| name.starts_with(prefix)));
         let is_secret = |name: &str| SECRET.iter().any(|word| name.to_lowercase().contains(word));
         let all = options.clone().into_iter().chain(environment);
-        // The content of a file with credentials is easily given where its path belongs.
+        // Users may pass the content of a credentials file instead of its path.
         let is_content = |value: &str| value.contains(['{', '\n']);
         let secret = all.filter(|(name, value)| {
             (is_secret(name) || is_content(value)) && value.len() >= SHORTEST
@@ -28,8 +28,8 @@ impl Secrets {
         Secrets(secret.map(|(_, value)| value).collect())
     }
 
-    /// `text` in one line, without them, without what URLs have beside the place, and with no more of an answer in XML
-    /// than its code: credentials that were fetched are not known here.
+    /// Returns `text` on one line, without secrets, URL credentials or queries. An XML response is
+    /// reduced to its code, because it may contain temporary credentials that are unknown here.
     pub(super) fn hide(&self, text: &str) -> String {
         let mut text =
             self.0.iter().fold(text.to_owned(), |text, secret| text.replace(secret, ".."));
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_secret_is_repeated() {
+    fn secrets_are_redacted() {
         let options = [("secret_access_key", "hush-hush"), ("region", "eu-west-1")];
         let secrets = Secrets::of(&options.map(|(k, v)| (k.to_owned(), v.to_owned())).into());
         let said = "PUT https://me:word@host/a?sig=signed in eu-west-1\nwith hush-hush: \

@@ -1,4 +1,4 @@
-//! [`Store`]: objects below one prefix, with errors of ours.
+//! [`Store`]: wraps `object_store` and translates its errors.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -29,21 +29,21 @@ use super::options::{invalid_store, is_path};
 use super::secrets::Secrets;
 use super::upload::{PART, run_blocking};
 
-/// A request is repeated a few times at once. Longer troubles are told, and waited out by the caller.
+/// Immediate retries of a request. The caller handles longer outages.
 const RETRIES: usize = 4;
 const RETRY_TIME: Duration = Duration::from_secs(45);
-/// The seconds for which a restore waits after each failure in a row: it would have to begin anew.
+/// The delays of a restore after consecutive failures. Giving up would lose its progress.
 const BACKOFF_SECONDS: [u64; 6] = [1, 2, 4, 8, 16, 32];
-/// It asks for no fewer bytes at once, however slow the network is.
+/// The smallest read, however slow the network is.
 const MIN_READ: u64 = 64 << 10;
-/// What the HTTP client says of a request that has taken too long.
+/// The HTTP client's message for a timeout.
 const TOO_SLOW: &str = "timed out";
 
-/// See the module's documentation.
+/// The objects below one prefix.
 pub(super) struct Store {
     objects: Box<dyn ObjectStore>,
     prefix: Path,
-    /// The same, where it is one of this machine.
+    /// The prefix as a path, for a local store.
     folder: Option<PathBuf>,
     /// How many bytes a restore asks for at once.
     read_size: AtomicU64,
@@ -51,14 +51,14 @@ pub(super) struct Store {
     secrets: Secrets,
 }
 
-/// An object that is being written in parts. It has no name until it is complete.
+/// A multipart upload. The object is invisible until it is complete.
 pub(super) struct Parts<'a> {
     store: &'a Store,
     upload: Box<dyn MultipartUpload>,
 }
 
 impl Store {
-    /// Asks nobody yet. Blocks: it reads certificates and credentials.
+    /// Sends no request, but blocks to read certificates and credentials.
     ///
     /// # Errors
     /// `CONFIG_STORE`.
@@ -73,12 +73,12 @@ impl Store {
             true => std::path::absolute(url).ok().and_then(|p| Url::from_file_path(p).ok()),
             false => Url::parse(url).ok(),
         };
-        // Once more as a text: that takes `..` out of a path.
+        // Parsing again removes `..` from the path.
         let parsed = parsed.and_then(|url| Url::parse(url.as_str()).ok()).ok_or_else(unknown)?;
         let (scheme, prefix) = ObjectStoreScheme::parse(&parsed).map_err(|_| unknown())?;
         let retry =
             RetryConfig { max_retries: RETRIES, retry_timeout: RETRY_TIME, ..Default::default() };
-        // Who writes such an endpoint means it.
+        // An explicit `http://` endpoint permits plain HTTP.
         let is_plain =
             options.iter().any(|(k, v)| k.contains("endpoint") && v.starts_with("http://"));
         macro_rules! build {
@@ -100,7 +100,7 @@ impl Store {
             }};
         }
         let is_of_host = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-        // The library panics where these do not fit into a header or a URL.
+        // Reject values that are invalid in a header or a URL.
         for (name, value) in options {
             let is_json = name.to_ascii_lowercase().contains("service_account");
             if !is_json && value.contains(char::is_control) {
@@ -136,7 +136,7 @@ impl Store {
         Ok(Store { objects, prefix, folder, read_size, url: url.to_owned(), secrets })
     }
 
-    /// Where the prefix ends with what may be the id of a cluster: gives that, and takes what is before it for the prefix.
+    /// If the prefix ends with a cluster ID, removes that ID and returns it.
     pub(super) fn strip_cluster_suffix(&mut self) -> Option<String> {
         let cluster = self.prefix.filename().filter(|name| is_cluster(name))?.to_owned();
         self.prefix = self.prefix.parts().take(self.prefix.parts().count() - 1).collect();
@@ -150,7 +150,7 @@ impl Store {
         self.prefix.parts().chain(Path::from(key).parts()).collect()
     }
 
-    /// The clusters that have a folder there. What else lies below the prefix is not looked into.
+    /// The IDs of the clusters that have a folder in the store.
     pub(super) async fn clusters(&self) -> Result<Vec<String>> {
         if let Some(folder) = self.folder.clone() {
             let found = self.in_folder("listed", move || folder::entries(&folder, is_cluster));
@@ -162,7 +162,7 @@ impl Store {
         Ok(names.filter(|name| is_cluster(name)).map(str::to_owned).collect())
     }
 
-    /// The keys and sizes of what is in the folder of `cluster`, which may be nothing.
+    /// The keys and sizes of the objects of `cluster`.
     pub(super) async fn list(&self, cluster: &str) -> Result<Vec<(String, u64)>> {
         if let Some(folder) = self.folder.as_ref().map(|folder| folder.join(cluster)) {
             let entries = move || folder::entries(&folder, |name| name.ends_with(EXTENSION));
@@ -180,7 +180,7 @@ impl Store {
     }
 
     async fn listed<T>(&self, listing: impl Future<Output = object_store::Result<T>>) -> Result<T> {
-        // It is the first request of all, and the environment may have what the library panics at.
+        // This is the first request, and settings from the environment are not validated.
         let found = AssertUnwindSafe(listing).catch_unwind().await.map_err(|_| {
             let why = "look for blanks and line breaks in its credentials, region and endpoint";
             invalid_store(format!("no request can be made to {}: {why}", self.url))
@@ -196,13 +196,14 @@ impl Store {
         run_blocking(move || Ok(work())).await?.map_err(|e| self.failed(done, &e))
     }
 
-    /// Makes sure that it is a store that has listed nothing: the library takes any page of a web server for such a list.
+    /// Verifies that an empty listing came from an object store. The library also parses an
+    /// ordinary web page as an empty listing.
     pub(super) async fn verify_endpoint(&self) -> Result<()> {
         use object_store::Error::{NotFound, PermissionDenied};
         match self.objects.head(&self.path("nothing-is-called-so")).await {
             Err(NotFound { .. } | PermissionDenied { .. }) => Ok(()),
             _ => {
-                let text = format!("what answers for {} does not behave like a store", self.url);
+                let text = format!("the server at {} does not behave like a store", self.url);
                 let error = Error::new(ErrorKind::Unavailable, "STORE_FAILED", text);
                 Err(error.with_advice("check the endpoint and its port, and what is in between"))
             }
@@ -222,7 +223,8 @@ impl Store {
         self.objects.get_range(&self.path(key), range).await.map_err(|e| self.failed("read", &e))
     }
 
-    /// As [`Store::read`], through a network that is away for a minute, or too slow for so many bytes in one request.
+    /// Like [`Store::read`], but retries for about a minute and uses smaller requests after a
+    /// timeout.
     pub(super) async fn read_with_retries(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
         if self.folder.is_some() {
             return self.read(key, range).await;
@@ -240,7 +242,7 @@ impl Store {
                 Err(cause) => cause,
             };
             let error = self.failed("read", &cause);
-            // What is gone or refused stays so.
+            // Missing objects and denied access are permanent errors.
             let is_transient = matches!(cause, object_store::Error::Generic { .. });
             let Some(&again) = pauses.next().filter(|_| is_transient) else { return Err(error) };
             if error.message().contains(TOO_SLOW) {
@@ -263,7 +265,7 @@ impl Store {
         Ok(Parts { store: self, upload: upload.map_err(|e| self.failed("written", &e))? })
     }
 
-    /// What is not there is as good as removed.
+    /// Deletes objects, ignoring missing ones.
     pub(super) async fn remove(&self, keys: &[String]) -> Result<()> {
         let paths: Vec<_> = keys.iter().map(|key| Ok(self.path(key))).collect();
         let mut removed = self.objects.delete_stream(stream::iter(paths).boxed());
@@ -276,7 +278,7 @@ impl Store {
         Ok(())
     }
 
-    /// Without a source, which would have all that is hidden here.
+    /// Translates an error. The source is dropped because it may contain secrets.
     fn failed(&self, done: &str, error: &dyn std::error::Error) -> Error {
         let mut detail = error.to_string();
         if let Some(cause) = std::iter::successors(error.source(), |e| (*e).source()).last()
@@ -285,7 +287,7 @@ impl Store {
             detail = format!("{detail}: {cause}");
         }
         let text = format!("{} cannot be {done}: {}", self.url, self.secrets.hide(&detail));
-        // A listing does not tell them apart otherwise.
+        // Listing errors expose the status only in their text.
         if ["401 Unauthorized", "403 Forbidden"].iter().any(|status| detail.contains(status)) {
             let advice =
                 "check the credentials, and that they may list, read, write and delete there";

@@ -1,4 +1,4 @@
-//! [`Archive`]: a store with the user's key; what it has, and how objects get there.
+//! [`Archive`]: lists and uploads backups.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -24,34 +24,38 @@ use crate::consensus::ArchivedEntry;
 pub(super) const PART: usize = 5 << 20;
 /// S3 takes 10,000, and frames add a little.
 const MAX_PARTS: usize = 9000;
-/// How long is tried to take back the parts of an object.
+/// The timeout for aborting a multipart upload.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What is in a segment.
+/// The content of an archived log segment.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Segment {
     #[prost(message, repeated, tag = "1")]
     pub entries: Vec<ArchivedEntry>,
 }
 
-/// See the module's documentation.
+/// A store and its encryption key.
 pub struct Archive {
     pub(super) store: Store,
     pub(super) secret: Option<String>,
 }
 
-/// Does what may block, and waits for it.
+/// Runs `work` on the blocking pool.
 pub(super) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
     blocking::run(work).await.unwrap_or_else(|e| {
-        Err(Error::new(ErrorKind::Unavailable, "BACKUP_FAILED", "work on a backup did not end")
-            .with_source(e))
+        Err(Error::new(
+            ErrorKind::Unavailable,
+            "BACKUP_FAILED",
+            "a backup task failed unexpectedly",
+        )
+        .with_source(e))
     })
 }
 
 impl Archive {
-    /// Asks nobody yet.
+    /// Sends no request.
     ///
     /// # Errors
     /// `CONFIG_STORE`.
@@ -65,12 +69,12 @@ impl Archive {
         Ok(Archive { store, secret: secret.map(str::to_owned) })
     }
 
-    /// What one cluster has there.
+    /// The objects of one cluster.
     pub(crate) async fn catalog(&self, cluster: &str) -> Result<Catalog> {
         self.objects(cluster).await.map(Catalog::new)
     }
 
-    /// What a restore chooses from: what `cluster` has there, or else all.
+    /// The objects of `cluster`, or of all clusters if it has none.
     pub(super) async fn search(&mut self, cluster: Option<&str>) -> Result<Catalog> {
         let mut objects = match cluster.filter(|named| is_cluster(named)) {
             Some(named) => self.objects(named).await?,
@@ -83,7 +87,7 @@ impl Archive {
         }
         if objects.is_empty() {
             self.store.verify_endpoint().await?;
-            // Who has looked into the store may have named the folder in which the objects are.
+            // The URL may point to a cluster's folder instead of its parent.
             if let Some(cluster) = self.store.strip_cluster_suffix() {
                 objects = self.objects(&cluster).await?;
             }
@@ -107,8 +111,8 @@ impl Archive {
         Ok(objects)
     }
 
-    /// Whether what this node writes could be restored together with `object`: it has the same key, and a build that
-    /// makes the same of a log.
+    /// Whether `object` has this node's key and build fingerprint, so that new segments can follow
+    /// it.
     pub(crate) async fn is_compatible(&self, object: &Object) -> Result<bool> {
         let head = self.store.read(&object.key, 0..object.bytes.min(MAX_HEADER)).await?;
         Ok(Header::parse(&head, &object.key).is_ok_and(|header| {
@@ -139,7 +143,8 @@ impl Archive {
         self.store.write(&name.to_string(), sealed.await?).await
     }
 
-    /// Writes the database `file`, with one part of it in memory at a time. It gets its name after `may_appear`.
+    /// Uploads the database `file` part by part. The object becomes visible only after `may_appear`
+    /// succeeds.
     pub(crate) async fn write_base(
         &self,
         name: &Name,
@@ -183,7 +188,7 @@ impl Archive {
     }
 }
 
-/// A file that becomes the parts of an object.
+/// Encodes a file into the parts of an upload.
 struct PartReader {
     file: File,
     left: usize,

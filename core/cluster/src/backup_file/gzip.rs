@@ -1,5 +1,5 @@
-//! Backups that are compressed: gzip ([RFC 1952](https://www.rfc-editor.org/rfc/rfc1952)), for which every machine has a
-//! tool. What reads a file tells by its first bytes, never by its name.
+//! gzip compression ([RFC 1952](https://www.rfc-editor.org/rfc/rfc1952)) of backup files. Readers
+//! detect it by the magic bytes, never by the file name.
 
 use std::io::{self, BufWriter, Cursor, Read, Write};
 use std::path::{Path, PathBuf};
@@ -16,13 +16,14 @@ use quorumlite_base::host::memory_folder::MemoryFolder;
 use super::target::ThrottledFile;
 
 const MAGIC: &[u8] = &[0x1f, 0x8b];
-/// So many bytes are moved at once.
+/// The size of the copy buffer in bytes.
 pub(super) const CHUNK: usize = 1 << 20;
 
-/// Writes `from` compressed into the new file `to`, and reads that back. `progress` hears how many bytes of how many are done.
+/// Compresses `from` into the new file `to`, and verifies the result. `progress` receives the
+/// completed and total bytes.
 ///
 /// # Errors
-/// `BACKUP_FAILED`; what `cancel` says.
+/// `BACKUP_FAILED`; cancellation.
 pub fn compress_file(
     from: &Path,
     to: &Path,
@@ -34,19 +35,20 @@ pub fn compress_file(
     let plain = File::open(from).map_err(unreadable)?;
     let total = plain.len().map_err(unreadable)?;
     let file = BufWriter::with_capacity(CHUNK, ThrottledFile::create(to)?);
-    // The node's writers need the processor too.
+    // Fast compression leaves CPU time for the node's writes.
     let mut gzip = GzEncoder::new(file, Compression::fast());
     copy(plain, &mut gzip, cancel, unreadable, failed, |done| progress(done, total))?;
     gzip.finish().and_then(|mut file| file.flush()).map_err(failed)?;
-    // It ends with the length and a checksum of what went in.
+    // Decompressing verifies the length and checksum in the trailer.
     let written = MultiGzDecoder::new(File::open(to).map_err(failed)?);
     copy(written, io::sink(), cancel, failed, failed, |_| {})
 }
 
-/// Calls `work` with a file that has the plain content of `file`: that itself, or one in `folder`, which is there.
+/// Calls `work` with `file`, or with a decompressed copy in the existing `folder` if it is gzip.
 ///
 /// # Errors
-/// `Config` (`CONFIG_LOAD`) where it is compressed and damaged; `BACKUP_FAILED`; what `cancel` says; those of `work`.
+/// `Config` (`CONFIG_LOAD`) for damaged gzip data; `BACKUP_FAILED`; cancellation; the errors of
+/// `work`.
 pub fn with_decompressed<T>(
     file: &Path,
     folder: &Path,
@@ -66,13 +68,13 @@ pub fn with_decompressed<T>(
     work(&plain).map_err(|e| with_file_name(e, &plain, &file.display().to_string()))
 }
 
-/// `error`, with `name` where it speaks of `file`, which nobody else knows.
+/// Replaces the temporary path `file` with `name` in the message of `error`.
 pub fn with_file_name(error: Error, file: &Path, name: &str) -> Error {
     let message = error.message().replace(&file.display().to_string(), name);
     error.with_message(message)
 }
 
-/// None where it is not compressed, or cannot be read: SQLite will say why.
+/// Returns `None` if the file is not gzip or is unreadable. SQLite reports the latter.
 fn open_gzip(path: &Path) -> Option<impl Read + use<>> {
     if !MemoryFolder::holds(path) {
         // To close a file of a node's database would drop the locks that SQLite holds on it.
@@ -116,7 +118,7 @@ pub fn next_chunk(from: impl Read) -> io::Result<Vec<u8>> {
     Ok(chunk)
 }
 
-/// Reads what another reader has, decompressed where that is gzip.
+/// A reader that decompresses its input if it is gzip.
 #[doc(hidden)]
 pub struct AutoDecompress {
     from: Box<dyn Read + Send>,

@@ -1,4 +1,4 @@
-//! [`Target`]: the file that is asked for, and the folder beside it in which it is made.
+//! [`Target`]: builds a backup in a temporary folder, then moves it into place atomically.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -18,29 +18,29 @@ use quorumlite_sqlite::check_free_space;
 
 use crate::is_data_directory;
 
-/// What the name of the folder ends with.
+/// The suffix of the temporary folder.
 const PARTIAL: &str = ".quorumlite-partial";
 
-const IN_PROGRESS: &str = "another backup is being written there: wait for its end";
+const IN_PROGRESS: &str = "another backup is being written there: wait until it finishes";
 
-/// SQLite uses no longer paths (`MAX_PATHNAME`), and makes files in the folder.
+/// SQLite's path limit (`MAX_PATHNAME`), less space for the file names in the folder.
 const MAX_PATH: usize = 512 - 32;
 
-/// See the module's documentation. The folder goes with it.
+/// The destination of a backup. Dropping it removes the temporary folder.
 pub struct Target {
     path: PathBuf,
     above: PathBuf,
     folder: PathBuf,
-    /// Locked: of two who make the same file one is told.
+    /// Excludes concurrent backups to the same path.
     lock: Own<File>,
     overwrite: bool,
 }
 
 impl Target {
-    /// Makes the folder for what will be called `path`, where that may be.
+    /// Validates `path` and creates the temporary folder.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_BACKUP_PATH`, `CONFIG_BACKUP_EXISTS`) where it may not; `BACKUP_FAILED`.
+    /// `Config` (`CONFIG_BACKUP_PATH`, `CONFIG_BACKUP_EXISTS`); `BACKUP_FAILED`.
     pub fn prepare(path: &Path, overwrite: bool) -> Result<Target> {
         let absolute = std::path::absolute(path).map_err(|e| invalid_path(path, e))?;
         let (Some(above), Some(name)) = (absolute.parent(), absolute.file_name()) else {
@@ -80,10 +80,10 @@ impl Target {
         &self.folder
     }
 
-    /// Gives `file` the name that was asked for, once it is on disk, and says how many bytes it has.
+    /// Syncs `file`, moves it to the destination and returns its size in bytes.
     ///
     /// # Errors
-    /// As [`Target::prepare`]; what `cancel` says, for the last time.
+    /// Those of [`Target::prepare`]; cancellation.
     pub fn publish(self, file: &Path, cancel: &Cancel) -> Result<u64> {
         let failed = |e| backup_failed("write", &self.path, e);
         let opened = open_above(|| File::options().write(true).open(file)).map_err(failed)?;
@@ -92,7 +92,7 @@ impl Target {
         if let Some(why) = cancel.why() {
             return Err(why);
         }
-        // Others may have made one meanwhile.
+        // The destination may have been created meanwhile.
         check(&self.path, self.overwrite)?;
         let linked = if self.overwrite { Ok(false) } else { link(file, &self.path) };
         match linked {
@@ -102,7 +102,7 @@ impl Target {
             Err(e) => return Err(failed(e)),
         }
         match system::sync_foreign_dir(&self.above) {
-            // Not every file system has that for a folder, nor may everybody look into it.
+            // Syncing a directory may be unsupported or not permitted.
             Err(e)
                 if !matches!(
                     e.kind(),
@@ -115,7 +115,7 @@ impl Target {
         }
     }
 
-    /// Removes what a process has left that was killed.
+    /// Removes files left by a killed process.
     fn clear(&self) -> io::Result<()> {
         for entry in fs::read_dir(&self.folder)? {
             fs::remove_file(entry?.path())?;
@@ -124,7 +124,7 @@ impl Target {
     }
 }
 
-/// Is not written where that would fill the disk, and never keeps the disk busy for long.
+/// A file that refuses to fill the disk, and writes back in small increments.
 pub struct ThrottledFile(files::File, WriteBack);
 
 impl ThrottledFile {
@@ -158,7 +158,7 @@ impl Drop for Target {
     }
 }
 
-/// Gives a file a second name, if nothing has that; false where the file system has no such thing.
+/// Creates a hard link unless `path` exists. Returns false if links are unsupported.
 fn link(file: &Path, path: &Path) -> io::Result<bool> {
     match fs::hard_link(file, path) {
         Ok(()) => Ok(true),
@@ -167,7 +167,7 @@ fn link(file: &Path, path: &Path) -> io::Result<bool> {
     }
 }
 
-/// Makes and locks `folder`, unless somebody else makes `path` in it.
+/// Creates and locks `folder`. Fails if another backup to `path` is running.
 #[cfg(unix)]
 fn lock(folder: &Path, path: &Path) -> Result<Own<File>> {
     if fs::symlink_metadata(folder).is_ok_and(|found| found.is_symlink()) {
@@ -182,7 +182,7 @@ fn lock(folder: &Path, path: &Path) -> Result<Own<File>> {
         }
         let opened = File::open(folder).and_then(Own::new);
         let lock = match opened {
-            // Who had it has just removed it.
+            // The previous owner has just removed it.
             Err(e) if e.kind() == IoKind::NotFound => continue,
             opened => opened.map_err(|e| backup_failed("open", folder, e))?,
         };
@@ -197,8 +197,8 @@ fn lock(folder: &Path, path: &Path) -> Result<Own<File>> {
     }
 }
 
-/// A directory takes no lock there. So it is a file beside it, which one can have open at a time, and which goes when it
-/// is closed, however the process ends.
+/// Windows cannot lock a directory. Use an exclusively opened file beside it, which the system
+/// deletes on close or process exit.
 #[cfg(windows)]
 fn lock(folder: &Path, path: &Path) -> Result<Own<File>> {
     use std::os::windows::fs::OpenOptionsExt;
@@ -215,7 +215,7 @@ fn lock(folder: &Path, path: &Path) -> Result<Own<File>> {
         Err(e) if system::is_one_of(&e, &[ERROR_SHARING_VIOLATION]) => {
             return Err(invalid_path(path, IN_PROGRESS));
         }
-        // What it is to lie in was found just now.
+        // The parent was just resolved, so it exists but is not a directory.
         Err(e) if e.kind() == IoKind::NotFound => {
             return Err(backup_failed("create", folder, IoKind::NotADirectory.into()));
         }
@@ -252,7 +252,8 @@ fn check(path: &Path, overwrite: bool) -> Result<()> {
     }
 }
 
-/// Not to a pipe or a device, as `/dev/stdout` is, whatever stands behind that now. One that leads nowhere may be replaced.
+/// Whether `path` is a link to a regular file or a dangling link. Links to descriptors, such as
+/// `/dev/stdout`, never qualify.
 fn is_link_to_file(path: &Path) -> bool {
     let is_plain = |to: PathBuf| !to.starts_with("/proc") && !to.starts_with("/dev/fd");
     fs::read_link(path).is_ok_and(is_plain) && fs::metadata(path).ok().is_none_or(|to| to.is_file())

@@ -1,7 +1,7 @@
-//! A cluster, or a standalone database, that begins with the content of an SQLite file.
+//! Initializes a new cluster or standalone database from an SQLite file.
 //!
-//! The directory is made as that of the only member of a cluster which has let go of the beginning of its log: whoever
-//! joins is sent a copy of the database. Until that is complete its identity says so, and nothing opens it.
+//! The result is a single-member cluster with a purged log, so joining nodes receive a snapshot. A
+//! flag in the identity file keeps an incomplete directory from opening.
 
 use std::path::Path;
 
@@ -21,18 +21,18 @@ use crate::consensus::integrity::startup_check::random_id;
 use crate::directory::{DataDirectory, StoredIdentity, directory_error};
 use crate::identity::random_node_id;
 
-/// Where the database is made, within the directory.
+/// The subfolder in which the database is prepared.
 pub(super) const FOLDER: &str = "quorumlite.boot";
-/// Where files are made ready that take the place of the content of the cluster, within the directory.
+/// The subfolder for the temporary files of loads and backups.
 pub(crate) const STAGING_DIR: &str = "quorumlite.load";
 
-/// Fills `directory` with the content of the file that is to be booted, if there is one, unless it has any. Blocks.
+/// Initializes an empty `directory` from the `boot` file, if one is configured. Blocks.
 ///
 /// # Errors
-/// Those of [`Database::adopt`]: then the directory is as empty as before. The disk failed.
+/// Those of [`Database::adopt`], which leave the directory empty; disk errors.
 pub(crate) fn boot(directory: &DataDirectory, config: &Config) -> Result<()> {
     let path = directory.path();
-    // Also what a process has left there that was killed.
+    // A killed process may have left this folder.
     let made = path.join(FOLDER);
     let goes_on = config.boot.is_some() || config.restore.is_some();
     if !goes_on && files::exists(&made) && directory.identity()?.is_none() {
@@ -56,21 +56,21 @@ pub(crate) fn boot(directory: &DataDirectory, config: &Config) -> Result<()> {
     begin(directory, config, stored, None)
 }
 
-/// Makes a database in `folder` of a file of SQLite's, which may be compressed. Blocks.
+/// Creates a database in `folder` from an SQLite file, which may be gzip. Blocks.
 pub(super) fn adopt(folder: &Path, file: &Path) -> Result<()> {
     files::create_dir_all(folder).map_err(|e| directory_error(folder, e))?;
     with_decompressed(file, folder, &Cancel::new(), |file| Database::adopt(folder, file))
 }
 
-/// What `directory` says of itself, unless it has a database.
+/// The stored identity, or `None` if the directory already has a database.
 pub(super) fn vacant(directory: &DataDirectory) -> Result<Option<StoredIdentity>> {
     let (state, log) = (directory.path().join("state"), directory.path().join("log"));
     let stored = directory.identity()?.unwrap_or_default();
     if !stored.booting && stored.cluster_id.is_some() {
         return Ok(None);
     }
-    // They may be an application's own, and would go; or those of a node that has never come to belong to a cluster, which
-    // would begin an empty one.
+    // These folders may be the application's, and would be deleted. Or they belong to a node that
+    // never joined, which would start an empty cluster.
     if let Some(other) =
         [&state, &log].into_iter().find(|folder| !stored.booting && files::exists(folder))
     {

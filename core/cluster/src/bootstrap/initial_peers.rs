@@ -1,9 +1,9 @@
-//! How nodes that are all opened with the same `peers` make one cluster, in whatever order they start.
+//! Bootstraps one cluster from nodes that are opened with the same `peers`, in any order.
 //!
-//! The one whose name comes first begins it, but only once all have met all others, no directory of them
-//! holds a cluster, and each says that it has met the same names. So two of them can never begin one each,
-//! and a node whose directory was lost never begins anew beside those that still have the data: one of them
-//! tells it of the cluster, or does not answer, and then it waits.
+//! The node with the lowest ID creates the cluster, but only when all peers have reached each
+//! other, none has a cluster, and all report the same set of nodes. So two nodes can never each
+//! create a cluster. A node that lost its directory either learns of the existing cluster from a
+//! peer, or waits for the peers that do not respond.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -21,25 +21,25 @@ use crate::ClusterCore;
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
 
-/// How long the last ones may take that were there a moment ago.
+/// How long to wait for the remaining peers to join.
 const JOIN_WAIT: Duration = Duration::from_secs(5);
 
-/// What one look at all peers has shown.
+/// The result of one round of handshakes.
 enum Discovery {
     /// There is a cluster already.
     Cluster,
-    /// None of them has one. Whether this node is to begin it.
+    /// No peer has a cluster. `first` is true if this node must create it.
     Complete { first: bool },
     /// Not all of them are ready, and why.
     Waiting(String),
 }
 
 impl ClusterCore {
-    /// Makes a cluster with the nodes at `peers`, or joins the one that they have.
+    /// Creates a cluster with the nodes at `peers`, or joins the one that they have.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_PEERS`) where the list names nobody else, `Forbidden` where one of them refuses this
-    /// node for good, `Unavailable` (`PEERS_MISSING`) when the deadline passes.
+    /// `Config` (`CONFIG_PEERS`) if the list names no other node, `Forbidden` if a peer rejects
+    /// this node permanently, `Unavailable` (`PEERS_MISSING`) at the deadline.
     pub(super) async fn bootstrap_or_join(
         &self,
         peers: &[String],
@@ -74,10 +74,10 @@ impl ClusterCore {
         }
     }
 
-    /// Lets the others in, and waits until a majority of them is: what this node acknowledged alone would be lost
-    /// with it, without a word.
+    /// Waits until a majority of `peers` has joined. Writes acknowledged earlier would exist on
+    /// this node only.
     pub(super) async fn wait_for_peers(&self, peers: &[String], deadline: Instant) -> Result<()> {
-        // From here on it is a member, whom the others join.
+        // Announcing an address tells the others that they can join.
         self.identity.set_address(self.own_address());
         let majority = distinct(peers).len() / 2 + 1;
         loop {
@@ -98,8 +98,8 @@ impl ClusterCore {
         }
     }
 
-    /// Waits until all are in, for a while: of three nodes of which two are members none may be lost, and whoever lists
-    /// three counts on that as soon as one is open.
+    /// Waits briefly for all peers. With two of three joined, the cluster tolerates no failure,
+    /// which the caller would not expect.
     async fn wait_for_all(&self, peers: &[String], deadline: Instant) {
         let until = deadline.min(env::now() + JOIN_WAIT);
         let all = distinct(peers).len();
@@ -115,7 +115,7 @@ impl ClusterCore {
         let me = self.node_id();
         let instance = self.request_ids.instance();
         let addresses = distinct(peers);
-        // It may not reach itself by the name that the others use.
+        // A node may be unable to reach its own advertised address.
         let others: Vec<_> = addresses.iter().filter(|a| !self.is_own(a)).cloned().collect();
         if others.is_empty() {
             return Err(only_itself());
@@ -124,7 +124,7 @@ impl ClusterCore {
         let (mut discovered, mut missing) = (Vec::new(), Vec::new());
         for (address, hello) in self.handshake_all(others).await {
             match hello {
-                // Only a member says where it is: one that has begun to join knows the cluster's id already.
+                // Only members announce an address. A joining node already knows the cluster ID.
                 Ok(peer) if peer.cluster_id.is_some() && peer.address.is_some() => {
                     return Ok(Discovery::Cluster);
                 }
@@ -186,11 +186,11 @@ fn distinct(peers: &[String]) -> BTreeSet<String> {
 }
 
 /// # Errors
-/// `Config` (`CONFIG_PEERS`) where a name stands for several machines: each of them could begin a cluster with
-/// others that it happens to reach.
+/// `Config` (`CONFIG_PEERS`) if a name resolves to several machines, which could create separate
+/// clusters.
 pub(super) async fn refuse_shared_names(peers: &[String]) -> Result<()> {
     for peer in peers {
-        // Who cannot be found is missing, for now.
+        // A name that does not resolve yet counts as a missing peer.
         let Ok(found) = env::socket::look_up(peer).await else { continue };
         let found: BTreeSet<_> = found.collect();
         let v4 = found.iter().filter(|address| address.is_ipv4()).count();
@@ -226,7 +226,7 @@ fn peers_missing(why: &str) -> Error {
     )
 }
 
-/// Equal for nodes that have met the same ones.
+/// A digest of the discovered nodes.
 fn digest(nodes: &BTreeMap<String, Vec<u8>>) -> String {
     let mut hash = Sha256::new();
     for (name, instance) in nodes {

@@ -1,4 +1,4 @@
-//! Joining: how an empty directory, a new address or a new role reaches the membership.
+//! The requesting side of a join, which also changes a member's address or role.
 
 use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -22,10 +22,10 @@ use crate::routing::leader::remaining_ms;
 
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
-/// How long one peer may take to say hello.
+/// The timeout of one handshake.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What this node wants the membership to say of it.
+/// The membership entry that this node requests.
 #[derive(Debug, Clone)]
 pub struct JoinOptions {
     pub address: String,
@@ -33,13 +33,13 @@ pub struct JoinOptions {
     pub(crate) failure_domain: String,
     /// Addresses to ask, besides those of the members that this node knows.
     pub join: Vec<String>,
-    /// How a cluster that this node begins is to keep its voters.
+    /// The voter policy, if this node creates the cluster.
     pub voter_policy: Option<VoterPolicy>,
 }
 
 impl ClusterCore {
-    /// Whether the membership says of this node what it wants, and no join of it was left half-way. Its role
-    /// may be another one by now, where a call or the cluster itself gave it that.
+    /// Whether this node has fully joined with the requested address and role. A later promotion or
+    /// demotion is ignored.
     pub(crate) fn is_member_as(&self, wanted: &JoinOptions) -> bool {
         self.consensus.members().iter().any(|m| {
             m.node_id == self.consensus.node_id()
@@ -49,7 +49,7 @@ impl ClusterCore {
         })
     }
 
-    /// Whether the membership says of this node with what it fails together.
+    /// Whether the membership has the requested failure domain.
     pub(super) fn has_failure_domain(&self, wanted: &JoinOptions) -> bool {
         self.consensus
             .members()
@@ -57,8 +57,7 @@ impl ClusterCore {
             .any(|m| m.node_id == self.node_id() && m.info.failure_domain == wanted.failure_domain)
     }
 
-    /// Has the membership say that, where there is somebody to do it: a label is not worth to wait for others,
-    /// nor to fail.
+    /// Updates the failure domain. A failure is only logged.
     pub(super) async fn update_failure_domain(&self, wanted: &JoinOptions, deadline: Instant) {
         if !self.has_failure_domain(wanted)
             && let Err(error) = self.join(wanted, deadline).await
@@ -67,13 +66,13 @@ impl ClusterCore {
         }
     }
 
-    /// Asks every known address in turn until the leader has carried the join out and this node
-    /// has applied it.
+    /// Tries all known addresses until the leader has executed the join and this node has applied
+    /// it.
     ///
     /// # Errors
-    /// `Forbidden` at once where a peer that it was told to ask, or all that it knows, refuse this node for good
-    /// (another secret, another cluster), `Config` where the cluster refuses the request or there is nobody to ask
-    /// (`CONFIG_JOIN`), `Unavailable` (`JOIN_FAILED`) when the deadline passes.
+    /// `Forbidden` if a configured peer, or every known one, rejects this node permanently (wrong
+    /// secret or cluster). `Config` if the request is rejected or there is no address
+    /// (`CONFIG_JOIN`). `Unavailable` (`JOIN_FAILED`) at the deadline.
     pub async fn join(&self, wanted: &JoinOptions, deadline: Instant) -> Result<()> {
         tokio::select! {
             joined = self.join_any(wanted, deadline) => joined,
@@ -81,8 +80,8 @@ impl ClusterCore {
         }
     }
 
-    /// Says to all who may not know it where this node is now, where it is a member. Without that nobody may
-    /// be able to lead, and to take it into the membership.
+    /// Keeps announcing this member's address. After a move, the others may need it to elect the
+    /// leader that will record it.
     pub(super) async fn announce_address(&self, wanted: &JoinOptions) -> Infallible {
         while !self.consensus.is_fresh() {
             let others = self.candidates(wanted);
@@ -106,13 +105,13 @@ impl ClusterCore {
         let mut pause = MIN_BACKOFF;
         let mut last: Option<Error> = None;
         loop {
-            // All say hello side by side: one that does not answer keeps nobody waiting.
+            // Handshakes run concurrently, so an unresponsive peer delays no other.
             let mut handshakes = self.handshake_stream(self.candidates(wanted), deadline);
             let mut refusal = None;
-            // By those whom it was not told to ask; and whether anybody may still come.
+            // A refusal from an address that was not configured, and whether a retry can succeed.
             let (mut refused_elsewhere, mut is_open) = (None, false);
             while let Some((address, hello)) = handshakes.next().await {
-                // Where a member was that has moved another cluster may be now.
+                // Another cluster may now use a member's old address.
                 let decides = hello.is_ok() || !self.is_only_remembered(&address, wanted);
                 let joined = match hello {
                     Ok(peer) => self.join_via(&address, peer, wanted, deadline).await,
@@ -163,9 +162,8 @@ impl ClusterCore {
         }
     }
 
-    /// Refuses to serve as a cluster of one where somebody in `join` belongs to another cluster:
-    /// this node was meant to join it, and its writes would silently stay apart. Whoever is not
-    /// there, or is no node, does not keep the only member from starting.
+    /// Refuses to run as a single-node cluster if a node in `join` belongs to another cluster,
+    /// because the writes would silently go to the wrong one. Unreachable addresses are ignored.
     ///
     /// # Errors
     /// `Forbidden` (`FORBIDDEN_CLUSTER`).
@@ -179,18 +177,18 @@ impl ClusterCore {
                 Err(e) if e.code() == "FORBIDDEN_CLUSTER" => {
                     return Err(e.context(format!("cannot join through {address}")));
                 }
-                Err(e) => tracing::debug!(address, error = %e, "an address in join is no member"),
+                Err(e) => {
+                    tracing::debug!(address, error = %e, "an address in join is not a member")
+                }
                 Ok(_) => {}
             }
         }
         Ok(())
     }
 
-    /// Why this member cannot take part: so many voters refuse it for good (it has another secret
-    /// than they, say) that the rest is no majority.
-    ///
     /// # Errors
-    /// The refusal, `Forbidden`.
+    /// `Forbidden` if so many voters reject this member permanently (for a wrong secret, for
+    /// example) that the rest are not a majority.
     pub(crate) async fn check_not_rejected(&self, deadline: Instant) -> Result<()> {
         let members = self.consensus.members();
         let voters = members.iter().filter(|m| m.role == Role::Voter).count();
@@ -207,7 +205,7 @@ impl ClusterCore {
             .filter_map(|(address, hello)| Some((address, hello.err()?)))
             .filter(|(_, e)| e.kind() == ErrorKind::Forbidden && e.code() != "FORBIDDEN_VERSION")
             .collect();
-        // A member that is of another cluster now was recovered without this node.
+        // A member with a new cluster ID was recovered without this node.
         let recovered = refusals.iter().position(|(_, e)| e.code() == "FORBIDDEN_CLUSTER");
         if let Some(recovered) = recovered {
             let (address, e) = refusals.swap_remove(recovered);
@@ -227,7 +225,7 @@ impl ClusterCore {
         }
     }
 
-    /// Asks all addresses at once who is there, and gives each some time.
+    /// Performs a handshake with all addresses concurrently.
     pub async fn handshake_all(&self, addresses: Vec<String>) -> Vec<(String, Result<Peer>)> {
         self.handshakes(addresses, env::now() + HELLO_TIMEOUT).await
     }
@@ -237,7 +235,7 @@ impl ClusterCore {
         addresses: Vec<String>,
         deadline: Instant,
     ) -> Vec<(String, Result<Peer>)> {
-        // Each for itself: a name that nobody looks up holds up no other.
+        // Resolve concurrently, so that a slow lookup delays no other.
         let asked = addresses.into_iter().map(|address| async {
             let anybody = is_local_network(&address);
             let nodes = nodes_of(address).await.into_iter();
@@ -246,7 +244,8 @@ impl ClusterCore {
         join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// Asks each machine behind these addresses who it is, and gives the answers as they come.
+    /// Performs a handshake with each machine behind these addresses, and yields results as they
+    /// arrive.
     fn handshake_stream(
         &self,
         addresses: Vec<String>,
@@ -270,7 +269,8 @@ impl ClusterCore {
         select_all(asked)
     }
 
-    /// `anybody`: the address was heard on the local network, where there may be other clusters, and strangers.
+    /// `anybody`: the address came from local network discovery, so it may belong to an unrelated
+    /// cluster.
     async fn handshake(
         &self,
         address: String,
@@ -284,7 +284,7 @@ impl ClusterCore {
                 ErrorKind::Unavailable,
                 "PEER_OTHER_NODE",
                 format!(
-                    "what announces itself there does not belong to this cluster: {}",
+                    "the node announced there does not belong to this cluster: {}",
                     e.message()
                 ),
             ),
@@ -293,8 +293,7 @@ impl ClusterCore {
         (address, hello)
     }
 
-    /// Whether `address`, as [`machines`] gives it, is one that this member remembers of another, and that it was not told
-    /// to ask.
+    /// Whether `address` comes only from the stored membership and not from `join`.
     fn is_only_remembered(&self, address: &str, wanted: &JoinOptions) -> bool {
         let named = address.split('@').next().unwrap_or(address);
         let is_configured = wanted.join.iter().any(|seed| seed == named);
@@ -371,11 +370,11 @@ impl ClusterCore {
         }
     }
 
-    /// Has the leader remove what is left of an earlier member of this node's name.
+    /// Asks the leader to remove an earlier member with this node's name.
     ///
     /// # Errors
-    /// `Corruption` (`CORRUPTION_LOG`) where that is this very directory, which has acknowledged what it does
-    /// not know any more.
+    /// `Corruption` (`CORRUPTION_LOG`) if that member is this same directory, which has then lost
+    /// acknowledged entries.
     async fn take_over_name(
         &self,
         address: &str,
@@ -398,7 +397,7 @@ impl ClusterCore {
                         false => Ok(()),
                     };
                 }
-                // It was not removed, since another one has the name by now: ask for that, at the next try.
+                // Another directory took the name meanwhile. The next attempt replaces that one.
                 Some(_) if replaces.is_some() => {
                     return Err(Error::new(
                         ErrorKind::Conflict,
@@ -411,7 +410,7 @@ impl ClusterCore {
         }
     }
 
-    /// What this node asks of the leader.
+    /// Builds this node's join request.
     pub(crate) fn join_request(
         &self,
         wanted: &JoinOptions,
@@ -450,8 +449,8 @@ impl ClusterCore {
     }
 }
 
-/// Whether an address is certainly this node's: the one that others are told, or another spelling of
-/// where it listens. A name that has to be looked up may stand for several nodes.
+/// Whether `address` is the advertised address or another spelling of the bound one. Host names are
+/// not resolved, because they may stand for several nodes.
 fn is_own(address: &str, advertised: &str, bound: Option<SocketAddr>) -> bool {
     if address == advertised {
         return true;

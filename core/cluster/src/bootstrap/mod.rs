@@ -1,4 +1,4 @@
-//! How a node that was just opened becomes part of its cluster: it begins one, joins one, or comes back.
+//! Node startup: creating a cluster, joining one, or restarting as a member.
 
 pub(super) mod boot;
 mod initial_peers;

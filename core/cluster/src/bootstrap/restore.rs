@@ -1,7 +1,7 @@
-//! A cluster, or a standalone database, that begins with what another one has backed up.
+//! Initializes a new cluster or standalone database from a backup.
 //!
-//! The database is made in a folder of its own, and the directory then takes it as it takes a file that is booted. A
-//! process that is killed meanwhile leaves a directory that is as good as empty, or says that it is not complete.
+//! The database is built in a subfolder and then installed like a `boot` file. An interruption
+//! leaves the directory either empty or marked as incomplete.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,12 +15,12 @@ use crate::archive::{Restored, Source, fetch};
 use crate::config::Config;
 use crate::directory::DataDirectory;
 
-/// Fills `directory` with what is to be restored, if anything is, unless it has a database. Nothing is at work in it any
-/// more when this returns.
+/// Initializes an empty `directory` from the `restore` option, if set. All background work has
+/// ended on return.
 ///
 /// # Errors
-/// Those of [`fetch`] and of [`boot::adopt`], and `Closed` where `abandoned` comes first: then the directory is as
-/// empty as before. The disk failed.
+/// Those of [`fetch`] and [`boot::adopt`], and `Closed` if `abandoned` completes first; these leave
+/// the directory empty. Disk errors.
 pub async fn restore(
     directory: &Arc<DataDirectory>,
     config: &Config,

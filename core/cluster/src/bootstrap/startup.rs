@@ -1,4 +1,4 @@
-//! How a node that was just opened becomes part of its cluster: it begins one, joins one, or comes back.
+//! Decides at startup whether to create a cluster, join one, or restart as a member.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -22,14 +22,14 @@ use crate::membership::removal::not_a_member;
 use crate::proto::JoinRequest;
 use crate::waits::POLL_INTERVAL;
 
-/// How long a member that starts again waits for a leader before `open` returns without one: when a
-/// whole cluster is started, somebody has to be the first. Calls wait by themselves.
+/// How long a restarting member waits for a leader before `open` returns anyway. When a whole
+/// cluster restarts, one node has to be first. Later calls do their own waiting.
 const RESTART_WAIT: Duration = Duration::from_secs(3);
 
-/// What a node that is alone gets to lead, at least.
+/// The minimum time that a single node gets to elect itself.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// How long one try takes to say where a node is that was opened behind.
+/// The timeout of one background attempt to publish the address.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl ClusterCore {
@@ -50,7 +50,8 @@ impl ClusterCore {
             self.identity.set_peers_digest(None);
             return entered;
         }
-        // It was stopped while it caught up: what its log says of its name is about the member that it replaces.
+        // The node stopped while catching up, so its log still describes the member that it
+        // replaces.
         if self.consensus.is_replaying_predecessor() {
             return match wanted.join.is_empty() {
                 true => Err(needs_join()),
@@ -63,7 +64,7 @@ impl ClusterCore {
         }
         if alone && self.identity.is_bootstrap_node() {
             match self.consensus.is_fresh() {
-                // It was cut off while it began its cluster.
+                // The bootstrap was interrupted.
                 true => self.bootstrap(&wanted, deadline).await?,
                 false => self.restart_alone(&wanted, deadline).await?,
             }
@@ -134,18 +135,18 @@ impl ClusterCore {
         self.wait_ready(deadline).await
     }
 
-    /// The only member needs nobody's vote; it may have got an address, or lost one.
+    /// Restarts the only member, which needs no votes. Its address may have changed.
     async fn restart_alone(&self, wanted: &JoinOptions, deadline: Instant) -> Result<()> {
         self.refuse_other_clusters(wanted, deadline).await?;
         self.consensus.elect().await?;
         self.wait_ready(deadline).await?;
-        // It may have become ready only within the grace.
+        // The deadline may have passed during the grace period.
         let deadline = deadline.max(env::now() + GRACE);
         // See `publish_address_later`.
         if self.is_behind() { Ok(()) } else { self.publish_address(wanted, deadline).await }
     }
 
-    /// Has the membership say where a lone node is now.
+    /// Records a single node's current address in the membership.
     async fn publish_address(&self, wanted: &JoinOptions, deadline: Instant) -> Result<()> {
         let is_published = self.is_member_as(wanted) && self.has_failure_domain(wanted);
         if self.address.is_some() && !is_published {
@@ -155,7 +156,8 @@ impl ClusterCore {
         Ok(())
     }
 
-    /// As [`ClusterCore::publish_address`], for a node that has opened behind what its log holds, once it has applied that.
+    /// Runs [`Bootstrap::publish_address`] after the replay, if the node opened before that
+    /// finished.
     pub(crate) fn publish_address_later(self: &Arc<Self>, config: &Config) {
         let me = self.node_id();
         if !self.is_behind() || self.consensus.members().iter().any(|m| m.node_id != me) {
@@ -173,10 +175,10 @@ impl ClusterCore {
                 match published.await {
                     Ok(()) => return,
                     Err(error) => {
-                        tracing::debug!(%error, "the membership does not say yet where this node is")
+                        tracing::debug!(%error, "this node's address is not in the membership yet")
                     }
                 }
-                // Nobody who closes the node waits for this.
+                // Do not keep the node alive while sleeping.
                 drop(core);
                 env::sleep(POLL_INTERVAL).await;
             }
@@ -196,7 +198,8 @@ impl ClusterCore {
         self.identity.set_address(self.address.clone());
         self.wait_caught_up(self.consensus.commit_index(), deadline).await?;
         let until = deadline.min(env::now() + RESTART_WAIT);
-        // No leader looks for one that was removed, and all that it could ask may have moved since: `join` tells where to.
+        // No leader contacts a removed node, and its known peers may all have moved. Try the `join`
+        // addresses too.
         let look_for_members = async {
             env::sleep(RESTART_WAIT / 3).await;
             self.announce_address(wanted).await
@@ -217,9 +220,8 @@ impl ClusterCore {
         }
     }
 
-    /// Waits until this node leads, or a leader has sent it something since it was opened: the log
-    /// still names the last leader, which need not be there any more. False when the deadline
-    /// passes.
+    /// Waits until this node leads or receives a message from a leader. The leader named in the log
+    /// may be gone. Returns false at the deadline.
     async fn wait_for_contact(&self, deadline: Instant) -> Result<bool> {
         loop {
             if let Some(e) = self.stopped() {
@@ -232,8 +234,7 @@ impl ClusterCore {
             if now >= deadline {
                 return Ok(false);
             }
-            // Hearing from a known leader changes nothing that Raft reports: there is nothing to
-            // watch.
+            // Raft reports no change for a message from a known leader, so poll.
             env::sleep(POLL_INTERVAL.min(deadline - now)).await;
         }
     }
@@ -247,12 +248,11 @@ impl ClusterCore {
             && e.retryable()
             && (e.code() == "NO_LEADER" || !self.consensus.database().applied().has_level())
         {
-            // Who is alone leads within milliseconds: the time has passed while this process was stopped, or had no
-            // processor.
+            // A single node elects itself in milliseconds, so the process was suspended or starved.
             ready = self.lead_and_catch_up(env::now() + GRACE).await;
         }
         match ready {
-            // Nobody else has a vote: what is in the log will be committed.
+            // This is the only voter, so the whole log will be committed.
             Err(e) if e.retryable() && self.consensus.database().applied().has_level() => {
                 self.open_while_replaying(before, self.consensus.last_log_index(), e)
             }
@@ -264,10 +264,10 @@ impl ClusterCore {
         self.wait_for_leader(deadline).await?;
         let index = self.read_index(deadline).await?;
         self.wait_caught_up(index, deadline).await?;
-        // Before anybody writes or joins: a new database begins at the newest level.
+        // A new database gets the newest feature version before any write or join.
         match env::timeout_at(deadline, self.raise_level()).await {
             Ok(raised) => raised?,
-            // What is being applied for long holds it up: it is done later.
+            // A long transaction delays the upgrade; the background task completes it.
             Err(_) if self.consensus.database().applied().has_level() => {}
             Err(_) => return Err(no_level_yet()),
         }

@@ -1,5 +1,5 @@
-//! [`Clock`]: what a leader stamps commands with. Applying sees to it that their time never goes back
-//! by itself, so this one need not.
+//! [`Clock`]: the source of command timestamps. It need not be monotonic, because the apply thread
+//! never lets command time go backwards.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -7,17 +7,17 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use quorumlite_base::env;
 
-/// So far a clock may be ahead of those of the others, and a recorded time of the clock.
+/// The tolerated skew between members, and between the last command and this clock.
 const TOLERANCE: Duration = Duration::from_secs(600);
 
 /// This node's wall clock.
 #[derive(Debug, Clone, Default)]
 pub struct Clock {
-    /// Microseconds that it is pretended to be ahead: for tests.
+    /// An artificial offset for tests.
     ahead_us: i64,
-    /// How far it is ahead of what most members say, where that is too far.
+    /// The offset from the median of all members, if it exceeds the tolerance.
     excess_us: Arc<AtomicI64>,
-    /// How far it is ahead of the only other one that answers, where they are too far apart.
+    /// The offset from the only responding member, if it exceeds the tolerance.
     apart_us: Arc<AtomicI64>,
     /// There is no third member.
     are_two: Arc<AtomicBool>,
@@ -38,12 +38,12 @@ impl Clock {
         now.saturating_add(self.ahead_us)
     }
 
-    /// What a command is stamped with: this clock, or what most members say where it is far ahead.
+    /// The timestamp for a command: this clock, or the median if this clock is far ahead.
     /// `recorded_us` is the time of the last command.
     ///
-    /// Which of two clocks is wrong no majority can say. A time too early does harm while it lasts, one
-    /// too late until it is reached: so the earlier one counts, unless it is behind the last command
-    /// (a machine that starts without a clock of its own shows a day long past).
+    /// Two members have no majority. An early clock does harm only until it is fixed, but a future
+    /// timestamp does harm until it is reached. So the earlier clock wins, unless it is behind the
+    /// last command, as on a machine without a hardware clock.
     pub fn stamp_us(&self, recorded_us: i64) -> i64 {
         let now = self.now_us();
         let others = now.saturating_sub(self.apart_us.load(Ordering::Relaxed));
@@ -55,8 +55,8 @@ impl Clock {
         now.saturating_sub(self.excess_us.load(Ordering::Relaxed))
     }
 
-    /// Compares with the others that answer: how far each of their clocks is ahead of this one, in microseconds.
-    /// `members`: how many there are, with this one.
+    /// Updates the skew. `others` holds how far each responding member is ahead, in microseconds.
+    /// `members` includes this node.
     pub fn compare(&self, mut others: Vec<i64>, members: usize) {
         self.are_two.store(members == 2, Ordering::Relaxed);
         let tolerance = TOLERANCE.as_micros() as i64;
@@ -67,7 +67,7 @@ impl Clock {
         self.apart_us.store(apart, Ordering::Relaxed);
         others.push(0);
         others.sort_unstable();
-        // With an even number the one that is further ahead: half of them are no majority.
+        // Use the upper median, because half is not a majority.
         let median = others.get(others.len() / 2).copied().unwrap_or(0);
         let too_far = median.saturating_neg() > tolerance;
         let excess = if too_far { median.saturating_neg() } else { 0 };
@@ -76,12 +76,12 @@ impl Clock {
         }
     }
 
-    /// What to say where this clock and the others, or the time of the last command, are far apart.
+    /// A warning if this clock is far from the others or from the last command's time.
     pub(crate) fn warning(&self, recorded_us: i64) -> Option<String> {
         let apart = self.apart_us.load(Ordering::Relaxed);
         if apart != 0 {
             return Some(format!(
-                "this node's clock is {} s {} that of the other member that answers: mend the wrong one",
+                "this node's clock is {} s {} that of the other member that answers: correct the wrong one",
                 apart.unsigned_abs() / 1_000_000,
                 if apart > 0 { "ahead of" } else { "behind" }
             ));
@@ -90,7 +90,7 @@ impl Clock {
         if excess > 0 {
             return Some(format!(
                 "this node's clock is {} s ahead of those of most members, whose time it uses when it \
-                 leads: mend it",
+                 leads: correct it",
                 excess / 1_000_000
             ));
         }
@@ -114,8 +114,8 @@ mod tests {
     const HOUR_US: i64 = 3_600_000_000;
 
     #[test]
-    fn a_clock_is_held_to_those_of_most_members() {
-        // How far the others are ahead; whether this clock is used as it is, and what is said. The last
+    fn a_fast_clock_is_corrected_by_the_majority() {
+        // The others' offsets, whether this clock is used unchanged, and the warning. The last
         // command is two hours old.
         for (others, kept, said) in [
             (vec![], true, None),
@@ -141,7 +141,7 @@ mod tests {
             clock.compare(vec![0, 0], 3);
             assert_eq!(clock.warning(clock.now_us()), None, "{others:?}");
         }
-        // Of three members one is away, or nothing was written yet: then nothing speaks for the earlier clock.
+        // The earlier clock does not win if a third member is down or nothing was written yet.
         let clock = Clock::ahead_by(None);
         for (members, recorded) in [(3, clock.now_us() - 2 * HOUR_US), (2, 0)] {
             clock.compare(vec![-HOUR_US], members);

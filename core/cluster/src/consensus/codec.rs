@@ -24,22 +24,22 @@ const ENTRY_COMMANDS: u8 = 1;
 const ENTRY_MEMBERSHIP: u8 = 2;
 const ENTRY_VOID: u8 = 3;
 const ENTRY_CLOCK: u8 = 4;
-/// Commands too, some of which are transactions that were tried.
+/// Commands that include speculatively executed transactions.
 const ENTRY_TRANSACTIONS: u8 = 5;
-/// Commands too, some of which have an idempotency key; others may be such transactions.
+/// Commands that include idempotency keys, and possibly transactions.
 const ENTRY_KEYS: u8 = 6;
 const ENTRY_LEVEL: u8 = 7;
 const ENTRY_LOAD: u8 = 8;
 /// Commands of any kind, the first of which has reads that may be left out.
 const ENTRY_KNOWN_READS: u8 = 9;
-/// Commands of any kind, some of which bring answers of the application's functions along.
+/// Commands that include results of user-defined functions.
 const ENTRY_ANSWERS: u8 = 10;
 const COMMANDS: [u8; 5] =
     [ENTRY_COMMANDS, ENTRY_TRANSACTIONS, ENTRY_KEYS, ENTRY_KNOWN_READS, ENTRY_ANSWERS];
 
-/// The largest piece of a load, uncompressed, in bytes.
+/// The largest uncompressed chunk of a load, in bytes.
 const MAX_CHUNK_BYTES: usize = 1 << 20;
-/// With pieces of 256 KiB this is more than SQLite's largest database.
+/// With chunks of 256 KiB this exceeds SQLite's largest database.
 const MAX_CHUNKS: u64 = 1 << 31;
 
 /// The error for bytes that do not decode.
@@ -51,8 +51,7 @@ pub fn malformed(what: &str) -> Error {
     )
 }
 
-/// The error for an entry of a kind that only later versions know. What it does is not known, so nothing after it
-/// can be applied either.
+/// The error for an entry kind from a newer version. No later entry can be applied either.
 fn unknown_entry(kind: u8) -> Error {
     Error::config(
         "FORMAT_TOO_NEW",
@@ -157,7 +156,7 @@ pub(crate) fn stored_membership(
     }
 }
 
-/// The body of a log entry, as it lies in the log and travels to peers.
+/// The body of an entry, as stored in the log and sent to peers.
 pub(crate) fn payload_to_bytes(payload: &Payload) -> Bytes {
     match payload {
         Payload::Blank => Bytes::from_static(&[ENTRY_BLANK]),
@@ -167,7 +166,7 @@ pub(crate) fn payload_to_bytes(payload: &Payload) -> Bytes {
     }
 }
 
-/// The kinds of entries that are nothing to Raft.
+/// The entry kinds that are opaque to Raft.
 const NORMAL: [u8; 9] = [
     ENTRY_COMMANDS,
     ENTRY_TRANSACTIONS,
@@ -194,7 +193,7 @@ pub fn payload_from_bytes(body: Bytes) -> Result<Payload> {
     }
 }
 
-/// Whether a record of the log is, byte for byte, what the proposer made of it, on every node.
+/// Whether this record has identical bytes on every node.
 pub(super) fn is_verbatim(body: &[u8]) -> bool {
     body.first().is_some_and(|kind| NORMAL.contains(kind))
 }
@@ -225,7 +224,7 @@ pub fn batch_to_entry(batch: &proto::CommandBatch) -> EntryData {
 fn to_entry<M: Message>(kind: u8, message: &M) -> EntryData {
     let mut out = Vec::with_capacity(1 + message.encoded_len());
     out.push(kind);
-    // `encode` would go through all values once more, for their size.
+    // `encode` would compute the length a second time.
     message.encode_raw(&mut out);
     EntryData(out.into())
 }
@@ -256,13 +255,13 @@ pub(crate) fn level_to_entry(level: u32) -> EntryData {
 /// The level to which an entry raises the cluster, if it is one that does.
 pub(super) fn raised_by(data: &EntryData) -> Option<u32> {
     match data.0.first() {
-        // One that cannot be decoded is told when it is applied.
+        // A decoding error is reported when the entry is applied.
         Some(&ENTRY_LEVEL) => Some(decode::<proto::LevelEntry>(data.0.slice(1..), "").ok()?.level),
         _ => None,
     }
 }
 
-/// Encodes the entry that carries out a step of a load.
+/// Encodes the entry that executes a step of a load.
 pub(crate) fn load_to_entry(step: &proto::LoadEntry) -> EntryData {
     to_entry(ENTRY_LOAD, step)
 }
@@ -279,7 +278,7 @@ pub(crate) fn load_step_to_proto(step: &LoadStep) -> proto::LoadEntry {
     proto::LoadEntry { load: step.load, act: Some(act), timestamp_us: 0 }
 }
 
-/// Checks also what a replica could not carry out: once it is in the log, every node has to.
+/// Also validates the step, because every replica must be able to execute it.
 pub(crate) fn load_step_from_proto(step: proto::LoadEntry) -> Result<LoadStep> {
     use proto::load_entry::Act;
     let wrong = || malformed("a step of a load");
@@ -300,18 +299,18 @@ pub(crate) fn load_step_from_proto(step: proto::LoadEntry) -> Result<LoadStep> {
     Ok(LoadStep { load: step.load, act })
 }
 
-/// Whether an entry lets a file take the place of the content.
+/// Whether the entry is the final step of a load.
 pub(crate) fn installs(data: &EntryData) -> bool {
     let step = || decode::<proto::LoadEntry>(data.0.slice(1..), "a step of a load").ok()?.act;
     data.0.first() == Some(&ENTRY_LOAD)
         && matches!(step(), Some(proto::load_entry::Act::Install(_)))
 }
 
-/// When the entry with this body was proposed, if it is of a kind that says so.
+/// The entry's timestamp, if its kind has one.
 pub(super) fn time_of(body: &Bytes) -> Option<i64> {
     match *body.first()? {
         ENTRY_LOAD => Some(proto::LoadEntry::decode(body.slice(1..)).ok()?.timestamp_us),
-        // Both begin with the same field, and the commands are passed over.
+        // Both messages start with the same field; the commands are skipped.
         kind if kind == ENTRY_CLOCK || COMMANDS.contains(&kind) => {
             Some(proto::ClockEntry::decode(body.slice(1..)).ok()?.timestamp_us)
         }
@@ -319,7 +318,7 @@ pub(super) fn time_of(body: &Bytes) -> Option<i64> {
     }
 }
 
-/// What an entry says that is nothing to Raft.
+/// The content of an entry that is opaque to Raft.
 pub enum Decoded {
     Commands(Batch),
     /// See [`proto::VoidEntry`].
@@ -332,7 +331,7 @@ pub enum Decoded {
     Load(LoadStep),
 }
 
-/// Decodes an entry that is nothing to Raft.
+/// Decodes an entry that is opaque to Raft.
 pub(crate) fn decode_entry(data: EntryData) -> Result<Decoded> {
     let body = || data.0.slice(1..);
     Ok(match data.0.first() {
@@ -388,7 +387,7 @@ fn command_from_proto(mut command: proto::Command) -> Result<Command> {
     command_of(client_from_bytes(&command.client)?, statements, &command)
 }
 
-/// A command of `client` with `statements`, which has all else from `command`.
+/// Builds a command from `client`, `statements` and the other fields of `command`.
 pub(super) fn command_of(
     client: u128,
     statements: Arc<[Statement]>,
@@ -406,7 +405,7 @@ pub(super) fn command_of(
 }
 
 pub(super) fn statements_from_proto(statements: Vec<proto::Statement>) -> Result<Arc<[Statement]>> {
-    // All are checked first: what cannot fail is collected with one allocation.
+    // Validate first: an infallible iterator is collected with one allocation.
     statements.iter().try_for_each(check_statement)?;
     Ok(statements.into_iter().map(checked_statement).collect())
 }
@@ -444,8 +443,8 @@ pub(crate) fn step_to_proto(step: &Step) -> proto::Step {
     }
 }
 
-/// Checks also that savepoints are marked before anything returns to them: SQLite would say that there is none,
-/// which would be this node's trouble.
+/// Also checks the nesting of savepoints. SQLite's error for a missing one would count as a node
+/// failure.
 fn steps_from_proto(steps: &[proto::Step], statements: usize) -> Result<Vec<Step>> {
     let wrong = || malformed("a transaction");
     if !steps.is_empty() && steps.len() != statements {
@@ -652,7 +651,7 @@ mod tests {
             let seen = commands.last().and_then(|c| c.steps.first()).and_then(|s| s.seen.rows);
             assert_eq!(seen, (tag == ENTRY_TRANSACTIONS).then_some([7; 16]));
         }
-        // What a savepoint leads back to must be there, and every statement has its step.
+        // Savepoints must nest, and every statement needs a step.
         let act = |act| proto::Step { act, ..Default::default() };
         assert!(Proposed::from_proto(command(vec![act(1), act(0), act(2)])).is_ok());
         for steps in [vec![act(2)], vec![act(1), act(3), act(2)], vec![act(4)]] {
@@ -662,7 +661,7 @@ mod tests {
         assert!(Proposed::from_proto(short).is_err());
     }
 
-    /// It was written by a later version, and is no damage.
+    /// An entry from a newer version is not corruption.
     #[test]
     fn an_entry_of_an_unknown_kind_says_that_the_node_must_be_upgraded() {
         let unknown =
@@ -678,7 +677,7 @@ mod tests {
 
     /// What passes the limit of a write must fit into a message, or it could never be replicated.
     #[test]
-    fn a_write_takes_no_more_in_a_message_than_it_counts() {
+    fn the_encoded_size_of_a_write_is_within_its_estimate() {
         let text = |n: usize| Value::from("x".repeat(n));
         for value in [
             Value::Null,

@@ -1,5 +1,5 @@
-//! [`Compaction`]: what a node does on its own, off the apply path: checkpoints, purging the log
-//! behind a durable barrier, following the members' addresses, stopping Raft when storage failed.
+//! [`Compaction`]: the background task that checkpoints SQLite and purges the log. It also tracks
+//! member addresses and stops Raft after a storage failure.
 
 use std::io;
 use std::sync::Arc;
@@ -23,15 +23,15 @@ use super::network::addresses::Addresses;
 use super::snapshot::retention::LogRetention;
 use super::types::Raft;
 
-/// A node at rest looks so often whether its files are still there.
+/// How often an idle node checks that its files still exist.
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// For what is not backed up yet the log may grow to so many times its bound.
+/// The log may grow to this multiple of its limit for entries not yet backed up.
 const BACKUP_RETENTION_FACTOR: u64 = 8;
-/// And for a member that takes it more slowly than it is written. That one is then sent a snapshot.
+/// The same for a slow follower, which then gets a snapshot.
 const FOLLOWER_RETENTION_FACTOR: u64 = 8;
 
-/// What one purge remembers for the next.
+/// State kept between purges.
 #[derive(Default)]
 struct Purges {
     /// How far Raft was last asked to purge.
@@ -47,7 +47,7 @@ pub struct Compaction {
     keep_from: Arc<AtomicU64>,
 }
 
-/// What the task works with.
+/// The state of the task.
 pub(super) struct CompactionTask {
     pub(super) raft: Raft,
     pub(super) client: Client,
@@ -81,7 +81,7 @@ impl Compaction {
         if let Some(task) = task
             && let Err(e) = task.await
         {
-            tracing::error!(error = %e, "the maintenance task panicked");
+            tracing::error!(error = %e, "the compaction task panicked");
         }
     }
 }
@@ -108,7 +108,8 @@ impl CompactionTask {
                     let now = metrics.borrow_and_update();
                     self.addresses.update(now.membership_config.membership().nodes());
                 }
-                // Also where the apply thread has ended: why, is known in a moment.
+                // This also fires when the apply thread exits; the failure is recorded shortly
+                // after.
                 _ = self.applied.changed(), if idle => {
                     idle = false;
                     next_check = next_check.min(env::now() + CHECKPOINT_INTERVAL);
@@ -149,7 +150,7 @@ impl CompactionTask {
             return;
         }
         let requested = &mut purges.requested;
-        // A later build may not know any more what entries of an earlier level mean.
+        // A later build may not support entries of an earlier feature version.
         let mut upto = self.database.last_of_other_levels();
         if self.log.size_bytes() > self.max_log_bytes && !Mistake::NeverPurge.is_made() {
             let keep_from = self.log.index_to_keep(self.max_log_bytes / 2);
@@ -158,7 +159,7 @@ impl CompactionTask {
             let keep_from = if within_limit { keep_from.min(Some(for_backups)) } else { keep_from };
             upto = upto.max(keep_from.map_or(0, |index| index.saturating_sub(1)));
         }
-        // Who tidies up old files called *.log takes nothing away that the database does not hold.
+        // If an old segment file was deleted, purge past it: the database has its entries.
         upto = upto.max(self.log.last_lost().unwrap_or(0));
         if self.log.state().purged.map_or(0, |purged| purged.index) >= upto {
             return;
@@ -195,8 +196,8 @@ impl CompactionTask {
         }
     }
 
-    /// Whether the last purge is put off for a member that is still sent those entries, and may be. Raft purges all that it is
-    /// asked to or nothing: were it asked for more and more, it would never purge beside a member that stays behind.
+    /// Whether to keep waiting for a follower that delays the last purge. Raft purges all or
+    /// nothing, so raising the target each time would postpone the purge forever.
     fn waits_for_a_member(&self, purges: &mut Purges) -> bool {
         let size = self.log.size_bytes();
         purges.backlog = match self.retention.limit(u64::MAX) {
@@ -218,7 +219,7 @@ impl CompactionTask {
         if behind.is_empty() {
             return false;
         }
-        // While one that is faster than the writes takes its backlog, less than as much again is written.
+        // If a follower is faster than the writers, the log at most doubles while it catches up.
         if size.saturating_sub(2 * purges.backlog) / FOLLOWER_RETENTION_FACTOR <= self.max_log_bytes
         {
             return true;

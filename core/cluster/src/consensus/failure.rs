@@ -1,5 +1,5 @@
-//! [`Failure`]: why a node takes no part any more. Whatever ended it (its disk, SQLite, a fault of ours,
-//! openraft), this is where everybody looks.
+//! [`Failure`]: the single record of why a node stopped, whether because of the disk, SQLite,
+//! openraft or a bug.
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
@@ -17,18 +17,18 @@ use tokio::sync::watch;
 
 use super::types::{Metrics, TypeConfig};
 
-/// Who has lost the answer of a node that failed learns the cause within this time.
+/// How long a caller whose response was lost waits for the cause.
 const CAUSE_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The one state of a node that has failed; it never ends.
+/// The failure state of a node. A failure is permanent.
 #[derive(Clone)]
 pub struct Failure {
-    /// What ended the apply thread.
+    /// The error that stopped the apply thread.
     applying: watch::Receiver<Option<Error>>,
     log: Log,
     database: Database,
-    /// What ended anything else.
+    /// The error that stopped any other task.
     other: Arc<watch::Sender<Option<Error>>>,
     other_rx: watch::Receiver<Option<Error>>,
 }
@@ -46,8 +46,8 @@ impl Failure {
         Failure { applying, log, database, other: Arc::new(other), other_rx }
     }
 
-    /// The cause, if this node has failed: of several the one that says most. Every call asks, so while there is none this
-    /// takes no lock.
+    /// The most specific cause, if this node has failed. Every request calls this, so it takes no
+    /// lock on a healthy node.
     pub fn get(&self) -> Option<Error> {
         // Nothing is ever marked as seen on these two.
         let read = |cause: &watch::Receiver<Option<Error>>| match cause.has_changed() {
@@ -60,7 +60,7 @@ impl Failure {
             .or_else(|| read(&self.other_rx))
     }
 
-    /// The cause, for somebody whose answer was lost; that this node was closed where there is no other.
+    /// Waits briefly for the cause of a lost response. Defaults to `Closed`.
     pub(super) async fn cause(&self) -> Error {
         let deadline = env::now() + CAUSE_TIMEOUT;
         loop {
@@ -72,7 +72,7 @@ impl Failure {
         }
     }
 
-    /// Returns when the apply thread or Raft has ended. The disk's failures have to be looked for.
+    /// Returns when the apply thread or Raft has stopped. Disk failures must be polled.
     pub(super) async fn wait(&self) {
         tokio::select! {
             true = is_set(self.applying.clone()) => {}
@@ -81,7 +81,7 @@ impl Failure {
         }
     }
 
-    /// From here on it is no failure that Raft ends.
+    /// Marks the coming Raft shutdown as intended.
     pub(super) fn close(&self) {
         self.set(Error::closed());
     }
@@ -94,7 +94,7 @@ impl Failure {
         });
     }
 
-    /// Follows Raft until it ends.
+    /// Watches Raft until it ends.
     pub(super) async fn watch_raft(
         self,
         metrics: openraft::type_config::alias::WatchReceiverOf<TypeConfig, Metrics>,
@@ -103,7 +103,7 @@ impl Failure {
             RaftServerMetrics<TypeConfig>,
         >,
     ) {
-        // Those of the server change seldom, and end like all others.
+        // Server metrics change rarely, and their channel closes when Raft stops.
         while server.changed().await.is_ok() {}
         let why = match &metrics.borrow_watched().running_state {
             Err(fatal) => fatal.to_string(),
@@ -114,7 +114,7 @@ impl Failure {
         }
     }
 
-    /// Runs a task without which the node cannot go on.
+    /// Runs an essential task, and stops the node if it panics.
     pub(super) async fn guard(self, what: &'static str, task: impl Future<Output = ()>) {
         if let Err(panic) = AssertUnwindSafe(task).catch_unwind().await {
             self.set(panicked(what, &*panic));
@@ -122,12 +122,12 @@ impl Failure {
     }
 }
 
-/// Waits until there is something; false where there never will be.
+/// Waits for a cause. Returns false if the sender is dropped.
 async fn is_set(mut cause: watch::Receiver<Option<Error>>) -> bool {
     cause.wait_for(Option::is_some).await.is_ok()
 }
 
-/// The error of a node that a fault of ours has stopped.
+/// The error for a node stopped by an internal fault.
 pub(super) fn stopped(why: impl std::fmt::Display) -> Error {
     Error::new(
         ErrorKind::Unavailable,
@@ -144,13 +144,13 @@ pub(super) fn panicked(what: &str, panic: &(dyn Any + Send)) -> Error {
     stopped(format_args!("{what} panicked: {}; please report this", text.unwrap_or("no reason")))
 }
 
-/// The error of a write that was on its way when this node stopped: the others may go on with it.
+/// The error for a write in flight when this node stopped. Other nodes may still commit it.
 pub fn stopped_maybe_applied(cause: &Error) -> Error {
     let e = Error::new(
         ErrorKind::Unavailable,
         "STOPPED_MAYBE_APPLIED",
         format!(
-            "this node stopped while the write was on its way, and it may be applied: look whether it \
+            "this node stopped while the write was in flight, and it may be applied: look whether it \
              is there once the node is open again, or at another node. It stopped because of {}: {}",
             cause.code(),
             cause.message()

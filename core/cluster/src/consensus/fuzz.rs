@@ -1,5 +1,4 @@
-//! Damaged messages: what peers send, and what lies in the log, is decoded or refused, never a panic;
-//! and a damaged snapshot is never taken for the one that was announced.
+//! Fuzz tests: decoding never panics, and a damaged snapshot is never accepted.
 
 use std::collections::BTreeMap;
 
@@ -80,7 +79,7 @@ fn batch(random: &mut Random) -> proto::CommandBatch {
     }
 }
 
-/// Of any length, and sometimes 0.
+/// A number of random bit length, sometimes 0.
 fn number(random: &mut Random) -> u64 {
     random.next().checked_shr(random.below(80) as u32).unwrap_or(0)
 }
@@ -137,7 +136,7 @@ fn no_message_makes_the_decoder_panic() {
 
 /// The leader applies the commands that it has sent, the others what they have decoded.
 #[test]
-fn commands_are_the_same_with_and_without_the_way_through_the_log() {
+fn the_direct_encoder_matches_the_generated_one() {
     fuzz::run("commands", |random| {
         let batch = batch(random);
         let by_prost = batch.encode_to_vec();

@@ -1,4 +1,4 @@
-//! Who leads, as far as this node knows, and how a leader that leaves hands over.
+//! [`Leadership`]: leader tracking, elections and leadership transfer.
 
 use std::time::{Duration, Instant};
 
@@ -19,20 +19,20 @@ use super::raft::Consensus;
 use super::types::{Membership, Metrics, NodeId, Raft, TypeConfig, Vote};
 use super::{MemberEntry, MemberInfo};
 
-/// A leader that was not heard for so long is not called one any more: some heartbeats may be late,
-/// twice the longest election timeout is not.
+/// A leader that is silent for this long no longer counts as one. It is more than twice the longest
+/// election timeout.
 pub const LEADER_TIMEOUT: Duration = Duration::from_millis(2000);
-/// How long a leader that leaves waits for another one, and how long for each voter that is to be it.
+/// The timeouts for stepping down: in total, and for each candidate.
 const STEP_DOWN_TIMEOUT: Duration = Duration::from_secs(1);
 const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long a voter that is to take over may need for the end of the log.
+/// How long the target of a transfer may take to catch up.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// A voter that did not answer for so long is not asked to take over.
 const CONTACT_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Consensus {
-    /// The id of the node that leads, as far as this node knows. Raft itself remembers the last
-    /// leader for ever; one that was not heard for long, or has lost its majority, is none.
+    /// The ID of the current leader. Unlike Raft's own metrics, this excludes a leader that has
+    /// been silent or without a quorum for too long.
     pub(crate) fn leader(&self) -> Option<String> {
         self.leader_address().map(|(id, _)| id)
     }
@@ -46,20 +46,20 @@ impl Consensus {
             && metrics.current_leader.as_ref() == Some(&self.node_id)
     }
 
-    /// Whether this node leads, and a majority has followed it a moment ago.
+    /// Whether this node leads and a quorum has recently acknowledged it.
     pub fn is_leader_with_quorum(&self) -> bool {
         self.is_leader() && self.has_majority()
     }
 
-    /// Whether there is no other member, and everything that was ever committed is applied here: then whatever a client
-    /// was told of is there, without asking anybody. To become more than one, the cluster needs entries that this node
-    /// has applied long before others can commit any.
+    /// Whether this node is the only member and has applied every acknowledged write, so that local
+    /// reads are linearizable. It applies the entries that add members before those can commit
+    /// anything.
     pub fn is_single_node(&self) -> bool {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         metrics.state == ServerState::Leader
             && is_only_member(&metrics.id, metrics.membership_config.membership())
-            // Not what Raft calls applied: that may wait for its turn, or for ever.
+            // Not Raft's applied index, which includes entries that are only queued.
             && self.database.applied_term() == Some(metrics.current_term)
     }
 
@@ -90,30 +90,30 @@ impl Consensus {
             || metrics.membership_config.voter_ids().eq([self.node_id.clone()])
     }
 
-    /// How long ago a leader was last heard.
+    /// The time since the last message from a leader.
     pub(crate) fn since_contact(&self) -> Option<Duration> {
         self.service.last_contact().map(env::since)
     }
 
-    /// Notices when another node leads, or none.
+    /// Subscribes to leader changes.
     pub(crate) fn watch_leader(&self) -> LeaderWatch {
         LeaderWatch::new(&self.raft, self.service.contacts())
     }
 
-    /// Hands the leadership over, if this node has it, so that nobody has to notice first that it has left.
-    /// Returns when another node leads, or none takes over.
+    /// Transfers leadership, if this node has it, to spare the others an election timeout. Returns
+    /// when another node leads or all attempts have failed.
     pub(crate) async fn step_down(&self) {
         step_down(&self.raft, &self.client).await;
     }
 
-    /// The process of `leader` has ended: this node votes for another one as soon as it is asked. None where
-    /// that is not the leader any more, or else its vote.
+    /// Ends the lease of `leader`, whose process has exited, so that this node grants votes at
+    /// once. Returns its vote, or `None` if it no longer leads.
     pub(crate) async fn end_lease(&self, leader: &str) -> Option<Vote> {
         let vote = self.vote().await?;
         if !vote.committed || vote.leader_id.voted_for.as_str() != leader {
             return None;
         }
-        // As if it had handed over: to nobody here.
+        // A transfer from the leader to itself ends the lease without starting an election.
         let to = vote.leader_id.voted_for.clone();
         let release = TransferLeaderRequest::new(vote.clone(), to, None);
         self.raft.handle_transfer_leader(release).await.ok()?.ok()?;
@@ -121,8 +121,7 @@ impl Consensus {
         Some(vote)
     }
 
-    /// Asks the other voters whether they would vote for this node, and if so, to do it. False where there
-    /// is a leader after the one of the vote `ended`.
+    /// Starts an election with a pre-vote. Returns false if a leader was elected after `ended`.
     pub(crate) async fn campaign(&self, ended: &Vote) -> bool {
         match self.vote().await {
             Some(vote)
@@ -134,7 +133,7 @@ impl Consensus {
         }
     }
 
-    /// Whether this node has replaced a member of its name, and its log has not come that far yet.
+    /// Whether this node's log still lists the earlier member of the same name that it replaced.
     pub(crate) fn is_replaying_predecessor(&self) -> bool {
         let is_other = |m: &MemberEntry| {
             m.node_id == self.node_id() && is_predecessor(&m.info, self.directory_id)
@@ -152,7 +151,7 @@ impl Consensus {
     }
 
     /// # Errors
-    /// `Unavailable` (`NOT_LEADER`) where another node leads, or none.
+    /// `Unavailable` (`NOT_LEADER`) if another node leads, or none.
     pub(crate) fn check_leader(&self) -> Result<()> {
         if self.is_leader() {
             return Ok(());
@@ -161,11 +160,11 @@ impl Consensus {
         Err(not_leader(last.filter(|id| *id != self.node_id)))
     }
 
-    /// Hands over to the voter `to` from this node, which must lead.
+    /// Transfers leadership to the voter `to`. Leader only.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_TRANSFER`) where `to` does not get the whole log soon: nothing could be written until
-    /// it had, or another one was elected.
+    /// `Config` (`CONFIG_TRANSFER`) if `to` does not catch up soon, because the transfer would
+    /// block writes.
     pub async fn transfer_leadership(&self, to: &str) -> Result<()> {
         self.check_leader()?;
         let id = NodeId::from(to);
@@ -203,8 +202,7 @@ impl Consensus {
         self.raft.trigger().transfer_leader(id).await.map_err(|e| self.stopped(&e))
     }
 
-    /// How well the other members keep up, where this node leads: when each was last heard, and how many
-    /// entries of the log it lacks.
+    /// The replication state of each member; empty unless this node leads.
     pub(crate) fn followers(&self) -> Vec<Follower> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -226,13 +224,13 @@ impl Consensus {
     }
 }
 
-/// What a leader knows of a member that follows it.
+/// The leader's view of a follower.
 #[derive(Debug, Clone)]
 pub struct Follower {
     pub node_id: String,
-    /// How long ago it answered; none where it has not since this node leads.
+    /// How long ago it answered; none if it has not since this node leads.
     pub(crate) since_contact: Option<Duration>,
-    /// Entries of the log that it lacks; none where this leader does not know.
+    /// Entries of the log that it lacks; none if this leader does not know.
     pub lag: Option<u64>,
 }
 
@@ -258,8 +256,8 @@ pub(super) async fn step_down(raft: &Raft, client: &Client) {
             }
         };
         if env::timeout(TAKEOVER_TIMEOUT, taken_over).await.is_ok() {
-            // Where a third node is missing, the next leader cannot commit its first entry without this one, nor say that
-            // what came before is committed: it would stand there with writes that are acknowledged, and not show them.
+            // Stay until the new leader's first entry arrives. If a third node is down, the leader
+            // needs this node to commit that entry and so make acknowledged writes visible.
             let begun = async {
                 while log.borrow_watched().last_log_index <= end && log.changed().await.is_ok() {}
             };
@@ -270,16 +268,17 @@ pub(super) async fn step_down(raft: &Raft, client: &Client) {
     }
 }
 
-/// Whether `listed`, under the name of the node in `directory`, is an earlier member whose place it has taken.
+/// Whether `listed` is an earlier member with this node's name but another directory.
 fn is_predecessor(listed: &MemberInfo, directory: DirectoryId) -> bool {
     listed.directory.is_some_and(|other| other != directory) && !Mistake::NamesakeStands.is_made()
 }
 
-/// Tells `fast_path` whether there is another member.
+/// Tells `fast_path` whether this node is alone, and enables elections only while the membership
+/// refers to this `directory`.
 ///
-/// And lets Raft stand for election only while the membership means this `directory`. Raft knows members by their names, and a
-/// node that has replaced one of its name goes through all old memberships while it catches up: in the first of them it may be
-/// the only voter, and would elect itself. Elections begin switched off, so this cannot come too late.
+/// Raft identifies members by name. A node that replaced a member replays old memberships, in which
+/// its name may be the only voter, and would elect itself. Elections start disabled, so there is no
+/// race with this task.
 pub(super) async fn follow_membership(raft: Raft, directory: DirectoryId, fast_path: FastPath) {
     let mut metrics = raft.server_metrics();
     loop {
@@ -304,8 +303,8 @@ pub(super) fn leads_alone(now: &RaftServerMetrics<TypeConfig>) -> bool {
     now.state == ServerState::Leader && is_only_member(&now.id, now.membership_config.membership())
 }
 
-/// To count is not enough: a leader that removes itself leads until it hears that this is committed, and the one member that is
-/// left may have elected itself by then.
+/// Counting members is not enough: a leader that removes itself leads until that is committed, and
+/// the remaining member may have elected itself by then.
 fn is_only_member(id: &NodeId, membership: &Membership) -> bool {
     membership.nodes().map(|(member, _)| member).eq([id])
 }
@@ -327,19 +326,19 @@ fn successor(raft: &Raft, client: &Client, asked: &[NodeId]) -> Option<NodeId> {
     others.filter(reached).max_by_key(|id| logs.get(id).cloned().flatten())
 }
 
-/// Notices when another node leads, as far as this one knows, or none.
+/// A subscription to leader changes.
 pub struct LeaderWatch {
     metrics: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
     contacts: watch::Receiver<Option<Instant>>,
 }
 
-/// The pause in the place of a change that cannot come.
+/// Keeps callers from spinning after Raft has stopped.
 const STOPPED_DELAY: Duration = Duration::from_millis(20);
 
 impl LeaderWatch {
     fn new(raft: &Raft, contacts: watch::Receiver<Option<Instant>>) -> LeaderWatch {
         let mut watch = LeaderWatch { metrics: raft.server_metrics(), contacts };
-        // What a copy of a receiver has not seen counts as a change.
+        // A cloned receiver would report old values as changes.
         watch.metrics.borrow_and_update();
         watch.contacts.mark_unchanged();
         watch
@@ -357,7 +356,7 @@ impl LeaderWatch {
         match env::timeout_at(deadline, changed).await {
             Ok(true) => true,
             Ok(false) => {
-                // Nobody may spin on a Raft that has stopped.
+                // Keep the caller from spinning.
                 env::sleep_until(deadline.min(env::now() + STOPPED_DELAY)).await;
                 false
             }

@@ -1,4 +1,4 @@
-//! [`MemberInfo`]: what the membership says of a node, and how that lies in the log.
+//! [`MemberInfo`]: the metadata that the membership stores for each node.
 
 use std::time::Duration;
 
@@ -10,31 +10,31 @@ use super::codec::malformed;
 use super::integrity::startup_check::DirectoryId;
 use crate::proto;
 
-/// What the membership says of a node.
+/// The metadata of a member.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct MemberInfo {
     /// `host:port`; empty for a standalone node.
     pub address: String,
-    /// The id of its data directory: another one is another member, whatever its name. None where an
-    /// older version wrote the membership.
+    /// The ID of its data directory. Another directory is another member, even under the same name.
+    /// `None` in memberships from older versions.
     pub directory: Option<DirectoryId>,
     /// Members with the same label fail together. Empty: it fails alone.
     pub(crate) failure_domain: String,
     /// The `role` with which it was opened last.
     pub(crate) opened_as: Role,
-    /// The role that it was given last, by that option or by a call. Where the cluster keeps its voters by
-    /// itself, it takes them from those that are to vote, and has the others wait as learners.
+    /// The role last requested, by that option or by a call. Automatic voter management promotes
+    /// only members that requested `Voter`.
     pub wanted: Role,
     /// It was let in as a learner and votes once it has caught up.
     pub joining: bool,
-    /// In whose place it votes, while that member is away.
+    /// The failed voter that this member temporarily replaces.
     pub(crate) substitute_for: Option<String>,
-    /// It is to be no member any more once its vote is gone.
+    /// The member is being removed, not just demoted.
     pub(crate) leaving: bool,
-    /// How the cluster keeps its voters. The same in all members: Raft's membership has no place for what
-    /// concerns them all.
+    /// The cluster's voter policy. It is repeated in every member because Raft's membership has no
+    /// cluster-wide field.
     pub voter_policy: Option<VoterPolicy>,
-    /// What later versions say of it.
+    /// Opaque fields from newer versions.
     pub later: Vec<u8>,
 }
 
@@ -70,7 +70,7 @@ impl MemberInfo {
         }
     }
 
-    /// `role` is what it does in this membership.
+    /// `role` is the node's actual role in this membership.
     pub(super) fn from_proto(
         node: proto::MemberNode,
         role: Role,
@@ -97,7 +97,7 @@ impl MemberInfo {
     }
 }
 
-/// The bytes of a directory's id; none where it is not known.
+/// The bytes of a directory's id; none if it is not known.
 pub(crate) fn directory_to_proto(directory: Option<DirectoryId>) -> Vec<u8> {
     directory.map(Vec::from).unwrap_or_default()
 }
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_about_a_member_survives_the_log() {
+    fn member_metadata_round_trips() {
         let info = MemberInfo {
             address: "a:1".to_owned(),
             directory: Some([7; 16]),

@@ -1,4 +1,4 @@
-//! Who belongs to the cluster: the members as Raft lists them, and how that is changed.
+//! [`RaftMembership`]: reads and changes Raft's member list.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,13 +20,12 @@ use super::types::{LogId, Membership, Metrics, NodeId, Raft, SharedInfo, TypeCon
 /// A member may vote once it is this close to the end of the log, in entries.
 const MAX_PROMOTION_LAG: u64 = 64;
 
-/// The membership as the leader had it at one moment. What was decided by it is carried out only while there
-/// is no other one.
+/// A snapshot of the membership. A change based on it succeeds only if it is still current.
 #[derive(Debug, Clone)]
 pub struct CurrentMembership {
     at: Option<LogId>,
     membership: Membership,
-    /// The apply level then: who is let in must know it.
+    /// The feature version, which a new member must support.
     level: u32,
     /// The last term that this node knew then.
     term: u64,
@@ -50,7 +49,8 @@ impl CurrentMembership {
         self.members().into_iter().find(|m| m.node_id == node_id)
     }
 
-    /// Whether a change is under way, and needs the majority of the old voters as well as that of the new ones.
+    /// Whether this is a joint configuration, which needs majorities of both the old and new
+    /// voters.
     pub(crate) fn is_joint(&self) -> bool {
         is_joint(&self.membership)
     }
@@ -60,7 +60,7 @@ impl CurrentMembership {
         self.membership.voter_ids().count()
     }
 
-    /// How the cluster keeps its voters, if it does.
+    /// The policy for automatic voter management, if enabled.
     pub fn voter_policy(&self) -> Option<VoterPolicy> {
         voter_policy(&self.membership)
     }
@@ -73,13 +73,13 @@ impl CurrentMembership {
 /// One part of a change of the membership. All parts of a change happen at once.
 #[derive(Debug, Clone, PartialEq)]
 pub enum MemberChange {
-    /// Says something else of a member; of one that is none: lets it in, as a learner.
+    /// Updates a member's metadata, or adds the node as a learner.
     Set(String, MemberInfo),
     /// Gives a learner a vote.
     Promote(String),
     /// Takes a voter's vote.
     Demote(String),
-    /// Removes a member. Goes with no other part.
+    /// Removes a member. Cannot be combined with other changes.
     Remove(String),
 }
 
@@ -97,7 +97,7 @@ impl MemberChange {
                 if !now.voter_ids().any(|voter| voter == node) {
                     return vec![ChangeMembers::RemoveNodes(one(&id))];
                 }
-                // Whoever completes this, should this leader not, learns that it is no demotion.
+                // The flag tells a later leader to complete this as a removal, not a demotion.
                 let info = now.get_node(&node).cloned().unwrap_or_default();
                 let info = MemberInfo { leaving: true, ..MemberInfo::clone(&info) };
                 let leaving = BTreeMap::from([(node, info.into())]);
@@ -115,20 +115,20 @@ impl Consensus {
         members(metrics.membership_config.membership())
     }
 
-    /// How the cluster keeps its voters, if it does.
+    /// The policy for automatic voter management, if enabled.
     pub fn voter_policy(&self) -> Option<VoterPolicy> {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         voter_policy(metrics.membership_config.membership())
     }
 
-    /// Where a member is reached: the membership may not say that it has moved.
+    /// A member's latest address, which may be newer than the one in the membership.
     pub(crate) fn address_of(&self, member: &MemberEntry) -> String {
         let address = self.addresses.get(&NodeId::from(member.node_id.as_str()));
         address.unwrap_or_else(|| member.info.address.clone())
     }
 
-    /// The member `node_id` is not at `address`, whatever it has said.
+    /// Discards an announced address that is unreachable.
     pub(crate) fn forget_address(&self, node_id: &str, address: &str) {
         self.addresses.forget(&NodeId::from(node_id), address);
     }
@@ -148,8 +148,8 @@ impl Consensus {
         current.await.map_err(|e| self.stopped(&e))
     }
 
-    /// Changes the membership, on the leader, and returns the log index at which it was done. None where
-    /// it is not `seen` any more: what was decided by that has to be decided anew.
+    /// Changes the membership and returns the log index. Leader only. Returns `None` if `seen` is
+    /// outdated; the caller must then decide again.
     pub async fn change_members(
         &self,
         seen: &CurrentMembership,
@@ -231,8 +231,7 @@ impl Consensus {
         last.log_id().as_ref().map(|at| (term_of(at), at.index))
     }
 
-    /// Begins a change of the members, as a leader does that then dies. It does not complete it as long as the answer
-    /// lives.
+    /// Enters a joint configuration, and prevents its completion while the guard lives.
     #[cfg(any(test, feature = "testing"))]
     pub async fn begin_change(&self, change: MemberChange) -> tokio::sync::OwnedMutexGuard<()> {
         let changing = self.membership_change.clone().lock_owned().await;
@@ -255,12 +254,11 @@ impl Consensus {
     }
 }
 
-/// How long until a change is tried again that was refused.
+/// The delay before a rejected change is retried.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Completes, while this node leads, what nobody completes any more: who had begun a change of the members has
-/// left, leads no longer, or has given up. Until then it takes the majority of the old voters as well as
-/// that of the new ones to commit anything (Raft, section 6).
+/// On the leader, completes joint configurations whose initiator has failed or was cancelled. Until
+/// then every commit needs both majorities (Raft, section 6).
 pub(super) async fn complete_changes(raft: Raft, changing: Arc<tokio::sync::Mutex<()>>) {
     let mut metrics = raft.server_metrics();
     loop {

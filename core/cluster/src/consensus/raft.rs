@@ -1,4 +1,4 @@
-//! [`Consensus`]: one Raft node with its log, its state machine and its helpers.
+//! [`Consensus`]: the start and shutdown of a Raft node.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -90,7 +90,7 @@ impl Consensus {
     ) -> Result<Consensus> {
         let span = tracing::info_span!("consensus", node = node_id);
         let max_log_bytes = config.max_log_bytes;
-        // Two segments more lie on the disk than the log fills: one that is purged in part, and the next one.
+        // Disk use exceeds the log by two segments: a partly purged one and a preallocated one.
         let segment_bytes =
             (max_log_bytes / 8).clamp(256 << 10, LogOptions::default().segment_bytes);
         let log_dir = dir.join("log");
@@ -104,7 +104,7 @@ impl Consensus {
             let options = LogOptions { segment_bytes, owner: directory_id, ..Default::default() };
             let log = log_span.in_scope(|| Log::open(&log_dir, options))?;
             let id = startup_check::establish(directory_id, &log, &database, &mut writer)
-                // Nothing may be made of it that was not there.
+                // Do not mark the log as cleanly closed.
                 .inspect_err(|e| log.give_up(&std::io::Error::other(e.clone())))?;
             Ok::<_, Error>((log, database, writer, id))
         })
@@ -152,7 +152,7 @@ impl Consensus {
         let fast_path = machine.fast_path();
         let mut log_store =
             LogStore::new(log.clone(), database.clone(), tasks.clone(), fast_path.clone());
-        // What stopped the state machine or the log says more than that Raft did not start.
+        // Prefer the storage error, which is more specific than Raft's.
         let stopped = |e: &dyn std::fmt::Display| failure.get().unwrap_or_else(|| start_failed(e));
         let state = log_store.get_log_state().await.map_err(|e| stopped(&e))?;
         let fresh = state.last_log_id.is_none() && log.vote().is_none();
@@ -162,7 +162,7 @@ impl Consensus {
             Ok(raft) => raft,
             Err(e) => {
                 let e = stopped(&e);
-                // Whoever opens the directory next must not find it in use.
+                // Close the files, so that the directory can be opened again.
                 release(Some(apply_thread), log, database, failure).await;
                 return Err(e);
             }
@@ -204,7 +204,7 @@ impl Consensus {
             freshness: freshness.clone(),
             contact: service.contacts(),
         };
-        tasks.spawn(failure.clone().guard("the pulse", timer.run()));
+        tasks.spawn(failure.clone().guard("the tick timer", timer.run()));
         if !fresh {
             service.admit();
         }
@@ -238,7 +238,7 @@ impl Consensus {
         self.fresh
     }
 
-    /// Makes this node the only member of a new cluster, of which the membership says `me`.
+    /// Creates a cluster whose only member is this node, with the metadata `me`.
     pub(crate) async fn bootstrap(&self, me: MemberInfo) -> Result<()> {
         self.service.admit();
         self.raft
@@ -271,12 +271,12 @@ impl Consensus {
         self.node_id.as_str()
     }
 
-    /// Follows the index that SQLite has applied.
+    /// Watches the index that SQLite has applied.
     pub fn applied(&self) -> watch::Receiver<u64> {
         self.applied.clone()
     }
 
-    /// Follows the index up to which committed entries were handed to the apply thread.
+    /// Watches the last index queued for the apply thread.
     pub fn queued_index(&self) -> watch::Receiver<u64> {
         self.queued_index.clone()
     }
@@ -286,7 +286,7 @@ impl Consensus {
         &self.database
     }
 
-    /// The copies of the database that are on their way.
+    /// The snapshot transfers.
     pub(crate) fn transfers(&self) -> &Transfers {
         &self.transfers
     }
@@ -300,7 +300,7 @@ impl Consensus {
         self.failure().unwrap_or_else(|| stopped(e))
     }
 
-    /// Waits for the turn of a transaction, and gives a log index that it must have applied; only the leader can.
+    /// Waits for the turn of a transaction, and returns a log index that it must have applied; only the leader can.
     pub async fn reserve_writes(&self, reservation: u64) -> Result<(u64, ReservationGuard)> {
         match self.proposer.reserve_writes(reservation).await {
             Err(e) if e.kind() == ErrorKind::Closed => Err(self.failure.cause().await),
@@ -308,13 +308,13 @@ impl Consensus {
         }
     }
 
-    /// Waits until commands of so many bytes may be proposed, as part of a `reservation` where that is not 0: the command
+    /// Waits until commands of so many bytes may be proposed, as part of a `reservation` if that is not 0: the command
     /// is best built after that.
     pub async fn queue_permit(&self, bytes: usize, reservation: u64) -> QueuePermit {
         self.proposer.queue_permit(bytes, reservation).await
     }
 
-    /// As [`Consensus::propose_together`], for one command.
+    /// Like [`Consensus::propose_together`], for one command.
     pub(crate) fn propose(
         &self,
         command: Proposed,
@@ -325,11 +325,11 @@ impl Consensus {
         })
     }
 
-    /// Proposes commands that are applied one after the other, each for itself; only the leader can.
+    /// Proposes independent commands that are applied in order. Leader only.
     ///
     /// # Errors
-    /// Retryable `Unavailable`s of a node that does not lead; `STOPPED_MAYBE_APPLIED` where this node
-    /// stopped meanwhile; why it has stopped, where it had before: then nothing was proposed.
+    /// A retryable `Unavailable` if this node does not lead; `STOPPED_MAYBE_APPLIED` if it stops
+    /// meanwhile. If it had already stopped, returns the cause and proposes nothing.
     pub(crate) fn propose_together(
         &self,
         commands: Few<Proposed>,
@@ -384,7 +384,7 @@ impl Consensus {
         &self.clock
     }
 
-    /// Tries once more what is halted on this node, and everything after it.
+    /// Retries the halted entry and applies those after it.
     pub async fn retry_apply(&self) -> Result<()> {
         self.apply_queue.retry().await.map_err(|e| self.failure().unwrap_or(e))
     }
@@ -398,7 +398,7 @@ impl Consensus {
     /// Ends the log as an error of the disk would.
     #[cfg(any(test, feature = "testing"))]
     pub fn fail_log(&self) {
-        self.log.give_up(&std::io::Error::other("a test wants it"));
+        self.log.give_up(&std::io::Error::other("injected by a test"));
     }
 
     /// Ends Raft as a fault of its own would.
@@ -417,7 +417,7 @@ impl Consensus {
         self.service.append(body, self.directory_id).await
     }
 
-    /// Answers another one of Raft's own messages.
+    /// Handles any Raft RPC except an append.
     pub async fn handle(&self, method: Method, body: Bytes) -> Result<Bytes> {
         match method {
             Method::Vote => self.service.request_vote(body, self.directory_id).await,
@@ -444,7 +444,7 @@ impl Consensus {
     }
 }
 
-/// How often is looked whether one transaction takes long.
+/// The interval of checks for a long-running transaction.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 async fn watch_apply_progress(

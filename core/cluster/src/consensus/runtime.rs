@@ -1,5 +1,5 @@
-//! [`Runtime`]: tokio, with more patience for the answers of other nodes than openraft has, and with the tasks of one
-//! Raft node in a [`TaskGroup`].
+//! [`Runtime`]: openraft's tokio runtime with longer RPC timeouts, and with each node's tasks in
+//! one [`TaskGroup`].
 
 use std::future::{Future, Ready, ready};
 use std::panic::AssertUnwindSafe;
@@ -17,28 +17,28 @@ use tracing::Instrument;
 
 use super::start::HEARTBEAT;
 
-/// Answers are waited for at least so long. openraft gives a heartbeat up when the next one would be due, and
-/// a vote after the shortest election timeout: where a round trip takes longer, nobody could ever lead.
-/// Who cannot answer at all is noticed otherwise: by the connection, and by what has not been heard.
+/// The minimum RPC timeout. openraft's defaults are the heartbeat interval and the shortest
+/// election timeout, so no leader could be elected over a slower link. Dead peers are detected by
+/// their connections and their silence.
 pub(super) const RPC_TIMEOUT: Duration = Duration::from_secs(2);
-/// As long for a heartbeat: a follower answers none while its disk stalls, and is sent the next one after that.
-/// So it hears of its leader before it would stand for election.
+/// The timeout of a heartbeat. A follower with a stalled disk does not respond, and must get the
+/// next heartbeat before it starts an election.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(800);
 
-/// How often, on average, Raft looks whether an election is due, while its clock runs: see [`super::tick_timer`].
+/// The mean interval of Raft's ticks: see [`super::tick_timer`].
 const TICK: Duration = Duration::from_millis(100);
 
-/// A shorter sleep is none between two ticks.
+/// Shorter sleeps are not ticks.
 const MIN_TICK: Duration = Duration::from_millis(1);
 
-/// The time until the next tick. By chance: the clocks of all followers are started by the same silence, and those that ticked
-/// together would stand against each other.
+/// A random tick interval. All followers start ticking after the same silence, and would split the
+/// vote if they ticked together.
 fn tick() -> Duration {
     let share = f64::from(env::random::u32().unwrap_or(u32::MAX / 2)) / f64::from(u32::MAX);
     TICK.mul_f64(0.5 + share)
 }
 
-/// See the module's documentation.
+/// The async runtime given to openraft.
 #[derive(Debug)]
 pub struct Runtime(TokioRuntime);
 
@@ -92,8 +92,8 @@ impl AsyncRuntime for Runtime {
         Either::Right(Inner::sleep(duration))
     }
 
-    /// Raft's clock sleeps so, which would tick 25 times a second. And so does what tells it of the log's syncs, for a
-    /// microsecond where two come together: tokio would make a millisecond of that.
+    /// openraft calls this for its ticks (25 a second, slowed here), and for a one-microsecond
+    /// delay between sync notifications, which tokio would round up to a millisecond.
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
         let now = Self::Instant::now();
         if deadline <= now + Duration::from_micros(1) {

@@ -49,8 +49,8 @@ pub(super) fn start_failed(e: &dyn std::fmt::Display) -> Error {
         .with_retryable(false)
 }
 
-/// Makes the tables with which openraft counts. That takes long enough for a fork to come in between, and a
-/// child would wait for ever for the thread that makes them.
+/// Initializes openraft's histogram tables. A fork during their lazy initialization would deadlock
+/// the child.
 pub(super) fn init_histogram_tables() {
     static MADE: OnceLock<()> = OnceLock::new();
     fork::once(&MADE, || _ = LogScale::get(LogScale::DEFAULT_WIDTH));
@@ -70,10 +70,10 @@ fn raft_config() -> Result<Arc<openraft::Config>> {
         // A follower that was restored from an older copy has lost what it had acknowledged, and is sent
         // it again. (One that lost everything is not admitted before it has joined anew.)
         allow_log_reversion: Some(true),
-        // The log is purged by its size in bytes: see `maintenance`.
+        // The log is purged by size: see `compaction`.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
-        // What is committed while one command is applied for long must find room: Raft itself would stop else.
+        // Raft would block if this filled up during a long command.
         state_machine_channel_size: Some(1 << 24),
         // A new learner may vote once it is this close to the end of the log.
         replication_lag_threshold: 64,

@@ -1,4 +1,4 @@
-//! [`RaftStatus`], and the other figures of one Raft node.
+//! The status and metrics of a Raft node.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use quorumlite_base::status::SnapshotProgress;
 
 use super::raft::Consensus;
 
-/// What Raft knows of itself.
+/// Raft's state and log positions.
 #[derive(Debug, Clone)]
 pub struct RaftStatus {
     pub state: &'static str,
@@ -23,7 +23,7 @@ pub struct RaftStatus {
 }
 
 impl Consensus {
-    /// What Raft knows of itself.
+    /// Raft's state and log positions.
     pub fn status(&self) -> RaftStatus {
         let m = self.metrics();
         let leader = self.leader();
@@ -62,8 +62,7 @@ impl Consensus {
             || self.raft.metrics().borrow_watched().last_quorum_acked.is_some()
     }
 
-    /// How long ago everything that was committed in the cluster then, as far as this node heard,
-    /// was what is applied here now. `None`: not since it was opened.
+    /// The age of the local data. `None` if it has not been current since the node opened.
     pub fn staleness(&self) -> Option<Duration> {
         self.freshness.lead(&self.raft.metrics().borrow_watched());
         self.freshness.at(self.database.applied_index()).map(env::since)
@@ -89,7 +88,7 @@ impl Consensus {
         self.proposer.waiting() as u64
     }
 
-    /// What is strange about the time of the last command, if anything is.
+    /// A warning about clock skew, if any.
     pub fn clock_warning(&self) -> Option<String> {
         self.clock.warning(self.database.applied().timestamp_us)
     }

@@ -1,8 +1,8 @@
-//! [`TickTimer`]: the one timer that a node at rest needs.
+//! [`TickTimer`]: the only timer that an idle node needs.
 //!
-//! Raft's own clock ticks ten times a second to look whether a heartbeat or an election is due, and each tick wakes a
-//! thread twice. So it runs only while an election may be near. A leader sends its heartbeats from here, and a follower
-//! sleeps until its leader has been silent.
+//! Raft ticks ten times a second, and each tick wakes a thread twice. So ticks are enabled only
+//! when an election may be near. A leader sends heartbeats from here, and a follower sleeps until
+//! its leader falls silent.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,11 +19,10 @@ use super::read::freshness::Freshness;
 use super::start::HEARTBEAT;
 use super::types::{NodeId, Raft, TypeConfig};
 
-/// Raft's clock runs again after so long without a word from the leader: two heartbeats are missing, and the lease is far
-/// from over.
+/// Ticks resume after this much silence: two missed heartbeats, well within the lease.
 const CONTACT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// See the module's documentation.
+/// Sends heartbeats, and enables or disables Raft's ticks.
 pub(super) struct TickTimer {
     pub(super) raft: Raft,
     pub(super) freshness: Arc<Freshness>,
@@ -31,14 +30,14 @@ pub(super) struct TickTimer {
     pub(super) contact: watch::Receiver<Option<Instant>>,
 }
 
-/// What a node has to look after.
+/// What the timer does in the node's current state.
 #[derive(Clone, Copy, PartialEq)]
 enum Mode {
     /// It leads, and there is no other member.
     Alone,
     Lead,
     Follow,
-    /// It knows no leader, or one that votes no more and so is about to go.
+    /// There is no leader, or the leader is no longer a voter.
     Elect,
 }
 
@@ -57,7 +56,7 @@ impl Mode {
 }
 
 impl TickTimer {
-    /// Until Raft has stopped.
+    /// Runs until Raft stops.
     pub(super) async fn run(self) {
         let mut server = self.raft.server_metrics();
         loop {

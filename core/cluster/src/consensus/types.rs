@@ -95,7 +95,7 @@ pub(crate) type Raft =
     openraft::Raft<TypeConfig, crate::consensus::storage::state_machine::StateMachine>;
 pub(crate) type Metrics = openraft::RaftMetrics<TypeConfig>;
 
-/// What the membership says of a node, shared: Raft's errors carry it too.
+/// Shared member metadata, which keeps Raft's errors small.
 pub type SharedInfo = Arc<MemberInfo>;
 
 /// A log id from its parts.

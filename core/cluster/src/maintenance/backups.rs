@@ -1,5 +1,5 @@
-//! [`BackupService`]: the automatic backups of one node, which makes them while it leads. This is their life and what is told
-//! of them; what is written when is in [`shipper`](super::shipper).
+//! [`BackupService`]: the status and shutdown of automatic backups. The leader uploads them in
+//! [`shipper`](super::shipper).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,42 +16,43 @@ use super::shipper::Shipper;
 use crate::ClusterCore;
 use crate::archive::{Archive, Backups};
 
-/// How long closing waits for what is not in the store yet.
+/// How long shutdown waits for the final upload.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The first pause after a failure.
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 
-/// See the module's documentation.
+/// The state that a node's backup tasks share.
 #[derive(Default)]
 pub struct BackupService {
     progress: Mutex<Progress>,
-    /// What is applied is to be sent once more.
+    /// Requests a final upload.
     pub(super) closing: Cancel,
-    /// Ends everything.
+    /// Aborts all backup work.
     pub(super) cancel: Cancel,
-    /// All that uses the node's files.
+    /// The tasks that use the node's files.
     pub(super) tasks: TaskTracker,
 }
 
 #[derive(Default)]
 struct Progress {
     index: u64,
-    /// Of each kind of [`Work`].
+    /// The last error of each kind of [`Work`].
     errors: [Option<String>; 2],
 }
 
-/// What fails, and is tried again, by itself: the log goes on where there is no room for a copy of the database.
+/// These fail and retry independently, so the log is still uploaded when the disk has no space for
+/// a base.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Work {
     Log,
     Base,
 }
 
-/// Pauses that grow with each failure in a row.
+/// Exponential backoff.
 pub(super) struct Backoff {
     work: Work,
     pause: Duration,
-    /// Nothing is tried before.
+    /// The earliest time of the next attempt.
     pub until: Instant,
 }
 
@@ -60,7 +61,7 @@ impl Backoff {
         Backoff { work, pause: MIN_BACKOFF, until: env::now() }
     }
 
-    /// Tells of `error`, unless it came from closing or from another node's leading.
+    /// Reports `error`, unless shutdown or a leader change caused it.
     pub(super) fn failed(&mut self, core: &ClusterCore, error: &Error) {
         if !core.is_leader() || core.backups.cancel.ended() {
             return;
@@ -87,7 +88,7 @@ impl Backoff {
 }
 
 impl BackupService {
-    /// Up to where the store can restore, as far as this node has seen; and what fails.
+    /// The last index known to be restorable, and the current error.
     pub(super) fn status(&self) -> (u64, Option<String>) {
         let progress = self.progress.lock();
         (progress.index, progress.errors.iter().flatten().next().cloned())
@@ -97,7 +98,7 @@ impl BackupService {
         self.progress.lock().index = index;
     }
 
-    /// Lets what is applied go to the store, unless that fails or takes long, and ends all work.
+    /// Attempts a final upload within a timeout, then stops all tasks.
     pub async fn stop(&self) {
         self.closing.close();
         self.tasks.close();
@@ -109,7 +110,7 @@ impl BackupService {
     }
 }
 
-/// Makes sure that the options can be used, before anything else is opened. Asks nobody.
+/// Validates the options before the node opens. Sends no request.
 pub async fn prepare(options: Option<&Backups>) -> Result<Option<(Archive, Backups)>> {
     let Some(options) = options else { return Ok(None) };
     let archive = Archive::open(&options.url, &options.options, options.key.as_deref()).await?;
@@ -123,7 +124,7 @@ pub fn start(core: &Arc<ClusterCore>, prepared: Option<(Archive, Backups)>) {
     let tasks = core.backups.tasks.clone();
     let task = async move {
         let mut panics = Backoff::new(Work::Log);
-        // The library of the stores panics at some credentials and answers. That must not end backups in silence.
+        // A panic in the store's client must not stop backups silently.
         loop {
             let shipper = Shipper::new(core.clone(), archive.clone(), options.clone());
             if env::spawn_tracked(&core.backups.tasks, shipper.run().in_current_span())

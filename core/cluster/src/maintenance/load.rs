@@ -1,4 +1,4 @@
-//! Loading a file into the whole cluster: its steps on the leader, and room for it on every member.
+//! [`Loader`]: replaces the cluster's database with a file, through the log.
 
 use std::time::Instant;
 
@@ -11,7 +11,7 @@ use crate::proto::{self, Method};
 use crate::routing::leader::remaining_ms;
 
 impl ClusterCore {
-    /// Has the leader carry out a step of a load. To be asked again for the same step does no harm.
+    /// Executes a step of a load on the leader. Idempotent.
     pub async fn load_on_leader(&self, step: &LoadStep, deadline: Instant) -> Result<u64> {
         let request = proto::LoadRequest {
             step: Some(codec::load_step_to_proto(step)),
@@ -22,17 +22,17 @@ impl ClusterCore {
     }
 
     /// # Errors
-    /// `Busy` (`BUSY_DISK`) where this node, which leads, has no room for what comes of the step: others may have less, but
-    /// they were asked before.
+    /// `Busy` (`BUSY_DISK`) if the leader lacks disk space for the step. Followers were checked
+    /// earlier.
     pub(crate) async fn handle_load(&self, step: &LoadStep) -> Result<u64> {
         check(self.node_id(), self.consensus.database().free_bytes(), step.disk_bytes())?;
         self.consensus.load(step).await
     }
 
-    /// Asks every member that answers whether it has room for `bytes` more. One that is away is sent a copy later.
+    /// Checks that every reachable member has `bytes` of free disk space.
     ///
     /// # Errors
-    /// `Busy` (`BUSY_DISK`) where one has not: its node would stop in the middle.
+    /// `Busy` (`BUSY_DISK`) if one has not, because it would stop during the load.
     pub async fn check_free_space(&self, bytes: u64) -> Result<()> {
         check(self.node_id(), self.consensus.database().free_bytes(), bytes)?;
         let others = self.consensus.members().into_iter().filter(|m| m.node_id != self.node_id());

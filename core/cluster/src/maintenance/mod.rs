@@ -1,4 +1,5 @@
-//! What a node notices by itself, tells, and mends: how the others are, what holds up the cluster, where replicas differ.
+//! Background work and operator actions: backups, events, metrics, replica checks, loads, and
+//! recovery from stuck commands.
 
 pub(super) mod backups;
 mod load;

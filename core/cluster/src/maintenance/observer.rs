@@ -1,5 +1,4 @@
-//! [`Observed`]: how a node and its cluster were when somebody last looked. What differs the next time are the
-//! events of `Node::events`.
+//! [`Observer`]: produces `Node::events` by comparing successive states of the node.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -15,11 +14,10 @@ use tracing::Instrument;
 
 use crate::ClusterCore;
 
-/// What changes without a change of the leader or the members is noticed by others, who call
-/// [`ClusterCore::observe`].
+/// A fallback only: components call [`Observer::observe`] after changes that Raft does not report.
 const MAX_WAIT: Duration = Duration::from_secs(3600);
 
-/// See the module's documentation.
+/// The state from which events are derived.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Observed {
     leader: Option<(String, u64)>,
@@ -32,7 +30,7 @@ pub struct Observed {
 }
 
 impl Observed {
-    /// What has happened since this.
+    /// The events that lead from `self` to `now`.
     fn diff(&self, now: &Observed) -> Vec<Event> {
         let mut events = Vec::new();
         if self.leader != now.leader {
@@ -60,8 +58,10 @@ impl Observed {
                 events.push(Event::new(EventKind::Halted, message).at(halted.index));
             }
             (Some(halted), None) => {
-                let message =
-                    format!("this node goes on beyond the command at log index {}", halted.index);
+                let message = format!(
+                    "this node has resumed after the command at log index {}",
+                    halted.index
+                );
                 events.push(Event::new(EventKind::Resumed, message).at(halted.index));
             }
             _ => {}
@@ -95,7 +95,7 @@ impl Observed {
         }
     }
 
-    /// The events for somebody who knows nothing but the members.
+    /// The events for a new subscriber.
     fn initial_events(&self) -> Vec<Event> {
         let before = Observed { members: self.members.clone(), ..Observed::default() };
         before.diff(self)
@@ -103,14 +103,14 @@ impl Observed {
 }
 
 impl ClusterCore {
-    /// Looks how things are, and tells what has changed. Never waits.
+    /// Emits events for all changes since the last call. Does no I/O.
     pub(crate) fn observe(&self) {
-        // Held meanwhile: events come in the order of what they tell.
+        // Holding the lock keeps the events in order.
         let mut before = self.observed.lock();
         let now = self.capture();
         for event in before.diff(&now) {
             if event.kind == EventKind::LeaderChanged && event.node_id.is_some() {
-                // One that was not heard for a while is no new one.
+                // Count by term, so that a reconnected leader is not a new election.
                 self.counters.elected(event.term.unwrap_or(0));
             }
             self.events.send(event);
@@ -133,7 +133,8 @@ impl ClusterCore {
         }
     }
 
-    /// What happens from now on, until `closing` ends; first who leads, and what is wrong.
+    /// Subscribes until `closing` ends. The stream starts with the current leader and any current
+    /// problems.
     pub fn subscribe(&self, closing: &Cancel) -> EventStream {
         self.observe();
         let observed = self.observed.lock();
@@ -141,7 +142,7 @@ impl ClusterCore {
     }
 }
 
-/// Starts the task of one node, which notices changes of the leader and of the members; it ends with it.
+/// Watches for leader and membership changes until the node stops.
 pub fn start(core: &Arc<ClusterCore>) {
     let weak: Weak<ClusterCore> = Arc::downgrade(core);
     let mut watch = core.consensus.watch_leader();
@@ -167,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn what_differs_is_told_once() {
+    fn each_change_emits_one_event() {
         let member = |id: &str, address: &str, role| (id.to_owned(), address.to_owned(), role);
         let before = Observed {
             leader: Some(("n1".into(), 1)),
@@ -207,7 +208,7 @@ mod tests {
         now.divergence = Some("n1 and n2".into());
         now.stopped = Some("the disk is full".into());
         now.halted = Some(Halted { index: 7, attempts: 2, reason: "killed".into() });
-        // Who comes now hears what is wrong; that there is no leader it sees by not hearing of one.
+        // A new subscriber gets the current problems, and no event for a missing leader.
         let initial_events = now.initial_events();
         assert_eq!(
             kinds(&initial_events),

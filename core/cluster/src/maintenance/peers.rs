@@ -1,6 +1,7 @@
-//! [`Peers`]: what the other members said when they were last asked. This node asks them every five seconds, and
-//! whenever a connection of theirs ends: whether they answer, how far they are, and what their clocks show (so
-//! that one leader whose clock is far ahead does not take the time of all commands with it).
+//! [`Peers`]: the reachability, progress and clock offset of the other members.
+//!
+//! They are polled every five seconds and whenever a connection closes. The offsets keep a leader
+//! with a fast clock from moving command time into the future.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -14,20 +15,20 @@ use tracing::Instrument;
 use crate::ClusterCore;
 use crate::consensus::MemberEntry;
 
-/// How often the members are asked.
+/// The interval at which members are pinged.
 const INTERVAL: Duration = Duration::from_secs(5);
-/// Connections that end together are one reason to ask.
+/// Connections that close within this time trigger one poll.
 const DEBOUNCE: Duration = Duration::from_millis(50);
 
-/// What a member said.
+/// A member's last ping response.
 #[derive(Debug, Clone)]
 pub(super) struct PeerHealth {
     pub applied_index: u64,
-    /// How long it took, with the connecting where that was necessary.
+    /// Includes connection setup, if that was needed.
     pub round_trip: Duration,
-    /// How far its clock is ahead of this node's, in microseconds, where it says.
+    /// How far its clock is ahead of this node's, in microseconds, if reported.
     pub clock_offset_us: Option<i64>,
-    /// The version of the library that it runs, where it says.
+    /// The version of the library that it runs, if reported.
     pub version: Option<String>,
 }
 
@@ -43,20 +44,20 @@ impl Peers {
         self.answers.lock().clone()
     }
 
-    /// A connection to this node has ended: somebody may have gone.
+    /// Requests an early poll after a connection has closed.
     pub(crate) fn poll_soon(&self) {
         self.wake.notify_one();
     }
 }
 
 impl ClusterCore {
-    /// Of the members that answered when they were last asked.
+    /// The longest round trip in the last poll.
     pub fn longest_round_trip(&self) -> Duration {
         let answers = self.peers.answers.lock();
         answers.values().flatten().map(|answer| answer.round_trip).max().unwrap_or_default()
     }
 
-    /// Asks all other members how they are.
+    /// Pings all other members and stores their responses.
     pub(crate) async fn poll_all(&self) {
         let others = self.consensus.members().into_iter().filter(|m| m.node_id != self.node_id());
         let asked = others.map(|m| async move {
@@ -85,7 +86,7 @@ impl ClusterCore {
     }
 }
 
-/// Starts the task of one node; it ends with it.
+/// Polls the other members until the node stops.
 pub fn start(core: &Arc<ClusterCore>) {
     let weak: Weak<ClusterCore> = Arc::downgrade(core);
     let wake = core.peers.wake.clone();

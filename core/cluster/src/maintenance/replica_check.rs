@@ -47,7 +47,7 @@ impl ReplicaCheck {
     }
 }
 
-/// Starts the tasks of one node; they end with it. Every node compares, whoever asked for it.
+/// Starts the comparison tasks. A node compares hashes even if it has no `interval` itself.
 pub fn start(core: &Arc<ClusterCore>, interval: Option<Duration>) {
     env::spawn(compare_hashes(Arc::downgrade(core)).in_current_span());
     if let Some(interval) = interval {

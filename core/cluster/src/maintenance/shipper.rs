@@ -1,8 +1,9 @@
-//! [`Shipper`]: writes bases and segments of the log while this node leads.
+//! [`Shipper`]: uploads bases and log segments while this node leads.
 //!
-//! A leader begins with a **survey**: it lists the store, and then makes sure that it leads, so that nobody who leads later
-//! has looked before it. It goes on where the store ends if its own log has that very point; otherwise it begins with a
-//! base. So it does after every failure. Only what is applied is sent: of that it is known whether it was taken back.
+//! After an election or a failure the leader **resyncs**: it lists the store and then confirms its
+//! leadership, which proves that no later leader listed it first. It continues from the end of the
+//! store if its log contains that point, and otherwise uploads a new base. Only applied entries are
+//! uploaded, because only then is it known whether they were voided.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -24,20 +25,20 @@ use crate::ClusterCore;
 use crate::archive::{Archive, Backups, Kind, Name, Point};
 use crate::consensus::integrity::startup_check::random_u64;
 
-/// A segment has so many bytes of entries, or one entry.
+/// The maximum size of a segment, unless one entry is larger.
 const SEGMENT: usize = 4 << 20;
-/// How often is looked at the least whether this node leads, and whether a base is due.
+/// The longest interval between checks for leadership and for a due base.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// Surveys without a reason are no closer than this. They notice what somebody has taken out of the store.
+/// The shortest interval of routine resyncs, which detect deleted objects.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
-/// The base is looked for as often, or once in the time of so many segments where that is sooner.
+/// Also check that the base exists after this many segment intervals.
 const SEGMENTS_PER_CHECK: u32 = 60;
-/// How long a base waits for a moment without open transactions, which it would end; the log goes on meanwhile.
+/// How long a base waits for open transactions, which copying would abort.
 const MAX_BASE_DELAY: Duration = Duration::from_secs(60);
 /// How long it may take to make sure that this node leads.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What is the same for all that a leader does after one survey.
+/// The context of a leader's uploads between two resyncs.
 #[derive(Clone)]
 struct LeaderTerm {
     core: Arc<ClusterCore>,
@@ -47,14 +48,14 @@ struct LeaderTerm {
     epoch: u64,
 }
 
-/// A base on its way.
+/// A base being uploaded.
 struct Upload {
     name: Name,
     cancel: Cancel,
     task: JoinHandle<Result<()>>,
 }
 
-/// See the module's documentation.
+/// The state of the backup task.
 pub(super) struct Shipper {
     leader: LeaderTerm,
     /// Where the log in the store ends, if this node can go on from there.
@@ -85,10 +86,10 @@ impl Shipper {
         }
     }
 
-    /// Ends with the node.
+    /// Runs until the node stops.
     pub(super) async fn run(mut self) {
         let core = self.leader.core.clone();
-        // Its failure, not that it is closed: then there is something left to do.
+        // Check only for failure: a closing node still makes a final upload.
         while core.consensus.failure().is_none() {
             let is_last = core.backups.closing.ended();
             if !core.is_leader() {
@@ -113,7 +114,7 @@ impl Shipper {
         }
     }
 
-    /// From one survey to the next. True where the node closes.
+    /// Uploads until the next resync is due. Returns true if the node is closing.
     async fn lead(&mut self) -> Result<bool> {
         let (core, options) = (self.leader.core.clone(), self.leader.options.clone());
         self.resync().await?;
@@ -137,7 +138,7 @@ impl Shipper {
                 shipped = Some(env::now());
                 match self.ship(core.consensus.database().applied_index()).await {
                     Ok(()) => self.logs.succeeded(&core),
-                    // What has taken long, and may still go well, is not given up for it.
+                    // Do not abort a running base upload because a segment failed.
                     Err(e) if self.upload.is_some() => self.logs.failed(&core, &e),
                     Err(e) => return Err(e),
                 }
@@ -205,7 +206,7 @@ impl Shipper {
     async fn is_due(&self) -> Result<bool> {
         let LeaderTerm { core, options, .. } = &self.leader;
         let Some(base) = &self.base else { return Ok(true) };
-        // Also where a clock was far ahead.
+        // The absolute difference also handles a base dated in the future.
         let age = Duration::from_micros(self.leader.now().abs_diff(base.made().unwrap_or(0)));
         if age < options.interval || !options.only_if_changed {
             return Ok(age >= options.interval);
@@ -241,7 +242,7 @@ impl Shipper {
                 (self.tip, self.base, self.has_base) = (None, None, false);
                 break;
             }
-            // With force an entry can be taken back that an earlier leader has applied, and sent as such.
+            // A forced void can cancel an entry that an earlier leader already uploaded as applied.
             let voids = entries.iter().any(|entry| entry.voids());
             let LeaderTerm { core, archive, options, .. } = &self.leader;
             let name = self.leader.name(Kind::Segment { from, is_early: !self.has_base }, to);
@@ -256,7 +257,7 @@ impl Shipper {
         Ok(())
     }
 
-    /// Copies the database, lets a segment end where the copy does, and sends that off.
+    /// Copies the database, ends a segment at the copy's index, and starts the upload.
     async fn begin_base(&mut self) -> Result<()> {
         let core = self.leader.core.clone();
         let cancel = Cancel::child([&core.backups.cancel]);
@@ -275,7 +276,7 @@ impl Shipper {
         let to = match self.tip.filter(|tip| tip.index == index) {
             Some(tip) => tip,
             None => {
-                // Where the log does not tell, it is a point that nothing else leads to.
+                // If the log is purged, use a random point that no segment leads to.
                 let unknown = Point { index, mark: random_u64()?, time: made };
                 let to = self.leader.point(index).await?.unwrap_or(unknown);
                 self.tip = self.leader.options.is_continuous().then_some(to);
@@ -291,7 +292,7 @@ impl Shipper {
         Ok(())
     }
 
-    /// Waits for the base that is on its way, if one is, and takes away what is not kept.
+    /// Waits for the running base upload, if any, and deletes expired backups.
     async fn end_base(&mut self) {
         let Some(upload) = &mut self.upload else { return };
         let uploaded = (&mut upload.task).await.unwrap_or_else(|_| Err(task_failed()));
@@ -322,7 +323,8 @@ impl LeaderTerm {
         consensus.is_leader() && consensus.term() == self.term && consensus.failure().is_none()
     }
 
-    /// Makes sure that nobody has led since this turn began, and that all is applied that anybody before has sent.
+    /// Confirms that this node still leads in this term and has applied everything that earlier
+    /// leaders uploaded.
     async fn confirm(&self) -> Result<()> {
         let consensus = &self.core.consensus;
         let confirmed = env::timeout(CONFIRM_TIMEOUT, async {
@@ -346,7 +348,7 @@ impl LeaderTerm {
         Name { cluster: self.core.cluster_id(), epoch: self.epoch, kind, to }
     }
 
-    /// Does what may block. Closing waits for it, also where nobody else does any more.
+    /// Runs `work` on the blocking pool. Shutdown waits for it even if this future is dropped.
     async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T> + Send + 'static,
@@ -356,7 +358,7 @@ impl LeaderTerm {
         done.map_or_else(|_| Err(task_failed()), |(done, _)| done)
     }
 
-    /// The point of this node's history at `index`; none where that is not applied, or the log does not tell any more.
+    /// The point at `index`, or `None` if that entry is unapplied or purged.
     async fn point(&self, index: u64) -> Result<Option<Point>> {
         let core = self.core.clone();
         self.run_blocking(move || {
@@ -394,7 +396,7 @@ impl LeaderTerm {
         let (file, ends) = (copy.file(), cancel.clone());
         let uploaded = async {
             self.run_blocking(move || check_copy(&file, &ends)).await?;
-            // That of a deposed leader must not take the place of a newer one.
+            // A deposed leader must not overwrite a newer base.
             self.archive
                 .write_base(&name, &copy.file(), &self.options, &cancel, self.confirm())
                 .await
@@ -408,7 +410,7 @@ impl LeaderTerm {
     }
 
     async fn prune(&self) -> Result<()> {
-        // What is there under other names is from before that was chosen.
+        // Keep objects written before `timestamped` was turned off.
         if !self.options.timestamped {
             return Ok(());
         }
@@ -417,13 +419,13 @@ impl LeaderTerm {
         if surplus.is_empty() {
             return Ok(());
         }
-        // A successor may go on from what this node takes for old.
+        // A newer leader may depend on objects that this node considers expired.
         self.confirm().await?;
         self.archive.remove(&surplus).await
     }
 }
 
-/// A copy of the database, in a folder that goes with this.
+/// A copy of the database, deleted on drop.
 struct TempCopy(PathBuf);
 
 impl TempCopy {
@@ -440,9 +442,9 @@ impl Drop for TempCopy {
     }
 }
 
-/// Without what a panic has said, which may be anything.
+/// Omits the panic message, which may contain secrets.
 pub(super) fn task_failed() -> Error {
     let message =
-        "work on a backup did not end: check the credentials and the options of the store";
+        "a backup task failed unexpectedly: check the credentials and the options of the store";
     Error::new(ErrorKind::Unavailable, "BACKUP_FAILED", message)
 }

@@ -1,4 +1,4 @@
-//! What a node says of itself and its cluster, without asking anybody and without waiting for a disk.
+//! [`Reporter`]: status and metrics, collected without network or disk I/O.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use tracing::Instrument;
 
 use crate::ClusterCore;
 
-/// How often the application's recorder is told.
+/// The interval of updates to the application's metrics recorder.
 const RECORD_INTERVAL: Duration = Duration::from_secs(2);
 
 impl ClusterCore {
@@ -68,7 +68,7 @@ impl ClusterCore {
         }
     }
 
-    /// All members, with what they said when they were last asked.
+    /// All members, with their last ping responses.
     pub(crate) fn known_members(&self) -> Vec<Member> {
         let answers = self.peers.answers();
         let lags = self.consensus.lags();
@@ -143,11 +143,11 @@ impl ClusterCore {
         text(&figures(&self.status(), &self.counted()))
     }
 
-    /// Tells the recorder that the application has installed.
+    /// Updates the application's metrics recorder.
     fn record_metrics(&self) {
         let mut recorded = self.recorded.lock();
         let figures = figures(&self.status(), &self.counted());
-        // Looked at now: whoever comes after the end must not bring its state back.
+        // Check under the lock, so that a late update cannot overwrite the final one.
         if self.stopped().is_none_or(|e| e.kind() != ErrorKind::Closed) {
             recorded.tell(&figures);
         }
@@ -158,9 +158,10 @@ impl ClusterCore {
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl ClusterCore {
-    /// Tells the recorder that the node is gone. It is the application's code: whatever it does, closing goes on.
+    /// Sends the final update. The recorder is application code, so it must not be able to block
+    /// shutdown.
     pub(crate) async fn record_end(&self) {
-        // Where the lock is taken it is being told, and may never come back.
+        // A running update holds the lock and may never return.
         let free = async {
             loop {
                 if let Some(recorded) =
@@ -180,12 +181,12 @@ impl ClusterCore {
         match env::timeout(FLUSH_TIMEOUT, flushed).await {
             Ok(Ok(())) => {}
             Ok(Err(e)) => tracing::warn!(error = %e, "the recorder of metrics failed"),
-            Err(_) => tracing::warn!("the recorder of metrics takes long: closing goes on"),
+            Err(_) => tracing::warn!("the metrics recorder timed out during shutdown"),
         }
     }
 }
 
-/// Starts the task that tells the application's recorder, if there is one; it ends with the node.
+/// Updates the application's recorder, if there is one, until the node stops.
 pub fn start(core: &Arc<ClusterCore>) {
     if !core.recorded.lock().begin(core.node_id()) {
         return;
@@ -194,7 +195,7 @@ pub fn start(core: &Arc<ClusterCore>) {
     let task = async move {
         while let Some(core) = weak.upgrade() {
             let stopped = core.stopped().is_some();
-            // It may wait, or panic.
+            // The recorder may block or panic.
             if let Err(e) = blocking::run(move || core.record_metrics()).await {
                 tracing::warn!(error = %e, "the recorder of metrics failed");
             }

@@ -1,5 +1,5 @@
-//! The way out for a command that no node can apply: it is voided on all of them. And a leader that has
-//! halted hands over to a voter that has not.
+//! [`ApplyRecovery`]: voids a command that no node can apply, and moves leadership away from a
+//! halted node.
 
 use std::time::Instant;
 
@@ -12,7 +12,7 @@ use crate::consensus::codec;
 use crate::proto::{self, Method};
 use crate::routing::leader::remaining_ms;
 
-/// What a member says when the leader asks it before a decision.
+/// A member's apply progress.
 struct MemberProgress {
     node_id: String,
     applied_index: u64,
@@ -20,7 +20,7 @@ struct MemberProgress {
 }
 
 impl ClusterCore {
-    /// Has the leader void the commands at log index `index`; returns the index of the decision.
+    /// Asks the leader to void the commands at log index `index`; returns the index of the decision.
     pub async fn void_on_leader(&self, index: u64, force: bool, deadline: Instant) -> Result<u64> {
         let request = proto::VoidRequest { index, force, timeout_ms: remaining_ms(deadline) };
         let local = || self.handle_void(index, force);
@@ -30,11 +30,10 @@ impl ClusterCore {
     /// Voids the commands at log index `index` on this node, which must lead.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_VOID`) where a node is known to have applied them.
+    /// `Config` (`CONFIG_VOID`) if a node is known to have applied them.
     pub(crate) async fn handle_void(&self, index: u64, force: bool) -> Result<u64> {
-        // Only the leader may answer, even where there is nothing to do; and what it has applied is
-        // known only once it knows that it leads.
-        // Not an entry of its own, which would be applied behind what holds everything up.
+        // Confirm leadership even for a no-op. Use a read index, because a barrier entry would
+        // queue behind the stuck command.
         let barrier = self.consensus.read_index().await?;
         let database = self.consensus.database();
         if database.voided().contains(&index) {
@@ -99,7 +98,7 @@ impl ClusterCore {
         futures_util::future::join_all(asked).await.into_iter().flatten().collect()
     }
 
-    /// Tries once more what is halted on this node.
+    /// Retries the halted entry on this node.
     pub async fn retry_apply(&self, deadline: Instant) -> Result<()> {
         if let Some(e) = self.stopped() {
             return Err(e);
@@ -109,7 +108,7 @@ impl ClusterCore {
             Err(Error::new(
                 ErrorKind::Timeout,
                 "TIMEOUT",
-                "what was held back is still being applied: status() shows how far it is",
+                "deferred entries are still being applied: status() shows the progress",
             ))
         })?;
         // Right after opening Raft may not have handed the entry over yet.

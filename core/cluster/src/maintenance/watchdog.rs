@@ -1,5 +1,5 @@
-//! Watches what is applied, while something is. A command that holds up the cluster for far longer than a write may is taken back on all nodes; how that is
-//! safe is told in [`Brake`](quorumlite_sqlite::Brake).
+//! The apply watchdog: voids a command on all nodes when it has run for far longer than a write
+//! may.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -13,11 +13,11 @@ use crate::ClusterCore;
 use crate::consensus::{MemberEntry, codec};
 use crate::proto::{self, Method};
 
-/// How often is looked at what is applied.
+/// The interval of checks while entries are being applied.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a member may take to answer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
-/// So often is tried to take back one entry: each decision is an entry that waits behind it.
+/// The maximum attempts to void one entry. Each adds an entry that queues behind it.
 const ATTEMPTS: u32 = 3;
 
 /// What has been tried.
@@ -28,7 +28,7 @@ struct Attempts {
 }
 
 impl ClusterCore {
-    /// Tries a few times to take back the entry `index`, whose command this node has been applying for long.
+    /// Makes one attempt to void the long-running entry `index`.
     async fn try_void_running(&self, index: u64, attempts: &mut Attempts) {
         if attempts.index != index {
             *attempts = Attempts { index, count: 0 };
@@ -36,25 +36,27 @@ impl ClusterCore {
         if !self.is_leader() || attempts.count == ATTEMPTS {
             return;
         }
-        // Before anybody holds anything: that costs an entry.
+        // Check first, because releasing a hold costs an entry.
         if let Err(why) = self.check_voidable(index).await {
-            tracing::warn!(index, "a command holds up this node and is not taken back: {why}");
+            tracing::warn!(index, "a command blocks this node and cannot be voided: {why}");
             return;
         }
         attempts.count += 1;
         match self.void_running(index).await {
             Ok(at) => {
-                tracing::warn!(index, at, "a command that held up the cluster was taken back")
+                tracing::warn!(index, at, "a command that blocked the cluster was voided")
             }
-            Err(why) => tracing::warn!(index, "a command that holds up the cluster goes on: {why}"),
+            Err(why) => {
+                tracing::warn!(index, "a command that blocks the cluster keeps running: {why}")
+            }
         }
     }
 
-    /// Takes back the entry `index`, which this node, the leader, is applying, unless another one may have
-    /// applied it. Gives the index of the decision.
+    /// Voids the entry `index` that this leader is applying, unless another node may have applied
+    /// it. Returns the index of the decision.
     ///
     /// # Errors
-    /// Why not.
+    /// The reason why it was not voided.
     pub(super) async fn void_running(&self, index: u64) -> Result<u64, String> {
         let others = self.check_voidable(index).await?;
         let hold = self.consensus.hold(index).ok_or("this node does not lead any more")?;
@@ -64,7 +66,7 @@ impl ClusterCore {
         let request = proto::HoldRequest { index, term: hold.term, after: hold.after };
         let asked = others.iter().map(|member| self.is_held_by(member, request));
         let held = futures_util::future::join_all(asked).await.into_iter().all(|held| held);
-        // Whoever came meanwhile was not asked.
+        // A member that joined meanwhile was not asked.
         let voids = held && self.consensus.is_unanswered(index);
         let decided = self.consensus.decide(hold, voids).await;
         match voids {
@@ -73,10 +75,10 @@ impl ClusterCore {
         }
     }
 
-    /// The members that must agree; those that are away are none of them where their logs end before it.
+    /// The members that must agree. An unreachable member is exempt if its log ends before `index`.
     async fn check_voidable(&self, index: u64) -> Result<Vec<MemberEntry>, String> {
         if !self.consensus.is_unanswered(index) {
-            return Err("members have come or gone since it was written".to_owned());
+            return Err("the membership has changed since it was written".to_owned());
         }
         let mut asked = Vec::new();
         for member in self.consensus.members() {
@@ -107,8 +109,8 @@ impl ClusterCore {
     }
 }
 
-/// Starts the task of one node; it ends with it. `bound`: what a command may use, if not what its budget
-/// stands for.
+/// Runs the watchdog until the node stops. `bound` overrides the time limit derived from a
+/// command's budget.
 pub fn start(core: &Arc<ClusterCore>, bound: Option<Duration>) {
     let weak: Weak<ClusterCore> = Arc::downgrade(core);
     let mut queued_index = core.consensus.queued_index();

@@ -1,7 +1,8 @@
-//! Joining, on the side of the leader: what a node that wants to be a member may change.
+//! The leader's side of a join.
 //!
-//! A request may arrive late, twice, or from a process that has gone. So none of them changes a member of
-//! another data directory, unless it names that one, and a node is let in only while it answers.
+//! A request may be late, duplicated, or from a process that has exited. So it changes a member
+//! with another directory only if it names that directory, and a node is admitted only while it
+//! responds.
 
 use std::time::Duration;
 
@@ -16,22 +17,22 @@ use crate::consensus::member::{directory_from_proto, directory_to_proto};
 use crate::consensus::{CurrentMembership, MemberChange, MemberEntry, MemberInfo};
 use crate::{ClusterCore, proto};
 
-/// How long the leader tries to reach a node that it is to let in: a new connection takes some round trips.
+/// The timeout for reaching a joining node, including connection setup.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 impl ClusterCore {
-    /// Carries out a join on this node, which must lead: see [`proto::JoinRequest`]. Others may join and leave
+    /// Executes a join on this node, which must lead: see [`proto::JoinRequest`]. Others may join and leave
     /// while this one catches up.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_NODE_ID`) where the name belongs to another node that is alive, `Conflict`
-    /// (`MEMBER_REPLACED`) where it belongs to another directory by now, `Forbidden` (`FORBIDDEN_REMOVED`)
-    /// where the node was removed, `Corruption` where its data is not that of the cluster.
+    /// `Config` (`CONFIG_NODE_ID`) if the name belongs to another node that is alive, `Conflict`
+    /// (`MEMBER_REPLACED`) if it belongs to another directory by now, `Forbidden` (`FORBIDDEN_REMOVED`)
+    /// where the node was removed, `Corruption` if its data is not that of the cluster.
     pub(crate) async fn handle_join(
         &self,
         request: &proto::JoinRequest,
     ) -> Result<proto::MemberResponse> {
-        // Only the leader may answer, even where there is nothing to do.
+        // Confirm leadership even for a no-op.
         let mut index = self.consensus.log_barrier().await?;
         if self.identity.level() == 0 {
             return Err(no_level_yet());
@@ -66,13 +67,13 @@ impl ClusterCore {
             let update =
                 |joining| MemberChange::Set(id.clone(), MemberInfo { joining, ..info.clone() });
             let changes = match (info.wanted, member.role) {
-                // The cluster has the voters that it keeps.
+                // The cluster already has its target number of voters.
                 _ if info.joining && !has_voter_slot(&seen) => vec![update(false)],
                 (Role::Voter, Role::Learner) if info.joining => {
                     if !stored {
                         self.consensus.wait_until_stored(&seen, id, index).await?;
                         stored = true;
-                        // A lot may have happened meanwhile.
+                        // Leadership may have changed during the wait.
                         self.consensus.check_leader()?;
                         continue;
                     }
@@ -82,7 +83,8 @@ impl ClusterCore {
                     self.check_quorum_without(id, &seen).await?;
                     vec![MemberChange::Demote(id.clone())]
                 }
-                // An earlier request has begun the change. Who is told that it is in counts on being able to lose a voter.
+                // Complete an earlier request's change first: after a join, the caller relies on
+                // the new quorum.
                 _ if seen.is_joint() => Vec::new(),
                 _ => return Ok(proto::MemberResponse { index, listed: None }),
             };
@@ -92,7 +94,8 @@ impl ClusterCore {
         }
     }
 
-    /// Removes the earlier member whose directory the request names, and says who has the name then.
+    /// Removes the earlier member that the request names, and returns the current owner of the
+    /// name.
     async fn remove_predecessor(
         &self,
         request: &proto::JoinRequest,
@@ -124,8 +127,8 @@ impl ClusterCore {
         }
     }
 
-    /// Whether the node that asks is the one of its name: it must answer where it says that it is, and nobody
-    /// may answer where the membership says so. Two directories with one name would push each other out.
+    /// Verifies that the requester responds at its address and that no other instance responds at
+    /// the listed one. Two directories with one name would keep evicting each other.
     async fn refuse_if_elsewhere(
         &self,
         request: &proto::JoinRequest,
@@ -204,8 +207,8 @@ impl ClusterCore {
     }
 }
 
-/// What the membership says of a member after its node was opened anew. A role that a call gave it stays until
-/// it is opened with another one.
+/// A member's metadata after it reopens. A role set by a call persists until the `role` option
+/// changes.
 fn updated(member: &MemberEntry, request: &proto::JoinRequest) -> Result<MemberInfo> {
     let directory = directory_from_proto(&request.directory)?;
     if member.info.directory.is_some_and(|id| directory != Some(id)) {

@@ -1,8 +1,8 @@
-//! What an application changes about the members: who votes, who goes, how many voters the cluster keeps.
+//! Promotion, demotion, removal and the voter policy.
 //!
-//! Whoever asks for a change first learns from the leader which data directory has the name, and then asks for
-//! the change of that one. So a request that arrives late, or again since its answer got lost, changes nobody
-//! who has taken the name since, and is no error.
+//! The caller first gets the member's directory ID from the leader, then requests the change for
+//! that directory. A late or repeated request is therefore harmless, even if another node has taken
+//! the name.
 
 use std::time::Instant;
 
@@ -18,12 +18,12 @@ use crate::proto::{self, Method};
 use crate::routing::leader::remaining_ms;
 
 impl ClusterCore {
-    /// Has the leader carry out `method` (`Promote`, `Demote` or `RemoveMember`) for a member; returns the log
+    /// Asks the leader to execute `method` (`Promote`, `Demote` or `RemoveMember`) for a member; returns the log
     /// index at which it was done.
     ///
     /// # Errors
-    /// `Config`: `CONFIG_MEMBER` where there is no such member, `CONFIG_QUORUM` where too few voters would
-    /// answer then, `CONFIG_LAST_VOTER`, `CONFIG_VOTERS` where the cluster has as many as it keeps.
+    /// `Config`: `CONFIG_MEMBER` if there is no such member, `CONFIG_QUORUM` if too few voters would
+    /// answer then, `CONFIG_LAST_VOTER`, `CONFIG_VOTERS` if the cluster has as many as it keeps.
     pub async fn change_member(
         &self,
         method: Method,
@@ -38,7 +38,7 @@ impl ClusterCore {
         }
     }
 
-    /// Has the leader remove this node, where it is a member.
+    /// Asks the leader to remove this node, where it is a member.
     pub async fn leave(&self, force: bool, deadline: Instant) -> Result<()> {
         if self.removed().is_some() {
             return Ok(());
@@ -53,7 +53,7 @@ impl ClusterCore {
         };
         if let Some(me) = members.iter().find(is_me) {
             let left = self.change_listed(Method::RemoveMember, me, force, deadline).await;
-            // It may have learned of it before the answer came.
+            // The node may learn of its removal before the response arrives.
             if left.is_err() && self.removed().is_some() {
                 return Ok(());
             }
@@ -94,13 +94,13 @@ impl ClusterCore {
         Ok(self.consensus.current_membership().await?.to_proto())
     }
 
-    /// Carries out a change on this node, which must lead: see [`ClusterCore::change_member`].
+    /// Executes a change on this node, which must lead: see [`ClusterCore::change_member`].
     pub async fn handle_change(
         &self,
         method: Method,
         request: &proto::MemberRequest,
     ) -> Result<u64> {
-        // Only the leader may answer, even where there is nothing to do.
+        // Confirm leadership even for a no-op.
         let index = self.consensus.log_barrier().await?;
         let id = &request.node_id;
         let mut stored = false;
@@ -150,7 +150,7 @@ impl ClusterCore {
                     self.check_quorum_without(id, &seen).await?;
                 }
                 if id == self.node_id() && seen.voters() > 1 {
-                    // The next leader does it, without a pause for the others.
+                    // Let the next leader make the change, which avoids an election timeout.
                     self.consensus.step_down().await;
                     self.consensus.check_leader()?;
                 }
@@ -205,7 +205,7 @@ impl ClusterCore {
         ))
     }
 
-    /// Has the leader set how the cluster keeps its voters.
+    /// Sets the voter policy through the leader.
     pub async fn keep_voters(&self, policy: Option<VoterPolicy>, deadline: Instant) -> Result<u64> {
         let request = proto::KeepVotersRequest {
             policy: policy.as_ref().map(policy_to_proto),

@@ -1,5 +1,5 @@
-//! Raising the apply level of the cluster: the leader does it once all members run a build that knows more. From
-//! then on none of them can go back to an older one.
+//! [`VersionUpgrade`]: the leader raises the cluster feature version once all members support it.
+//! After that, no member can be downgraded.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -13,13 +13,13 @@ use tracing::Instrument;
 use crate::ClusterCore;
 use crate::consensus::{CurrentMembership, MemberEntry};
 
-/// How often the leader looks whether all members can do more...
+/// How often the leader checks the members' versions.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// ...and how often at least is looked whether this node leads, where nothing says that it has changed.
+/// The longest wait for a leader change.
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 
 impl ClusterCore {
-    /// From here on this node says to others at which level its cluster is.
+    /// Includes the cluster's feature version in later handshakes.
     pub(crate) fn publish_level(&self) {
         self.identity.follow_level(self.consensus.database().level());
     }
@@ -28,8 +28,8 @@ impl ClusterCore {
         self.consensus.level() < self.build().newest_level
     }
 
-    /// Raises the cluster, which this node must lead, to what all members know. Each is asked now: one that was
-    /// asked before may have been started anew since then, with an older build.
+    /// Raises the feature version to the newest that all members support. Leader only. Pings every
+    /// member, because one may have restarted with an older build.
     pub async fn raise_level(&self) -> Result<()> {
         while self.may_be_raised() {
             let seen = self.consensus.current_membership().await?;
@@ -45,10 +45,9 @@ impl ClusterCore {
         Ok(())
     }
 
-    /// The newest level that all know who are members, or with whom this cluster begins. None where that cannot
-    /// be said now.
+    /// The newest feature version that all members and initial peers support, or `None` if unknown.
     async fn level_for_all(&self, seen: &CurrentMembership) -> Option<u32> {
-        // An older build may be what can go on.
+        // A halted node may need a downgrade to continue.
         if self.consensus.database().halted().is_some() {
             return None;
         }
@@ -59,7 +58,7 @@ impl ClusterCore {
         let known = asked.into_iter().chain([Some(build.newest_level)]).min().flatten()?;
         let coming = self.supported_by_initial_peers(&members).await;
         if members.len() == 1 && coming.contains(&None) {
-            // All of them have met, and one is away again: it may know no more than this.
+            // An initial peer is unreachable, and may support only the oldest version.
             return Some(build.oldest_level);
         }
         Some(coming.into_iter().flatten().fold(known, u32::min))
@@ -67,7 +66,7 @@ impl ClusterCore {
 
     async fn newest_level_of(&self, member: &MemberEntry) -> Option<u32> {
         let pong = self.ping(&self.consensus.address_of(member), &member.node_id).await?;
-        // Versions that do not say know the first only.
+        // Builds that report no version support only the first.
         (pong.halted_index == 0).then_some(pong.newest_level.max(FIRST_LEVEL))
     }
 
@@ -82,14 +81,14 @@ impl ClusterCore {
         let others = self.initial_peers.iter().filter(is_other).cloned().collect();
         let handshakes = self.handshake_all(others).await.into_iter();
         handshakes
-            // One that says where it is has been a member.
+            // A peer that announces an address was already a member.
             .filter(|(_, hello)| hello.as_ref().map_or(true, |peer| peer.address.is_none()))
             .map(|(_, hello)| Some(hello.ok()?.build.newest_level))
             .collect()
     }
 }
 
-/// The error of a cluster that does not know yet at which level it begins.
+/// The error for a new cluster that has no feature version yet.
 pub(crate) fn no_level_yet() -> Error {
     Error::new(
         ErrorKind::Unavailable,
@@ -98,7 +97,7 @@ pub(crate) fn no_level_yet() -> Error {
     )
 }
 
-/// Starts the task of one node; it ends with it, or once the cluster is where this build can go.
+/// Runs until the node stops or the cluster reaches this build's newest feature version.
 pub fn start(core: &Arc<ClusterCore>) {
     let weak: Weak<ClusterCore> = Arc::downgrade(core);
     let task = async move {
@@ -106,7 +105,7 @@ pub fn start(core: &Arc<ClusterCore>) {
             if !core.may_be_raised() {
                 return;
             }
-            // Before it is looked: nothing may change in between.
+            // Subscribe first, so that no change is missed.
             let mut leader_watch = core.consensus.watch_leader();
             if !core.is_leader() {
                 drop(core);

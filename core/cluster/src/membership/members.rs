@@ -22,10 +22,10 @@ impl ClusterCore {
         self.try_ping(address, node_id, PING_TIMEOUT).await.ok()
     }
 
-    /// Asks the node `node_id` at `address` how it is.
+    /// Pings the node `node_id` at `address`.
     ///
     /// # Errors
-    /// Why it does not answer; `Forbidden` where one of the two refuses the other.
+    /// Transport errors; `Forbidden` if either side rejects the other.
     pub(super) async fn try_ping(
         &self,
         address: &str,
@@ -39,8 +39,8 @@ impl ClusterCore {
         let method = Method::Ping as u32;
         let call = self.client.call(address, Some(node_id), Lane::Control, method, body, timeout);
         let answer = call.await;
-        // Every member pings every other, also one that sends it nothing of Raft's: so nobody keeps for long what
-        // the late hello of an earlier process has said.
+        // All members ping each other, so a stale address from a delayed handshake is soon
+        // discarded everywhere.
         if let Err(CallError::NotSent(_)) = answer {
             self.consensus.forget_address(node_id, address);
         }
@@ -55,7 +55,7 @@ impl ClusterCore {
             || self.ping(&self.consensus.address_of(member), &member.node_id).await.is_some()
     }
 
-    /// All members, each asked how it is.
+    /// Pings all members and returns their state.
     pub async fn ping_members(&self) -> Vec<Member> {
         self.poll_all().await;
         self.known_members()
@@ -79,7 +79,7 @@ impl ClusterCore {
         Ok(())
     }
 
-    /// The shared barrier of linearizable reads, tried again while there is time.
+    /// Gets a read index from the shared barrier, retrying until `deadline`.
     pub async fn shared_read_index(&self, deadline: Instant) -> Result<u64> {
         loop {
             match env::timeout_at(deadline, self.barrier.index()).await {

@@ -1,4 +1,5 @@
-//! Who belongs to the cluster, who votes, and which builds may take part: changed on the leader, asked for anywhere.
+//! Changes to the members, their roles and the cluster feature version. Any node can request one;
+//! the leader executes it.
 
 mod admission;
 mod changes;

@@ -1,6 +1,7 @@
-//! How a node learns that it was removed. Whoever removes it cannot tell it: from then on it is sent nothing
-//! any more. But the members say at each ping which membership they know, and whether this node is in it; who
-//! hears of no leader asks them.
+//! Detects that this node was removed.
+//!
+//! The leader sends nothing to a removed node. But each ping response says whether the sender is in
+//! the committed membership, so a node without a leader pings the others.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -11,17 +12,17 @@ use quorumlite_base::sync::Mutex;
 
 use crate::{ClusterCore, proto};
 
-/// How often a member that starts again, and hears of no leader, asks the others.
+/// How often a restarting member asks whether it was removed.
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// How often is looked whether there is a leader.
+/// The interval of checks for a leader.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The term and index of a committed membership without this node; none where there is none.
+/// The term and index of a committed membership without this node; none if there is none.
 #[derive(Default)]
 pub struct Removal(Mutex<Option<(u64, u64)>>);
 
 impl ClusterCore {
-    /// That this node is no member any more, if that is so.
+    /// An error if this node was removed from the cluster.
     pub(crate) fn removed(&self) -> Option<Error> {
         let without = (*self.removal.0.lock())?;
         // It may have joined again.
@@ -31,7 +32,7 @@ impl ClusterCore {
         }
     }
 
-    /// Takes in what another member has said of the membership.
+    /// Records a removal reported in a ping response.
     pub(super) fn record_membership(&self, pong: &proto::PingResponse) {
         let Some(known) = pong.membership else { return };
         // A node that joins is not in the memberships before that.
@@ -45,7 +46,7 @@ impl ClusterCore {
         }
     }
 
-    /// This node was removed at the log index `index`, as it had asked for.
+    /// Records that this node left the cluster at `index`.
     pub(super) fn left_at(&self, index: u64) {
         *self.removal.0.lock() = Some((self.consensus.term(), index));
     }
@@ -68,7 +69,7 @@ impl ClusterCore {
     }
 }
 
-/// Starts the task of one node; it ends with it.
+/// Checks for removal until the node stops.
 pub fn start(core: &Arc<ClusterCore>) {
     let weak: Weak<ClusterCore> = Arc::downgrade(core);
     env::spawn(async move {

@@ -1,4 +1,4 @@
-//! Handing the leadership to a certain voter.
+//! Leadership transfer to a named voter.
 
 use std::time::{Duration, Instant};
 
@@ -12,15 +12,15 @@ use crate::consensus::codec;
 use crate::proto::{self, Method};
 use crate::routing::leader::remaining_ms;
 
-/// How often is looked who leads, while nothing else says that it has changed.
+/// The longest interval between checks for the new leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl ClusterCore {
     /// Hands leadership over and waits until the new leader is known. It is asked for once.
     ///
     /// # Errors
-    /// `Config` where the voter cannot lead now (`CONFIG_TRANSFER`) or there is no such member
-    /// (`CONFIG_MEMBER`), `Unavailable` (`TRANSFER_FAILED`) where it did not take over.
+    /// `Config` if the voter cannot lead now (`CONFIG_TRANSFER`) or there is no such member
+    /// (`CONFIG_MEMBER`), `Unavailable` (`TRANSFER_FAILED`) if it did not take over.
     pub async fn transfer_leadership(&self, node_id: &str, deadline: Instant) -> Result<()> {
         let request = proto::MemberRequest {
             node_id: node_id.to_owned(),
@@ -36,7 +36,7 @@ impl ClusterCore {
             let why = match self.consensus.leader() {
                 Some(leader) if leader == node_id => return Ok(()),
                 Some(leader) if now > term => format!("{leader} leads now"),
-                _ if env::now() >= deadline => "nobody has in time".to_owned(),
+                _ if env::now() >= deadline => "no leader was elected in time".to_owned(),
                 _ => {
                     watch.changed(deadline.min(env::now() + POLL_INTERVAL)).await;
                     if let Some(e) = self.stopped() {

@@ -1,8 +1,8 @@
-//! Who should vote: the decision of a leader whose cluster keeps its voters by itself, as a function of what
-//! it knows. It makes one change at a time, and none after which the voters that answer are no majority.
+//! Chooses the next change of voters, as a pure function.
 //!
-//! It comes to rest: every change brings the number of voters closer to what it should be, or else leaves
-//! fewer voters that are away, or else spreads them better, or else has fewer of them stand in for others.
+//! After each change the reachable voters are still a majority. The changes terminate, because each
+//! improves one of these, in order: the number of voters, the number of failed voters, their spread
+//! over failure domains, the number of substitutes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,17 +16,17 @@ pub(super) struct Candidate {
     pub(super) votes: bool,
     /// Whether it is the leader itself.
     pub(super) leads: bool,
-    /// Whether it is to vote when it is needed; others stay learners.
+    /// Whether it may be promoted.
     pub(super) may_vote: bool,
     /// Empty: it fails alone.
     pub(super) failure_domain: String,
-    /// In whose place it votes.
+    /// The failed voter that it replaces.
     pub(super) substitute_for: Option<String>,
     /// Whether it answers.
     pub(super) reachable: bool,
     /// How long that has been so.
     pub(super) since: Duration,
-    /// Whether it has the log, but for its end.
+    /// Whether it is close to the end of the log.
     pub(super) caught_up: bool,
 }
 
@@ -37,7 +37,7 @@ pub(super) enum Choice {
     Promote(String),
     /// A voter becomes a learner.
     Demote(String),
-    /// Both at once. `replaces`: the member in whose place it votes from then on, if in anybody's.
+    /// Swaps a voter and a learner. `replaces` is the member that the new voter substitutes for.
     Replace { voter: String, by: String, replaces: Option<String> },
     /// A member that was away for long is removed.
     Remove(String),
@@ -74,7 +74,7 @@ pub(super) fn choose(members: &[Candidate], policy: &VoterPolicy) -> Option<Choi
         spread(members, &voters, policy),
         remove_failed(members, policy),
     ];
-    // They keep to that by themselves; whoever adds one cannot forget it.
+    // Enforce the invariant in one place, although each rule already respects it.
     choices.into_iter().flatten().find(|choice| is_quorum(&after(members, choice)))
 }
 
@@ -82,7 +82,7 @@ fn is_quorum(voters: &[&Candidate]) -> bool {
     voters.iter().filter(|m| m.reachable).count() > voters.len() / 2
 }
 
-/// The voters that there are once a choice is carried out.
+/// The voters that there are once a choice is executed.
 fn after<'a>(members: &'a [Candidate], choice: &Choice) -> Vec<&'a Candidate> {
     let votes = |m: &&Candidate| match choice {
         Choice::Promote(id) => m.votes || m.node_id == *id,
@@ -96,7 +96,7 @@ fn after<'a>(members: &'a [Candidate], choice: &Choice) -> Vec<&'a Candidate> {
 fn imbalance(voters: &[&Candidate]) -> usize {
     let mut domains = BTreeMap::<_, usize>::new();
     for m in voters {
-        // One without a label shares nothing with anybody.
+        // A member without a label is its own domain.
         let alone = if m.failure_domain.is_empty() { m.node_id.as_str() } else { "" };
         *domains.entry((m.failure_domain.as_str(), alone)).or_default() += 1;
     }
@@ -135,14 +135,13 @@ fn replace_failed(
     let replace = |m: &Candidate| Choice::Replace {
         voter: away.node_id.clone(),
         by: m.node_id.clone(),
-        // Whoever comes back to its own seat stands in for nobody.
+        // A member does not substitute for itself.
         replaces: Some(replaces.clone()).filter(|replaces| *replaces != m.node_id),
     };
     best(members, ready.map(replace))
 }
 
-/// A member that is back votes again in place of the one that stood in for it, unless the voters are spread
-/// better as they are.
+/// Swaps a recovered member with its substitute, unless that worsens the spread.
 fn reinstate(members: &[Candidate], voters: &[&Candidate], policy: &VoterPolicy) -> Option<Choice> {
     let back = |substitute: &&Candidate| {
         let owner = substitute.substitute_for.as_ref()?;

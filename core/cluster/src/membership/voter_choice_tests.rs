@@ -5,7 +5,7 @@ use super::*;
 
 const LONG: Duration = Duration::from_secs(60);
 
-/// A member of which nothing is amiss.
+/// A healthy member.
 fn member(node_id: &str, votes: bool) -> Candidate {
     Candidate {
         node_id: node_id.to_owned(),
@@ -86,7 +86,7 @@ fn a_voter_that_was_away_for_long_is_replaced_by_a_learner_that_has_the_log() {
 }
 
 #[test]
-fn who_comes_back_gets_its_vote_back_after_a_while() {
+fn a_recovered_voter_is_reinstated_after_a_delay() {
     let policy = VoterPolicy::new(3);
     let mut members = cluster(4, 3);
     away(&mut members[1], LONG);
@@ -98,7 +98,7 @@ fn who_comes_back_gets_its_vote_back_after_a_while() {
     assert_eq!(choose(&members, &policy), None, "it may go again");
     members[1].since = LONG;
     assert_eq!(choose(&members, &policy), replace("n4", "n2", None));
-    // A deputy that goes too is replaced in the same seat.
+    // The replacement of a failed substitute stands in for the original voter.
     away(&mut members[1], LONG);
     away(&mut members[3], LONG);
     members.push(member("n5", false));
@@ -127,7 +127,7 @@ fn voters_are_spread_over_failure_domains() {
     in_domains(&mut members, &["a", "b", "c", "a", "c"]);
     away(&mut members[2], LONG);
     assert_eq!(choose(&members, &policy), replace("n3", "n5", Some("n3")));
-    // A seat is not given back where that would crowd the voters.
+    // A member is not reinstated if that would worsen the spread.
     let mut members = cluster(4, 4);
     in_domains(&mut members, &["a", "b", "a", "c"]);
     (members[2].votes, members[3].substitute_for) = (false, Some("n3".to_owned()));
@@ -135,7 +135,7 @@ fn voters_are_spread_over_failure_domains() {
 }
 
 #[test]
-fn the_dead_are_removed_only_if_asked_to_and_never_a_voter() {
+fn only_failed_learners_are_removed_and_only_on_request() {
     let policy = VoterPolicy::new(3);
     let mut members = cluster(4, 3);
     away(&mut members[3], LONG);
@@ -158,7 +158,7 @@ fn without_a_majority_nothing_is_changed() {
 }
 
 #[test]
-fn a_member_that_comes_and_goes_moves_no_votes() {
+fn a_flapping_member_causes_no_changes() {
     let policy = VoterPolicy::new(3);
     for flapping in [1, 3] {
         let mut members = cluster(4, 3);

@@ -1,5 +1,5 @@
-//! The leader's task that keeps the cluster's voters, where it is told to: it watches who answers, and carries
-//! out one choice after the other. Each is made for one membership, and done only while there is no other.
+//! Automatic voter management: the leader tracks which members respond and applies one [`Choice`]
+//! at a time, provided that the membership has not changed meanwhile.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -14,9 +14,9 @@ use super::voter_choice::{Candidate, Choice, choose};
 use crate::ClusterCore;
 use crate::consensus::{CurrentMembership, LEADER_TIMEOUT, MemberChange, MemberInfo};
 
-/// How often the leader looks...
+/// How often the leader evaluates the voters.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// ...and how often at least is looked whether that is needed, where nothing says that it has changed.
+/// The longest wait for a change of leader or policy.
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 /// A learner that lacks more entries of the log than this is not given a vote.
 const MAX_PROMOTION_LAG: u64 = 64;
@@ -50,7 +50,7 @@ impl ClusterCore {
         }
         let changes = changes(&seen, &choice);
         if let Some(index) = self.consensus.change_members(&seen, changes).await? {
-            tracing::info!(?choice, index, "the cluster keeps its voters");
+            tracing::info!(?choice, index, "the voters were adjusted");
         }
         Ok(())
     }
@@ -108,13 +108,13 @@ fn changes(seen: &CurrentMembership, choice: &Choice) -> Vec<MemberChange> {
     }
 }
 
-/// Starts the task of one node; it ends with it.
+/// Manages the voters until the node stops.
 pub fn start(core: &Arc<ClusterCore>) {
     let weak: Weak<ClusterCore> = Arc::downgrade(core);
     env::spawn(async move {
         let mut watch = Liveness::default();
         while let Some(core) = weak.upgrade().filter(|core| core.stopped().is_none()) {
-            // Before it is looked: nothing may change in between.
+            // Subscribe first, so that no change is missed.
             let mut leader_watch = core.consensus.watch_leader();
             let Some(policy) = core.consensus.voter_policy().filter(|_| core.is_leader()) else {
                 watch.0.clear();
@@ -123,7 +123,7 @@ pub fn start(core: &Arc<ClusterCore>) {
                 continue;
             };
             if let Err(e) = core.keep_voters_once(&policy, &mut watch).await {
-                tracing::debug!(error = %e, "the voters are left as they are for now");
+                tracing::debug!(error = %e, "the voters could not be adjusted");
             }
             drop(core);
             env::sleep(POLL_INTERVAL).await;

@@ -1,4 +1,4 @@
-//! What the log holds of commands, and what comes of them.
+//! Commands in the log, and their results.
 
 /// One SQL value.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -36,10 +36,10 @@ pub struct Statement {
     pub named: bool,
 }
 
-/// One command: what one call of a client does, all or nothing.
+/// The statements of one client call, applied atomically.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Command {
-    /// 16 bytes: who asks.
+    /// The client ID, 16 bytes.
     #[prost(bytes = "vec", tag = "1")]
     pub client: Vec<u8>,
     #[prost(uint64, tag = "2")]
@@ -51,27 +51,27 @@ pub struct Command {
     pub seed: u64,
     #[prost(message, repeated, tag = "5")]
     pub statements: Vec<Statement>,
-    /// Of a transaction that was tried: one for each statement. Else empty. Only entries with a tag of their own
-    /// may hold such commands, as older versions would not look at this field.
+    /// One for each statement of a speculatively executed transaction; otherwise empty. Needs its
+    /// own entry kind, because older versions would ignore the field.
     #[prost(message, repeated, tag = "6")]
     pub steps: Vec<Step>,
-    /// As `steps`: only entries with a tag of their own may hold commands with a key.
+    /// Needs its own entry kind, like `steps`.
     #[prost(message, optional, tag = "7")]
     pub key: Option<Key>,
 }
 
-/// An idempotency key; see `sqlite/apply/keys.rs`.
+/// An idempotency key.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Key {
-    /// 16 bytes that stand for it.
+    /// A 16-byte digest of the key.
     #[prost(bytes = "vec", tag = "1")]
     pub name: Vec<u8>,
-    /// 16 bytes that stand for the statements; zeros for a transaction.
+    /// A 16-byte digest of the statements; zeros for a transaction.
     #[prost(bytes = "vec", tag = "2")]
     pub request: Vec<u8>,
 }
 
-/// One statement of a transaction as it was tried, and what its caller saw.
+/// A speculatively executed statement, and the results that its caller observed.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Step {
     /// 0 runs the statement; 1 marks a savepoint, 2 returns to the last one, 3 releases it.
@@ -82,29 +82,29 @@ pub struct Step {
     pub timestamp_us: i64,
     #[prost(fixed64, tag = "3")]
     pub seed: u64,
-    /// 16 bytes that stand for its error; empty where it succeeded.
+    /// A 16-byte digest of the error; empty on success.
     #[prost(bytes = "vec", tag = "4")]
     pub error: Vec<u8>,
-    /// 16 bytes that stand for its rows, where these were looked at.
+    /// A 16-byte digest of the rows, if the caller read them.
     #[prost(bytes = "vec", tag = "5")]
     pub rows: Vec<u8>,
     #[prost(uint64, optional, tag = "6")]
     pub rows_affected: Option<u64>,
     #[prost(sint64, optional, tag = "7")]
     pub last_insert_rowid: Option<i64>,
-    /// What it reads and writes.
+    /// The tables that it reads or writes.
     #[prost(string, repeated, tag = "8")]
     pub tables: Vec<String>,
-    /// Of a read: the log index right after which it need not run again.
+    /// A read is skipped if the commit directly follows this log index.
     #[prost(uint64, optional, tag = "9")]
     pub holds_after: Option<u64>,
-    /// Of a write: the functions of the application that it needs. Only entries with a tag of their own may hold such steps.
+    /// The user-defined functions that a write calls. Needs its own entry kind.
     #[prost(string, repeated, tag = "10")]
     pub functions: Vec<String>,
-    /// 16 bytes for each call of them, in ascending order: see `sqlite/apply/answers.rs`.
+    /// A 16-byte digest of each call, in ascending order.
     #[prost(bytes = "vec", tag = "11")]
     pub questions: Vec<u8>,
-    /// What each gave.
+    /// The result of each call.
     #[prost(message, repeated, tag = "12")]
     pub answers: Vec<Value>,
 }
@@ -122,10 +122,10 @@ pub struct CommandBatch {
     pub check_replicas: bool,
 }
 
-/// The body of an entry that takes back the commands of an earlier one, which nobody has applied.
+/// Voids the commands of an earlier entry that no node has applied.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct VoidEntry {
-    /// The log index of the earlier one; 0 where it was decided to take nothing back.
+    /// The index to void; 0 only releases holds.
     #[prost(uint64, tag = "1")]
     pub index: u64,
 }
@@ -141,7 +141,7 @@ pub struct ClockEntry {
 /// The body of an entry that raises the level of the cluster.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct LevelEntry {
-    /// What the entries after it mean.
+    /// The feature version of the following entries.
     #[prost(uint32, tag = "1")]
     pub level: u32,
 }
@@ -155,7 +155,7 @@ pub struct Rows {
     pub row_count: u64,
     #[prost(message, repeated, tag = "3")]
     pub values: Vec<Value>,
-    /// A NUL ends that of each column; empty where none has one, and from older versions.
+    /// Each column's type, terminated by NUL. Empty if no column has one.
     #[prost(string, tag = "4")]
     pub declared_types: String,
 }

@@ -1,11 +1,11 @@
-//! What replaces the whole content by that of a file.
+//! Replacing the database with a file.
 
 use bytes::Bytes;
 
-/// The body of an entry that carries out a step of a load.
+/// The body of an entry that executes a step of a load.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct LoadEntry {
-    /// Names the load; drawn by whoever began it.
+    /// A random ID of the load.
     #[prost(fixed64, tag = "1")]
     pub load: u64,
     #[prost(oneof = "load_entry::Act", tags = "2, 3, 4")]
@@ -28,10 +28,10 @@ pub(crate) mod load_entry {
     }
 }
 
-/// A piece of the file.
+/// A chunk of the file.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct LoadChunk {
-    /// Its place, from 0 on. The first one ends every other load.
+    /// Counts from 0. Chunk 0 aborts any other load.
     #[prost(uint64, tag = "1")]
     pub number: u64,
     /// LZ4 block with its uncompressed size in front.
@@ -42,18 +42,18 @@ pub struct LoadChunk {
     pub crc: u32,
 }
 
-/// All pieces are there: the file takes the place of the content.
+/// Replaces the database with the received chunks.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct LoadEnd {
     #[prost(uint64, tag = "1")]
     pub pieces: u64,
 }
 
-/// The pieces are forgotten.
+/// Discards the received chunks.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct LoadAbandoned {}
 
-/// Has the leader carry out a step.
+/// Asks the leader to execute a step.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct LoadRequest {
     #[prost(message, optional, tag = "1")]

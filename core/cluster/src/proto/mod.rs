@@ -15,7 +15,7 @@ pub use raft::*;
 pub use request::*;
 pub use snapshot::*;
 
-/// What is asked of a peer. The numbers are part of the wire format.
+/// An RPC method.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u32)]
 pub enum Method {

@@ -29,7 +29,7 @@ pub struct VoterSet {
     pub node_ids: Vec<String>,
 }
 
-/// What is said of a member; see `consensus::member`.
+/// A member's metadata; see `consensus::member`.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct MemberNode {
     #[prost(string, tag = "1")]
@@ -53,12 +53,12 @@ pub struct MemberNode {
     pub leaving: bool,
     #[prost(bool, tag = "9")]
     pub joining: bool,
-    /// What later versions add, as a message of theirs: handed on as it is, also by who changes the rest.
+    /// An encoded message with fields from newer versions, which older ones preserve.
     #[prost(bytes = "vec", tag = "10")]
     pub later: Vec<u8>,
 }
 
-/// How a cluster keeps its voters by itself.
+/// The policy for automatic voter management.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct VoterPolicy {
     #[prost(uint32, tag = "1")]
@@ -80,7 +80,7 @@ pub struct Membership {
     pub voter_policy: Option<VoterPolicy>,
 }
 
-/// One log entry; `body` as it lies in the log.
+/// A log entry, with its body as stored.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct Entry {
     #[prost(uint64, tag = "1")]
@@ -106,7 +106,7 @@ pub struct AppendRequest {
     #[prost(message, repeated, tag = "4")]
     pub entries: Vec<Entry>,
     /// How long before this message a quorum had followed the leader, in milliseconds; older nodes
-    /// do not tell.
+    /// omit it.
     #[prost(uint64, optional, tag = "5")]
     pub quorum_age_ms: Option<u64>,
     /// CRC32C of the commands at `prev_log_id`, in some of the messages without entries.
@@ -118,15 +118,15 @@ pub struct AppendRequest {
     /// As in [`VoteRequest`].
     #[prost(bytes = "vec", tag = "8")]
     pub directory: Vec<u8>,
-    /// When it was sent; older nodes do not tell.
+    /// When it was sent; older nodes omit it.
     #[prost(message, optional, tag = "9")]
     pub echo: Option<TimestampEcho>,
 }
 
-/// A reading of a follower's clock that comes back to it; see `consensus/echo.rs`.
+/// Returns a follower's timestamp to it; see `consensus/network/timestamps.rs`.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct TimestampEcho {
-    /// That of its last answer, where there was one lately.
+    /// From the follower's last response, if that is recent.
     #[prost(fixed64, optional, tag = "1")]
     pub timestamp: Option<u64>,
     /// For how long the leader has had it.
@@ -160,7 +160,7 @@ pub struct VoteRequest {
     pub leadership_transfer: bool,
     #[prost(bool, tag = "4")]
     pub pre_vote: bool,
-    /// The data directory that is meant, by the membership of the sender; empty from older versions.
+    /// The recipient's directory ID in the sender's membership; empty from older versions.
     #[prost(bytes = "vec", tag = "5")]
     pub directory: Vec<u8>,
 }

@@ -1,22 +1,22 @@
-//! What members ask of each other, beside Raft, and the answers.
+//! Requests between members other than Raft's, and their responses.
 
 use quorumlite_transport::WireError;
 
 use super::{Command, ExecuteResult, LogId, Rows, Statement, VoterPolicy};
 
-/// A write on its way to the leader.
+/// A write forwarded to the leader.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ExecuteRequest {
     #[prost(message, optional, tag = "1")]
     pub command: Option<Command>,
     #[prost(uint64, tag = "2")]
     pub timeout_ms: u64,
-    /// The turn in which it is proposed; 0 for none.
+    /// Its write reservation, or 0.
     #[prost(fixed64, tag = "3")]
     pub reservation: u64,
 }
 
-/// Writes on their way to the leader, to be carried out one after the other, each for itself.
+/// Independent writes forwarded to the leader, to be applied in order.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct GroupRequest {
     #[prost(message, repeated, tag = "1")]
@@ -32,7 +32,7 @@ pub struct GroupResponse {
     pub results: Vec<GroupResult>,
 }
 
-/// What one of them did, or why it did nothing.
+/// The result or error of one write.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct GroupResult {
     #[prost(message, optional, tag = "1")]
@@ -41,13 +41,13 @@ pub struct GroupResult {
     pub error: Option<WireError>,
 }
 
-/// A transaction asks for a turn, or ends it.
+/// Requests or releases a write reservation.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ReservationRequest {
-    /// Chosen by who asks; never 0.
+    /// A nonzero ID chosen by the sender.
     #[prost(fixed64, tag = "1")]
     pub reservation: u64,
-    /// Who asks.
+    /// The sender.
     #[prost(string, tag = "2")]
     pub node_id: String,
     #[prost(uint64, tag = "3")]
@@ -61,14 +61,14 @@ pub struct ExecuteResponse {
     pub results: Vec<ExecuteResult>,
 }
 
-/// A read on its way to the leader.
+/// A read forwarded to the leader.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct QueryRequest {
     #[prost(message, optional, tag = "1")]
     pub statement: Option<Statement>,
     #[prost(uint64, tag = "2")]
     pub timeout_ms: u64,
-    /// Names the read in a [`CancelRequest`]; 0 where none will come.
+    /// Names the read in a [`CancelRequest`]; 0 if none will come.
     #[prost(fixed64, tag = "3")]
     pub read: u64,
     /// The log index that its session has seen; 0 from older versions.
@@ -76,7 +76,7 @@ pub struct QueryRequest {
     pub after: u64,
 }
 
-/// Nobody waits for a read any more.
+/// Cancels a forwarded read.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct CancelRequest {
     #[prost(fixed64, tag = "1")]
@@ -92,14 +92,14 @@ pub struct QueryResponse {
     pub index: u64,
 }
 
-/// A question for the leader that has a deadline and nothing else.
+/// A request that has only a timeout.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct BarrierRequest {
     #[prost(uint64, tag = "1")]
     pub timeout_ms: u64,
 }
 
-/// A [`BarrierRequest`] for a read index. A leader that does not know the rest asks the other voters.
+/// Extends `BarrierRequest` with a follower's acknowledgement, which a leader may ignore.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ReadIndexRequest {
     #[prost(uint64, tag = "1")]
@@ -107,7 +107,7 @@ pub struct ReadIndexRequest {
     /// The term of the node that asks, after the read began.
     #[prost(uint64, tag = "2")]
     pub term: u64,
-    /// The id of its data directory; empty where it says nothing of itself.
+    /// The sender's directory ID; empty if there is no acknowledgement.
     #[prost(bytes = "vec", tag = "3")]
     pub directory: Vec<u8>,
 }
@@ -140,14 +140,14 @@ pub struct JoinRequest {
     /// The id of the node's data directory.
     #[prost(bytes = "vec", tag = "7")]
     pub directory: Vec<u8>,
-    /// The label of what fails together with it.
+    /// Members with the same label may fail together.
     #[prost(string, tag = "8")]
     pub failure_domain: String,
     /// With `prepare`: the directory of the earlier member, which the node was told before. No other one
     /// is removed.
     #[prost(bytes = "vec", optional, tag = "9")]
     pub replaces: Option<Vec<u8>>,
-    /// The node was not told to join: it only wants to be what it is already, elsewhere or in another role.
+    /// Only update an existing member's address or role; do not add the node.
     #[prost(bool, tag = "10")]
     pub only_members: bool,
     /// The last entry that the node has applied, if any.
@@ -162,16 +162,16 @@ pub struct MemberRequest {
     pub node_id: String,
     #[prost(uint64, tag = "2")]
     pub timeout_ms: u64,
-    /// The id of the member's data directory, as the membership said it when the change was asked for. Who
-    /// has the name by now may be another one.
+    /// The member's directory ID at the time of the request. Another node may have taken the name
+    /// since.
     #[prost(bytes = "vec", tag = "3")]
     pub directory: Vec<u8>,
-    /// Also where the voters that answer are no majority then.
+    /// Proceed even if the reachable voters would not be a majority.
     #[prost(bool, tag = "4")]
     pub force: bool,
 }
 
-/// How the cluster is to keep its voters; not by itself where there is no policy.
+/// Sets or clears the voter policy.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct KeepVotersRequest {
     #[prost(message, optional, tag = "1")]
@@ -180,12 +180,12 @@ pub struct KeepVotersRequest {
     pub timeout_ms: u64,
 }
 
-/// Take back the commands of a log entry that no node could apply.
+/// Voids the commands of an entry that no node could apply.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct VoidRequest {
     #[prost(uint64, tag = "1")]
     pub index: u64,
-    /// Whatever the members say that they have applied.
+    /// Proceed even if a member has applied the entry.
     #[prost(bool, tag = "2")]
     pub force: bool,
     #[prost(uint64, tag = "3")]
@@ -208,7 +208,7 @@ pub struct HoldRequest {
 /// The answer to [`HoldRequest`].
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct HoldResponse {
-    /// False where the entry may be committed already.
+    /// False if the entry may be committed already.
     #[prost(bool, tag = "1")]
     pub held: bool,
 }
@@ -223,7 +223,7 @@ pub struct MemberResponse {
     pub listed: Option<ListedMember>,
 }
 
-/// Whose a name is in the membership.
+/// The member that owns a name.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ListedMember {
     #[prost(bytes = "vec", tag = "1")]
@@ -232,7 +232,7 @@ pub struct ListedMember {
     pub votes: bool,
 }
 
-/// Who asks a node how it is.
+/// Identifies the sender of a ping.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PingRequest {
     #[prost(string, tag = "1")]
@@ -241,7 +241,7 @@ pub struct PingRequest {
     pub directory: Vec<u8>,
 }
 
-/// What a node answers when asked how it is.
+/// A node's health and progress.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct PingResponse {
     #[prost(uint64, tag = "1")]
@@ -249,37 +249,37 @@ pub struct PingResponse {
     /// See [`JoinRequest::instance`].
     #[prost(bytes = "vec", tag = "2")]
     pub instance: Vec<u8>,
-    /// The index before which the node has stopped applying; 0 where it has not.
+    /// The index before which the node has stopped applying; 0 if it has not.
     #[prost(uint64, tag = "3")]
     pub halted_index: u64,
-    /// Its wall clock, microseconds since 1970; 0 where it does not say.
+    /// Its wall clock, microseconds since 1970; 0 if it does not say.
     #[prost(sint64, tag = "4")]
     pub clock_us: i64,
     /// The last membership that the node knows to be committed...
     #[prost(message, optional, tag = "5")]
     pub membership: Option<LogId>,
-    /// ...and whether whoever asks is in it.
+    /// ...and whether it includes the sender.
     #[prost(bool, tag = "6")]
     pub listed: bool,
-    /// The newest apply level that the node knows; 0 where it does not say.
+    /// The newest apply level that the node knows; 0 if it does not say.
     #[prost(uint32, tag = "7")]
     pub newest_level: u32,
-    /// The version of the library; empty where the node does not say.
+    /// The version of the library; empty if the node does not say.
     #[prost(string, tag = "8")]
     pub version: String,
-    /// Bytes that are free where its database lies; 0 where the node does not say.
+    /// Free disk space; 0 if unknown.
     #[prost(uint64, tag = "9")]
     pub free_bytes: u64,
 }
 
-/// What is the hash of your content at this applied index?
+/// Requests the content hash at an applied index.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct HashRequest {
     #[prost(uint64, tag = "1")]
     pub index: u64,
 }
 
-/// The hash; empty where it is not known (yet).
+/// The hash; empty if it is not known (yet).
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct HashResponse {
     #[prost(string, tag = "1")]

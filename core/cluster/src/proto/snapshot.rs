@@ -24,7 +24,7 @@ pub struct SnapshotBegin {
     /// Bytes of a page.
     #[prost(uint32, tag = "7")]
     pub page_size: u32,
-    /// The apply level of the content; 0 where it is of none, and from older versions.
+    /// The apply level of the content; 0 if it is of none, and from older versions.
     #[prost(uint32, tag = "8")]
     pub level: u32,
     /// As in [`VoteRequest`](super::VoteRequest).
@@ -40,7 +40,7 @@ pub struct SnapshotBeginResponse {
     pub compare: bool,
 }
 
-/// Hashes of pages that lie one after the other: which of them does the receiver lack?
+/// Hashes of consecutive pages. The receiver replies with those that it lacks.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SnapshotPages {
     #[prost(fixed64, tag = "1")]
@@ -60,12 +60,12 @@ pub struct SnapshotPagesResponse {
     pub pages: Bytes,
 }
 
-/// Pieces of the image, LZ4-compressed.
+/// Ranges of the image, compressed with LZ4.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct SnapshotChunk {
     #[prost(fixed64, tag = "1")]
     pub transfer: u64,
-    /// Offset and length of each piece, which lie one after the other in `data`.
+    /// The offset and length of each range in `data`.
     #[prost(uint64, repeated, tag = "2")]
     pub runs: Vec<u64>,
     /// LZ4 block with its uncompressed size in front.

@@ -1,4 +1,4 @@
-//! [`Dispatcher`]: what is answered to other nodes, method by method.
+//! [`Dispatcher`]: passes each RPC from another node to the component that handles it.
 
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
@@ -26,7 +26,7 @@ pub struct Dispatcher {
 }
 
 impl Dispatcher {
-    /// From now on requests reach `core`.
+    /// Starts dispatching to `services`.
     pub fn connect(&self, core: Weak<ClusterCore>) {
         let _ = self.core.set(core);
     }
@@ -40,7 +40,7 @@ impl Handler for Dispatcher {
     fn handle(&self, peer: &Peer, method: u32, body: Bytes) -> BoxFuture<'static, Result<Bytes>> {
         let core = self.core.get().and_then(Weak::upgrade);
         let same_cluster = peer.cluster_id.is_some();
-        // This node may have had no cluster yet when the peer said hello, and another one now.
+        // Check again: this node may have joined a cluster since the handshake.
         let admitted = core.as_ref().map_or(Ok(()), |core| {
             core.identity.admit(peer)?;
             still_same_meaning(&*core.identity, peer)
@@ -68,8 +68,8 @@ impl Handler for Dispatcher {
     }
 }
 
-/// What this awaits is on the heap but for the request that comes most often: its size is that of the largest, and it is
-/// made anew and moved for each request.
+/// Boxes all handlers except the most frequent. This future is as large as its largest branch, and
+/// is created and moved for every request.
 async fn answer(
     core: Option<Arc<ClusterCore>>,
     admitted: Result<()>,
@@ -114,13 +114,15 @@ impl ClusterCore {
                 Ok(Bytes::new())
             }
             Method::ReserveWrites => {
-                let request: proto::ReservationRequest = codec::decode(body, "a turn")?;
+                let request: proto::ReservationRequest =
+                    codec::decode(body, "a write reservation")?;
                 let index = within(request.timeout_ms, self.grant(request)).await?;
                 Ok(codec::encode(&proto::BarrierResponse { index }))
             }
             Method::ReleaseWrites => {
                 self.release_reservation(
-                    codec::decode::<proto::ReservationRequest>(body, "a turn")?.reservation,
+                    codec::decode::<proto::ReservationRequest>(body, "a write reservation")?
+                        .reservation,
                 );
                 Ok(Bytes::new())
             }
@@ -134,7 +136,7 @@ impl ClusterCore {
                 let change = self.handle_join(&request);
                 Ok(codec::encode(&within(request.timeout_ms, change).await?))
             }
-            // Two that join at once would each wait for the leader of the other, until their time is over.
+            // Two nodes joining through each other would both wait until their deadlines.
             Method::JoinVia if self.consensus.members().is_empty() => Err(Error::new(
                 ErrorKind::Unavailable,
                 "NOT_A_MEMBER",
@@ -257,7 +259,7 @@ impl ClusterCore {
         let request: proto::QueryRequest = codec::decode(body, "a read")?;
         let statement = request.statement.ok_or_else(|| codec::malformed("a read"))?;
         let statement = codec::statement_from_proto(statement)?;
-        // Raft learns of a failure later, or never where it is its own.
+        // Raft notices a failure late, or never if Raft itself failed.
         if !self.is_leader() || self.consensus.failure().is_some() {
             return Err(Error::new(
                 ErrorKind::Unavailable,
@@ -270,7 +272,7 @@ impl ClusterCore {
         let deadline = deadline(request.timeout_ms);
         let read = self.query_as_leader(Arc::new(statement), request.after, deadline, &cancel, ());
         let (rows, _) = read.await?;
-        // The asker's own copy must have come as far as what it is shown here.
+        // The caller's session must wait for this index before it next reads locally.
         let index = self.consensus.database().visible_index();
         let rows = Some(codec::rows_to_proto(&rows));
         Ok(codec::encode(&proto::QueryResponse { rows, index }))

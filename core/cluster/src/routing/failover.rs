@@ -1,5 +1,4 @@
-//! When the leader changes: who waits for the old one asks the next, and a leader whose process has ended
-//! is replaced before its lease is over.
+//! [`Failover`]: replaces a leader whose process has exited, without waiting for its lease.
 
 use std::io;
 use std::sync::Arc;
@@ -16,31 +15,30 @@ use quorumlite_transport::CallError;
 use crate::ClusterCore;
 use crate::proto::Method;
 
-/// A call that takes longer looks whether another node leads now.
+/// A call that takes longer starts to watch for a leader change.
 const SLOW_CALL: Duration = Duration::from_millis(200);
-/// A leader that was not heard for so long before it was replaced is not waited for: some heartbeats are
-/// missing.
+/// Do not wait for a replaced leader that had been silent for this long.
 const CONTACT_TIMEOUT: Duration = Duration::from_millis(400);
-/// How long another one that was replaced may take to say that it lives...
+/// Otherwise the old leader must answer a ping within this time...
 const PING_TIMEOUT: Duration = Duration::from_millis(200);
-/// ...and then to answer a write. It may be cut off from the others, and never learn what became of it.
+/// ...and a write within this time. If it is partitioned, it may never learn the outcome.
 const RESPONSE_GRACE: Duration = Duration::from_millis(500);
 
-/// How long is looked whether the leader has ended, and how long one look takes at most.
+/// The timeout and retry interval for probing the leader's address.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const PROBE_INTERVAL: Duration = Duration::from_millis(10);
-/// The others notice, too, before the first voter stands for election.
+/// Gives the other voters time to notice before the first election.
 const ELECTION_DELAY: Duration = Duration::from_millis(20);
-/// The voters take turns, so that they do not stand against each other.
+/// Voters campaign one after another to avoid split votes.
 const ELECTION_STAGGER: Duration = Duration::from_millis(100);
-/// The least turn in round trips: a connection, a question whether to vote, and the vote.
+/// The minimum stagger in round trips, enough for a connection, a pre-vote and a vote.
 const ROUND_TRIPS: u32 = 8;
-/// After that the election timeout does the same.
+/// After this, the normal election timeout takes over.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl ClusterCore {
-    /// Waits until `deadline` for the answer to what `leader` was asked; none where the next leader should be asked
-    /// instead.
+    /// Waits for `answer` until `deadline`. Returns `None` if the request should go to a new
+    /// leader.
     pub(super) async fn unless_replaced<T>(
         &self,
         (leader, address): (&str, &str),
@@ -55,7 +53,7 @@ impl ClusterCore {
             Err(_) if soon < deadline => {}
             answer => return Some(answer),
         }
-        // Apart, as it is rare: else each call would be larger by it.
+        // Boxed, so that this rare case does not enlarge every call's future.
         let replaced = self.replaced(leader, address, method);
         tokio::select! {
             biased;
@@ -80,7 +78,7 @@ impl ClusterCore {
                 return;
             }
             let since = env::now();
-            // A read would begin again elsewhere.
+            // Keep waiting for a read, because a retry would start it from scratch.
             while method == Method::Query || env::since(since) < RESPONSE_GRACE {
                 if leader != self.node_id() {
                     let pong = env::timeout(PING_TIMEOUT, self.ping(address, leader)).await;
@@ -93,8 +91,8 @@ impl ClusterCore {
         })
     }
 
-    /// A connection that `node_id` had made to this node has ended. If it leads, and its process has ended
-    /// too, nobody needs to wait until its lease is over.
+    /// Handles a closed connection from `node_id`. Starts a failover if it was the leader and has
+    /// exited.
     pub(super) fn disconnected(self: &Arc<Self>, node_id: &str) {
         self.peers.poll_soon();
         let Some((leader, address)) = self.consensus.leader_address() else { return };
@@ -113,7 +111,7 @@ impl ClusterCore {
         });
     }
 
-    /// Whether nobody listens at `address` any more; then how long it took to learn that.
+    /// Returns the round-trip time if `address` refuses connections.
     async fn probe_exit(&self, address: &str) -> Option<Duration> {
         let began = env::now();
         while env::since(began) < PROBE_TIMEOUT && self.stopped().is_none() {
@@ -121,14 +119,14 @@ impl ClusterCore {
             match self.client.hello(address, PROBE_TIMEOUT).await.map_err(CallError::into_error) {
                 Ok(_) => return None,
                 Err(e) if is_refused(&e) => return Some(env::since(asked)),
-                // It may just be ending.
+                // The process may be exiting.
                 Err(_) => env::sleep(PROBE_INTERVAL).await,
             }
         }
         None
     }
 
-    /// Has this node vote for another leader than `leader` at once, and stand for election in its turn.
+    /// Ends the lease of `leader`, and campaigns after this node's stagger delay.
     async fn replace(&self, leader: &str, round_trip: Duration) {
         let Some(ended) = self.consensus.end_lease(leader).await else { return };
         tracing::info!(leader, "the leader's process has ended");

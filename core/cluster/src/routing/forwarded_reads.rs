@@ -1,5 +1,4 @@
-//! [`ForwardedReads`]: the reads that other nodes have asked for and that are not answered yet, so that
-//! they can be ended.
+//! [`ForwardedReads`]: tracks reads running for other nodes, so that they can be cancelled.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -7,8 +6,7 @@ use std::sync::Arc;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::sync::Mutex;
 
-/// How many cancellations are remembered that came before their reads: they travel on another
-/// connection.
+/// The number of cancellations kept that overtook their reads on another connection.
 const MAX_EARLY_CANCELS: usize = 1024;
 
 /// The running reads of other nodes, by the number that their sender gave them.
@@ -33,7 +31,7 @@ pub(super) struct Registered {
 }
 
 impl ForwardedReads {
-    /// Begins read `read`, or one that cannot be ended by its number where that is 0.
+    /// Registers a read. ID 0 cannot be cancelled remotely.
     pub(super) fn begin(self: &Arc<Self>, read: u64) -> (Cancel, Registered) {
         let cancel = Cancel::child([&self.closing]);
         if read != 0 {
@@ -48,7 +46,7 @@ impl ForwardedReads {
         (cancel.clone(), Registered { all: self.clone(), read, cancel })
     }
 
-    /// Ends read `read`, if it runs or is still on its way.
+    /// Cancels a read that is running or has not arrived yet.
     pub fn cancel(&self, read: u64) {
         let mut reads = self.reads.lock();
         let running = reads.running.get(&read).cloned();
@@ -70,7 +68,7 @@ impl ForwardedReads {
         self.reads.lock().running.len()
     }
 
-    /// Ends all, now and later.
+    /// Cancels all current and future reads.
     pub fn close(&self) {
         self.closing.close();
     }

@@ -1,5 +1,4 @@
-//! Writes that travel together and are carried out one after the other, each for itself: they come into one log
-//! entry, as commands of their own.
+//! Groups of independent writes that share one log entry and are applied in order.
 
 use std::time::Instant;
 
@@ -18,10 +17,10 @@ use crate::ClusterCore;
 use crate::consensus::{MAX_COMMANDS, Proposed, codec, transfer_time};
 use crate::proto::{self, Method};
 
-/// What the results of a group may take in a message, in bytes: as much as those of one write.
+/// The size limit of a group's results, the same as for one write.
 const MAX_RESULTS: usize = 16 << 20;
 
-/// Of longer messages of errors only so many characters travel, since there may be many.
+/// Error messages are truncated to this many characters, because a group may have many.
 const MAX_MESSAGE: usize = 2000;
 
 /// One of several writes.
@@ -31,7 +30,7 @@ pub struct GroupedWrite {
 }
 
 impl ClusterCore {
-    /// Carries out writes in their order, each exactly once, and gives a result for each. There are no more of them
+    /// Executes writes in their order, each exactly once, and returns a result for each. There are no more of them
     /// than [`MAX_COMMANDS`].
     pub async fn execute_group(
         &self,
@@ -67,7 +66,7 @@ impl ClusterCore {
         refusals.into_iter().map(|refusal| refusal.map_or_else(&mut next, Err)).collect()
     }
 
-    /// What is wrong with a write before it goes anywhere.
+    /// Checks a write before it is sent.
     async fn validate(&self, statement: &Statement, deadline: Instant) -> Result<()> {
         check_size(statement.size(), 1)?;
         refuse_early(std::slice::from_ref(statement))?;
@@ -80,7 +79,8 @@ impl ClusterCore {
         bytes: usize,
         deadline: Instant,
     ) -> Result<Vec<CommandResult>> {
-        // It is sent again after that: no leader shall keep many copies. To the leader, and from there to the others.
+        // Expire with each attempt, so that retries do not pile up on the leader. The data travels
+        // twice: to the leader, then to the followers.
         let attempt = MAX_ATTEMPT + transfer_time(2 * bytes);
         let timeout_ms = remaining_ms(deadline.min(env::now() + attempt));
         let body = codec::encode(&proto::GroupRequest { commands: commands.clone(), timeout_ms });
@@ -98,7 +98,7 @@ impl ClusterCore {
         .await
     }
 
-    /// Carries out writes of another node.
+    /// Executes writes of another node.
     pub(super) async fn handle_group(&self, body: Bytes) -> Result<Bytes> {
         let bytes = body.len();
         let proto::GroupRequest { commands, timeout_ms } = codec::decode(body, "writes")?;
@@ -144,7 +144,7 @@ impl ClusterCore {
     }
 }
 
-/// `left`: what the message has room for.
+/// `left` is the space remaining in the response, in bytes.
 fn result_to_proto(result: CommandResult, left: &mut usize) -> proto::GroupResult {
     let error = match result {
         Ok(results) => {

@@ -1,5 +1,4 @@
-//! The way to the leader: every request that only the leader can answer goes through
-//! [`ClusterCore::on_leader`], which finds the leader, waits for one, and tries again.
+//! [`Router`]: finds or waits for the leader, sends it a request, and retries.
 
 use std::future::Future;
 use std::time::{Duration, Instant};
@@ -17,18 +16,17 @@ use crate::proto::{self, Method};
 /// The first pause between two tries; it doubles up to [`MAX_BACKOFF`].
 const MIN_BACKOFF: Duration = Duration::from_millis(5);
 const MAX_BACKOFF: Duration = Duration::from_millis(200);
-/// A forwarded request is given up on a leader that does not answer for so long, and tried again:
-/// with the same identity that is safe.
+/// The timeout of one attempt. Retrying is safe because the request ID stays the same.
 pub(super) const MAX_ATTEMPT: Duration = Duration::from_secs(5);
 
-/// How long is tried to tell the leader that nobody waits for a read.
+/// The timeout for cancelling a read on the leader.
 const CANCEL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What is sent to the leader.
+/// A request to the leader.
 pub(super) struct Request {
     pub method: Method,
     pub body: Bytes,
-    /// Names a read, which is ended on the leader when nobody waits for it any more; 0 for others.
+    /// The ID by which a read is cancelled; 0 for other requests.
     pub read: u64,
 }
 
@@ -38,21 +36,21 @@ impl Request {
     }
 }
 
-/// What became of one try.
+/// The outcome of one attempt.
 enum Attempt<T> {
     Done(Result<T>),
-    /// Nothing was sent, or it was certainly not carried out.
+    /// Nothing was sent, or it was certainly not executed.
     NotSent(Error),
-    /// It may have been carried out.
+    /// It may have been executed.
     Unknown(Error),
 }
 
 impl ClusterCore {
-    /// Runs a request on the leader, wherever it is, until `deadline`.
+    /// Runs a request on the leader: by calling `local` if this node leads, otherwise by sending
+    /// `request`.
     ///
-    /// `local` runs it on this node when it leads; otherwise `request` is sent. A try that
-    /// failed for a reason that passes is repeated, so the request must be safe to repeat. `unknown`
-    /// says that it was tried before, and may have been carried out.
+    /// Transient failures are retried until `deadline`, so the request must be idempotent.
+    /// `unknown` means that an earlier attempt may have taken effect.
     pub(super) async fn on_leader<T, Fut>(
         &self,
         mut unknown: bool,
@@ -78,7 +76,7 @@ impl ClusterCore {
             let last;
             let leader = self.consensus.leader_address();
             if leader != asked {
-                // Another leader deserves a try at once, and is not to blame for the last one.
+                // Reset the backoff for a new leader.
                 pause = MIN_BACKOFF;
                 asked.clone_from(&leader);
             }
@@ -106,15 +104,15 @@ impl ClusterCore {
                 None => Attempt::NotSent(self.no_leader()),
             };
             match attempt {
-                // That this try was refused for good says nothing of those before.
+                // A permanent error now does not mean that earlier attempts had no effect.
                 Attempt::Done(Err(e))
                     if unknown
                         && matches!(e.kind(), ErrorKind::Unavailable | ErrorKind::Closed) =>
                 {
                     return Err(stopped_maybe_applied(&e));
                 }
-                // Nor does a refusal before it was proposed, which has no index: the next try may find what
-                // the first one did.
+                // Nor does a rejection before proposal (it has no index). A retry may find the
+                // earlier result.
                 Attempt::Done(Err(e))
                     if unknown
                         && (is_write(request.method) || request.method == Method::Load)
@@ -148,14 +146,14 @@ impl ClusterCore {
     ) -> Attempt<T> {
         let left = deadline.saturating_duration_since(env::now());
         let (lane, timeout) = match request.method {
-            // To ask again would begin it again: it may take as long as it likes.
+            // A retry would restart the read, so allow it the whole deadline.
             Method::Query => (Lane::Data, left),
             method if is_write(method) => {
-                // To the leader, and from there to the others.
+                // The data travels twice: to the leader, then to the followers.
                 let transfer = transfer_time(2 * request.body.len());
                 (Lane::Data, left.min(MAX_ATTEMPT + transfer))
             }
-            // All of a file, or the end of it, for which every replica writes its database anew.
+            // The last step of a load rewrites the whole database on every replica.
             Method::Load => (Lane::Bulk, left),
             _ => (Lane::Control, left.min(MAX_ATTEMPT)),
         };
@@ -169,15 +167,14 @@ impl ClusterCore {
             Err(CallError::Lost(e) | CallError::TimedOut(e)) => Attempt::Unknown(e),
             // The leader has not stopped: it waits for a decision.
             Err(CallError::Remote(e)) if e.code() == "APPLY_HALTED" => Attempt::Done(Err(e)),
-            // It is closed, or has failed: that is not the end of this node, and another one will lead.
+            // If the leader has closed or failed, retry with the next one.
             Err(CallError::Remote(e)) => classify(Err(other_node_ended(leader, e))),
         }
     }
 
-    /// A cluster that has grown is one, whatever another one says.
-    ///
     /// # Errors
-    /// `Forbidden` where this node has begun a cluster alone and another cluster misses it.
+    /// `Forbidden` if this node created a cluster, is still its only member, and another cluster
+    /// claims it.
     pub fn check_not_claimed(&self) -> Result<()> {
         match self.identity.claimed_elsewhere() {
             Some(e) if self.consensus.members().len() < 2 => Err(e),
@@ -185,7 +182,7 @@ impl ClusterCore {
         }
     }
 
-    /// That there is no leader, and what it means.
+    /// The error for a cluster without a leader.
     pub(crate) fn no_leader(&self) -> Error {
         if let Some(refusal) = self.identity.build_refusal() {
             return refusal;
@@ -229,7 +226,7 @@ impl ClusterCore {
         .await
     }
 
-    /// Has the leader carry out a join; returns the index at which it took effect.
+    /// Asks the leader to execute a join; returns the index at which it took effect.
     pub async fn join_on_leader(
         &self,
         request: proto::JoinRequest,
@@ -239,7 +236,7 @@ impl ClusterCore {
         self.call_leader(deadline, Method::Join, codec::encode(&request), local).await
     }
 
-    /// Has the leader let the time of commands go back to its clock.
+    /// Resets command time to the leader's clock.
     pub async fn reset_clock_on_leader(&self, deadline: Instant) -> Result<u64> {
         let request = proto::BarrierRequest { timeout_ms: remaining_ms(deadline) };
         let local = || self.consensus.reset_clock();
@@ -262,7 +259,7 @@ impl ClusterCore {
         .await
     }
 
-    /// Has the leader answer with a message; `local` gives it where this node leads.
+    /// Requests a message from the leader. `local` produces it if this node leads.
     pub(crate) async fn call_leader<M, Fut>(
         &self,
         deadline: Instant,
@@ -289,7 +286,7 @@ pub(crate) fn is_transient(e: &Error) -> bool {
     e.kind() == ErrorKind::Unavailable && e.retryable()
 }
 
-/// The error of another node, as it is for this one.
+/// Turns the leader's shutdown or failure into a retryable error.
 fn other_node_ended(node: &str, e: Error) -> Error {
     let ended =
         e.kind() == ErrorKind::Closed || e.kind() == ErrorKind::Unavailable && !e.retryable();
@@ -325,12 +322,12 @@ pub(super) fn maybe_applied(why: &str) -> Error {
     .with_effect(Effect::Unknown)
 }
 
-/// A read that was sent to the leader. Dropped before it is known how that went, it is ended there.
+/// Cancels a forwarded read on the leader if it is dropped before the response.
 struct AbandonedRead<'a> {
     core: &'a ClusterCore,
     leader: &'a str,
     address: &'a str,
-    /// 0: nothing is to be ended.
+    /// 0 disarms the guard.
     read: u64,
 }
 
@@ -342,14 +339,14 @@ impl Drop for AbandonedRead<'_> {
         let body = codec::encode(&proto::CancelRequest { read: self.read });
         let client = self.core.client.clone();
         let (leader, address) = (self.leader.to_owned(), self.address.to_owned());
-        // Not behind the reads themselves, which may be as many as may run. An older node does not
-        // know this, and reads on.
+        // Use the control lane, because reads may saturate the data lane. Older nodes ignore the
+        // request.
         self.core.runtime.spawn(async move {
             let method = Method::CancelQuery as u32;
             let sent =
                 client.call(&address, Some(&leader), Lane::Control, method, body, CANCEL_TIMEOUT);
             if let Err(error) = sent.await {
-                tracing::debug!(%leader, %error, "a read there was not cancelled");
+                tracing::debug!(%leader, %error, "a forwarded read was not cancelled");
             }
         });
     }

@@ -1,4 +1,4 @@
-//! The way to the leader for what only the leader can do, and what is answered to other nodes.
+//! Reads, writes and write reservations, routed to the leader when necessary.
 
 pub(super) mod dispatch;
 mod failover;

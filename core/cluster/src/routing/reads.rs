@@ -1,4 +1,4 @@
-//! Reads: on this node, on the one that leads, and the log index that a read must have seen.
+//! [`Reads`]: local reads, reads on the leader, and read barriers.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::consensus::codec;
 use crate::consensus::member::directory_to_proto;
 use crate::proto::{self, Method};
 
-/// How long a read that has reached its deadline may take to notice before nobody waits any longer.
+/// How long after its deadline a read may take to react to the interrupt.
 const INTERRUPT_GRACE: Duration = Duration::from_millis(200);
 
 impl ClusterCore {
@@ -50,8 +50,8 @@ impl ClusterCore {
         .map_err(read_error)
     }
 
-    /// As [`ClusterCore::query_local`], on the node that leads: it says nothing older than it has acknowledged before it
-    /// was opened, nor than `after`: one that was just elected may not have applied what its predecessor acknowledged.
+    /// Reads on the leader once its startup replay and `after` are applied. A new leader may not
+    /// yet have applied what its predecessor acknowledged.
     pub(super) async fn query_as_leader(
         &self,
         statement: Arc<Statement>,
@@ -100,7 +100,7 @@ impl ClusterCore {
         cancel
             .clone()
             .unless(async move {
-                // No thread waits for its turn.
+                // Wait for the permit before occupying a thread.
                 let place = readers.admit(ReadKind::Query, deadline).await?;
                 let _on_drop = cancel.on_drop();
                 let read = blocking::run(move || {
@@ -118,11 +118,10 @@ impl ClusterCore {
             .await
     }
 
-    /// Carries out `read` on this node, so that it sees everything that was acknowledged before this call.
+    /// Runs `read` locally so that it sees every write acknowledged before this call.
     ///
-    /// A read that is alone does not wait for the leader to name the log index that it must have seen
-    /// (Raft thesis 6.4): it runs meanwhile, and counts if this node had applied that much before it
-    /// began. If not, it is given up, and another one follows.
+    /// An uncontended read runs concurrently with the read-index request (Raft thesis 6.4). Its
+    /// result is used if that index was applied before it started. Otherwise it runs again.
     pub async fn read_linearizable<T, F>(
         &self,
         deadline: Instant,
@@ -174,7 +173,7 @@ impl ClusterCore {
     }
 }
 
-/// A read changes nothing, so nothing of it can still be applied.
+/// Removes "may be applied" from the error of a read, which has no effect.
 pub(super) fn read_error(e: Error) -> Error {
     match (e.effect(), e.kind()) {
         (Effect::None, _) => e,

@@ -1,4 +1,4 @@
-//! [`RequestIds`]: what tells one write from every other, so that it is applied once however often it is sent.
+//! [`RequestIds`]: identifies each write, so that retries are applied only once.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use quorumlite_sqlite::{Key, Step};
 use crate::consensus::{Proposed, codec};
 use crate::proto;
 
-/// Gives every write its identity and knows which are answered (the client side of RIFL, Lee et
-/// al., SOSP 2015).
+/// Assigns request IDs and tracks which have completed (the client side of RIFL, Lee et al., SOSP
+/// 2015).
 pub struct RequestIds {
     instance: u128,
     window: Mutex<Window>,
@@ -24,15 +24,15 @@ struct Window {
     client: u128,
     /// All writes below this are answered.
     floor: u64,
-    /// Whether those from there on are; the first is not.
+    /// The completion flags from `floor` on. The first is false.
     answered: VecDeque<bool>,
 }
 
-/// A write that has no answer after so many later ones keeps its number for itself: replicas remember the answers of one
-/// client up to twice that, and would refuse it as one that they have forgotten.
+/// Switch to a new client ID when a write is still pending after this many later ones. Replicas
+/// keep twice as many results for each client, and would reject it as expired.
 const MAX_WINDOW: u64 = 8192;
 
-/// One write's identity; it counts as answered when this is dropped.
+/// The ID of one write. Dropping it marks the write as completed.
 pub struct RequestId {
     request_ids: Arc<RequestIds>,
     client: u128,
@@ -56,7 +56,7 @@ impl RequestIds {
         Ok(Arc::new(RequestIds { instance: client, window: Mutex::new(window) }))
     }
 
-    /// What tells this open node from every other.
+    /// A random ID that changes each time the node is opened.
     pub fn instance(&self) -> Vec<u8> {
         self.instance.to_be_bytes().to_vec()
     }
@@ -77,7 +77,7 @@ impl RequestIds {
 }
 
 impl RequestId {
-    /// The same at each try.
+    /// The command to send, identical for every attempt.
     pub(crate) fn command(
         &self,
         statements: &[Statement],
@@ -91,7 +91,7 @@ impl RequestId {
         }
     }
 
-    /// As [`RequestId::command`], where this node leads.
+    /// Like [`RequestId::command`], where this node leads.
     pub(crate) fn proposed(
         &self,
         statements: Arc<[Statement]>,
@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_write_that_stays_without_an_answer_is_not_forgotten_behind_the_others() {
+    fn a_pending_write_stays_within_the_deduplication_window() {
         let request_ids = RequestIds::new().unwrap();
         let instance = request_ids.instance();
         let stuck = request_ids.begin();

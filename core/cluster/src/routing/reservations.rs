@@ -1,5 +1,5 @@
-//! Turns: while a transaction has one, the leader proposes nothing of anybody else, so that it cannot conflict.
-//! One at a time, first come first served, and only for a moment.
+//! Write reservations. While a transaction holds one, the leader proposes no other write, so the
+//! transaction cannot conflict. They are brief, and granted one at a time in order of arrival.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -16,13 +16,13 @@ use crate::ClusterCore;
 use crate::consensus::{MAX_RESERVATION, ReservationGuard, codec};
 use crate::proto::{self, Method};
 
-/// How long is waited for a turn, at most: shorter than for the answer to a call, so that nobody has one who has given
-/// up.
+/// The longest wait. It is below the RPC timeout, so no reservation goes to a caller that has timed
+/// out.
 const MAX_WAIT: Duration = Duration::from_secs(4);
-/// And at least: so long may it take to get one for which nobody else waits, with members far from each other.
+/// The shortest wait, enough for an uncontended reservation over a slow link.
 const MIN_WAIT: Duration = Duration::from_secs(1);
 
-/// How many are remembered that ended before they were given: the word of it may come first.
+/// The number of releases kept that arrived before their grants.
 const MAX_EARLY_RELEASES: usize = 1024;
 
 /// The turns that this leader has given.
@@ -31,7 +31,7 @@ pub struct Reservations(Mutex<Grants>);
 
 #[derive(Default)]
 struct Grants {
-    /// With the nodes that have them.
+    /// The holder and guard of each reservation.
     active: HashMap<u64, (String, ReservationGuard)>,
     /// The oldest first.
     early: VecDeque<u64>,
@@ -60,13 +60,13 @@ impl Reservations {
         self.0.lock().active.remove(&reservation);
     }
 
-    /// A connection from `node_id` has ended, and maybe its process.
+    /// Releases the reservations of a node that has disconnected.
     pub(super) fn disconnected(&self, node_id: &str) {
         self.0.lock().active.retain(|_, (of, _)| of != node_id);
     }
 }
 
-/// The turn of a transaction; dropping it lets the others go on.
+/// A transaction's write reservation, released on drop.
 pub struct WriteReservation {
     core: Arc<ClusterCore>,
     reservation: u64,
@@ -76,7 +76,7 @@ pub struct WriteReservation {
 }
 
 impl WriteReservation {
-    /// Names it in the commit.
+    /// The ID to send with the commit.
     pub fn number(&self) -> u64 {
         self.reservation
     }
@@ -86,25 +86,24 @@ impl WriteReservation {
         env::since(self.granted) < MAX_RESERVATION * 19 / 20
     }
 
-    /// The commit was answered, which has ended it.
+    /// Marks the reservation as released by its commit.
     pub fn used(mut self) {
         self.reservation = 0;
     }
 }
 
 impl ClusterCore {
-    /// Waits for a turn, for as long as `timeout` lasts. None where there was none to be had in time: the transaction goes
-    /// on without.
+    /// Waits up to `timeout` for a reservation. On `None` the transaction continues without one.
     ///
     /// # Errors
-    /// This node takes no part any more.
+    /// This node has stopped or was removed.
     pub async fn reserve_writes(
         self: &Arc<Self>,
         timeout: Duration,
         deadline: Instant,
     ) -> Result<Option<WriteReservation>> {
         let now = env::now();
-        // The rest is for the transaction.
+        // Leave half of the remaining time for the transaction.
         let timeout = timeout.clamp(MIN_WAIT, MAX_WAIT);
         let deadline = now + timeout.min(deadline.saturating_duration_since(now) / 2);
         let reservation = env::random::u64().unwrap_or_default().max(1);
@@ -126,7 +125,7 @@ impl ClusterCore {
         Ok(Some(waiting))
     }
 
-    /// Gives a turn, as the leader, and says what must have been applied where it is used.
+    /// Grants a reservation on the leader. Returns the index that its holder must apply first.
     pub(super) async fn grant(&self, request: proto::ReservationRequest) -> Result<u64> {
         let (index, guard) = self.consensus.reserve_writes(request.reservation).await?;
         self.reservations.begin(&request, guard);
@@ -138,7 +137,7 @@ impl ClusterCore {
         Ok(index)
     }
 
-    /// Ends a turn that this node has given, or would.
+    /// Releases a granted or pending reservation.
     pub(super) fn release_reservation(&self, reservation: u64) {
         if reservation != 0 {
             self.reservations.end(reservation);
@@ -157,7 +156,7 @@ impl Drop for WriteReservation {
         let client = core.client.clone();
         core.runtime.spawn(async move {
             let method = Method::ReleaseWrites as u32;
-            // Where this is lost, the turn ends by itself.
+            // If this is lost, the reservation expires.
             _ = client
                 .call(&address, Some(&leader), Lane::Control, method, body, MAX_RESERVATION)
                 .await;

@@ -1,4 +1,4 @@
-//! Writes: carried out once, by whoever leads.
+//! [`Writes`]: exactly-once execution of writes.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use crate::ClusterCore;
 use crate::consensus::codec;
 use crate::proto::{self, Method};
 
-/// How long compiling the texts of a write may take, and for each of them besides: SQLite cannot always
-/// be told to end it.
+/// The timeout for compiling a write, plus an allowance for each SQL text. SQLite's compiler cannot
+/// always be interrupted.
 const PREFLIGHT: Duration = Duration::from_secs(3);
 const PREFLIGHT_TEXT: Duration = Duration::from_millis(1);
 
@@ -29,7 +29,7 @@ pub const MAX_COMMAND_BYTES: usize = 16 * 1024 * 1024;
 pub const MAX_STATEMENTS: usize = 100_000;
 
 impl ClusterCore {
-    /// Carries out a write exactly once; with a `key`, also where another client has begun it.
+    /// Executes a write exactly once; with a `key`, also if another client has begun it.
     pub fn execute(
         &self,
         statements: &Arc<[Statement]>,
@@ -39,8 +39,8 @@ impl ClusterCore {
         self.commit(statements, &[], key, 0, deadline)
     }
 
-    /// As [`ClusterCore::execute`], for the statements of a transaction that was tried; without `steps` they are
-    /// ordinary ones. `reservation`: in which turn; 0 for none.
+    /// Like [`Writes::execute`], with the `steps` of a speculatively executed transaction.
+    /// `reservation` is its write reservation, or 0.
     pub async fn commit(
         &self,
         statements: &Arc<[Statement]>,
@@ -52,13 +52,13 @@ impl ClusterCore {
         let result = self.commit_once(statements, steps, key, reservation, deadline).await;
         result.map_err(|e| match key {
             Some(_) if e.effect() == Effect::Unknown => e.with_advice(
-                "ask again with the same idempotency key, which tells and never writes twice",
+                "ask again with the same idempotency key, which returns the outcome and never writes twice",
             ),
             _ => e,
         })
     }
 
-    /// What only some writes wait for is boxed: this future is made anew for each, as large as the largest that it holds.
+    /// Rare paths are boxed, because every write creates this future.
     async fn commit_once(
         &self,
         statements: &Arc<[Statement]>,
@@ -71,7 +71,8 @@ impl ClusterCore {
             + steps.iter().map(Step::size).sum::<usize>();
         check_size(bytes, statements.len())?;
         refuse_early(statements)?;
-        // Here before it goes anywhere: what ends a process must not end one leader after the other.
+        // Compile locally first, so that a statement that kills a process cannot kill each leader
+        // in turn.
         self.preflight(statements.iter().map(|s| s.sql.as_str()), deadline).await?;
         self.check_not_claimed()?;
         let request_id = self.request_ids.begin();
@@ -102,7 +103,7 @@ impl ClusterCore {
     /// Compiles what was not compiled before, off the runtime's threads.
     ///
     /// # Errors
-    /// `Sql` (`SQL_TOO_COMPLEX`) where that does not end in time.
+    /// `Sql` (`SQL_TOO_COMPLEX`) if that does not end in time.
     pub async fn preflight<'a>(
         &self,
         texts: impl Iterator<Item = &'a str> + Clone,
@@ -124,7 +125,7 @@ impl ClusterCore {
             let compiled = blocking::run(move || {
                 database.preflight().check(&unknown, deadline, || _ = begin.send(()))
             });
-            // What goes before it does not count; where its turn does not come, the other side says so.
+            // Queueing time does not count. The task itself reports a timeout in the queue.
             _ = begun.await;
             match env::timeout(timeout, compiled).await {
                 Ok(Ok(result)) => result,
@@ -153,7 +154,7 @@ impl ClusterCore {
     }
 }
 
-/// A command, however often it is sent.
+/// A write, shared by all its attempts.
 struct Write<'a> {
     request_id: RequestId,
     statements: &'a Arc<[Statement]>,
@@ -170,7 +171,7 @@ impl Write<'_> {
     }
 }
 
-/// Whether so much may be one command.
+/// Rejects a command that exceeds the size limits.
 pub fn check_size(bytes: usize, statements: usize) -> Result<()> {
     if bytes > MAX_COMMAND_BYTES || statements > MAX_STATEMENTS {
         return Err(Error::new(

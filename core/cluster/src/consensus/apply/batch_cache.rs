@@ -1,5 +1,4 @@
-//! [`BatchCache`]: what this node has put into the log as leader, as the apply thread takes it: there it need not be
-//! decoded again.
+//! [`BatchCache`]: the batches that this leader proposed, so that applying them needs no decoding.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -9,16 +8,16 @@ use quorumlite_base::sync::Mutex;
 use crate::consensus::codec::Batch;
 use crate::consensus::types::EntryData;
 
-/// So many entries are kept at most, and so many bytes of them.
+/// The cache's limits.
 const ENTRIES: usize = 32;
 const BYTES: usize = 8 << 20;
 
-/// Clones are one.
+/// Clones share state.
 #[derive(Clone, Default)]
 pub(crate) struct BatchCache(Arc<Mutex<VecDeque<(EntryData, Batch)>>>);
 
 impl BatchCache {
-    /// Keeps `batch`, of which `entry` was made, until that comes to be applied.
+    /// Caches `batch`, the source of `entry`, until it is applied.
     pub(crate) fn keep(&self, entry: &EntryData, batch: Batch) {
         if entry.0.len() > BYTES {
             return;
@@ -33,15 +32,15 @@ impl BatchCache {
         kept.push_back((entry.clone(), batch));
     }
 
-    /// The batch of which `entry` was made, if this node has made it and the log still had it in memory: then its bytes
-    /// are the very same, at the same place, which nothing else can take while they are kept here.
+    /// Removes and returns the batch of `entry`. Entries are compared by address, which is unique
+    /// because the cache keeps the buffer alive.
     pub(crate) fn take(&self, entry: &EntryData) -> Option<Batch> {
         let mut kept = self.0.lock();
         let found = kept.iter().position(|(own, _)| {
             own.0.as_ptr() == entry.0.as_ptr() && own.0.len() == entry.0.len()
         });
-        // Entries are applied in their order: those before it were lost with the leadership, as all are where another
-        // node's comes.
+        // Entries are applied in order, so earlier ones were lost in a leader change. On a miss,
+        // all were.
         let passed = found.unwrap_or(kept.len());
         kept.drain(..passed);
         kept.pop_front().map(|(_, batch)| batch)
@@ -86,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_kept_is_bounded() {
+    fn the_cache_is_bounded() {
         let own = BatchCache::default();
         let entries: Vec<EntryData> =
             (0..ENTRIES as u64 + 1).map(|i| batch(i).to_entry()).collect();

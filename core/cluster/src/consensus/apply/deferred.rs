@@ -1,6 +1,7 @@
-//! [`Deferred`]: the committed entries that are not applied because one of them, or the first, is
-//! halted. They are read from the log when they may be applied after all: nothing of them is kept in
-//! memory, and the log is purged only behind what is applied.
+//! [`Deferred`]: committed entries that wait behind a halted entry.
+//!
+//! They are read from the log again when applying resumes. This is safe because only applied
+//! entries are purged.
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_log::Log;
@@ -15,10 +16,10 @@ use crate::proto;
 /// Bytes of log that are read at a time.
 const READ_BYTES: usize = 4 << 20;
 
-/// See the module's documentation.
+/// The range of deferred entries.
 pub(crate) struct Deferred {
     log: Log,
-    /// The last entry that is held back, 0 where none is.
+    /// The last deferred index, or 0.
     upto: u64,
 }
 
@@ -35,8 +36,7 @@ impl Deferred {
         self.upto == 0
     }
 
-    /// Holds `entries` back. Those who wait for commands learn that they get no answer; everything
-    /// else is complete as far as they are concerned.
+    /// Defers `entries`. Responders of commands are dropped; all others get an empty result.
     pub(crate) fn add(&mut self, entries: Vec<ToApply>) {
         for (entry, responder) in entries {
             self.upto = entry.log_id.index;
@@ -50,11 +50,11 @@ impl Deferred {
         }
     }
 
-    /// The next entries from `from` on, which is the one after what is applied. Empty where nothing
-    /// is held back any more.
+    /// Reads deferred entries starting at `from`, the first unapplied index. Empty if none are
+    /// left.
     ///
     /// # Errors
-    /// `Corruption` or `Unavailable` where the log cannot be read.
+    /// `Corruption` or `Unavailable` if the log cannot be read.
     pub(crate) fn next(&mut self, from: u64, count: usize) -> Result<Vec<types::Entry>> {
         if from > self.upto {
             self.upto = 0;
@@ -74,10 +74,10 @@ impl Deferred {
     }
 }
 
-/// The index that a committed entry voids, if it is one that does and names one before it.
+/// The earlier index that this entry voids, if any.
 pub(crate) fn voided_by(entry: &types::Entry) -> Option<u64> {
     let Payload::Normal(data) = &entry.payload else { return None };
-    // One that cannot be decoded is told when it is applied.
+    // A decoding error is reported when the entry is applied.
     let index = codec::voided_by(data).ok().flatten()?;
     (index < entry.log_id.index).then_some(index)
 }
@@ -85,7 +85,7 @@ pub(crate) fn voided_by(entry: &types::Entry) -> Option<u64> {
 /// The entries that the committed part of `log` after index `applied` voids, and where that part ends.
 ///
 /// # Errors
-/// `Corruption` or `Unavailable` where the log cannot be read.
+/// `Corruption` or `Unavailable` if the log cannot be read.
 pub(crate) fn look_ahead(log: &Log, applied: u64) -> Result<(Vec<u64>, Option<Position>)> {
     let Some(committed) = log.committed() else { return Ok((Vec::new(), None)) };
     let committed: proto::LogId = codec::decode(committed, "the stored committed index")?;

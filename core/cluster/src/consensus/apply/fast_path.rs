@@ -1,12 +1,12 @@
-//! [`FastPath`]: what the apply thread does with an entry before it is committed, on a node that is the whole cluster.
+//! [`FastPath`]: uses the apply thread before an entry is committed, in a single-node cluster.
 //!
-//! There an entry is committed as soon as it is synced, and the apply thread would sleep until then.
+//! There an entry commits as soon as it is synced, and the apply thread would otherwise be idle.
 //!
-//! - A **small** entry it writes to the log itself, so that one thread fewer has to be woken.
-//! - A **large** one it applies while the log's thread syncs it. SQLite's transaction stays open until Raft hands that very
-//!   entry over as committed, and is rolled back where anything else happens.
+//! - It writes a **small** entry to the log itself, which saves a thread wake-up.
+//! - It applies a **large** entry while the log thread syncs. The SQLite transaction commits when
+//!   Raft delivers that same entry, and rolls back otherwise.
 //!
-//! Neither decides anything: they would be right, only not faster, where the node is not alone any more.
+//! Both remain correct if another member joins.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -22,9 +22,9 @@ use crate::consensus::types::{Entry, LogId, Payload};
 
 /// From so many bytes on, applying an entry takes longer than waking a thread for it.
 const LARGE_ENTRY: usize = 4 << 10;
-/// Checkpoints wait for an open transaction, and reads for them: it is not kept open over syncs that take longer.
+/// Do not keep a transaction open across slower syncs: it blocks checkpoints, which block reads.
 const SLOW_SYNC: Duration = Duration::from_millis(10);
-/// Nor for longer than this, whatever happens.
+/// The longest wait for the commit.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What the apply thread can do for an entry.
@@ -34,7 +34,7 @@ pub(crate) enum FastPathAction {
     ApplyAhead(Entry),
 }
 
-/// See the module's documentation. Clones are one, and do not keep the apply thread alive.
+/// Clones share state and do not keep the apply thread alive.
 #[derive(Clone)]
 pub(crate) struct FastPath {
     queue: mpsc::WeakSender<Work>,
@@ -51,8 +51,8 @@ impl FastPath {
         self.is_alone.store(is_alone, Ordering::Relaxed);
     }
 
-    /// What the apply thread can do for `entries`, which are being appended. `applied`: how far it has come. `sync`: how
-    /// long the log's last one has taken.
+    /// Chooses an action for `entries`, which are being appended. `sync` is the duration of the
+    /// log's last sync.
     pub(crate) fn find(
         &self,
         entries: &[Entry],
@@ -69,13 +69,13 @@ impl FastPath {
         (entry.log_id.index == applied + 1).then_some(FastPathAction::WriteLog)
     }
 
-    /// Gives `work` to the apply thread, if that has room for it.
+    /// Queues `work` unless the queue is full.
     pub(crate) fn offer(&self, work: Work) -> bool {
         self.queue.upgrade().is_some_and(|queue| queue.try_send(work).is_ok())
     }
 }
 
-/// The queue of the apply thread, into which it can put back what it has looked at.
+/// The receiving end of the apply queue, with push-back.
 pub(crate) struct Inbox {
     returned: VecDeque<Work>,
     queue: mpsc::Receiver<Work>,
@@ -86,12 +86,12 @@ impl Inbox {
         Inbox { returned: VecDeque::new(), queue }
     }
 
-    /// Waits. None: nothing will come any more.
+    /// Blocks for the next item. Returns `None` when the queue is closed.
     pub(crate) fn next(&mut self) -> Option<Work> {
         self.returned.pop_front().or_else(|| self.queue.blocking_recv())
     }
 
-    /// The entries that come next, if any do, and are there already.
+    /// The next item, if it is ready and holds entries.
     pub(crate) fn more_entries(&mut self) -> Option<Vec<ToApply>> {
         match self.returned.pop_front().or_else(|| self.queue.try_recv().ok())? {
             Work::Apply(entries) => Some(entries),
@@ -102,7 +102,7 @@ impl Inbox {
         }
     }
 
-    /// Waits for Raft to hand over the entry `id`. None where something else comes first, or nothing in time.
+    /// Waits for Raft to hand over the entry `id`. None if something else comes first, or nothing in time.
     pub(crate) fn committed(&mut self, id: &LogId) -> Option<ToApply> {
         let deadline = env::now() + COMMIT_TIMEOUT;
         let mut passed = Vec::new();
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn only_lone_commands_of_a_node_alone_take_a_shortcut_and_by_their_size() {
+    fn the_fast_path_needs_a_single_node_and_a_single_entry() {
         let (sender, _queue) = mpsc::channel(1);
         let fast_path = FastPath::new(sender.downgrade());
         let entry = |data| Entry { log_id: log_id(1, 5), payload: Payload::Normal(data) };
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_very_entry_ends_the_wait_and_nothing_else_is_lost_or_overtaken() {
+    fn waiting_for_a_commit_neither_loses_nor_reorders_work() {
         let ahead = || Work::ApplyAhead(blank(1, 6));
         let (found, left) = wait(vec![ahead(), apply(&[(1, 5), (1, 6), (1, 7)]), apply(&[(1, 8)])]);
         assert!(found);

@@ -17,7 +17,7 @@ const KEPT: usize = 8;
 /// later index and is not kept: that check is left out.
 const BEGIN_WAIT: Duration = Duration::from_secs(1);
 
-/// The latest hashes; clones are one.
+/// The latest hashes. Clones share state.
 #[derive(Clone)]
 pub struct ReplicaHashes {
     hashes: Arc<Mutex<VecDeque<(u64, String)>>>,
@@ -36,26 +36,26 @@ impl ReplicaHashes {
         self.hashes.lock().iter().find(|(i, _)| *i == index).map(|(_, hash)| hash.clone())
     }
 
-    /// Follows the index of the latest hash.
+    /// Watches the index of the latest hash.
     pub(crate) fn latest(&self) -> watch::Receiver<u64> {
         self.latest.subscribe()
     }
 
-    /// Hashes what is committed now, which is `index`, on a thread of its own. Returns as soon as
-    /// what is hashed is fixed.
+    /// Hashes the database at `index` on a new thread. Returns once that thread holds its read
+    /// snapshot.
     pub(crate) fn make(&self, database: &Database, index: u64) {
         let (begun, begins) = sync_channel::<()>(1);
         let (database, this) = (database.clone(), self.clone());
         let work = move || match database.content_hash_from(move || drop(begun)) {
             Ok((hash, at)) if at == index => this.keep(index, hash),
-            Ok((_, at)) => tracing::info!(index, at, "a replica check was left out: it began late"),
-            Err(e) => tracing::info!(index, error = %e, "a replica check was left out"),
+            Ok((_, at)) => tracing::info!(index, at, "a replica check was skipped: it began late"),
+            Err(e) => tracing::info!(index, error = %e, "a replica check was skipped"),
         };
         let thread = threads::spawn("quorumlite-hash", work);
         match thread {
-            // The sender's end is the signal.
+            // Dropping the sender is the signal.
             Ok(_) => drop(begins.recv_timeout(BEGIN_WAIT)),
-            Err(e) => tracing::warn!(error = %e, "a replica check was left out"),
+            Err(e) => tracing::warn!(error = %e, "a replica check was skipped"),
         }
     }
 

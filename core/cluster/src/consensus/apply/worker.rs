@@ -20,7 +20,7 @@ use crate::consensus::storage::state_machine::{ApplyFailure, ToApply, Work};
 use crate::consensus::types::{Payload, TypeConfig};
 use crate::consensus::{codec, types};
 
-/// See the module's documentation.
+/// The state of the apply thread.
 pub(crate) struct ApplyLoop {
     pub(crate) writer: Writer,
     pub(crate) inbox: Inbox,
@@ -74,7 +74,7 @@ impl ApplyLoop {
                     let _ = reply.send(self.guarded(|writer| Ok(writer.applied())));
                 }
                 #[cfg(any(test, feature = "testing"))]
-                Work::Panic => panic!("a test wants it"),
+                Work::Panic => panic!("injected by a test"),
             }
         }
         if self.failure.get().is_none() {
@@ -82,7 +82,7 @@ impl ApplyLoop {
         }
     }
 
-    /// Applies what may be applied, and holds back the rest. An entry among `entries` may end that.
+    /// Applies entries up to a halted one and defers the rest. A void entry may end the halt.
     fn apply_or_defer(&mut self, mut entries: Vec<ToApply>) {
         for index in self.database.take_void_hints() {
             self.writer.void(index);
@@ -107,7 +107,7 @@ impl ApplyLoop {
         }
     }
 
-    /// Applies an entry before Raft hands it over, and commits it then. Where that does not come about nothing has happened.
+    /// Applies an entry speculatively, and commits when Raft delivers it. Otherwise rolls back.
     fn apply_ahead(&mut self, entry: types::Entry) {
         let id = entry.log_id;
         if id.index != self.database.applied_index() + 1
@@ -135,7 +135,7 @@ impl ApplyLoop {
         }
     }
 
-    /// Applies what was held back, from the log.
+    /// Applies the deferred entries from the log.
     fn catch_up(&mut self) {
         while self.database.halted().is_none() && self.failure.get().is_none() {
             let from = self.writer.applied().index() + 1;
@@ -153,7 +153,7 @@ impl ApplyLoop {
         self.guarded(|_| entries).ok()
     }
 
-    /// Runs `f` unless this node has failed, and remembers it if `f` does.
+    /// Runs `f` unless applying has failed, and records its error as the failure.
     fn guarded<T>(&mut self, f: impl FnOnce(&mut Writer) -> Result<T>) -> Result<T> {
         if let Some(e) = self.failure.get() {
             return Err(e);
@@ -188,7 +188,7 @@ impl ApplyLoop {
             };
             decoded.push(entry);
             if check {
-                // What is hashed must be what this very entry left.
+                // Commit first, so that the hash covers exactly this index.
                 self.commit(std::mem::take(&mut decoded), std::mem::take(&mut responders));
                 self.hashes.make(&self.database, index);
             }
@@ -251,7 +251,7 @@ fn commands(mut batch: codec::Batch) -> EntryKind {
     EntryKind::Commands { timestamp_us: batch.timestamp_us, commands: batch.commands }
 }
 
-/// As [`ApplyLoop::decode`], from the bytes of the entry.
+/// Like [`ApplyLoop::decode`], from the bytes of the entry.
 pub(crate) fn decode(entry: types::Entry) -> Result<(quorumlite_sqlite::Entry, bool)> {
     let position = position(&entry);
     let mut check = false;

@@ -1,10 +1,9 @@
-//! [`History`]: what this node has applied stays in its log, and is what the whole cluster has applied.
+//! [`History`]: detects a leader whose log contradicts entries committed here.
 //!
-//! Raft promises that, as long as no member forgets what it has acknowledged. One that was restored from
-//! an older copy has; with another one it may elect a leader that lacks what this node has applied, and
-//! the cluster goes on with other entries in their places. Raft does not look at what it takes for
-//! settled, so it would go on here after the old entries, with the new ones on top. This looks: every
-//! entry that a leader sends or names must be the one that is here.
+//! Raft rules this out only if no member forgets what it acknowledged. A member restored from an
+//! old copy does forget, and can help elect a leader that lacks committed entries. Raft never
+//! rechecks committed entries, so it would apply the new history on top of the old. This module
+//! compares every entry that a leader sends or refers to with the local one.
 
 use std::io::{ErrorKind as IoKind, Write};
 use std::path::{Path, PathBuf};
@@ -22,17 +21,17 @@ use crate::consensus::types::{Entry, LogId, Payload, TypeConfig, Vote};
 use crate::consensus::{codec, types};
 use crate::proto;
 
-/// The file in a node's directory that says that its history is not that of its cluster.
+/// The file that marks a directory as diverged from its cluster.
 const MARKER_FILE: &str = "diverged";
 
-/// See the module's documentation.
+/// Compares the leader's entries with the local log.
 pub struct History {
     log: Log,
     database: Database,
     dir: PathBuf,
-    /// The entry whose checksum was asked for last, and that.
+    /// The most recently computed checksum.
     checksum: Mutex<Option<(LogId, Option<u32>)>>,
-    /// The leader that was looked at last.
+    /// The most recently verified leader.
     leader: Mutex<Option<Vote>>,
 }
 
@@ -42,7 +41,7 @@ impl History {
         History { log, database, dir, checksum: Mutex::default(), leader: Mutex::default() }
     }
 
-    /// A checksum of the commands at `id`; none where there are none, or they are not in the log.
+    /// A checksum of the commands at `id`; none if there are none, or they are not in the log.
     pub(crate) fn checksum(&self, id: &LogId) -> Option<u32> {
         let mut last = self.checksum.lock();
         if let Some((same, checksum)) = &*last
@@ -60,12 +59,11 @@ impl History {
         checksum
     }
 
-    /// Looks whether the entries of an append, and the one before them, are those that are here.
-    /// `checksum` is the leader's of that one.
+    /// Compares the entries of an append, and the preceding one, with the local log. `checksum` is
+    /// the leader's checksum of the preceding entry.
     ///
     /// # Errors
-    /// Where they are not, and one of them is settled: what is here and what the leader has. This
-    /// node must stop then, see [`History::stop`].
+    /// A description of the conflict. The caller must then call [`History::stop`].
     pub(crate) fn check(
         &self,
         append: &AppendEntriesRequest<TypeConfig>,
@@ -89,14 +87,14 @@ impl History {
         }
     }
 
-    /// As [`History::check`], for a snapshot that ends with `last`.
+    /// Like [`History::check`], for a snapshot that ends with `last`.
     pub(crate) fn check_snapshot(&self, last: &LogId, leader: &Vote) -> Result<(), String> {
         self.check_leader(leader)?;
         self.check_position(last, leader)
     }
 
-    /// Whether `leader` may lead its term: another one, if there was one, was elected by a member that
-    /// has forgotten it, and places in the log do not tell the entries of the two apart.
+    /// Rejects a second leader of the same term, elected by a member that forgot its vote. Log IDs
+    /// cannot distinguish their entries.
     fn check_leader(&self, leader: &Vote) -> Result<(), String> {
         let mut last = self.leader.lock();
         if last.as_ref() == Some(leader) {
@@ -123,7 +121,7 @@ impl History {
     fn check_known(&self, entries: &[Entry], leader: &Vote) -> Result<(), String> {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return Ok(()) };
         let range = first.log_id.index..last.log_id.index + 1;
-        // Raft meets the same error, and stops.
+        // Raft gets the same read error and stops.
         let Ok(records) = self.log.read(range, usize::MAX) else { return Ok(()) };
         let mut records = records.into_iter().peekable();
         for entry in entries {
@@ -132,7 +130,7 @@ impl History {
                 continue;
             };
             if record.term != types::term_of(&entry.log_id) {
-                // Not settled: it is cut, with all after it.
+                // Uncommitted, so Raft truncates the log here.
                 return Ok(());
             }
             if let Payload::Normal(theirs) = &entry.payload
@@ -145,10 +143,10 @@ impl History {
         Ok(())
     }
 
-    /// Whether what is settled here at the index of `theirs` may be that entry.
+    /// Checks that `theirs` does not conflict with a committed entry.
     fn check_position(&self, theirs: &LogId, leader: &Vote) -> Result<(), String> {
         let (index, term) = (theirs.index, types::term_of(theirs));
-        // Before the entry: what was settled then is not cut any more, while Raft goes on beside this.
+        // Read these first. Raft runs concurrently, but never truncates what was already committed.
         let applied = self.database.applied().position;
         let committed = self.log.committed();
         let mine = self.log.term_at(index);
@@ -157,7 +155,7 @@ impl History {
         }
         let mine = match mine {
             Some(mine) => mine,
-            // Purged. No term is lower than those before it.
+            // The entry is purged, but terms never decrease.
             None => match applied {
                 Some(end) if index <= end.index && term > end.term => end.term,
                 _ => return Ok(()),
@@ -175,14 +173,13 @@ impl History {
         ))
     }
 
-    /// Whether a later leader is known: what this one says is refused anyway. The vote for a leader is
-    /// stored before anything that it has committed.
+    /// Whether a newer leader is known, so that Raft rejects this one anyway. A leader's vote is
+    /// stored before any entry that it commits.
     fn is_stale(&self, leader: &Vote) -> bool {
         self.stored_vote().is_some_and(|vote| vote.term > leader.leader_id.term)
     }
 
-    /// Stops this node for good: it has applied what `leader` does not have, or lacks what the others
-    /// have. Blocks.
+    /// Stops this node permanently because its history differs from that of `leader`. Blocks.
     pub(crate) fn stop(&self, leader: &Vote, what: &str) -> Error {
         let leader = &leader.leader_id;
         let what = format!(
@@ -191,8 +188,8 @@ impl History {
             leader.term
         );
         if let Err(e) = mark(&self.dir, &what) {
-            // It is found again when the node meets a leader again.
-            tracing::warn!(error = %e, "cannot write down that this node's data differs");
+            // The divergence is detected again at the next contact with a leader.
+            tracing::warn!(error = %e, "cannot write the divergence marker");
         }
         let error = diverged(&what);
         tracing::error!(%error, "this node stops");
@@ -236,8 +233,8 @@ fn mark(dir: &Path, what: &str) -> std::io::Result<()> {
 }
 
 /// # Errors
-/// `Corruption` (`CORRUPTION_HISTORY`) where the node in `dir` was stopped because its history is not
-/// that of its cluster; `Unavailable` where the disk fails.
+/// `Corruption` (`CORRUPTION_HISTORY`) if the node in `dir` was stopped because its history is not
+/// that of its cluster; `Unavailable` if the disk fails.
 pub(crate) fn check_divergence_marker(dir: &Path) -> Result<()> {
     match files::read(&dir.join(MARKER_FILE)) {
         Ok(what) => Err(diverged(&String::from_utf8_lossy(&what))),
@@ -246,7 +243,7 @@ pub(crate) fn check_divergence_marker(dir: &Path) -> Result<()> {
     }
 }
 
-/// From here on the node in `dir` is a cluster of its own: its history is the right one.
+/// Removes the marker after recovery has made this node's history authoritative.
 pub(crate) fn remove_divergence_marker(dir: &Path) -> Result<()> {
     let remove = || {
         let folder = Folder::open(dir)?;

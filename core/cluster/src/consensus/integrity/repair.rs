@@ -1,5 +1,4 @@
-//! What the offline check and the recovery of a lost quorum need to know of Raft: reading a log as a
-//! whole, its agreement with the database, and a membership that nobody voted for.
+//! Offline access to the Raft log, for `check` and `recover_lost_quorum`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,10 +17,10 @@ use crate::proto;
 /// Bytes of log that are read at a time.
 const READ_BYTES: usize = 4 << 20;
 
-/// What a log says as a whole.
+/// The result of scanning a log.
 #[derive(Debug, Default)]
 pub struct LogSummary {
-    /// The index of the first record; none where there is none.
+    /// The index of the first record; none if there is none.
     pub first_index: Option<u64>,
     /// The last record, or the last one purged.
     pub last: Option<LogPosition>,
@@ -132,12 +131,11 @@ fn stored_vote(log: &Log) -> Result<Option<Vote>> {
     log.vote().map(decode).transpose()
 }
 
-/// Writes into `log` that `node_id` is the only member from here on, of which it says `info`, in a term of its own that
-/// follows all others. Durable when it returns; every record of the log stays. The next start, as
-/// the only voter, commits them all.
+/// Durably appends a membership with `node_id` as the only member, in a new term. All existing
+/// entries are kept, and the next start commits them.
 ///
 /// # Errors
-/// `Corruption` where log and database do not belong together, `Unavailable` where the disk fails.
+/// `Corruption` if log and database do not match, `Unavailable` if the disk fails.
 pub(crate) fn become_only_member(
     log: &Log,
     applied: &Applied,

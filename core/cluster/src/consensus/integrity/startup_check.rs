@@ -1,7 +1,7 @@
-//! Whether a node's directory, its log and its database belong together.
+//! The startup consistency check of a node's identity file, log and database.
 //!
-//! Each of them says whose it is: a number that was made with the directory. And the log goes on where the
-//! database ends, with the same entry there. A part that was copied or restored alone fails one of the two.
+//! All three carry the directory ID. The log must also continue where the database ends, with the
+//! same entry at that index. A part that was copied or restored alone fails one of these checks.
 
 use std::io;
 use std::sync::mpsc;
@@ -13,15 +13,14 @@ use quorumlite_base::host::disk::Cause;
 use quorumlite_log::{Done, Log, LogPosition};
 use quorumlite_sqlite::{Applied, Database, Writer};
 
-/// A number that is made with a data directory. Its log and its database carry it too.
+/// The random ID of a data directory, also stored in its log and database.
 pub type DirectoryId = [u8; 16];
 
-/// Makes sure that what was just opened belongs together, takes the log into use, and gives the
-/// directory's id. Where the directory does not say one yet, an older version made it: then log and
-/// database are told one here, durably. Blocks.
+/// Runs the checks, marks the log as in use and returns the directory ID. Assigns an ID durably if
+/// an older version stored none. Blocks.
 ///
 /// # Errors
-/// `Corruption` (`CORRUPTION_AGREEMENT`) where they do not, `Unavailable` where the disk fails.
+/// `Corruption` (`CORRUPTION_AGREEMENT`) on a mismatch, `Unavailable` if the disk fails.
 pub(crate) fn establish(
     directory: Option<DirectoryId>,
     log: &Log,
@@ -39,18 +38,18 @@ pub(crate) fn establish(
         writer.set_owner(id)?;
     }
     if directory.is_none() || gap(log, &applied).is_some() {
-        // Before the directory says whose it is, or the log lets go of what the database holds.
+        // The database must be durable before the ID is stored or the log is purged.
         database.barrier()?;
     }
     close_gap(log, &applied)?;
-    // Where it had been closed, it does not count as that from here on.
+    // This also clears the log's clean-shutdown mark.
     if log.owner() != Some(id) || log.was_closed() {
         durable(|done| log.save_owner(id, done))?;
     }
     Ok(id)
 }
 
-/// A random name for what is soon forgotten.
+/// A random ID for a short-lived object.
 pub fn random_u64() -> Result<u64> {
     env::random::u64().map_err(no_randomness)
 }
@@ -63,16 +62,15 @@ fn no_randomness(e: env::random::Error) -> Error {
     )
 }
 
-/// A random id for a new directory.
+/// A random 128-bit ID.
 pub(crate) fn random_id() -> Result<DirectoryId> {
     let mut id = DirectoryId::default();
     env::random::fill(&mut id).map_err(no_randomness)?;
     Ok(id)
 }
 
-/// Lets a log that ends before the database does go on after it: what the database holds needs no log.
-/// Until then a crash, or a snapshot that was installed, has left a gap between them. What the database holds
-/// must be durable.
+/// Advances a log that ends before the database, as it may after a crash or a snapshot
+/// installation. The database must be durable.
 pub(crate) fn close_gap(log: &Log, applied: &Applied) -> Result<()> {
     match gap(log, applied) {
         Some(upto) => durable(|done| log.purge(upto, done)),
@@ -90,18 +88,18 @@ fn gap(log: &Log, applied: &Applied) -> Option<LogPosition> {
 /// Whether log and database are those of `directory`.
 ///
 /// # Errors
-/// `Corruption` where one of them is another directory's.
+/// `Corruption` if one of them is another directory's.
 pub(crate) fn check_owners(
     directory: Option<DirectoryId>,
     log: &Log,
     database: Option<DirectoryId>,
     applied: &Applied,
 ) -> Result<()> {
-    // A database that has nothing yet may have lost its owner in a power cut, or be new.
+    // An empty database may be new, or may have lost its owner in a power cut.
     let database = database.or_else(|| applied.position.is_none().then_some(directory)?);
     let sound = match directory {
         Some(id) => log.owner() == Some(id) && database == Some(id),
-        // An older directory: the two may have been told already, but not both by different ones.
+        // An older directory has no ID. The log and database may have one, but not different ones.
         None => log.owner().is_none() || database.is_none() || log.owner() == database,
     };
     if sound {
@@ -123,7 +121,7 @@ pub(crate) fn check_owners(
 /// committed, and applied, before this node's own log has written it. A log that was closed has all.
 ///
 /// # Errors
-/// `Corruption` where they do not fit, or the log cannot be read.
+/// `Corruption` if they do not fit, or the log cannot be read.
 pub(crate) fn check_positions(log: &Log, applied: &Applied) -> Result<()> {
     let state = log.state();
     let Some(end) = applied.position else {
@@ -171,7 +169,8 @@ fn other_entry(index: u64, applied: u64, logged: u64) -> Error {
     ))
 }
 
-/// The error of a node that has members and does not know their cluster: it learns that before it has any.
+/// The error for an identity file without a cluster ID beside a log with members. The ID is always
+/// stored first.
 pub(crate) fn older_identity() -> Error {
     mismatch("the file that names the node is from before it had a cluster")
 }
@@ -272,7 +271,7 @@ mod tests {
         let mut node = node.reopen(None);
         assert_eq!((node.log.owner(), node.writer.owner()), (None, None));
         let id = node.establish(None).unwrap();
-        // Should the directory not have been told: once more, and the same.
+        // If the identity file was not updated, a second run gives the same ID.
         let mut node = node.reopen(None);
         assert_eq!(node.establish(None).unwrap(), id);
         let mut node = node.reopen(Some(id));

@@ -1,4 +1,4 @@
-//! [`Addresses`]: where the other members are reached.
+//! [`Addresses`]: the current address of each member.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ pub struct Addresses(Arc<RwLock<HashMap<NodeId, MemberAddress>>>);
 
 #[derive(Default)]
 struct MemberAddress {
-    /// What the membership says; empty where it has not been read yet.
+    /// The address in the membership; empty until that is loaded.
     listed: String,
-    /// What the member itself has said after that. It may have moved while nobody led: then no majority can
-    /// write its address into the membership before some have found it there.
+    /// A newer address from the member's handshake. If members move while there is no leader, they
+    /// must find each other before they can update the membership.
     announced: Option<String>,
 }
 
@@ -36,7 +36,7 @@ impl Addresses {
         }
     }
 
-    /// The member `node_id` says that it is at `address`.
+    /// Records the address that a member announced.
     pub(crate) fn record(&self, node_id: &str, address: &str) {
         let id = NodeId::from(node_id);
         let news =
@@ -47,7 +47,7 @@ impl Addresses {
         }
     }
 
-    /// Nobody answers at `address`: back to what the membership says, until the member says it again.
+    /// Discards an announced address that is unreachable, until it is announced again.
     pub(crate) fn forget(&self, id: &NodeId, address: &str) {
         let is_heard = |known: &MemberAddress| known.announced.as_deref() == Some(address);
         if self.0.read().get(id).is_some_and(is_heard)
@@ -58,7 +58,7 @@ impl Addresses {
         }
     }
 
-    /// Where `id` is; none where nobody has said.
+    /// The address of `id`, if known.
     pub fn get(&self, id: &NodeId) -> Option<String> {
         let all = self.0.read();
         let known = all.get(id)?;
@@ -73,7 +73,7 @@ mod tests {
     use crate::consensus::MemberInfo;
 
     #[test]
-    fn what_was_said_last_counts() {
+    fn the_latest_address_wins() {
         let addresses = Addresses::default();
         let id = NodeId::from("n1");
         let list = |address: &str| {

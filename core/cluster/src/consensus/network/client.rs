@@ -35,21 +35,20 @@ use crate::consensus::snapshot::send::SnapshotData;
 use crate::consensus::types::{LogId, NodeId, Payload, SharedInfo, Snapshot, TypeConfig, Vote};
 use crate::proto::{self, Method};
 
-/// Appends on their way to one follower at once.
+/// The maximum number of appends in flight to one follower.
 const WINDOW: usize = 8;
-/// How long a follower may take to answer one append, once its bytes are over: its disk may stall. A dead
-/// connection is noticed earlier, by the transport's pings.
+/// The timeout of an append, excluding transfer time. It allows for disk stalls; transport pings
+/// detect dead connections sooner.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
-/// The rate, in bytes a second, at which they are over at the latest. An append that is given up begins
-/// again from nothing, and on a link that is too slow for it would do so for ever. A link of 64 kbit/s carries 8000,
-/// with what TCP and TLS add.
+/// The slowest supported link in bytes per second: 64 kbit/s less TCP and TLS overhead. On a slower
+/// link a large append would time out and restart forever.
 const MIN_BANDWIDTH: u64 = 7000;
 
-/// The first and the longest pause before entries are sent again that a follower has not taken.
+/// The backoff range after a follower rejects an append.
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
-/// How long so many bytes may be on their way.
+/// The time that `bytes` take on the slowest supported link.
 pub fn transfer_time(bytes: usize) -> Duration {
     Duration::from_secs(bytes as u64 / MIN_BANDWIDTH)
 }
@@ -183,12 +182,12 @@ fn milliseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// How long to wait for the answer where so many bytes are on their way.
+/// The timeout for an append with `bytes` in flight.
 fn append_timeout(bytes: usize) -> Duration {
     APPEND_TIMEOUT + transfer_time(bytes)
 }
 
-/// An append on its way, with the range of log ids that it carries.
+/// An append in flight, with the range of log IDs that it carries.
 struct InFlight {
     bytes: usize,
     answer: BoxFuture<'static, Result<bytes::Bytes, CallError>>,
@@ -247,7 +246,7 @@ fn append_response(
     decode().map_err(|e: quorumlite_base::error::Error| RPCError::Network(NetworkError::new(&e)))
 }
 
-/// Sends appends in order with up to [`WINDOW`] unanswered, and gives their results in order.
+/// Sends appends in order with up to [`WINDOW`] unanswered, and returns their results in order.
 struct Pipeline<'a, S> {
     network: &'a PeerNetwork,
     input: S,
@@ -274,7 +273,7 @@ where
             });
         }
         let voided = self.network.database.voided();
-        // Heartbeats are enough: few, and they name the last entry that both should have.
+        // Only heartbeats carry the checksum: they are rare and name the last shared entry.
         let named = prev.as_ref().filter(|_| rpc.entries.is_empty());
         let prev_checksum = named.and_then(|prev| self.network.history.checksum(prev));
         let request = proto::AppendRequest {
@@ -343,7 +342,7 @@ where
                 None => self.input_ended = true,
                 Some(rpc) => {
                     if let Err(e) = self.send(rpc).await {
-                        // What is on its way is answered first, then the stream ends.
+                        // Drain the appends in flight, then end the stream.
                         tracing::debug!(error = %e, "an append was not sent");
                         self.input_ended = true;
                     }
@@ -356,8 +355,8 @@ where
 impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     type SnapshotData = SnapshotData;
 
-    /// While there is no connection the transport makes the pauses, and ends them when the follower is back. Raft's own
-    /// cannot be ended.
+    /// While disconnected, rely on the transport's backoff, which ends when the follower
+    /// reconnects. Raft's cannot be interrupted.
     fn backoff(&self) -> Option<Backoff> {
         let (client, address) = (self.client.clone(), self.address());
         let mut pause = MIN_BACKOFF / 2;

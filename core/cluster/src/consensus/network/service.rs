@@ -35,7 +35,7 @@ pub struct RaftService {
     /// disk was lost: its vote could then elect a leader without the entries that it had
     /// acknowledged, and an append would find its log reverted.
     admitted: AtomicBool,
-    /// When a leader was last heard. Changes, for those who watch, when one is heard again after a while.
+    /// The time of the last message from a leader. Watchers are notified only after a long silence.
     contact: watch::Sender<Option<Instant>>,
     freshness: Arc<Freshness>,
     follower_clock: FollowerClock,
@@ -50,9 +50,9 @@ fn fatal(e: impl std::error::Error + Send + Sync + 'static) -> Error {
         .with_source(e)
 }
 
-/// Raft knows members by their names, and counts on each to remember what it has acknowledged. So this node, in `directory`,
-/// neither votes nor acknowledges where the sender's membership has `recipient` another one under its name: the one that it has
-/// replaced, or the one that has replaced it.
+/// Rejects an RPC addressed to another directory with this node's name. Raft identifies members by
+/// name and assumes that each remembers what it acknowledged, so a member and its replacement must
+/// never answer for each other.
 fn check_recipient(recipient: &[u8], directory: DirectoryId) -> Result<()> {
     if recipient.is_empty() || recipient == directory || Mistake::EmptyNodeVotes.is_made() {
         return Ok(());
@@ -98,12 +98,12 @@ impl RaftService {
         self.admitted.load(Ordering::Acquire)
     }
 
-    /// Why this node cannot receive a snapshot, where that is its own trouble.
+    /// The local error that prevents receiving a snapshot, if any.
     pub(crate) fn snapshot_error(&self) -> Option<Error> {
         self.incoming.last_error()
     }
 
-    /// How far the reception of a snapshot is.
+    /// The progress of the current or last incoming snapshot.
     pub(crate) fn snapshot_progress(&self) -> Option<SnapshotProgress> {
         self.incoming.progress()
     }
@@ -113,12 +113,12 @@ impl RaftService {
         *self.contact.borrow()
     }
 
-    /// Notices when a leader is heard that was forgotten.
+    /// Notifies when a leader makes contact after a long silence.
     pub(crate) fn contacts(&self) -> watch::Receiver<Option<Instant>> {
         self.contact.subscribe()
     }
 
-    /// There is none any more.
+    /// Clears the last contact.
     pub(crate) fn forget_leader(&self) {
         self.contact.send_replace(None);
     }
@@ -148,8 +148,7 @@ impl RaftService {
         stopped.unwrap_or_else(|e| Error::closed().with_source(e))
     }
 
-    /// A leader has sent what cannot be decoded. Where only a later version can, this node stops: it cannot follow
-    /// any more.
+    /// Handles entries that cannot be decoded. Stops this node if they need a newer version.
     fn refuse_entries(&self, leader: &Vote, e: Error) -> Error {
         if e.code() == "FORMAT_TOO_NEW" && leader.committed && *leader >= self.vote() {
             tracing::error!(error = %e, "this node stops");
@@ -158,8 +157,8 @@ impl RaftService {
         e
     }
 
-    /// Entries that this build cannot apply any more are not taken in: it gets a snapshot instead, once the leader has
-    /// purged them.
+    /// Rejects entries of a feature version that this build no longer supports. The leader sends a
+    /// snapshot after purging them.
     fn check_entries_supported(&self, append: &proto::AppendRequest) -> Result<()> {
         let applied = self.database.applied_index();
         let lacks = |e: &proto::Entry| e.index > applied && e.index <= append.earlier_levels_upto;
@@ -192,7 +191,7 @@ impl RaftService {
         let request: proto::AppendRequest = codec::decode(body, "an append")?;
         check_recipient(&request.directory, directory)?;
         self.check_entries_supported(&request)?;
-        // Known before the entries are.
+        // Record these before the entries can be applied.
         let voided = request.entries.iter().filter(|e| e.voided).map(|e| e.index);
         self.database.hint_voided(voided);
         let entries = request

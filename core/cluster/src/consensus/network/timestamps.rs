@@ -1,8 +1,8 @@
-//! [`FollowerClock`] and [`TimestampEcho`]: how a follower knows when a message of its leader was sent, by its own clock.
+//! Lets a follower tell, on its own clock, when the leader sent a message.
 //!
-//! A message may have lain in a socket for seconds, while the process was stopped or the network was cut. So each answer
-//! carries a reading of the follower's clock, and the leader sends the last one back with the time for which it has had it, as
-//! RTCP does (RFC 3550, 6.4.1). Their sum is never later than the sending, and earlier by the way of that answer.
+//! A message may wait in a socket for seconds. So each response carries the follower's timestamp,
+//! and the leader echoes the latest one with the time that it held it, like RTCP (RFC 3550, 6.4.1).
+//! Their sum precedes the send time by the latency of that response, and is never later.
 
 use std::time::{Duration, Instant};
 
@@ -11,13 +11,13 @@ use quorumlite_base::sync::Mutex;
 
 use crate::proto;
 
-/// A stamp is not sent back after that: two clocks do not go at quite the same speed.
+/// Older timestamps are not echoed, because clocks drift.
 const MAX_HOLD: Duration = Duration::from_secs(10);
 
 /// The clock of a follower, in microseconds.
 pub(crate) struct FollowerClock {
     origin: Instant,
-    /// At random, so that a stamp of an earlier process is none of these.
+    /// A random offset, which invalidates the timestamps of earlier processes.
     first: u64,
 }
 
@@ -30,8 +30,8 @@ impl FollowerClock {
         self.first.wrapping_add(env::since(self.origin).as_micros() as u64)
     }
 
-    /// A moment at which the message with `echo` had not been sent for long; none where nobody knows. Without one it is of a
-    /// version that does not tell, and is taken for new.
+    /// A lower bound on the send time, or `None` if unknown. A message from a version that sends no
+    /// echo counts as new.
     pub(crate) fn sent(&self, echo: Option<proto::TimestampEcho>) -> Option<Instant> {
         let now = env::now();
         let Some(proto::TimestampEcho { timestamp, held_us }) = echo else { return Some(now) };
@@ -41,17 +41,17 @@ impl FollowerClock {
     }
 }
 
-/// The last stamp of one follower, on its leader.
+/// The leader's copy of one follower's latest timestamp.
 #[derive(Default)]
 pub(crate) struct TimestampEcho(Mutex<Option<(u64, Instant)>>);
 
 impl TimestampEcho {
-    /// An answer has come.
+    /// Stores the timestamp of a response.
     pub(crate) fn record(&self, timestamp: Option<u64>) {
         *self.0.lock() = timestamp.map(|timestamp| (timestamp, env::now()));
     }
 
-    /// For a message that is sent now.
+    /// The echo for a message sent now.
     pub(crate) fn to_proto(&self) -> proto::TimestampEcho {
         let last = self.0.lock().map(|(timestamp, at)| (timestamp, env::since(at)));
         let last = last.filter(|(_, held)| *held < MAX_HOLD);
@@ -69,7 +69,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
-    fn a_message_is_as_old_as_its_sending_however_late_it_is_read() {
+    fn the_age_of_a_message_counts_from_its_send_time() {
         let follower_clock = FollowerClock { origin: env::now() - 8 * SECOND, first: u64::MAX - 5 };
         let after_one_second = Some(follower_clock.first.wrapping_add(1_000_000));
         let sent = |timestamp, held_us| {
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stamp_comes_back_with_the_time_for_which_it_was_held_unless_that_is_long() {
+    fn a_timestamp_is_echoed_with_its_hold_time_until_it_expires() {
         let (follower_clock, echo) = (FollowerClock::new(), TimestampEcho::default());
         assert_eq!(echo.to_proto().timestamp, None);
         echo.record(Some(follower_clock.now()));

@@ -1,8 +1,8 @@
-//! [`Proposed`]: a command on its way into the log, and the bytes that it becomes there.
+//! Encodes a [`proto::CommandBatch`] directly from the callers' statements
+//! (<https://protobuf.dev/programming-guides/encoding/>).
 //!
-//! They are those of a [`proto::CommandBatch`] (<https://protobuf.dev/programming-guides/encoding/>), written from the
-//! caller's own statements: to make that message first would copy each text and each value, and to apply it would turn it
-//! back. `fuzz.rs` compares the two ways.
+//! Building the generated message first would copy every SQL text and value, which slows large
+//! batches measurably. `fuzz.rs` checks that both encoders produce the same bytes.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::consensus::codec;
 use crate::consensus::types::EntryData;
 use crate::proto;
 
-/// See the module's documentation.
+/// A validated command that is ready to be proposed.
 #[derive(Debug, Clone)]
 pub struct Proposed {
     /// As every replica decodes it.
@@ -34,7 +34,7 @@ impl Proposed {
         Proposed::new(client, statements, command)
     }
 
-    /// As [`Proposed::from_proto`], where `command` has neither a client nor statements.
+    /// Like [`Proposed::from_proto`], where `command` has neither a client nor statements.
     pub fn new(
         client: u128,
         statements: Arc<[Statement]>,
@@ -81,7 +81,7 @@ impl ProposedBatch {
     }
 }
 
-/// What is written as a message. Fields with their default value are left out.
+/// A type that encodes as a protobuf message. Fields with default values are omitted.
 trait Fields {
     fn put(&self, out: &mut impl Out);
 }

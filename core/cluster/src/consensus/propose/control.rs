@@ -1,4 +1,4 @@
-//! What the leader writes into the log beside the commands of callers, and what it must know to decide that.
+//! [`ControlEntries`]: barriers, void decisions, clock resets, replica checks and loads.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::consensus::raft::Consensus;
 use crate::consensus::start::HEARTBEAT;
 use crate::consensus::types::{NodeId, Payload, TypeConfig};
 
-/// How long is waited until a decision is applied.
+/// The timeout for applying a decision.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Consensus {
@@ -40,8 +40,8 @@ impl Consensus {
         }
     }
 
-    /// Voids the commands at log index `index`, which nobody may have applied; only the leader can. With 0
-    /// it says that nothing is voided, to those who hold an entry.
+    /// Voids the commands at `index`, which no node may have applied. Index 0 only releases holds.
+    /// Leader only.
     pub(crate) async fn void_command(&self, index: u64) -> Result<u64> {
         match self.raft.client_write(codec::void_to_entry(index)).await {
             Ok(response) => Ok(response.log_id.index),
@@ -49,9 +49,8 @@ impl Consensus {
         }
     }
 
-    /// What a member must know to hold the entry `index` for this leader, until the log says more.
-    ///
-    /// None: it does not lead.
+    /// The request that keeps members from committing entry `index` until this leader decides.
+    /// `None` if this node does not lead.
     pub(crate) fn hold(&self, index: u64) -> Option<Hold> {
         let metrics = self.metrics();
         let after = metrics.last_log_index.unwrap_or(0);
@@ -59,8 +58,8 @@ impl Consensus {
         (metrics.state == ServerState::Leader).then_some(hold)
     }
 
-    /// Whether nobody can have been told that the entry `index` is applied who is no member now: this
-    /// leader proposed it, and answers for it; or it is older, and nobody has come or gone since.
+    /// Whether no former member can have acknowledged entry `index`: either this leader proposed
+    /// it, or the membership has not changed since.
     pub(crate) fn is_unanswered(&self, index: u64) -> bool {
         let metrics = self.metrics();
         let settled = metrics.membership_config.log_id().is_none_or(|id| id.index < index);
@@ -80,8 +79,8 @@ impl Consensus {
             && self.is_of_this_term(index)
     }
 
-    /// Writes into the log what was decided about `hold`: to take the entry back, or nothing. Whoever holds it
-    /// waits for that, or for the end of the leader's term. Gives the index of the decision once it is applied.
+    /// Appends the decision on `hold`: void the entry or release it. Members wait for this or for
+    /// the end of the term. Returns the decision's index once it is applied.
     pub(crate) async fn decide(&self, hold: Hold, voids: bool) -> Option<u64> {
         let index = if voids { hold.index } else { 0 };
         while self.metrics().current_term == hold.term && self.failure().is_none() {
@@ -92,23 +91,23 @@ impl Consensus {
                 return None;
             }
             match env::timeout(DECISION_TIMEOUT, result).await {
-                // Its lease has run out for a moment.
+                // The leader's lease has lapsed briefly.
                 Ok(Ok(Err(e))) => {
                     tracing::debug!(error = %e, "a decision is not in the log yet");
                     env::sleep(HEARTBEAT).await;
                 }
                 Ok(Ok(Ok(response))) => return Some(response.log_id.index),
-                // One that takes nothing back is applied behind what goes on: nobody waits for that.
+                // A release is applied only after the running command, so do not wait for it.
                 _ => return None,
             }
         }
         None
     }
 
-    /// Lets the time of commands go back to this node's clock; only the leader can.
+    /// Resets command time to this node's clock. Leader only.
     ///
     /// # Errors
-    /// `Config` (`CONFIG_CLOCK`) where it is not ahead of it.
+    /// `Config` (`CONFIG_CLOCK`) if command time is not ahead of the clock.
     pub(crate) async fn reset_clock(&self) -> Result<u64> {
         let recorded = self.database.applied().timestamp_us;
         let now = self.clock.stamp_us(recorded);
@@ -116,7 +115,7 @@ impl Consensus {
             return Err(Error::config(
                 "CONFIG_CLOCK",
                 "the time of the last command is not ahead of the leader's clock: there is nothing to \
-                 reset. If that clock is wrong, mend it first, or let another node lead",
+                 reset. If that clock is wrong, correct it first, or let another node lead",
             ));
         }
         match self.raft.client_write(codec::clock_to_entry(now)).await {
@@ -125,10 +124,10 @@ impl Consensus {
         }
     }
 
-    /// Carries out a step of a load; only the leader can. Gives the index at which that is applied.
+    /// Executes a step of a load and returns its log index. Leader only.
     ///
     /// # Errors
-    /// What every replica answers: `Conflict` (`LOAD_SUPERSEDED`), `Config` (`CONFIG_LOAD`).
+    /// `Conflict` (`LOAD_SUPERSEDED`) or `Config` (`CONFIG_LOAD`), identically on every replica.
     pub async fn load(&self, step: &LoadStep) -> Result<u64> {
         let mut entry = codec::load_step_to_proto(step);
         entry.timestamp_us = self.clock.stamp_us(self.database.applied().timestamp_us);
@@ -136,7 +135,7 @@ impl Consensus {
         let response = self.raft.client_write(entry).await.map_err(|e| self.write_error(e))?;
         match response.data.into_iter().next() {
             Some(result) => result.map(|_| response.log_id.index),
-            // It is held back.
+            // The entry was deferred.
             None => {
                 let halted = self.database.halted();
                 let error = halted.map_or_else(Error::closed, |halted| halted.error());
@@ -145,15 +144,15 @@ impl Consensus {
         }
     }
 
-    /// The apply level at the end of what this node knows to be committed; 0 while its database has seen no log.
+    /// The feature version at the commit index; 0 if the database has applied nothing.
     pub fn level(&self) -> u32 {
         self.database.level().load(Ordering::Acquire)
     }
 
-    /// Raises the cluster to `level`, which all members of `seen` know; only the leader can, in the term in which it
-    /// saw them. Gives the log index once that is committed; none where there is another membership, or term, by now.
+    /// Raises the feature version to one that all members of `seen` support. Leader only. Returns
+    /// the log index, or `None` if the membership or term has changed.
     ///
-    /// What has begun goes on where nobody waits for it any more: until it has ended nobody else may come in.
+    /// The change continues if this future is dropped, and blocks membership changes until it ends.
     pub async fn raise_level(&self, seen: &CurrentMembership, level: u32) -> Result<Option<u64>> {
         let one = self.membership_change.clone().lock_owned().await;
         if !self.current_membership().await?.is(seen) {
@@ -175,14 +174,14 @@ impl Consensus {
         }
     }
 
-    /// How many commands the entry at log index `index` holds; none where it holds something else,
+    /// How many commands the entry at log index `index` holds; none if it holds something else,
     /// or is not in the log (any more).
     pub(crate) fn commands_at(&self, index: u64) -> Result<Option<usize>> {
         let records =
             self.log.read(index..index + 1, 0).map_err(|e| startup_check::read_error(&e))?;
         let Some(record) = records.into_iter().next() else { return Ok(None) };
         match codec::payload_from_bytes(record.payload)? {
-            // It is taken back as they are.
+            // The final step of a load can be voided like a command.
             Payload::Normal(data) if codec::installs(&data) => Ok(Some(1)),
             Payload::Normal(data) if codec::is_commands(&data) => {
                 Ok(Some(codec::batch_from_entry(data)?.commands.len()))

@@ -1,11 +1,11 @@
-//! [`Pacing`]: when the next entry is made. That depends on what entries wait for.
+//! [`Pacing`]: decides when to propose the next entry, depending on the bottleneck.
 //!
-//! - **The network**: four are on their way at once.
-//! - **The processor**: two. One is collected and written while the other is applied; more would only be smaller.
-//! - **The disk**: one. A sync takes as long for all as for a few. Callers who are spread over two entries stay so, since
-//!   each group asks again when it is answered, and each waits for the other's sync as well. So the next entry waits until
-//!   those who were just answered are back, for half a sync at most (which is what PostgreSQL advises for its
-//!   `commit_delay`). Where they do not come, it is tried ever more seldom.
+//! - **Network**: four entries are in flight.
+//! - **CPU**: two. One is collected and written while the other is applied.
+//! - **Disk**: one, because a sync costs the same for any number of callers. Callers split over two
+//!   entries would stay split, each group waiting for both syncs. So the next entry lingers for the
+//!   callers just answered, for at most half a sync (PostgreSQL's advice for `commit_delay`). If
+//!   they do not return, lingering backs off exponentially.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,15 +16,15 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// An entry takes one or two of these.
 const SLOTS: u32 = 4;
-/// Entries that take less do not wait for the network.
+/// Faster entries are not network-bound.
 const LOW_LATENCY: Duration = Duration::from_millis(10);
-/// A faster disk is not waited for: the runtime's timers have no finer steps.
+/// Do not linger for faster syncs: this is the resolution of the runtime's timers.
 const SLOW_SYNC: Duration = Duration::from_millis(1);
 /// A sync that took seconds says nothing of the next one.
 const MAX_LINGER: Duration = Duration::from_millis(10);
-/// Others are let go first until so much time has passed: on a runtime that is busy one more would always have come.
+/// Bounds the yielding, because on a busy runtime more callers always arrive.
 const MAX_YIELD: Duration = Duration::from_micros(500);
-/// After so many entries at the latest is tried again whether callers come back.
+/// The maximum number of entries between attempts to linger.
 const MAX_SKIPPED: u32 = 256;
 
 /// The entry that was answered last.
@@ -32,7 +32,7 @@ const MAX_SKIPPED: u32 = 256;
 pub(crate) struct Completed {
     at: Instant,
     took: Duration,
-    /// Whether another one was on its way when it began.
+    /// Whether another entry was in flight when it started.
     was_behind: bool,
     /// How long the log's last sync had taken by then.
     sync: Duration,
@@ -48,25 +48,25 @@ impl Completed {
             && self.sync * (1 + u32::from(self.was_behind)) * 3 >= self.took * 2
     }
 
-    /// Until when its callers are waited for.
+    /// The end of the wait for its callers.
     pub(crate) fn linger_until(&self) -> Instant {
         self.at + (self.sync / 2).min(MAX_LINGER)
     }
 }
 
-/// See the module's documentation.
+/// Limits the entries in flight.
 pub(crate) struct Pacing {
     slots: Arc<Semaphore>,
     last: Arc<Mutex<Option<Completed>>>,
-    /// So many entries are made without waiting; and so many will be, should it be in vain again.
+    /// The entries left to propose without lingering, and the next such count.
     skipped: u32,
     backoff: u32,
 }
 
-/// Leave to make an entry.
+/// A permit to propose one entry.
 pub(crate) struct Slot(OwnedSemaphorePermit);
 
-/// An entry on its way.
+/// An entry in flight.
 pub(crate) struct InFlight {
     last: Arc<Mutex<Option<Completed>>>,
     begun: Instant,
@@ -91,7 +91,7 @@ impl Pacing {
         *self.last.lock()
     }
 
-    /// Where the next entry is to wait for the one on its way and for its callers: how long that one may take.
+    /// If the next entry should linger, the time to wait for the one in flight.
     pub(crate) fn linger_timeout(&mut self) -> Option<Duration> {
         let last = self.last().filter(Completed::was_bound_by_disk)?;
         if self.skipped > 0 {
@@ -101,7 +101,7 @@ impl Pacing {
         Some(last.took * 2)
     }
 
-    /// Says whether those who were waited for have come.
+    /// Records whether the expected callers returned.
     pub(crate) fn waited(&mut self, returned: bool) {
         (self.skipped, self.backoff) = match returned {
             true => (0, 1),
@@ -109,12 +109,12 @@ impl Pacing {
         };
     }
 
-    /// Whether no entry is on its way, while `slot` is kept for the next one.
+    /// Whether no entry is in flight. The caller holds `slot` for the next one.
     pub(crate) fn is_idle(&self, slot: &Slot) -> bool {
         self.slots.available_permits() >= others(slot) as usize
     }
 
-    /// Waits until that is so.
+    /// Waits until no entry is in flight.
     pub(crate) fn wait_idle(&self, slot: &Slot) -> impl Future<Output = ()> + use<> {
         let all = self.slots.clone().acquire_many_owned(others(slot));
         async move { drop(all.await) }
@@ -127,8 +127,8 @@ impl Pacing {
     }
 }
 
-/// Lets other tasks run for as long as that makes more of them wait, up to `enough`. Callers that were answered together ask
-/// again together, and where they are many, the runtime comes back here before it has polled all.
+/// Yields while the queue keeps growing, up to `enough`. Callers answered together resubmit
+/// together, but the runtime may poll this task before all of them.
 pub(crate) async fn yield_while_growing(enough: usize, waiting: impl Fn() -> usize) {
     let begun = env::now();
     while let before = waiting()
@@ -146,7 +146,7 @@ fn others(slot: &Slot) -> u32 {
 }
 
 impl InFlight {
-    /// So many `callers` are about to be answered. `sync`: how long the log's last one has taken.
+    /// Records the entry's completion. `sync` is the duration of the log's last sync.
     pub(crate) fn end(self, callers: usize, sync: Duration) {
         let (at, was_behind) = (env::now(), self.was_behind);
         *self.last.lock() =
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn how_many_entries_are_on_their_way_depends_on_what_they_wait_for() {
+    fn the_number_of_entries_in_flight_depends_on_the_bottleneck() {
         let at_once = |mut pacing: Pacing| {
             let slots = std::iter::from_fn(|| pacing.slot().now_or_never()).collect::<Vec<_>>();
             if pacing.linger_timeout().is_some() { 1 } else { slots.len() }
@@ -182,19 +182,19 @@ mod tests {
         assert_eq!(at_once(after(350, true, 150)), 2);
         // This node's disk is the slowest.
         assert_eq!(at_once(after(2500, false, 200_000)), 2);
-        // A disk that turns, and with it a member on another continent.
+        // A rotating disk, first alone and then with a distant member.
         assert_eq!(at_once(after(31_000, true, 15_000)), 1);
         assert_eq!(at_once(after(80_000, true, 15_000)), 4);
     }
 
     #[test]
-    fn a_disk_that_has_stalled_once_holds_nobody_up_afterwards() {
+    fn one_disk_stall_does_not_delay_later_entries() {
         let last = after(4_100_000, false, 4_000_000).last().unwrap();
         assert!(last.linger_until() - last.at <= Duration::from_millis(10));
     }
 
     #[test]
-    fn callers_who_do_not_come_back_are_waited_for_ever_more_seldom() {
+    fn lingering_backs_off_when_callers_do_not_return() {
         let mut pacing = after(2500, false, 2000);
         let mut waits = |entries: usize, returned| {
             let wait =

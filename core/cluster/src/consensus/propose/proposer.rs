@@ -1,5 +1,5 @@
-//! [`Proposer`]: puts many commands into one log entry. Whatever arrives while a few entries are on
-//! their way goes into the next one, so that one fsync and one round serve hundreds of callers.
+//! [`Proposer`]: group commit. Commands that arrive while earlier entries are in flight share the
+//! next entry, so one sync and one round trip serve hundreds of callers.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -30,16 +30,17 @@ pub const MAX_COMMANDS: usize = 512;
 pub const MAX_BYTES: usize = 1024 * 1024;
 /// Commands that may wait to be proposed.
 const QUEUE: usize = 4096;
-/// What they may take together, in units of [`UNIT`] bytes: 64 MiB.
+/// The queue's capacity in units of [`UNIT`] bytes: 64 MiB.
 const QUEUE_UNITS: usize = 64 * 1024;
 const UNIT: usize = 1024;
 
-/// How long others wait for the transaction that has its turn, at most.
+/// The longest time that a write reservation blocks other writes.
 pub const MAX_RESERVATION: Duration = Duration::from_millis(250);
-/// How long what was proposed before a turn may take to be applied. Others wait meanwhile, too.
+/// The timeout for applying earlier writes before a reservation starts. Other writes wait during
+/// this time too.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Mostly one.
+/// A vector optimized for one element.
 pub type Few<T> = smallvec::SmallVec<[T; 1]>;
 
 struct Proposal {
@@ -51,20 +52,20 @@ struct Proposal {
     reply: oneshot::Sender<Result<Few<CommandResult>>>,
 }
 
-/// A transaction that wants to be alone.
+/// A transaction's request for a write reservation.
 struct ReservationRequest {
     reservation: u64,
     /// Gets a log index that covers all that was proposed before.
     granted: oneshot::Sender<Result<u64>>,
-    /// The other end goes when the turn is over.
+    /// Closed when the reservation is released.
     released: oneshot::Receiver<()>,
 }
 
-/// A place among what waits to be proposed, for so many bytes.
+/// Capacity in the proposal queue.
 #[derive(Debug)]
 pub struct QueuePermit {
     bytes: usize,
-    /// The turn to which it belongs; 0 for none.
+    /// The write reservation that it belongs to, or 0.
     reservation: u64,
     _units: Option<OwnedSemaphorePermit>,
 }
@@ -84,7 +85,7 @@ impl Request {
     }
 }
 
-/// While it lives, and for [`MAX_RESERVATION`] at most, nothing is proposed but the command of that turn.
+/// Blocks all other proposals until it is dropped, for at most [`MAX_RESERVATION`].
 pub struct ReservationGuard(#[expect(dead_code)] oneshot::Sender<()>);
 
 /// Proposes commands on the leader.
@@ -131,8 +132,8 @@ impl Proposer {
         self.queue.max_capacity() - self.queue.capacity()
     }
 
-    /// Waits until commands of so many bytes may wait: build them afterwards. What belongs to a `reservation` (not 0) need
-    /// not wait, since what waits does so for the end of that turn.
+    /// Waits for `bytes` of queue capacity. Build the commands afterwards, to bound memory. A
+    /// nonzero `reservation` skips the wait, because the queue is waiting for it.
     pub async fn queue_permit(&self, bytes: usize, reservation: u64) -> QueuePermit {
         let units = (bytes / UNIT + 1).min(QUEUE_UNITS) as u32;
         // The semaphore is never closed.
@@ -143,20 +144,19 @@ impl Proposer {
         QueuePermit { bytes, reservation, _units: units }
     }
 
-    /// Proposes commands, in one entry, and waits for their results. There are no more of them than
-    /// [`MAX_COMMANDS`].
+    /// Queues at most [`MAX_COMMANDS`] commands for one entry and waits for their results.
     ///
     /// # Errors
-    /// A retryable `Unavailable` where this node does not lead (`NOT_LEADER`), or does not any more
-    /// (`LEADER_CHANGED`); `Closed` where it stops, for whatever cause. Their [`Effect`] says whether the
-    /// commands may be applied all the same: then only the same identities may be proposed again.
+    /// A retryable `Unavailable` (`NOT_LEADER`, `LEADER_CHANGED`), or `Closed` if the node stops.
+    /// If the [`Effect`] is unknown, retry only with the same request IDs.
     pub(crate) fn propose(
         &self,
         commands: Few<Proposed>,
         queue_permit: QueuePermit,
     ) -> impl Future<Output = Result<Few<CommandResult>>> {
         let (reply, result) = oneshot::channel();
-        // At once: a future that held the commands would make all those above it larger, and each is copied for each write.
+        // Send eagerly: holding the commands would enlarge every enclosing future, and each write
+        // copies those.
         let sent =
             self.queue.try_send(Request::Propose(Proposal { commands, queue_permit, reply }));
         let later = sent.err().map(|unsent| Box::pin(self.queue.send(unsent.into_inner())));
@@ -170,11 +170,12 @@ impl Proposer {
         }
     }
 
-    /// Waits until all that was asked before is proposed, and holds back what comes after. Gives a log index that
-    /// includes everything proposed until then.
+    /// Waits for earlier proposals and blocks later ones. Returns a log index that covers the
+    /// earlier ones.
     ///
     /// # Errors
-    /// A retryable `Unavailable` where this node does not lead; `Timeout` where that takes too long; `Closed`.
+    /// A retryable `Unavailable` if this node does not lead; `Timeout`; the error that stopped the
+    /// node.
     pub async fn reserve_writes(&self, reservation: u64) -> Result<(u64, ReservationGuard)> {
         let (granted, index) = oneshot::channel();
         let (guard, released) = oneshot::channel();
@@ -194,7 +195,7 @@ impl Proposer {
 struct ProposerTask {
     raft: Raft,
     proposals: mpsc::Receiver<Request>,
-    /// Was received before: it did not fit into the last entry, or came in a turn that was not its own.
+    /// Requests that did not fit into the last entry or arrived during a reservation.
     waiting: VecDeque<Request>,
     pacing: Pacing,
     log: Log,
@@ -210,7 +211,7 @@ struct ProposerTask {
 
 impl ProposerTask {
     async fn run(mut self) {
-        // The place first: while none is free, proposals gather into a larger entry.
+        // Get the slot first: while none is free, proposals accumulate into a larger entry.
         while let Some(slot) = self.pacing.slot().await {
             match self.next().await {
                 Some(Request::Propose(cancelled)) if cancelled.reply.is_closed() => {}
@@ -238,7 +239,7 @@ impl ProposerTask {
         }
     }
 
-    /// Lets more come to the proposal at the front of those that wait, where that pays: see [`Pacing`].
+    /// Waits for more proposals if that is worthwhile: see [`Pacing`].
     async fn gather(&mut self, slot: &Slot) {
         if let Some(linger_timeout) = self.pacing.linger_timeout() {
             self.wait_for_callers(slot, linger_timeout).await;
@@ -260,13 +261,14 @@ impl ProposerTask {
         let Some(last) = self.pacing.last().filter(|last| env::now() < last.linger_until()) else {
             return;
         };
-        // Some may have gone.
+        // Some callers may not return.
         let expected = others + last.callers - last.callers / 8;
         let is_over = self.receive(expected, env::sleep_until(last.linger_until())).await.is_some();
         self.pacing.waited(!is_over);
     }
 
-    /// Receives until `end`; None where before that `count` wait, or enough for an entry, or no more will come.
+    /// Receives until `end` completes. Returns `None` earlier if `count` requests or enough bytes
+    /// are waiting, or the queue closes.
     async fn receive<T>(&mut self, count: usize, end: impl Future<Output = T>) -> Option<T> {
         let mut end = pin!(end);
         let mut bytes: usize = self.waiting.iter().map(Request::bytes).sum();
@@ -316,7 +318,7 @@ impl ProposerTask {
         if granted.is_closed() {
             return;
         }
-        // Behind all that is on its way: answered once that is applied.
+        // The blank entry completes once all entries in flight are applied.
         let before = env::timeout(DRAIN_TIMEOUT, self.raft.write_blank());
         let before = tokio::select! {
             biased;
@@ -352,8 +354,8 @@ impl ProposerTask {
         }
     }
 
-    /// What has waited for the turn goes before the next one: however many transactions want one, a write waits for no more
-    /// than the one that is under way.
+    /// Moves writes ahead of reservation requests, so that a write waits for at most one
+    /// reservation.
     fn prioritize_writes(&mut self) {
         while self.waiting.len() < QUEUE
             && let Ok(request) = self.proposals.try_recv()
@@ -427,7 +429,7 @@ fn reservation_timeout() -> Error {
     Error::new(
         ErrorKind::Timeout,
         "TIMEOUT",
-        "the writes before the transaction took too long for it to have a turn of its own",
+        "timed out waiting for earlier writes before granting a write reservation",
     )
 }
 

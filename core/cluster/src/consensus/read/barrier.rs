@@ -1,5 +1,5 @@
 //! [`ReadBarrier`]: the log index that a linearizable read must have applied (Raft thesis 6.4).
-//! A read that is alone asks by itself; those that come while a round is under way share the next one.
+//! A read that is alone asks by itself; those that come while a round is in progress share the next one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,12 +18,12 @@ type Round = dyn Fn() -> BoxFuture<'static, Result<u64>> + Send + Sync;
 #[derive(Clone)]
 pub struct ReadBarrier {
     round: Arc<Round>,
-    /// The rounds that are under way.
+    /// The rounds that are in progress.
     rounds: Arc<AtomicUsize>,
     waiters: mpsc::UnboundedSender<Waiter>,
 }
 
-/// Held for a round. One that shares may begin beside one that does not.
+/// Counts a running round. A shared round may overlap with an unshared one.
 struct RoundGuard<'a>(&'a AtomicUsize);
 
 impl Drop for RoundGuard<'_> {
@@ -57,7 +57,8 @@ impl ReadBarrier {
                     for waiter in sharing.drain(..) {
                         let _ = waiter.send(answer.clone());
                     }
-                    // Callers who stay in two groups each wait for the other's round as well.
+                    // Merge the callers into one group; two groups would wait for each other's
+                    // rounds.
                     if expected > 1 {
                         yield_while_growing(expected, || queue.len()).await;
                     }
@@ -67,7 +68,7 @@ impl ReadBarrier {
         ReadBarrier { round, rounds, waiters }
     }
 
-    /// Whether no round is under way.
+    /// Whether no round is in progress.
     pub(crate) fn is_idle(&self) -> bool {
         self.rounds.load(Ordering::Relaxed) == 0
     }
@@ -96,7 +97,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn callers_who_ask_again_and_again_come_to_be_in_one_round() {
+    async fn repeated_callers_merge_into_one_round() {
         let rounds = Arc::new(AtomicU64::new(0));
         let counted = rounds.clone();
         let barrier = ReadBarrier::start(move || {
@@ -144,7 +145,7 @@ mod tests {
             tokio::task::yield_now().await;
         }
         let later: Vec<_> = (0..10).map(|_| ask()).collect();
-        // Let all of them queue behind the round that is under way.
+        // Let all of them queue behind the round that is in progress.
         for _ in 0..100 {
             tokio::task::yield_now().await;
         }
@@ -155,7 +156,7 @@ mod tests {
             assert!([2, 3].contains(&read.await.unwrap().unwrap()));
         }
         assert!(rounds.load(Ordering::SeqCst) <= 3);
-        // Who gives up leaves the place to the next.
+        // A cancelled read releases its round.
         let before = rounds.load(Ordering::SeqCst);
         let abandoned = ask();
         while rounds.load(Ordering::SeqCst) == before {

@@ -1,8 +1,7 @@
-//! [`Freshness`]: how old the data of this node is.
+//! [`Freshness`]: the age of this node's data.
 //!
-//! Data is as fresh as the last moment at which everything that was committed, as this node knew it,
-//! was applied here. To have been in touch with a leader is not enough: a node that applies what
-//! was committed hours ago hears its leader all the time.
+//! The data is as fresh as the last instant whose commit index is applied here. Contact with the
+//! leader is not enough: a node that is hours behind still receives heartbeats.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -15,13 +14,13 @@ use quorumlite_base::sync::{Mutex, MutexGuard};
 use crate::consensus::types;
 use crate::consensus::types::{LogId, Metrics};
 
-/// Moments closer to each other than this are kept as one...
+/// Samples closer than this are merged.
 const RESOLUTION: Duration = Duration::from_millis(10);
-/// ...and those closer than twice that, once there are so many, and so on. The data is then called
-/// older than it is, never younger.
+/// Beyond this many samples the resolution is halved. That can overstate the age, but never
+/// understates it.
 const MAX_SAMPLES: usize = 1024;
 
-/// The moments at which this node knew how far the cluster had come.
+/// Samples of the cluster's commit index over time.
 pub struct Freshness(Mutex<State>);
 
 impl Default for Freshness {
@@ -34,24 +33,24 @@ impl Default for Freshness {
 struct State {
     /// The last moment at which everything that was committed is applied here.
     fresh: Option<Instant>,
-    /// Moments whose committed index is not known to be applied; both rise.
+    /// Samples that may not be applied yet, ascending in both index and time.
     samples: VecDeque<(u64, Instant)>,
     /// How often [`RESOLUTION`] was doubled.
     doubled: u32,
-    /// As leader: when a quorum followed it last.
+    /// On the leader, the last acknowledgement by a quorum.
     quorum: Option<Quorum>,
-    /// How long the machine had slept then, and when it was found to have slept longer.
+    /// The machine's total suspended time, and when a resume was last detected.
     asleep: Duration,
     awake: Option<Instant>,
 }
 
-/// Two looks at the clocks differ by less where the machine did not sleep in between.
+/// Smaller differences between the clocks are measurement noise.
 const SUSPEND_THRESHOLD: Duration = Duration::from_millis(100);
-/// What is heard so soon after that may have lain in this machine all the time.
+/// Messages read this soon after a resume may predate the suspension.
 const RESUME_GRACE: Duration = Duration::from_secs(1);
 
 impl State {
-    /// Forgets what was known before the machine slept: no clock here has counted that time.
+    /// Discards all samples after a suspension, which the monotonic clock does not count.
     fn wake(&mut self, asleep: Duration) {
         if asleep > self.asleep + SUSPEND_THRESHOLD {
             let awake = Some(env::now());
@@ -90,7 +89,7 @@ impl Freshness {
                 return;
             }
             if committed <= *last {
-                // Still no more than that: it is enough to have applied `last`.
+                // The commit index is unchanged, so only advance the time.
                 *moment = at;
                 return;
             }
@@ -105,7 +104,7 @@ impl Freshness {
         if samples.len() == 1 {
             *doubled = 0;
         }
-        // Doubled so often it is more than a day.
+        // After 24 doublings the resolution exceeds a day.
         if samples.len() > MAX_SAMPLES && *doubled < 24 {
             *doubled += 1;
             let mut keep = false;
@@ -129,9 +128,8 @@ impl Freshness {
         state.fresh
     }
 
-    /// Takes over what the leader's metrics say: a quorum followed it at a moment, and what was
-    /// committed then it knows. Not before it has committed an entry of its own term: until then
-    /// more may be committed than it knows.
+    /// On the leader, samples the commit index at the last quorum acknowledgement. The index is
+    /// reliable only once an entry of the current term is committed.
     pub(crate) fn lead(&self, metrics: &Metrics) {
         let now = env::now();
         let quorum = match &metrics.last_quorum_acked {
@@ -161,7 +159,7 @@ impl Freshness {
         }
     }
 
-    /// As leader: how long ago a quorum followed it, for those who hear from it.
+    /// On the leader, the time since the last quorum acknowledgement.
     pub(crate) fn quorum_age(&self) -> Duration {
         match self.state().quorum {
             Some(Quorum::Always) => Duration::ZERO,
@@ -170,8 +168,8 @@ impl Freshness {
         }
     }
 
-    /// Takes over what a leader of `term` said that it had committed. `followed`: when a quorum had last
-    /// followed it before it said so: a leader that was replaced does not know what is committed since.
+    /// Samples the commit index sent by the leader of `term`. `followed` is that leader's last
+    /// quorum acknowledgement, because a deposed leader does not know of later commits.
     pub fn follow(&self, term: u64, leader_commit: Option<&LogId>, followed: Instant) {
         if let Some(committed) = leader_commit
             && types::term_of(committed) == term
@@ -210,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn many_moments_that_follow_closely_are_few() {
+    fn frequent_samples_are_merged() {
         let freshness = Freshness::default();
         let start = Instant::now();
         for i in 0..100_000_u64 {
@@ -223,13 +221,13 @@ mod tests {
     }
 
     #[test]
-    fn what_was_heard_before_the_machine_slept_is_old() {
+    fn a_suspension_discards_earlier_samples() {
         let freshness = Freshness::default();
         freshness.record(1, Instant::now());
         assert!(freshness.at(1).is_some());
         freshness.0.lock().wake(asleep() + Duration::from_secs(3600));
         assert_eq!(freshness.at(1), None);
-        // Of before, read after.
+        // Sent before the suspension, read after it.
         freshness.record(1, Instant::now());
         assert_eq!(freshness.at(1), None);
         let later = Instant::now() + RESUME_GRACE;

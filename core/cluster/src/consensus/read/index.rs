@@ -1,9 +1,8 @@
-//! [`FollowerAck`]: a follower that asks for a read index is one of the quorum itself.
+//! [`ReadIndex`]: the index that a linearizable read must wait for (Raft thesis 6.4).
 //!
-//! Before a leader names a read index, it has to know that no later one had been elected when the read began. It does once a
-//! quorum has said, after that, that it is still in this term (Raft thesis 6.4). A follower that sends its term with the
-//! question says just what its answer to a heartbeat would. So where these two are a quorum, as of three voters, one round trip
-//! is enough. No clock has a part in it.
+//! The leader needs a quorum to confirm its term after the read started. A follower that sends its
+//! term with the request ([`FollowerAck`]) gives the same confirmation as a heartbeat response. If
+//! the two form a quorum, as with three voters, one round trip is enough. No clock is involved.
 
 use openraft::ServerState;
 
@@ -13,17 +12,18 @@ use crate::consensus::types::{Membership, NodeId};
 use crate::consensus::{codec, types};
 use crate::proto;
 
-/// What a node says of itself after a read has begun there.
+/// A follower's confirmation of its term, made after a read started there.
 #[derive(Debug, Clone, Copy)]
 pub struct FollowerAck {
-    /// It has voted in no later term, and followed nobody in one.
+    /// The highest term that the follower has seen.
     pub term: u64,
-    /// Who it is: another directory under its name knows nothing of its votes.
+    /// Identifies the follower. Another directory with its name would not know its votes.
     pub directory: DirectoryId,
 }
 
 impl FollowerAck {
-    /// Whether it is a quorum with `leader`, who leads in `term`; of both sets of voters, where these are being changed.
+    /// Whether the follower and `leader` form a quorum in `term`, in both sets of a joint
+    /// configuration.
     fn confirms(&self, leader: &NodeId, term: u64, membership: &Membership) -> bool {
         let is_sender = |id: &NodeId| {
             membership.get_node(id).is_some_and(|member| member.directory == Some(self.directory))
@@ -37,15 +37,16 @@ impl FollowerAck {
 }
 
 impl Consensus {
-    /// This node, now; none where it would not answer a heartbeat either.
+    /// This node's acknowledgement, or `None` if it would not answer a heartbeat either.
     pub fn follower_ack(&self) -> Option<FollowerAck> {
-        // That of the log, which has a vote before anybody is told of it. Raft's metrics come later.
+        // Read the vote from the log, which stores it before it is sent. Raft's metrics lag.
         let vote = codec::decode::<proto::Vote>(self.log.vote()?, "the stored vote").ok()?;
         let term = codec::vote_from_proto(Some(vote)).ok()?.leader_id.term;
         self.service.is_admitted().then_some(FollowerAck { term, directory: self.directory_id })
     }
 
-    /// As [`Consensus::read_index`], without asking anybody else. None where that is not enough.
+    /// Like [`ReadIndex::read_index`], without a heartbeat round. `None` if the acknowledgement is
+    /// insufficient.
     pub async fn read_index_from_ack(&self, follower_ack: FollowerAck) -> Option<u64> {
         let me = self.node_id.clone();
         let found = self.raft.with_raft_state(move |state| {

@@ -1,4 +1,4 @@
-//! [`LiveDatabase`]: what openraft holds for a snapshot that nobody receives yet.
+//! [`LiveDatabase`]: a snapshot whose transfer has not started.
 
 use std::time::Duration;
 
@@ -10,14 +10,14 @@ use super::retention::{LogRetention, RetentionGuard};
 use super::send::blocking;
 use crate::consensus::storage::state_machine::ApplyQueue;
 
-/// With this after each chunk, some 60 MB are sent in a second.
+/// The delay after each chunk, which limits a transfer to about 60 MB/s.
 const THROTTLE_DELAY: Duration = Duration::from_millis(3);
-/// The write-ahead log grows all the while, and the image is given up where that is too large. From a quarter of the way on,
-/// there is no more rest.
+/// The write-ahead log grows during a transfer, which is aborted at a limit. Throttling stops at a
+/// quarter of that limit.
 const THROTTLE_WAL_LIMIT: u64 = 256 << 20;
 
-/// The database as it goes on being written. openraft asks for a snapshot before it knows whether the
-/// receiver is there, and takes an error for the end of the node: so this costs nothing and cannot fail.
+/// A lazy reference to the database. openraft requests a snapshot before it knows that the receiver
+/// is reachable, and treats an error as fatal, so creating this is cheap and infallible.
 pub struct LiveDatabase {
     database: Database,
     queue: ApplyQueue,
@@ -36,7 +36,7 @@ impl LiveDatabase {
         LiveDatabase { database, queue, log, index }
     }
 
-    /// Keeps the log that the receiver will be sent next. None where that has gone since openraft asked.
+    /// Keeps the log that the receiver will be sent next. None if that has gone since openraft asked.
     pub(crate) fn retain_log(&self) -> Option<RetentionGuard> {
         self.log.retain_after(self.index)
     }
@@ -46,8 +46,8 @@ impl LiveDatabase {
         self.log.retain_after(image.applied().index())
     }
 
-    /// To be awaited after each chunk of `image` that is sent. Where something was written since the one before, which found
-    /// the applied index `seen`, the transfer leaves the processor and the disk to the writes for a moment.
+    /// Call after each chunk. Pauses in favour of writes if the applied index has moved from
+    /// `seen`.
     pub(crate) async fn throttle(&self, image: &Image, seen: &mut u64) {
         let applied = self.database.applied_index();
         if std::mem::replace(seen, applied) != applied
@@ -63,7 +63,7 @@ impl LiveDatabase {
     /// `Closed`, or the disk failed.
     pub(crate) async fn image(&self) -> Result<Image> {
         loop {
-            // No checkpoint ends beside a write: there is no use in holding up reads for one.
+            // A checkpoint cannot finish during a write, and would only block reads.
             self.queue.applied().await?;
             let database = self.database.clone();
             match blocking(move || database.image()).await {

@@ -1,5 +1,4 @@
-//! How far the other nodes are, as a leader knows it: what they lack of the log, and [`Transfers`], the copies of
-//! the database that they receive.
+//! [`Transfers`]: progress, counters and events of snapshot transfers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +13,7 @@ use crate::consensus::raft::Consensus;
 use crate::consensus::types::NodeId;
 
 impl Consensus {
-    /// How many entries of this leader's log each member lacks; empty where this node does not lead.
+    /// How many entries of this leader's log each member lacks; empty if this node does not lead.
     pub(crate) fn lags(&self) -> BTreeMap<String, u64> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -27,7 +26,7 @@ impl Consensus {
         lag.collect()
     }
 
-    /// Who leads, as far as this node knows, and in which term.
+    /// The current leader and its term.
     pub(crate) fn leader_in_term(&self) -> Option<(String, u64)> {
         let leader = self.leader()?;
         let server = self.raft.server_metrics();
@@ -36,7 +35,7 @@ impl Consensus {
     }
 }
 
-/// The copies of the database that are on their way. Clones are one.
+/// Tracks snapshot transfers. Clones share state.
 #[derive(Clone)]
 pub struct Transfers(Arc<Inner>);
 
@@ -57,12 +56,12 @@ impl Transfers {
         }))
     }
 
-    /// How far those are that this node sends, by their receivers.
+    /// The progress of outgoing transfers, by receiver.
     pub(crate) fn in_progress(&self) -> BTreeMap<String, SnapshotProgress> {
         self.0.in_progress.lock().clone()
     }
 
-    /// How many were sent that are installed.
+    /// The number of snapshots sent and installed.
     pub fn sent(&self) -> u64 {
         self.0.sent.load(Ordering::Relaxed)
     }
@@ -102,14 +101,14 @@ fn installed(receiver: &str) -> Event {
     Event::new(EventKind::SnapshotInstalled, message).about(receiver)
 }
 
-/// One copy that this node sends, until it is dropped.
+/// An outgoing transfer, tracked until it is dropped.
 pub(crate) struct Transfer {
     all: Transfers,
     target: String,
 }
 
 impl Transfer {
-    /// The receiver has `bytes` more of the copy, or will have them, and `sent` bytes went over for that.
+    /// Records `bytes` of the image as done and `sent` bytes as transmitted.
     pub(crate) fn advance(&self, bytes: u64, sent: u64) {
         if let Some(progress) = self.all.0.in_progress.lock().get_mut(&self.target) {
             progress.present_bytes += bytes;

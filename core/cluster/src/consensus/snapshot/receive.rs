@@ -1,8 +1,7 @@
-//! [`SnapshotReceiver`]: receiving a snapshot beside the live file.
+//! [`SnapshotReceiver`]: receives a snapshot into a file beside the live database.
 //!
-//! Whatever of it this node has already need not be sent: pages of its live database, wherever they
-//! lie in it, and those that an earlier transfer brought before it broke. A page is known by 128
-//! bits of its SHA-256.
+//! Pages found anywhere in the live database, or left by an interrupted transfer, are not sent
+//! again. A page is identified by 128 bits of its SHA-256.
 
 #[cfg(test)]
 #[path = "receive_tests.rs"]
@@ -32,20 +31,20 @@ use crate::consensus::types::{Snapshot, SnapshotMeta, StoredMembership, Vote};
 use crate::consensus::{codec, types};
 use crate::proto;
 
-/// The file that collects the pages. What lies in it is never trusted, only compared.
+/// The file that collects the pages. Old content is reused only if its hash matches.
 const FILE: &str = "partial.image";
-/// A file of an earlier transfer is removed when it is older than this: the node came along without.
+/// An older partial file is removed at startup.
 const PARTIAL_TTL: Duration = Duration::from_secs(24 * 3600);
 /// A live database smaller than this, in bytes, is not worth comparing.
 const MIN_DIFF_BYTES: u64 = 256 << 10;
-/// A transfer of which nothing was heard for so long is over.
+/// A transfer that is idle for this long is aborted.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Uncompressed bytes of one chunk, at most.
 const MAX_CHUNK: usize = 1 << 20;
 /// Bytes that are read and hashed at once.
 const HASH_BUFFER: usize = 1 << 20;
 
-/// What a page is known by.
+/// Identifies a page by its content.
 type PageHash = [u8; 16];
 
 /// See [`PageHash`].
@@ -55,8 +54,8 @@ pub(crate) fn page_hash(page: &[u8]) -> PageHash {
     hash
 }
 
-/// Who has it may touch the file that collects the pages: one transfer, also while a call that was given up
-/// goes on, and then the one who installs what it brought.
+/// Exclusive access to the snapshot file. A transfer holds it, even through a cancelled call, and
+/// passes it on to the installation.
 pub(crate) type FileGuard = OwnedMutexGuard<()>;
 
 /// The receiving side: at most one transfer at a time, a newer one replaces it.
@@ -66,7 +65,7 @@ pub struct SnapshotReceiver {
     current: Arc<Mutex<Option<Transfer>>>,
     file_lock: Arc<Mutex<()>>,
     progress: Arc<quorumlite_base::sync::Mutex<Option<SnapshotProgress>>>,
-    /// Why this node could not take the last piece.
+    /// The local error that rejected the last chunk.
     last_error: quorumlite_base::sync::Mutex<Option<Error>>,
 }
 
@@ -85,7 +84,7 @@ struct Transfer {
     file_lock: FileGuard,
 }
 
-/// What this node had when the transfer began.
+/// The pages available locally when the transfer started.
 #[derive(Default)]
 struct LocalPages {
     /// The pages in the file, each in its place.
@@ -127,7 +126,7 @@ impl SnapshotReceiver {
         &self.dir
     }
 
-    /// How far the transfer is that is under way, or how far the last one came.
+    /// The progress of the current or last transfer.
     pub fn progress(&self) -> Option<SnapshotProgress> {
         self.progress.lock().clone()
     }
@@ -143,11 +142,12 @@ impl SnapshotReceiver {
         result
     }
 
-    /// A transfer begins; one that was under way is given up. Answers whether hashes are wanted.
+    /// Starts a transfer, aborting any current one. Returns whether the sender should send hashes
+    /// first.
     ///
     /// # Errors
-    /// `Unavailable` (`SNAPSHOT_INSTALLING`) while what an earlier one brought is being installed; and
-    /// where the announcement makes no sense, or the disk fails.
+    /// `Unavailable` (`SNAPSHOT_INSTALLING`) while an earlier snapshot is being installed; a
+    /// malformed request; disk errors.
     pub async fn begin(&self, begin: proto::SnapshotBegin) -> Result<bool> {
         let membership = begin.membership.ok_or_else(|| codec::malformed("a snapshot"))?;
         let meta = SnapshotMeta {
@@ -203,8 +203,7 @@ impl SnapshotReceiver {
         Ok(compare)
     }
 
-    /// Gives a transfer up whose sender is gone: while it lasts, the live database makes no
-    /// checkpoints.
+    /// Aborts the transfer if its sender disappears, because it blocks checkpoints.
     fn watch(&self, id: u64) {
         let current = Arc::downgrade(&self.current);
         env::spawn(async move {
@@ -225,7 +224,7 @@ impl SnapshotReceiver {
         });
     }
 
-    /// Says which of some pages this node lacks, one bit for each.
+    /// Returns a bitmap of the pages that this node lacks.
     pub(crate) async fn pages(&self, body: Bytes) -> Result<Vec<u8>> {
         let diff_request: proto::SnapshotPages = codec::decode(body, "a snapshot's pages")?;
         self.on_transfer(diff_request.transfer, 0, move |transfer| {
@@ -234,7 +233,7 @@ impl SnapshotReceiver {
         .await
     }
 
-    /// The next pieces of the image.
+    /// Writes a chunk of the image.
     pub(crate) async fn chunk(&self, body: Bytes) -> Result<()> {
         let received = body.len() as u64;
         let chunk: proto::SnapshotChunk = codec::decode(body, "a snapshot chunk")?;
@@ -249,7 +248,7 @@ impl SnapshotReceiver {
         f: impl FnOnce(&mut Transfer) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let mut current = self.current.lock().await;
-        // Should this call be given up in between, the transfer is over; what it brought is kept.
+        // Cancelling this call ends the transfer but keeps the partial file.
         let mut transfer = current.take_if(|t| t.id == id).ok_or_else(replaced)?;
         let (transfer, result) = blocking(move || {
             let result = f(&mut transfer);
@@ -261,7 +260,7 @@ impl SnapshotReceiver {
             progress.present_bytes = transfer.present;
             progress.received_bytes += received;
         }
-        // What the disk has no room for would only fill it, also for the node itself.
+        // Free the space, because the node itself needs it.
         match &result {
             Err(e) if is_local_error(e) => transfer.discard(),
             _ => *current = Some(transfer),
@@ -298,7 +297,7 @@ impl SnapshotReceiver {
     }
 }
 
-/// Whether an error is this node's own trouble, and not with what it was sent.
+/// Whether the error is caused by this machine and not by the data received.
 fn is_local_error(e: &Error) -> bool {
     matches!(e.code(), "STORAGE_FAILED" | "TOO_MANY_OPEN_FILES")
 }
@@ -319,7 +318,7 @@ fn installing() -> Error {
     )
 }
 
-/// Opens the file that collects an image of `length` bytes, and looks at what is there already.
+/// Opens the file for an image of `length` bytes, and hashes the pages available locally.
 fn open_partial(
     path: &Path,
     length: u64,
@@ -330,7 +329,7 @@ fn open_partial(
     let file = private::create_file().read(true).truncate(false).open(path);
     let mut file = file.and_then(above_standard).map_err(io)?;
     let found = file.metadata().map_err(io)?;
-    // What came of an earlier transfer is not thrown away for an estimate.
+    // Do not discard a partial transfer because of an estimate.
     if found.len() == 0 {
         check_room(&file, length, 0).map_err(io)?;
     }
@@ -375,14 +374,14 @@ fn pages_of(image: &Image, page_size: usize) -> Result<HashMap<PageHash, u64>> {
 }
 
 impl Transfer {
-    /// Ends it, and frees what its file takes.
+    /// Ends the transfer and frees its disk space.
     fn discard(self) {
         if let Err(e) = self.file.set_len(0) {
-            tracing::warn!(error = %e, "a snapshot that cannot be received still takes room");
+            tracing::warn!(error = %e, "cannot truncate a failed snapshot");
         }
     }
 
-    /// Puts the pages from `offset` on that this node has into the file, and gives a bit for each
+    /// Puts the pages from `offset` on that this node has into the file, and returns a bit for each
     /// that it lacks.
     fn find(&mut self, offset: u64, hashes: &[u8]) -> Result<Vec<u8>> {
         let count = hashes.len() / size_of::<PageHash>();
@@ -427,7 +426,7 @@ impl Transfer {
         let bytes = lz4_flex::block::decompress_size_prepended(&chunk.data)
             .map_err(|e| codec::malformed("a snapshot chunk").with_source(e))?;
         if crc32c::crc32c(&bytes) != chunk.crc {
-            return Err(damaged("was damaged on its way"));
+            return Err(damaged("was damaged in transit"));
         }
         let mut rest = &bytes[..];
         for run in chunk.runs.chunks_exact(2) {

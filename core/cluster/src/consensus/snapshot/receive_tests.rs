@@ -115,7 +115,7 @@ fn empty(dir: &Path) -> SnapshotReceiver {
 }
 
 #[test]
-fn no_link_is_so_slow_that_a_transfer_is_given_up_between_two_chunks() {
+fn a_chunk_arrives_within_the_idle_timeout_on_the_slowest_link() {
     assert!(transfer_time(CHUNK_BYTES) < IDLE_TIMEOUT / 3 * 2);
 }
 
@@ -133,7 +133,7 @@ async fn an_empty_node_is_sent_everything() {
 }
 
 #[tokio::test]
-async fn what_a_broken_transfer_brought_is_not_sent_again() {
+async fn an_interrupted_transfer_resumes() {
     let (source, dir) = (Source::new(), tempfile::tempdir().unwrap());
     std::fs::create_dir(dir.path().join("node")).unwrap();
     let image = source.database.image().unwrap();
@@ -182,7 +182,7 @@ async fn pages_of_an_old_copy_are_not_sent() {
 }
 
 #[tokio::test]
-async fn a_transfer_that_makes_no_sense_is_refused() {
+async fn a_malformed_transfer_is_rejected() {
     let (source, dir) = (Source::new(), tempfile::tempdir().unwrap());
     std::fs::create_dir(dir.path().join("node")).unwrap();
     let image = source.database.image().unwrap();

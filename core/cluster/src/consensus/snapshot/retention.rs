@@ -1,8 +1,8 @@
-//! [`LogRetention`]: the part of the log that members need after the snapshots that they are sent, and the part that they
-//! cannot have any more.
+//! [`LogRetention`]: keeps the entries that a follower needs after its snapshot.
 //!
-//! openraft goes on after the index that a snapshot had when it asked for it, and sends another one where that is purged. It
-//! puts a purge off for entries that it sends, however long that takes, but not for those that it is going to send.
+//! openraft resumes replication at the index that the snapshot had when it was requested, and sends
+//! another snapshot if that index is purged. It delays a purge indefinitely for entries being sent,
+//! but not for entries that it will send next.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,11 +11,10 @@ use quorumlite_base::env;
 use quorumlite_base::sync::Mutex;
 use tokio::sync::watch;
 
-/// The log stays so long after a transfer, until Raft sends what follows, or has asked for the next snapshot: longer than its
-/// longest pause between two attempts.
+/// Retention outlasts a transfer by this long, which exceeds Raft's longest backoff.
 const LINGER: Duration = Duration::from_secs(2);
 
-/// See the module's documentation. Clones are one.
+/// Limits how far the log is purged. Clones share state.
 #[derive(Clone, Default)]
 pub(crate) struct LogRetention {
     state: Arc<Mutex<State>>,
@@ -29,7 +28,7 @@ struct State {
     released: u64,
     /// The index of each [`RetentionGuard`].
     held: Vec<u64>,
-    /// Of those that have gone, and until when they count.
+    /// The indexes of dropped guards, and when they expire.
     lingering: Vec<(u64, Instant)>,
 }
 
@@ -48,7 +47,8 @@ impl State {
 }
 
 impl LogRetention {
-    /// Keeps the log after `index`. None where it is too late for that; then what is left stays for the next attempt.
+    /// Retains the log after `index`. If that is already released, returns `None` and briefly
+    /// retains the rest for the next attempt.
     pub(crate) fn retain_after(&self, index: u64) -> Option<RetentionGuard> {
         let mut state = self.state.lock();
         let released = state.released;
@@ -60,12 +60,12 @@ impl LogRetention {
         Some(RetentionGuard { log: self.clone(), index })
     }
 
-    /// How much of the log up to `upto` nobody keeps.
+    /// The highest index up to `upto` that may be purged.
     pub(crate) fn limit(&self, upto: u64) -> u64 {
         self.state.lock().limit(upto, env::now())
     }
 
-    /// As [`LogRetention::limit`], and from now on nobody can keep that.
+    /// Like [`LogRetention::limit`], and prevents later retention of those entries.
     pub(crate) fn release(&self, upto: u64) -> u64 {
         let mut state = self.state.lock();
         let upto = state.limit(upto, env::now());
@@ -73,19 +73,19 @@ impl LogRetention {
         upto
     }
 
-    /// Entries up to `index`, which Raft has been asked to purge, are not to be sent any more, so that it does.
+    /// Stops replicating entries up to `index`, so that Raft carries out its pending purge.
     pub(crate) fn abandon(&self, index: u64) {
         self.abandoned.send_replace(index);
     }
 
-    /// Whether who lacks the entry `index` has to do with a snapshot.
+    /// Whether a follower that lacks entry `index` must get a snapshot.
     pub(crate) fn is_abandoned(&self, index: u64) -> bool {
         (1..=*self.abandoned.borrow()).contains(&index)
     }
 
     /// Returns when [`LogRetention::is_abandoned`].
     pub(crate) async fn abandoned(&self, index: u64) {
-        // It fails only without a sender, and here is one.
+        // This cannot fail while `self` holds the sender.
         let _ = self.abandoned.subscribe().wait_for(|upto| (1..=*upto).contains(&index)).await;
     }
 }
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_released_cannot_be_kept_and_the_next_attempt_finds_the_rest() {
+    fn released_entries_cannot_be_retained_but_later_ones_can() {
         let log = LogRetention::default();
         assert_eq!((log.limit(40), log.release(30)), (40, 30));
         let before = env::now();

@@ -31,41 +31,40 @@ use crate::consensus::storage::state_machine;
 use crate::consensus::types::{Snapshot, Vote};
 use crate::proto::{self, Method};
 
-/// Uncompressed bytes of one chunk. What breaks off is sent again from the last whole one, and the receiver gives
-/// a transfer up of which none comes for a while: also over the slowest link they come often enough.
+/// The uncompressed size of a chunk. It is small enough to arrive within the receiver's idle
+/// timeout on the slowest link.
 pub(crate) const CHUNK_BYTES: usize = 256 * 1024;
-/// Chunks that may be on their way at once.
+/// The maximum number of chunks in flight.
 const WINDOW: usize = 16;
-/// Questions about pages that may be on their way at once.
+/// The maximum number of hash requests in flight.
 const DIFF_WINDOW: usize = 4;
 /// Pages whose hashes are sent in one message.
 pub(crate) const PAGES_PER_REQUEST: usize = 1024;
-/// How long the receiver may take to say that it is there.
+/// The timeout of the initial ping.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the receiver may take for one chunk, once its bytes are over.
+/// The timeout of a chunk, excluding transfer time.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
-/// How often is looked whether a transfer holds too much up.
+/// The interval of checks on the growth of the write-ahead log.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The rate, in bytes a second, at which the receiver's disk can be read at the least.
+/// The slowest supported disk, in bytes per second.
 const MIN_DISK_RATE: u64 = 10_000_000;
 
-/// How long the receiver of so many bytes may take to see what it has, or to verify and install them: it reads all
-/// of its old copy, or of the new one.
+/// The timeout for steps in which the receiver reads a whole database of `bytes`.
 fn time_to_read(bytes: u64) -> Duration {
     Duration::from_secs(600 + bytes / MIN_DISK_RATE)
 }
 
-/// What stands for the data of a snapshot.
+/// The content of a snapshot.
 pub enum SnapshotData {
     /// Only the durable applied index was recorded; there is nothing to send.
     Recorded,
-    /// The live database. Nothing is held still before somebody takes it.
+    /// The live database, which is not pinned until a transfer starts.
     Live(LiveDatabase),
     /// A received and verified image beside the live file.
     Received(ReadyImage),
 }
 
-/// An image in a file that nobody else touches as long as this lives.
+/// An image file with exclusive access.
 pub struct ReadyImage {
     path: PathBuf,
     _file_lock: Option<receive::FileGuard>,
@@ -139,10 +138,10 @@ pub(crate) async fn blocking<T: Send + 'static>(
     }
 }
 
-/// Streams `snapshot` to the node at `address` and returns its vote after it has installed it.
+/// Streams `snapshot` to `address`, and returns the receiver's vote after installation.
 ///
-/// Nothing is held still for a node that does not answer, and a write that takes long only delays what
-/// is sent. What comes over may be newer than what `snapshot` said when it was made.
+/// The database is pinned only once the receiver responds. The image sent may be newer than the
+/// metadata of `snapshot`.
 pub async fn send(
     client: &Client,
     transfers: &Transfers,
@@ -159,10 +158,10 @@ pub async fn send(
     let SnapshotData::Live(live) = snapshot.snapshot else { return Err(not_ready()) };
     let ping = Method::Ping as u32;
     client.call(address, Some(target), Lane::Bulk, ping, Bytes::new(), ANSWER_TIMEOUT).await?;
-    // A node that was suspended answers seconds later. It would receive all of this, only to need another one.
+    // The log may have been purged during the ping. The receiver would then need a second snapshot.
     let _retained = live.retain_log().ok_or_else(not_ready)?;
     let image = Arc::new(live.image().await.map_err(CallError::NotSent)?);
-    // Others may have held it for too long already: it must not be handed on from one attempt to the next.
+    // A shared image may already be too old, and retries must not keep it pinned.
     image.check_held_up().map_err(CallError::NotSent)?;
     let _retained_for_image = live.retain_log_for(&image);
     let meta = state_machine::meta(image.applied()).map_err(CallError::NotSent)?;
@@ -191,7 +190,8 @@ pub async fn send(
     codec::vote_from_proto(response.vote).map_err(CallError::Remote)
 }
 
-/// Returns when `image` has to go. Reading it says so too, but a receiver whose disk hangs is waited for without that.
+/// Returns when `image` must be released. Reads detect that too, but none happen while the receiver
+/// is stalled.
 async fn held_up(image: &Image) -> Error {
     loop {
         env::sleep(POLL_INTERVAL).await;
@@ -212,7 +212,7 @@ struct SnapshotSender<'a> {
     progress: Transfer,
 }
 
-/// Chunks on their way.
+/// The chunks in flight.
 #[derive(Default)]
 struct InFlight {
     /// The oldest first, with the bytes of each.
@@ -222,13 +222,13 @@ struct InFlight {
 }
 
 impl InFlight {
-    /// How long the answer to a message of so many bytes may take, which goes behind these.
+    /// The timeout for a message of `bytes` queued behind these chunks.
     fn timeout(&self, bytes: usize) -> Duration {
         let before: usize = self.chunks.iter().map(|(bytes, _)| bytes).sum();
         CHUNK_TIMEOUT + transfer_time(before + bytes)
     }
 
-    /// Waits until there is room for one more.
+    /// Waits until the window has space for another chunk.
     async fn wait_for_capacity(&mut self) -> Result<(), CallError> {
         if self.chunks.len() >= WINDOW
             && let Some((_, oldest)) = self.chunks.pop_front()
@@ -254,7 +254,7 @@ struct PendingDiff {
 }
 
 impl SnapshotSender<'_> {
-    /// All of the transfer; gives the answer of the receiver when it has installed it.
+    /// Runs the transfer and returns the receiver's final response.
     async fn send(&self, begin: &proto::SnapshotBegin) -> Result<Bytes, CallError> {
         let read = time_to_read(self.image.len());
         let answer = self.post(Method::SnapshotBegin, codec::encode(begin), read).await?;
@@ -371,7 +371,7 @@ impl SnapshotSender<'_> {
         Ok(())
     }
 
-    /// `runs`: offset and length of each piece of `bytes`.
+    /// `runs` holds the offset and length of each range in `bytes`.
     async fn post_chunk(
         &self,
         runs: Vec<u64>,

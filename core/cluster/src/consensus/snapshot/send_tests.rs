@@ -23,7 +23,7 @@ impl Local for Leader {
 
 /// While there is an image, no checkpoint is made and the log is not purged.
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_held_still_for_a_node_that_does_not_answer() {
+async fn no_image_is_pinned_for_an_unresponsive_node() {
     let dir = tempfile::tempdir().unwrap();
     let (database, writer) = Database::open(dir.path()).unwrap();
     let log = Log::open(&dir.path().join("log"), LogOptions::default()).unwrap();

@@ -1,4 +1,4 @@
-//! [`ArchivedEntry`]: an entry of the log that was applied, as backups keep it.
+//! [`LogExport`]: applied log entries for continuous backups.
 
 use bytes::Bytes;
 use quorumlite_base::error::Result;
@@ -9,28 +9,28 @@ use crate::consensus::raft::Consensus;
 use crate::consensus::types::EntryData;
 use crate::consensus::{codec, types};
 
-/// An entry, with all that it takes to apply it without those after it.
+/// An applied entry, which can be replayed without the entries after it.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct ArchivedEntry {
     #[prost(uint64, tag = "1")]
     pub term: u64,
     #[prost(uint64, tag = "2")]
     pub index: u64,
-    /// As it lies in the log.
+    /// The body as stored in the log.
     #[prost(bytes = "bytes", tag = "3")]
     pub payload: Bytes,
-    /// A later entry took it back before anybody had applied it.
+    /// A later entry voided it before it was applied.
     #[prost(bool, tag = "4")]
     pub voided: bool,
 }
 
 impl ArchivedEntry {
-    /// When its leader proposed it, in microseconds since 1970. All that change the content say so.
+    /// The proposal time in microseconds since 1970. Every entry that changes data has one.
     pub fn time(&self) -> Option<u64> {
         codec::time_of(&self.payload).map(|time| time.max(0).cast_unsigned())
     }
 
-    /// Whether it takes another one back.
+    /// Whether it voids another entry.
     pub(crate) fn voids(&self) -> bool {
         matches!(codec::voided_by(&EntryData(self.payload.clone())), Ok(Some(1..)))
     }
@@ -47,8 +47,8 @@ impl ArchivedEntry {
 }
 
 impl Consensus {
-    /// The entries from `first` to `last`, which must be applied, as far as they fit into `bytes`, but at least one. Empty
-    /// where the log has let go of the first. Blocks.
+    /// Reads the applied entries `first..=last`, up to `bytes` but at least one. Empty if `first`
+    /// is purged. Blocks.
     ///
     /// # Errors
     /// The log cannot be read.
@@ -70,7 +70,7 @@ impl Consensus {
         Ok(shipped.collect())
     }
 
-    /// Asks that the log stays from this index on; with none, nothing is asked any more. It does not for ever.
+    /// Retains the log from `index`, up to a size limit. `None` ends the retention.
     pub(crate) fn keep_log_from(&self, index: Option<u64>) {
         self.compaction.keep_from(index.unwrap_or(u64::MAX));
     }

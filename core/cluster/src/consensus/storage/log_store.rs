@@ -36,18 +36,18 @@ pub struct LogStore {
 }
 
 impl LogStore {
-    /// `database`: where the entries are applied. `tasks`: Raft's.
+    /// `tasks` is Raft's task group.
     pub(crate) fn new(log: Log, database: Database, tasks: TaskGroup, fast_path: FastPath) -> Self {
         LogStore { log, database, tasks, fast_path, appending: Arc::default() }
     }
 
     fn read(&self, range: std::ops::Range<u64>, max_bytes: usize) -> io::Result<Vec<Entry>> {
         let records = self.log.read(range, max_bytes)?.into_iter();
-        // The node stops for that, not for what Raft makes of it.
+        // Record the original error as the failure before Raft wraps it.
         records.map(record_to_entry).collect::<io::Result<_>>().inspect_err(|e| self.log.give_up(e))
     }
 
-    /// What has to come from the disk is read on another thread: heartbeats would wait for it.
+    /// Reads uncached entries on the blocking pool, so that heartbeats are not delayed.
     async fn read_async(
         &self,
         range: std::ops::Range<u64>,
@@ -78,7 +78,7 @@ fn entry_to_record(entry: Entry) -> Record {
     }
 }
 
-/// `entry` as a simulation is told of it.
+/// The entry as reported to the simulator.
 pub(crate) fn observed(entry: &Entry) -> simulation::Entry {
     let checksum = crc32c::crc32c(&codec::payload_to_bytes(&entry.payload));
     simulation::Entry { index: entry.log_id.index, term: types::term_of(&entry.log_id), checksum }
@@ -175,7 +175,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         let Some(committed) = committed else { return Ok(()) };
-        // Not when the entries are applied: one of these may be what holds that up.
+        // Deliver void decisions at commit time: the voided entry may be blocking the apply thread.
         let upto = Position { term: types::term_of(&committed), index: committed.index };
         observe(|| Observed::Committed { index: upto.index, term: upto.term });
         let mut news = self.database.watchdog().commit(upto);
@@ -237,7 +237,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let (tasks, appending) = (self.tasks.clone(), self.appending.clone());
         appending.fetch_add(1, Ordering::Relaxed);
         let done = move |result: io::Result<()>| {
-            // This thread would go to sleep, and wake another thread for what takes less time than that.
+            // The log thread is about to idle, so running Raft's tasks here is cheaper than waking
+            // another.
             if appending.fetch_sub(1, Ordering::Relaxed) == 1 && result.is_ok() {
                 return tasks.help(|| callback.io_completed(result));
             }

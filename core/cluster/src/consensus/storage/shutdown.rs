@@ -1,4 +1,4 @@
-//! How a Raft node lets go of its files, and of what takes long.
+//! Closes the log and the database in bounded time.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::consensus::failure::Failure;
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Lets what is committed be applied, and lets go of all files, once Raft has stopped.
+/// Drains the apply queue and closes all files. Raft must have stopped.
 pub(crate) async fn release(
     thread: Option<ApplyThread>,
     log: Log,
@@ -27,8 +27,8 @@ pub(crate) async fn release(
         if let Some(thread) = thread {
             thread.join();
         }
-        // What a failure has left undone between log and database is as after a crash: no log that
-        // was closed may be like that.
+        // After a failure the log may be behind the database, so it must not be marked as cleanly
+        // closed.
         if let Some(cause) = failure.get().filter(|e| e.kind() != ErrorKind::Closed) {
             log.give_up(&std::io::Error::other(cause));
         }
@@ -42,7 +42,7 @@ pub(crate) async fn release(
     }
 }
 
-/// While it lives, a node is being closed: what is applied for long is ended.
+/// Aborts a long transaction during shutdown, unless it is dropped first.
 pub(crate) struct ShutdownTimer(tokio::task::JoinHandle<()>);
 
 impl ShutdownTimer {

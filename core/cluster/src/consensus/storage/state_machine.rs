@@ -47,7 +47,7 @@ const CHUNK_BYTES: usize = 4 * 1024 * 1024;
 const CHUNK_ENTRIES: usize = 64;
 /// One transaction takes at most this many entries.
 pub const TRANSACTION_ENTRIES: usize = 512;
-/// How long the apply thread is waited for where less will do.
+/// The longest wait for the apply queue when an older state is acceptable.
 const SETTLE: Duration = Duration::from_secs(2);
 
 pub(crate) type ToApply = (types::Entry, Option<ApplyResponder<TypeConfig>>);
@@ -56,13 +56,13 @@ pub(crate) enum Work {
     Apply(Vec<ToApply>),
     /// An entry that is being synced; see [`FastPath`].
     ApplyAhead(types::Entry),
-    /// An entry waits to be written to the log; see there.
+    /// An entry waits to be written to the log; see `FastPath`.
     WriteLog,
     /// Reports the applied state once everything queued before is applied.
     State(oneshot::Sender<Result<Applied>>),
     /// Replaces the database by a verified image.
     Install(ReadyImage, oneshot::Sender<Result<Applied>>),
-    /// Tries once more what is halted, and everything after it.
+    /// Retries the halted entry and applies those after it.
     Retry(oneshot::Sender<Result<Applied>>),
     #[cfg(any(test, feature = "testing"))]
     Panic,
@@ -170,27 +170,27 @@ impl StateMachine {
         Ok((machine, ApplyThread(thread)))
     }
 
-    /// Has commands that are taken back told to those who listen there.
+    /// Reports voided commands to `events`.
     pub(crate) fn with_events(self, events: Events) -> StateMachine {
         StateMachine { events, ..self }
     }
 
-    /// Follows the index that SQLite has applied.
+    /// Watches the index that SQLite has applied.
     pub fn applied(&self) -> watch::Receiver<u64> {
         self.applied.clone()
     }
 
-    /// Follows the index up to which entries wait for the apply thread, or are applied.
+    /// Watches the index up to which entries wait for the apply thread, or are applied.
     pub fn queued_index(&self) -> watch::Receiver<u64> {
         self.queued_index.subscribe()
     }
 
-    /// The way to ask the apply thread; it does not keep that alive.
+    /// A weak handle to the apply queue.
     pub fn queue(&self) -> ApplyQueue {
         ApplyQueue(self.work.downgrade())
     }
 
-    /// What the log can ask of the apply thread.
+    /// The log store's handle to the apply thread.
     pub(crate) fn fast_path(&self) -> FastPath {
         FastPath::new(self.work.downgrade())
     }
@@ -200,17 +200,17 @@ impl StateMachine {
         self.hashes.clone()
     }
 
-    /// Where a proposer keeps what it has put into the log.
+    /// The cache that the proposer fills.
     pub(crate) fn batch_cache(&self) -> BatchCache {
         self.batch_cache.clone()
     }
 
-    /// What of the log its snapshots need.
+    /// The log retention for snapshot transfers.
     pub(crate) fn retention(&self) -> LogRetention {
         self.retention.clone()
     }
 
-    /// Follows why nothing is applied any more, if that is so.
+    /// Watches for a failure of the apply thread.
     pub fn failure(&self) -> watch::Receiver<Option<Error>> {
         self.failure.0.subscribe()
     }
@@ -226,9 +226,8 @@ impl StateMachine {
         rx.await.unwrap_or_else(|_| Err(self.stopped()))
     }
 
-    /// Waits until what is queued is applied, but not for what takes long: openraft asks for the state while it
-    /// starts, before anybody can take back what holds it up, and is content with less. It reads what comes
-    /// after that state from the log.
+    /// Waits briefly for the queue to drain. openraft reads the state at startup, before a runaway
+    /// command can be voided. An older state is fine, because it reads the rest from the log.
     async fn settle(&self) -> Result<()> {
         match env::timeout(SETTLE, self.ask(Work::State)).await {
             Ok(result) => result.map(drop),
@@ -243,7 +242,8 @@ impl StateMachine {
         let database = self.database.clone();
         let result = blocking::run(move || database.barrier()).await;
         let result = result.unwrap_or_else(|e| {
-            Err(Error::closed().context(format_args!("making the state durable did not end: {e}")))
+            Err(Error::closed()
+                .context(format_args!("the task that syncs the database failed: {e}")))
         });
         if let Err(e) = &result
             && e.kind() != ErrorKind::Closed
@@ -258,11 +258,11 @@ impl StateMachine {
     }
 }
 
-/// What waits for the apply thread, for those who only ask.
+/// A sender that does not keep the apply thread alive.
 pub struct ApplyQueue(mpsc::WeakSender<Work>);
 
 impl ApplyQueue {
-    /// Has what is halted tried again. Returns when everything that was held back is applied.
+    /// Retries the halted entry, and returns when all deferred entries are applied.
     pub(crate) async fn retry(&self) -> Result<()> {
         self.ask(Work::Retry).await
     }
@@ -406,7 +406,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 .await
                 .map_err(storage_error)?;
         }
-        // All who receive one at the same time share an image. Told more than that has, openraft would go on with the wrong entries.
+        // Concurrent receivers share one image. Report its index, or openraft would resume at the
+        // wrong entry.
         let applied = self.database.applied_of_image().unwrap_or_else(|| self.database.applied());
         let live = LiveDatabase::new(
             self.database.clone(),
