@@ -269,7 +269,7 @@ impl WriteQueue {
                 group.into_iter().map(|waiting| (waiting.write, waiting.outcome)).unzip();
             let results = tokio::select! {
                 biased;
-                results = core.execute_group(&writes, env::now() + FOR_EVER) => results,
+                results = core.writes.execute_group(&writes, env::now() + FOR_EVER) => results,
                 () = self.given_up.cancelled() => {
                     vec![Err(stopped_maybe_applied(&Error::closed())); writes.len()]
                 }

@@ -44,7 +44,7 @@ pub struct LogRecord {
     pub level: &'static str,
     /// What has happened, with the details behind it.
     pub message: String,
-    /// The part of the crate that logs, such as `quorumlite_cluster::consensus::maintenance`.
+    /// The part of the crate that logs, such as `quorumlite_cluster::consensus::compaction`.
     pub target: &'static str,
     /// The node that it is about, where that is known.
     pub node_id: Option<String>,

@@ -1,84 +1,81 @@
 //! [`ClusterCore`]: connects the components of a node, and orders their start and shutdown.
 
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Instant;
 
 use quorumlite_base::address::split_address;
 use quorumlite_base::env;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::events::Events;
-use quorumlite_base::metrics::{Counters, Recorded};
+use quorumlite_base::metrics::Counters;
 use quorumlite_base::sync::Mutex;
 use quorumlite_transport::local_network::{Announcement, announce};
-use quorumlite_transport::{Build, Client, Local, Server, Tls};
+use quorumlite_transport::{Client, Local, Server, Tls};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::archive::Restored;
-use crate::bootstrap::boot::{STAGING_DIR, boot};
+use crate::bootstrap::boot::boot;
+use crate::bootstrap::context::Bootstrap;
 use crate::bootstrap::restore::restore;
 use crate::config::Config;
-use crate::consensus::{Consensus, ReadBarrier};
-use crate::directory::{DataDirectory, hex};
-use crate::identity::{Identity, load_identity};
+use crate::consensus::{Consensus, Options};
+use crate::directory::DataDirectory;
+use crate::dispatch::{Dispatcher, Services};
+use crate::identity::load_identity;
 use crate::maintenance::backups::BackupService;
-use crate::maintenance::observer::Observed;
-use crate::maintenance::peers::Peers;
+use crate::maintenance::load::Loader;
+use crate::maintenance::observer::Observer;
 use crate::maintenance::replica_check::ReplicaCheck;
-use crate::maintenance::{backups, observer, peers, replica_check, status, watchdog};
-use crate::membership::removal::Removal;
+use crate::maintenance::status::Reporter;
+use crate::maintenance::void::ApplyRecovery;
+use crate::maintenance::{backups, observer, replica_check, shipper, status, watchdog};
+use crate::membership::levels::VersionUpgrade;
+use crate::membership::service::MembershipService;
 use crate::membership::{levels, removal, voter_manager};
-use crate::routing::dispatch::Dispatcher;
-use crate::routing::forwarded_reads::ForwardedReads;
+use crate::peers::Peers;
+use crate::replica::Replica;
+use crate::routing::failover::Failover;
+use crate::routing::leader::Router;
+use crate::routing::reads::Reads;
 use crate::routing::request_id::RequestIds;
 use crate::routing::reservations::Reservations;
+use crate::routing::writes::Writes;
 
-/// How long one round of the read barrier may take before its readers try again.
-const BARRIER_ROUND: Duration = Duration::from_secs(4);
-
-/// One open data directory.
+/// Starts, owns and stops the components of one open data directory.
+///
+/// Background tasks hold weak references to their components, so they do not keep the node alive.
+/// The backup task is the exception: [`ClusterCore::shutdown`] waits for it.
 pub struct ClusterCore {
-    pub(super) identity: Arc<Identity>,
-    pub(super) client: Client,
-    pub consensus: Consensus,
-    pub(super) request_ids: Arc<RequestIds>,
-    pub(crate) barrier: ReadBarrier,
-    pub(super) server: Option<Server>,
-    pub(super) listen: Option<String>,
-    pub(super) address: Option<String>,
-    /// The addresses in `peers`.
-    pub(super) initial_peers: Vec<String>,
-    pub(crate) replica_check: ReplicaCheck,
-    pub(super) backups: BackupService,
-    /// What the directory was filled with when it was opened.
+    pub consensus: Arc<Consensus>,
+    pub peers: Arc<Peers>,
+    pub writes: Arc<Writes>,
+    pub reads: Arc<Reads>,
+    pub reservations: Arc<Reservations>,
+    pub membership: Arc<MembershipService>,
+    pub upgrade: Arc<VersionUpgrade>,
+    pub loader: Arc<Loader>,
+    pub recovery: Arc<ApplyRecovery>,
+    pub observer: Arc<Observer>,
+    pub reporter: Arc<Reporter>,
+    pub counters: Arc<Counters>,
+    backups: Arc<BackupService>,
+    bootstrap: Arc<Bootstrap>,
+    /// The dispatcher holds only a weak reference.
+    _services: Arc<Services>,
+    pub replica: Arc<Replica>,
+    listen: Option<String>,
+    /// The backup from which the directory was restored when it was opened.
     pub restored: Option<Restored>,
-    pub(super) forwarded_reads: Arc<ForwardedReads>,
-    pub(super) peers: Peers,
-    pub(super) events: Events,
-    pub(super) observed: Mutex<Observed>,
-    pub counters: Counters,
-    pub(super) recorded: Mutex<Recorded>,
-    pub(super) removal: Removal,
-    /// What was known to be committed when this node opened without having applied it: reads wait for that, but those
-    /// at `none`. 0 if it had.
-    pub replay_target: AtomicU64,
-    pub(super) reservations: Arc<Reservations>,
-    /// What the node was opened on.
-    pub(super) runtime: env::Spawner,
-    /// Whether is being looked what became of the leader.
-    pub(super) probing: AtomicBool,
-    /// Tasks that use the node and do not keep it open. They end once they are `dismissed`, before anything else does.
+    /// Tasks that use the node without keeping it open. Shutdown cancels `dismissed` and waits for
+    /// them before it stops Raft.
     pub guests: TaskTracker,
     pub dismissed: CancellationToken,
-    admitted: AtomicBool,
-    closed: AtomicBool,
-    /// Handles that were opened and not closed.
+    /// The number of open handles.
     handles: AtomicUsize,
-    directory: Mutex<Option<Arc<DataDirectory>>>,
-    /// What the local network is told of this node.
+    /// This node's announcement on the local network.
     announcement: Mutex<Option<Announcement>>,
 }
 
@@ -93,7 +90,7 @@ impl ClusterCore {
         abandoned: impl Future<Output = ()>,
     ) -> Result<Arc<ClusterCore>> {
         let begun = env::now();
-        let backups = backups::prepare(config.backups.as_ref()).await?;
+        let archive = backups::prepare(config.backups.as_ref()).await?;
         let given = config.clone();
         let directory = blocking::run(move || {
             let directory = DataDirectory::open(&given.dir)?;
@@ -121,11 +118,17 @@ impl ClusterCore {
             }
         };
         let events = Events::default();
+        let options = Options {
+            max_log_bytes: config.max_log_bytes,
+            levels: config.levels(),
+            transaction_entries: config.transaction_entries,
+            pretended_clock_us: config.pretended_clock_us,
+        };
         let consensus = Consensus::start(
             directory.path(),
             &identity.node_id(),
             identity.directory_id(),
-            config,
+            options,
             client.clone(),
             identity.addresses(),
             events.clone(),
@@ -143,7 +146,7 @@ impl ClusterCore {
             Err(e) => Err(e),
         };
         let consensus = match consensus {
-            Ok(consensus) => consensus,
+            Ok(consensus) => Arc::new(consensus),
             Err(e) => {
                 client.shutdown().await;
                 if let Some(server) = server {
@@ -152,76 +155,97 @@ impl ClusterCore {
                 return Err(e);
             }
         };
-        let admitted = AtomicBool::new(!consensus.is_fresh());
-        let core = Arc::new_cyclic(|weak: &std::sync::Weak<ClusterCore>| {
-            dispatcher.connect(weak.clone());
-            let weak = weak.clone();
-            let barrier = ReadBarrier::start(move || {
-                let core = weak.upgrade();
-                Box::pin(async move {
-                    let core = core.ok_or_else(Error::closed)?;
-                    core.read_index(env::now() + BARRIER_ROUND).await
-                })
-            });
-            ClusterCore {
-                identity,
-                client,
-                consensus,
-                request_ids,
-                barrier,
-                server,
-                listen: config.listen.clone(),
-                address,
-                initial_peers: config.peers.clone(),
-                replica_check: ReplicaCheck::default(),
-                backups: BackupService::default(),
-                restored,
-                forwarded_reads: Arc::default(),
-                peers: Peers::default(),
-                events,
-                observed: Mutex::default(),
-                counters: Counters::default(),
-                recorded: Mutex::default(),
-                removal: Removal::default(),
-                replay_target: AtomicU64::new(0),
-                reservations: Arc::default(),
-                runtime: env::Spawner::current(),
-                probing: AtomicBool::new(false),
-                guests: TaskTracker::new(),
-                dismissed: CancellationToken::new(),
-                admitted,
-                closed: AtomicBool::new(false),
-                handles: AtomicUsize::new(0),
-                directory: Mutex::new(Some(directory)),
-                announcement: Mutex::new(None),
-            }
+        // From here on only the identity holds the directory lock, so that shutdown releases it.
+        drop(directory);
+
+        let replica = Replica::new(identity, client, consensus.clone(), server, address);
+        let counters = Arc::<Counters>::default();
+        let peers = Peers::new(&replica);
+        let router = Router::new(&replica, &peers);
+        let writes = Writes::new(&replica, &router, request_ids);
+        let reads = Reads::new(&replica, &router);
+        let reservations = Reservations::new(&replica, &router);
+        let membership = MembershipService::new(&replica, &peers, &router);
+        let upgrade = VersionUpgrade::new(&replica, &peers, config.peers.clone());
+        let loader = Loader::new(&replica, &peers, &router);
+        let observer = Observer::new(&replica, &peers, events.clone(), counters.clone());
+        let recovery = ApplyRecovery::new(&replica, &peers, &router, &observer);
+        let check = ReplicaCheck::new(&replica, &observer);
+        let backups = BackupService::new(&replica, events);
+        let reporter =
+            Reporter::new(&replica, &peers, &observer, &check, &backups, counters.clone());
+        let bootstrap = Arc::new(Bootstrap {
+            consensus: consensus.clone(),
+            peers: peers.clone(),
+            reads: reads.clone(),
+            membership: membership.clone(),
+            upgrade: upgrade.clone(),
+            replica: replica.clone(),
         });
+        let services = Arc::new(Services {
+            failover: Failover::new(&replica),
+            consensus: consensus.clone(),
+            peers: peers.clone(),
+            writes: writes.clone(),
+            reads: reads.clone(),
+            reservations: reservations.clone(),
+            membership: membership.clone(),
+            loader: loader.clone(),
+            recovery: recovery.clone(),
+            replica: replica.clone(),
+        });
+        dispatcher.connect(Arc::downgrade(&services));
+        let core = Arc::new(ClusterCore {
+            consensus,
+            peers,
+            writes,
+            reads,
+            reservations,
+            membership,
+            upgrade,
+            loader,
+            recovery,
+            observer,
+            reporter,
+            counters,
+            backups,
+            bootstrap,
+            _services: services,
+            replica,
+            listen: config.listen.clone(),
+            restored,
+            guests: TaskTracker::new(),
+            dismissed: CancellationToken::new(),
+            handles: AtomicUsize::new(0),
+            announcement: Mutex::new(None),
+        });
+
         // Start before catching up: a runaway command may be what blocks the replay.
-        tracing::info_span!("cluster", node = core.node_id())
-            .in_scope(|| watchdog::start(&core, config.runaway_after));
+        tracing::info_span!("cluster", node = core.replica.node_id())
+            .in_scope(|| watchdog::start(&core.recovery, config.runaway_after));
         let entered = tokio::select! {
-            entered = core.enter_cluster(config, deadline) => entered,
+            entered = core.bootstrap.enter_cluster(config, deadline) => entered,
             () = abandoned => Err(Error::closed()),
         };
         match entered {
             Ok(()) => {
-                core.identity.set_address(core.address.clone());
-                core.publish_level();
+                core.replica.identity.set_address(core.replica.address.clone());
+                core.upgrade.publish_level();
                 if config.announce {
                     core.announce().await;
                 }
-                tracing::info_span!("cluster", node = core.node_id()).in_scope(|| {
-                    core.publish_address_later(config);
-                    replica_check::start(&core, config.check_interval);
-                    if core.server.is_some() {
-                        peers::start(&core);
-                        removal::start(&core);
-                        voter_manager::start(&core);
-                        levels::start(&core);
+                tracing::info_span!("cluster", node = core.replica.node_id()).in_scope(|| {
+                    core.bootstrap.publish_address_later(config);
+                    replica_check::start(&check, config.check_interval);
+                    if core.replica.server.is_some() {
+                        observer::start_polling(&core.observer);
+                        removal::start(&core.membership);
+                        voter_manager::start(&core.replica);
+                        levels::start(&core.upgrade);
                     }
-                    observer::start(&core);
-                    status::start(&core);
-                    backups::start(&core, backups);
+                    observer::start(&core.observer);
+                    status::start(&core.reporter);
+                    shipper::start(&core.backups, archive);
                 });
                 Ok(core)
             }
@@ -235,80 +259,10 @@ impl ClusterCore {
     /// Announces this node on the local network. A failure is only logged, because others may know
     /// the address already.
     async fn announce(&self) {
-        match announce(self.address().unwrap_or_default()).await {
+        match announce(self.replica.address().unwrap_or_default()).await {
             Ok(announcement) => *self.announcement.lock() = Some(announcement),
             Err(error) => tracing::warn!(%error, "this node is not announced on the local network"),
         }
-    }
-
-    /// The error that stopped this node, if any.
-    pub fn stopped(&self) -> Option<Error> {
-        if self.closed.load(Ordering::Acquire) {
-            return Some(Error::closed());
-        }
-        self.consensus.failure()
-    }
-
-    /// # Errors
-    /// The error of [`Replica::stopped`].
-    pub fn check_running(&self) -> Result<()> {
-        self.stopped().map_or(Ok(()), Err)
-    }
-
-    pub(super) fn admitted(&self) -> bool {
-        self.admitted.load(Ordering::Acquire)
-    }
-
-    /// The error of a member whose log is gone.
-    pub(super) fn lost_log(&self) -> Error {
-        self.directory.lock().as_ref().map_or_else(Error::closed, |directory| directory.lost_log())
-    }
-
-    pub(super) fn set_admitted(&self) {
-        self.admitted.store(true, Ordering::Release);
-        self.consensus.admit();
-    }
-
-    /// This node's id.
-    pub fn node_id(&self) -> &str {
-        self.consensus.node_id()
-    }
-
-    /// Where others reach this node.
-    pub(super) fn own_address(&self) -> Option<String> {
-        self.address.clone()
-    }
-
-    /// Whether the directory is still at the path where it was opened.
-    pub fn is_in_place(&self) -> bool {
-        self.directory.lock().as_ref().is_some_and(|directory| directory.is_in_place())
-    }
-
-    /// The folder for the temporary files of loads and backups. It is emptied when the node opens.
-    pub fn staging_dir(&self) -> Result<PathBuf> {
-        let directory = self.directory.lock();
-        directory.as_ref().map(|d| d.path().join(STAGING_DIR)).ok_or_else(Error::closed)
-    }
-
-    /// The cluster's id in hexadecimal; empty before the node has one.
-    pub fn cluster_id(&self) -> String {
-        self.identity.cluster_id().as_ref().map(hex).unwrap_or_default()
-    }
-
-    /// The address at which other nodes reach this one.
-    pub fn address(&self) -> Option<&str> {
-        self.address.as_deref()
-    }
-
-    /// What decides what commands do on this node.
-    pub fn build(&self) -> Build {
-        self.identity.build()
-    }
-
-    /// The last peer that was rejected, and why.
-    pub fn last_refusal(&self) -> Option<String> {
-        let (peer, why, _) = self.server.as_ref()?.last_refusal()?;
-        Some(format!("{peer}: {why}"))
     }
 
     /// How many handles use this node.
@@ -329,29 +283,45 @@ impl ClusterCore {
     /// Transfers leadership if only one handle is left.
     pub async fn step_down_if_last(&self) {
         if self.handles.load(Ordering::Acquire) == 1 {
-            self.consensus.step_down().await;
+            self.consensus.leadership.step_down().await;
         }
     }
 
     /// Stops all components and unlocks the directory. Idempotent and bounded in time.
     pub async fn shutdown(&self) {
-        if self.closed.swap(true, Ordering::AcqRel) {
+        if !self.replica.mark_closed() {
             return;
         }
         self.announcement.lock().take();
         self.dismissed.cancel();
         self.guests.close();
         self.backups.stop().await;
-        tokio::join!(self.consensus.step_down(), self.guests.wait());
-        self.record_end().await;
-        self.forwarded_reads.close();
-        if let Some(server) = &self.server {
+        tokio::join!(self.consensus.leadership.step_down(), self.guests.wait());
+        self.reporter.record_end().await;
+        self.reads.forwarded_reads.close();
+        if let Some(server) = &self.replica.server {
             server.shutdown().await;
         }
         self.consensus.shutdown().await;
-        self.client.shutdown().await;
-        self.directory.lock().take();
-        self.identity.release();
+        self.replica.client.shutdown().await;
+        self.replica.identity.release();
+    }
+
+    /// A directory that is open in this process can be opened again only as the same node.
+    pub fn check_same(&self, config: &Config) -> Result<()> {
+        let same = config.node_id.as_deref().is_none_or(|id| id == self.replica.node_id())
+            && config.listen == self.listen;
+        if same {
+            return Ok(());
+        }
+        Err(Error::config(
+            "CONFIG_IN_USE",
+            format!(
+                "{} is open in this process already, with another node_id or listen; close it \
+                 first, or open it with the same options",
+                config.dir().display()
+            ),
+        ))
     }
 }
 

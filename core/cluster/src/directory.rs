@@ -1,6 +1,7 @@
 //! [`DataDirectory`]: the directory lock and the identity file.
 
-use std::fs::{self, File};
+use std::fs;
+use std::fs::File;
 use std::io::{ErrorKind as IoKind, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,6 +17,9 @@ use quorumlite_base::host::{disk, files, private, system};
 use quorumlite_transport::ClusterId;
 
 use crate::consensus::DirectoryId;
+
+/// The subfolder for the temporary files of loads and backups.
+pub(crate) const STAGING_DIR: &str = "quorumlite.load";
 
 const LOCK_FILE: &str = "quorumlite.lock";
 const IDENTITY_FILE: &str = "node";

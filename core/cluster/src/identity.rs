@@ -1,5 +1,6 @@
 //! [`Identity`]: what this node presents in handshakes, and which peers it accepts.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -12,9 +13,9 @@ use quorumlite_sqlite::{Database, Levels, fingerprint};
 use quorumlite_transport::{Build, ClusterId, Local, Peer, Traffic};
 
 use crate::config::Config;
-use crate::consensus::integrity::startup_check::random_id;
 use crate::consensus::{Addresses, DirectoryId};
-use crate::directory::{DataDirectory, StoredIdentity, hex};
+use crate::directory::{DataDirectory, STAGING_DIR, StoredIdentity, hex};
+use crate::random::{random_id, random_node_id};
 
 /// Peers retry constantly, so a refusal that has not recurred for this long is obsolete.
 const REFUSAL_TTL: Duration = Duration::from_secs(15);
@@ -159,6 +160,27 @@ impl Identity {
         *stored = changed;
         Ok(())
     }
+
+    /// The error of a member whose log is gone.
+    pub(crate) fn lost_log(&self) -> Error {
+        self.directory.read().as_ref().map_or_else(Error::closed, |directory| directory.lost_log())
+    }
+
+    /// Whether the directory is still at the path where it was opened.
+    pub fn is_in_place(&self) -> bool {
+        self.directory.read().as_ref().is_some_and(|directory| directory.is_in_place())
+    }
+
+    /// The folder for the temporary files of loads and backups. It is emptied when the node opens.
+    pub fn staging_dir(&self) -> Result<PathBuf> {
+        let directory = self.directory.read();
+        directory.as_ref().map(|d| d.path().join(STAGING_DIR)).ok_or_else(Error::closed)
+    }
+
+    /// The cluster's id in hexadecimal; empty before the node has one.
+    pub fn cluster_hex(&self) -> String {
+        self.cluster_id().as_ref().map(hex).unwrap_or_default()
+    }
 }
 
 fn unexpired(refusal: &RwLock<Option<(Error, Instant)>>) -> Option<Error> {
@@ -279,7 +301,7 @@ impl Local for Identity {
     }
 }
 
-pub(super) fn load_identity(
+pub(crate) fn load_identity(
     config: &Config,
     directory: &Arc<DataDirectory>,
     instance: Vec<u8>,
@@ -336,15 +358,4 @@ pub(super) fn load_identity(
     };
     let build = (config.levels(), config.pretended_fingerprint.clone());
     Ok(Identity::new(stored, directory.clone(), build, instance))
-}
-
-pub(super) fn random_node_id() -> Result<String> {
-    let n = env::random::u32().map_err(|e| {
-        Error::new(
-            ErrorKind::Unavailable,
-            "NO_RANDOMNESS",
-            format!("the operating system gives no randomness: {e}"),
-        )
-    })?;
-    Ok(format!("node-{n:08x}"))
 }

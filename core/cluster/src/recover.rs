@@ -8,7 +8,8 @@ use quorumlite_sqlite::Database;
 
 use crate::consensus::MemberInfo;
 use crate::consensus::integrity::{history, repair, startup_check};
-use crate::{DataDirectory, StoredIdentity, hex};
+use crate::directory::{DataDirectory, StoredIdentity, hex};
+use crate::random::random_id;
 
 /// What [`recover_lost_quorum`] has done.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,7 +81,7 @@ pub fn recover_lost_quorum(path: impl AsRef<Path>) -> Result<Recovery> {
     // old members under the old ID. The flag keeps the node from opening in between.
     let cluster = match identity.cluster_id {
         Some(begun) if identity.recovering => begun,
-        _ => startup_check::random_id()?,
+        _ => random_id()?,
     };
     let begun = StoredIdentity {
         cluster_id: Some(cluster),

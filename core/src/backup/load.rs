@@ -16,7 +16,7 @@ use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files::File;
 use quorumlite_cluster::ClusterCore;
 use quorumlite_cluster::backup_file::gzip::with_decompressed;
-use quorumlite_cluster::consensus::integrity::startup_check::random_u64;
+use quorumlite_cluster::random::random_u64;
 use quorumlite_sqlite::{LOAD_CHUNK, LoadAction, LoadStep, content};
 
 use super::make::BackupSummary;
@@ -52,7 +52,7 @@ pub(crate) fn load_file(
         let cancel = Cancel::child(std::iter::once(node.closing()).chain(&options.cancel));
         let _on_drop = cancel.on_drop();
         let name = random_u64()?;
-        let folder = core.staging_dir()?.join(format!("{name:016x}"));
+        let folder = core.replica.identity.staging_dir()?.join(format!("{name:016x}"));
         let (ends, kept) = (cancel.clone(), node.reads().token());
         let prepared = blocking::run(move || {
             let prepared = Prepared::make(folder, &path, &ends);
@@ -60,7 +60,7 @@ pub(crate) fn load_file(
             prepared
         });
         let prepared = prepared.await.unwrap_or_else(|e| Err(Error::closed().with_source(e)))?;
-        cancel.unless(core.check_free_space(COPIES * prepared.bytes)).await?;
+        cancel.unless(core.loader.check_free_space(COPIES * prepared.bytes)).await?;
         let mut load =
             Load { core: core.clone(), runtime: node.runtime().clone(), name, ends: false };
         let end = cancel.unless(load.send(&prepared, || node.deadline(options.timeout))).await?;
@@ -73,7 +73,7 @@ pub(crate) fn load_file(
         // Otherwise it is taken back, which does nothing to one that has come to its end.
         load.ends = true;
         node.saw(index);
-        core.wait_applied(index, deadline).await?;
+        core.replica.wait_applied(index, deadline).await?;
         Ok(BackupSummary { index, bytes: prepared.bytes })
     })
 }
@@ -109,7 +109,7 @@ struct Load {
 
 impl Load {
     async fn step(&self, act: LoadAction, deadline: Instant) -> Result<u64> {
-        self.core.load_on_leader(&LoadStep { load: self.name, act }, deadline).await
+        self.core.loader.load_on_leader(&LoadStep { load: self.name, act }, deadline).await
     }
 
     /// Sends all pieces, each until its deadline, and says what comes after them.
@@ -164,7 +164,7 @@ impl Drop for Load {
         let (core, load) = (self.core.clone(), self.name);
         self.runtime.spawn(async move {
             let abandoned = LoadStep { load, act: LoadAction::Abandon };
-            if let Err(e) = core.load_on_leader(&abandoned, env::now() + ABANDON).await {
+            if let Err(e) = core.loader.load_on_leader(&abandoned, env::now() + ABANDON).await {
                 tracing::warn!(error = %e, "what was sent of a file stays until the next one is loaded");
             }
         });

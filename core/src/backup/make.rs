@@ -119,7 +119,7 @@ pub(super) async fn copy<T: Send + 'static>(
     let core = node.core()?;
     let cancel = Cancel::child(std::iter::once(node.closing()).chain(&cancel));
     let kept = node.reads().token();
-    cancel.unless(core.wait_applied(node.seen().max(after), node.deadline(None))).await?;
+    cancel.unless(core.replica.wait_applied(node.seen().max(after), node.deadline(None))).await?;
     let database = core.consensus.database().clone();
     let _on_drop = cancel.on_drop();
     // It looks by itself whether to go on, and has cleaned up when it ends.

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use quorumlite_base::error::Result;
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files;
-use quorumlite_cluster::consensus::integrity::startup_check::random_u64;
+use quorumlite_cluster::random::random_u64;
 
 use crate::local::LocalNode;
 
 /// A new name for a [`Folder`] in the data directory. What a process leaves there goes when the node is opened.
 pub(super) fn scratch(node: &LocalNode) -> Result<PathBuf> {
-    Ok(node.core()?.staging_dir()?.join(format!("{:016x}", random_u64()?)))
+    Ok(node.core()?.replica.identity.staging_dir()?.join(format!("{:016x}", random_u64()?)))
 }
 
 /// Deletes the folder and its content when dropped.

@@ -111,7 +111,9 @@ impl Door {
 
     fn listen(&mut self) {
         // What has the directory's path now may be another node's.
-        if self.listener.is_some() || !self.node.local.core().is_ok_and(|core| core.is_in_place()) {
+        if self.listener.is_some()
+            || !self.node.local.core().is_ok_and(|core| core.replica.identity.is_in_place())
+        {
             return;
         }
         match Listener::bind(&self.dir, SOCKET) {

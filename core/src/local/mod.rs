@@ -72,7 +72,7 @@ impl LocalNode {
         config: &Config,
         is_weak: bool,
     ) -> LocalNode {
-        let session = core.replay_target.load(Ordering::Acquire);
+        let session = core.replica.replay_target.load(Ordering::Acquire);
         LocalNode {
             handle: Arc::new(Handle {
                 core,
@@ -197,7 +197,7 @@ impl LocalNode {
         }
         let key = options.key.as_deref().map(|key| Key::of_write(key, &statements)).transpose()?;
         let deadline = self.deadline(options.timeout);
-        let results = core.execute(&statements, key.as_ref(), deadline).await;
+        let results = core.writes.execute(&statements, key.as_ref(), deadline).await;
         core.counters.wrote(&results);
         let seen = match &results {
             Ok(results) => results.last().map(|last| last.index),
@@ -261,7 +261,9 @@ impl Handle {
 
 impl std::fmt::Debug for LocalNode {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Node").field("node_id", &self.handle.core.node_id()).finish_non_exhaustive()
+        f.debug_struct("Node")
+            .field("node_id", &self.handle.core.replica.node_id())
+            .finish_non_exhaustive()
     }
 }
 

@@ -38,7 +38,8 @@ impl LocalNode {
         let Ok(mut entry) = env::timeout_at(deadline, slot.lock()).await else {
             return Err(still_opening(config.dir()));
         };
-        let in_use = |core: &Arc<ClusterCore>| core.handles() > 0 && core.is_in_place();
+        let in_use =
+            |core: &Arc<ClusterCore>| core.handles() > 0 && core.replica.identity.is_in_place();
         let core = match entry.upgrade().filter(in_use) {
             Some(core) => {
                 core.consensus.database().check_files()?;

@@ -47,11 +47,12 @@ impl LocalNode {
                 if level == Consistency::Weak && !self.is_new_enough(core, level) {
                     let after = self.seen_at_most();
                     return core
+                        .reads
                         .query_leader(&statement, after, deadline, &read.cancel, kept)
                         .await;
                 }
                 self.read_as_new(core, &read, &options, || {
-                    core.query_local(statement.clone(), deadline, &read.cancel, kept.clone())
+                    core.reads.query_local(statement.clone(), deadline, &read.cancel, kept.clone())
                 })
                 .await
             };
@@ -113,7 +114,7 @@ impl LocalNode {
     {
         let level = begun.consistency;
         if level == Consistency::Linearizable && !self.is_new_enough(core, level) {
-            return core.read_linearizable(begun.deadline, read).await;
+            return core.reads.read_linearizable(begun.deadline, read).await;
         }
         self.reach(core, begun, options).await?;
         read().await
@@ -127,34 +128,35 @@ impl LocalNode {
         options: &ReadOptions,
     ) -> Result<()> {
         // What Raft said last outlives a failure, and so does the local copy.
-        core.check_running()?;
+        core.replica.check_running()?;
         if self.is_new_enough(core, read.consistency) {
-            return core.check_staleness(read.consistency, options.max_staleness);
+            return core.reads.check_staleness(read.consistency, options.max_staleness);
         }
         let deadline = read.deadline;
         let index = match read.consistency {
-            Consistency::Linearizable => core.shared_read_index(deadline).await?,
-            Consistency::Strong => core.log_barrier(deadline).await?,
+            Consistency::Linearizable => core.reads.shared_read_index(deadline).await?,
+            Consistency::Strong => core.reads.log_barrier(deadline).await?,
             Consistency::Session => self.handle.session.load(Ordering::Acquire),
             // What the node that believes that it leads has applied.
             Consistency::Weak => {
                 let look = Arc::new(Statement::from("SELECT 1"));
                 let (_, index) = core
+                    .reads
                     .query_leader(&look, self.seen_at_most(), deadline, &read.cancel, ())
                     .await?;
-                index.max(core.replay_target.load(Ordering::Acquire))
+                index.max(core.replica.replay_target.load(Ordering::Acquire))
             }
             Consistency::None => 0,
         };
-        core.wait_applied(index, deadline).await?;
-        core.check_staleness(read.consistency, options.max_staleness)
+        core.replica.wait_applied(index, deadline).await?;
+        core.reads.check_staleness(read.consistency, options.max_staleness)
     }
 
     /// Whether the local copy is as new as a read wants it, as far as that can be told without asking anybody.
     fn is_new_enough(&self, core: &ClusterCore, consistency: Consistency) -> bool {
         let applied = || core.consensus.database().applied_index();
         if matches!(consistency, Consistency::Weak | Consistency::Linearizable)
-            && core.check_not_claimed().is_err()
+            && core.replica.check_not_claimed().is_err()
         {
             return false;
         }
@@ -162,11 +164,12 @@ impl LocalNode {
             Consistency::None => true,
             Consistency::Session => applied() >= self.seen() || Mistake::ForgetSession.is_made(),
             Consistency::Weak => {
-                core.consensus.is_leader_with_quorum()
-                    && applied() >= core.replay_target.load(Ordering::Acquire).max(self.seen())
+                core.consensus.leadership.is_leader_with_quorum()
+                    && applied()
+                        >= core.replica.replay_target.load(Ordering::Acquire).max(self.seen())
             }
             Consistency::Linearizable => {
-                core.consensus.is_single_node() || Mistake::ReadWithoutBarrier.is_made()
+                core.consensus.leadership.is_single_node() || Mistake::ReadWithoutBarrier.is_made()
             }
             Consistency::Strong => false,
         }
@@ -187,14 +190,14 @@ impl LocalNode {
             }
             answer
         };
-        if let Some(e) = core.stopped() {
+        if let Some(e) = core.replica.stopped() {
             return refused(e);
         }
         let consistency = options.consistency.unwrap_or(self.handle.consistency);
         if !self.is_new_enough(core, consistency) {
             return Ok(None);
         }
-        if let Err(e) = core.check_staleness(consistency, options.max_staleness) {
+        if let Err(e) = core.reads.check_staleness(consistency, options.max_staleness) {
             return refused(e);
         }
         let readers = core.consensus.database().readers();
@@ -236,10 +239,16 @@ impl LocalNode {
         };
         let work = self.read_as_new(core, &read, &options, || {
             let (statement, callbacks) = (statement.clone(), callbacks.clone());
-            core.on_reader(deadline, &read.cancel, kept.clone(), move |readers, cancel, place| {
-                let _lossy = lossy.then(lossy_text);
-                readers.read_for_session(&statement, counted, &callbacks, deadline, cancel, place)
-            })
+            core.reads.on_reader(
+                deadline,
+                &read.cancel,
+                kept.clone(),
+                move |readers, cancel, place| {
+                    let _lossy = lossy.then(lossy_text);
+                    readers
+                        .read_for_session(&statement, counted, &callbacks, deadline, cancel, place)
+                },
+            )
         });
         let answer = read.cancel.unless(work).await;
         core.counters.read(&answer);
@@ -270,10 +279,11 @@ impl LocalNode {
             let (deadline, kept) = (read.deadline, self.reads().token());
             let work = async {
                 self.reach(core, &read, &options).await?;
-                core.on_reader(deadline, &read.cancel, kept, move |readers, cancel, _place| {
-                    readers.describe(&sql, &callbacks, deadline, cancel)
-                })
-                .await
+                core.reads
+                    .on_reader(deadline, &read.cancel, kept, move |readers, cancel, _place| {
+                        readers.describe(&sql, &callbacks, deadline, cancel)
+                    })
+                    .await
             };
             read.cancel.unless(work).await
         })

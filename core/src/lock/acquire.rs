@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
-use quorumlite_cluster::consensus::integrity::startup_check::random_u64;
+use quorumlite_cluster::random::random_u64;
 use quorumlite_sqlite::leases::Claim;
 
 use super::held::Lock;
@@ -115,7 +115,7 @@ fn claim(node: &LocalNode, name: &str, options: &LockOptions) -> Result<Claim> {
         name: name.to_owned(),
         holder: random_u64()?.cast_signed(),
         ttl_us: ttl.as_micros() as i64,
-        node_id: node.core()?.node_id().to_owned(),
+        node_id: node.core()?.replica.node_id().to_owned(),
     })
 }
 

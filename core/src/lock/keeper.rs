@@ -131,7 +131,7 @@ impl Keeper {
         deadline: Instant,
     ) -> impl Future<Output = Result<Answer>> + Send {
         boxed(async move {
-            let results = self.core.execute(&[statement].into(), None, deadline).await?;
+            let results = self.core.writes.execute(&[statement].into(), None, deadline).await?;
             let answer = results.last().and_then(|result| {
                 self.node.saw(result.index);
                 Answer::of(&result.rows)

@@ -71,18 +71,18 @@ pub(super) struct Looks<'a> {
 
 impl<'a> Looks<'a> {
     pub(super) fn new(node: &'a LocalNode, name: &'a str) -> Result<Looks<'a>> {
-        Ok(Looks { node, name, applied: node.core()?.consensus.applied() })
+        Ok(Looks { node, name, applied: node.core()?.consensus.apply.applied() })
     }
 
     /// The lease, in a state that is not older than what the handle has seen.
     pub(super) async fn now(&mut self) -> Result<Option<Lease>> {
         let (node, core) = (self.node, self.node.core()?);
-        core.check_running()?;
-        core.wait_applied(node.seen(), env::now() + FOR_EVER).await?;
+        core.replica.check_running()?;
+        core.replica.wait_applied(node.seen(), env::now() + FOR_EVER).await?;
         self.applied.mark_unchanged();
         let (query, kept) = (Arc::new(Lease::query(self.name)), node.reads().token());
         let read = node.begin_read(&ReadOptions::default());
-        let (rows, _) = core.query_local(query, read.deadline, &read.cancel, kept).await?;
+        let (rows, _) = core.reads.query_local(query, read.deadline, &read.cancel, kept).await?;
         Ok(Lease::of(&rows))
     }
 
@@ -91,7 +91,7 @@ impl<'a> Looks<'a> {
         env::sleep(PAUSE).await;
         let until = until.min(env::now() + LONGEST_PAUSE);
         let changed = env::timeout_at(until, self.applied.changed()).await;
-        match (self.node.core()?.stopped(), changed) {
+        match (self.node.core()?.replica.stopped(), changed) {
             (Some(error), _) => Err(error),
             (None, Ok(Err(_))) => Err(Error::closed()),
             (None, _) => Ok(()),

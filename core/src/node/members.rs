@@ -51,7 +51,9 @@ impl Node {
         &self,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<String>> + Send {
-        boxed(async move { self.local.core()?.wait_for_leader(self.local.deadline(timeout)).await })
+        boxed(async move {
+            self.local.core()?.replica.wait_for_leader(self.local.deadline(timeout)).await
+        })
     }
 
     /// Hands leadership to another voter and returns when it leads. It is asked once.
@@ -65,7 +67,11 @@ impl Node {
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<()>> + Send {
         boxed(async move {
-            self.local.core()?.transfer_leadership(node_id, self.local.deadline(timeout)).await
+            self.local
+                .core()?
+                .membership
+                .transfer_leadership(node_id, self.local.deadline(timeout))
+                .await
         })
     }
 
@@ -119,7 +125,9 @@ impl Node {
         force: bool,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<()>> + Send {
-        boxed(async move { self.local.core()?.leave(force, self.local.deadline(timeout)).await })
+        boxed(async move {
+            self.local.core()?.membership.leave(force, self.local.deadline(timeout)).await
+        })
     }
 
     /// Has the cluster keep so many voters by itself, or, with none, leaves that to the application again, as
@@ -140,8 +148,12 @@ impl Node {
             if let Some(policy) = &policy {
                 policy.validate()?;
             }
-            let index =
-                self.local.core()?.keep_voters(policy, self.local.deadline(timeout)).await?;
+            let index = self
+                .local
+                .core()?
+                .membership
+                .keep_voters(policy, self.local.deadline(timeout))
+                .await?;
             self.local.saw(index);
             Ok(())
         })
@@ -156,7 +168,12 @@ impl Node {
     ) -> Boxed<'a, Result<()>> {
         boxed(async move {
             let deadline = self.local.deadline(timeout);
-            let index = self.local.core()?.change_member(method, node_id, force, deadline).await?;
+            let index = self
+                .local
+                .core()?
+                .membership
+                .change_member(method, node_id, force, deadline)
+                .await?;
             self.local.saw(index);
             Ok(())
         })

@@ -34,8 +34,8 @@ impl Node {
         boxed(async move {
             let deadline = self.local.deadline(timeout);
             let core = self.local.core()?;
-            let at = core.void_on_leader(index, force, deadline).await?;
-            core.wait_voided(index, at, deadline).await?;
+            let at = core.recovery.void_on_leader(index, force, deadline).await?;
+            core.recovery.wait_voided(index, at, deadline).await?;
             self.local.saw(at);
             Ok(())
         })
@@ -52,7 +52,9 @@ impl Node {
         &self,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<()>> + Send {
-        boxed(async move { self.local.core()?.retry_apply(self.local.deadline(timeout)).await })
+        boxed(
+            async move { self.local.core()?.recovery.retry_apply(self.local.deadline(timeout)).await },
+        )
     }
 
     /// Lets the time of commands (`CURRENT_TIMESTAMP`, `uuid7()`) go back to the leader's clock, on all
@@ -69,8 +71,8 @@ impl Node {
         boxed(async move {
             let deadline = self.local.deadline(timeout);
             let core = self.local.core()?;
-            let at = core.reset_clock_on_leader(deadline).await?;
-            core.wait_applied(at, deadline).await?;
+            let at = core.recovery.reset_clock_on_leader(deadline).await?;
+            core.replica.wait_applied(at, deadline).await?;
             self.local.saw(at);
             Ok(())
         })

@@ -22,7 +22,7 @@ impl Node {
     /// # Errors
     /// `Closed`.
     pub fn status(&self) -> Result<Status> {
-        Ok(self.local.core()?.status())
+        Ok(self.local.core()?.reporter.status())
     }
 
     /// The members, each asked whether it answers and what it has applied.
@@ -30,7 +30,7 @@ impl Node {
     /// # Errors
     /// `Closed`.
     pub fn members(&self) -> impl Future<Output = Result<Vec<Member>>> + Send {
-        boxed(async move { Ok(self.local.core()?.ping_members().await) })
+        boxed(async move { Ok(self.local.core()?.reporter.ping_members().await) })
     }
 
     /// What happens on this node and in its cluster from now on: who leads, who joins and leaves, who does not
@@ -42,7 +42,7 @@ impl Node {
     /// # Errors
     /// `Closed`.
     pub fn events(&self) -> Result<EventStream> {
-        Ok(self.local.core()?.subscribe(self.local.closing()))
+        Ok(self.local.core()?.observer.subscribe(self.local.closing()))
     }
 
     /// The figures of this node in Prometheus's text format: what [`Node::status`] says in numbers, and counters
@@ -54,6 +54,6 @@ impl Node {
     /// # Errors
     /// `Closed`.
     pub fn metrics_text(&self) -> Result<String> {
-        Ok(self.local.core()?.metrics_text())
+        Ok(self.local.core()?.reporter.metrics_text())
     }
 }

@@ -468,7 +468,7 @@ impl Session {
         }
         // Only this session waits: nobody else answers for what it was told.
         let deadline = node.deadline(options.timeout);
-        closing.unless(node.core()?.wait_applied(options.after, deadline)).await
+        closing.unless(node.core()?.replica.wait_applied(options.after, deadline)).await
     }
 
     async fn read(&self, statement: &Statement) -> Result<Rows> {

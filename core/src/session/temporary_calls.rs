@@ -203,12 +203,13 @@ impl Session {
                 ),
             };
             let kept = node.reads().token();
-            core.on_reader(deadline, &read.cancel, kept, move |readers, cancel, place| {
-                readers.with_snapshot(deadline, cancel, place, |snapshot| {
-                    Ok((work(snapshot, deadline, cancel)?, snapshot.index()))
+            core.reads
+                .on_reader(deadline, &read.cancel, kept, move |readers, cancel, place| {
+                    readers.with_snapshot(deadline, cancel, place, |snapshot| {
+                        Ok((work(snapshot, deadline, cancel)?, snapshot.index()))
+                    })
                 })
-            })
-            .await
+                .await
         };
         let (done, index) = read.cancel.unless(boxed(work)).await?;
         node.has_read(index);

@@ -65,7 +65,7 @@ type Fault = (&'static str, fn(Node) -> BoxFuture<'static, ()>);
 
 const FAULTS: [Fault; 2] = [
     ("the apply thread panicked", |node| {
-        Box::pin(async move { node.core_of_test().consensus.panic_applying().await })
+        Box::pin(async move { node.core_of_test().consensus.apply.panic_applying().await })
     }),
     ("Raft has ended", |node| {
         Box::pin(async move { node.core_of_test().consensus.end_raft().await })
@@ -154,11 +154,11 @@ async fn a_write_whose_answer_is_lost_says_that_it_may_be_applied() {
     let _first = write();
     // Raft says that it is committed before the apply thread has it.
     let began = Instant::now();
-    while *consensus.queued_index().borrow() <= before {
+    while *consensus.apply.queued_index().borrow() <= before {
         assert!(began.elapsed() < PATIENCE, "it is not handed over");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
-    consensus.panic_applying().await;
+    consensus.apply.panic_applying().await;
     let second = write();
     committed(before + 2).await;
     drop(held);
@@ -176,7 +176,7 @@ async fn a_change_of_members_is_completed_when_nobody_waits_for_it() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     let consensus = &nodes[0].core_of_test().consensus;
-    drop(consensus.begin_change(MemberChange::Demote("n3".to_owned())).await);
+    drop(consensus.membership.begin_change(MemberChange::Demote("n3".to_owned())).await);
     learns(&nodes[0], "n3").await;
     close(nodes).await;
 }
@@ -199,9 +199,9 @@ async fn the_next_leader_completes_a_change_of_members() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     let consensus = &nodes[0].core_of_test().consensus;
-    let _begun = consensus.begin_change(MemberChange::Demote("n3".to_owned())).await;
+    let _begun = consensus.membership.begin_change(MemberChange::Demote("n3".to_owned())).await;
     // It goes on voting: the majority of two takes both.
-    consensus.transfer_leadership("n2").await.unwrap();
+    consensus.leadership.transfer_leadership("n2").await.unwrap();
     learns(&nodes[1], "n3").await;
     close(nodes).await;
 }
@@ -212,7 +212,7 @@ async fn a_leader_that_is_to_take_over_from_itself_goes_on() {
     let nodes = cluster(dir.path()).await;
     nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
     let term = nodes[0].status().unwrap().term;
-    nodes[0].core_of_test().consensus.transfer_leadership("n1").await.unwrap();
+    nodes[0].core_of_test().consensus.leadership.transfer_leadership("n1").await.unwrap();
     nodes[0].execute(INSERT, params![1]).await.unwrap();
     assert_eq!(nodes[0].status().unwrap().term, term);
     close(nodes).await;
@@ -235,7 +235,7 @@ async fn a_follower_that_does_not_know_a_kind_of_entry_stops_and_asks_to_be_upgr
             ..Default::default()
         });
         let consensus = &follower.core_of_test().consensus;
-        let refused = consensus.append(append).await.unwrap_err();
+        let refused = consensus.service.append(append).await.unwrap_err();
         assert_eq!(refused.code(), "FORMAT_TOO_NEW");
         match follower.execute(INSERT, params![1]).await {
             Ok(_) => assert!(!stops, "it goes on"),
@@ -257,7 +257,7 @@ async fn the_log_of_a_node_that_has_failed_does_not_count_as_closed() {
         let node = Node::open(Config::new(dir.path())).await.unwrap();
         node.execute("CREATE TABLE IF NOT EXISTS t(a)", ()).await.unwrap();
         if fails {
-            node.core_of_test().consensus.panic_applying().await;
+            node.core_of_test().consensus.apply.panic_applying().await;
             assert_stopped(&node, "the apply thread panicked").await;
         }
         node.close().await.unwrap();
@@ -295,10 +295,10 @@ async fn a_leader_that_has_failed_leaves_the_reads_of_others_to_the_next_one() {
     let nodes = cluster(dir.path()).await;
     let [leader, follower, _] = &nodes;
     follower.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    let term = leader.core_of_test().consensus.term();
+    let term = leader.core_of_test().consensus.leadership.term();
     leader.core_of_test().consensus.fail_log();
     follower.query_with("SELECT * FROM t".into(), at(Consistency::Weak, 30_000)).await.unwrap();
-    assert!(follower.core_of_test().consensus.term() > term);
+    assert!(follower.core_of_test().consensus.leadership.term() > term);
     close(nodes).await;
 }
 
@@ -318,7 +318,7 @@ async fn a_heartbeat_that_has_waited_does_not_make_the_data_fresh() {
     let nodes = cluster(dir.path()).await;
     let [leader, other, follower] = &nodes;
     let index = leader.execute("CREATE TABLE t(a)", ()).await.unwrap().index;
-    follower.core_of_test().wait_applied(index, Instant::now() + PATIENCE).await.unwrap();
+    follower.core_of_test().replica.wait_applied(index, Instant::now() + PATIENCE).await.unwrap();
     let term = leader.status().unwrap().term;
     // From here on it hears only what this test sends, and nobody is elected.
     for gone in [other, leader] {
@@ -333,7 +333,7 @@ async fn a_heartbeat_that_has_waited_does_not_make_the_data_fresh() {
             echo: Some(proto::TimestampEcho { timestamp, held_us: 0 }),
             ..Default::default()
         });
-        let answer = consensus.append(append).await.unwrap();
+        let answer = consensus.service.append(append).await.unwrap();
         codec::decode::<proto::AppendResponse>(answer, "an answer").unwrap().timestamp
     };
     let old = heartbeat(None).await;
@@ -341,7 +341,7 @@ async fn a_heartbeat_that_has_waited_does_not_make_the_data_fresh() {
     tokio::time::sleep(waited).await;
     let since = Instant::now();
     let new = heartbeat(old).await;
-    assert!(consensus.staleness().unwrap() >= waited);
+    assert!(consensus.reads.staleness().unwrap() >= waited);
     heartbeat(new).await;
-    assert!(consensus.staleness().unwrap() <= since.elapsed());
+    assert!(consensus.reads.staleness().unwrap() <= since.elapsed());
 }

@@ -33,7 +33,7 @@ async fn mixed<const N: usize>(dir: &Path) -> (Vec<String>, [Node; N]) {
 }
 
 fn level(node: &Node) -> u32 {
-    node.core_of_test().consensus.level()
+    node.core_of_test().consensus.membership.level()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -41,11 +41,11 @@ async fn nobody_comes_in_beside_a_raise_that_was_given_up() {
     let dir = tempfile::tempdir().unwrap();
     let (_, nodes) = mixed::<2>(dir.path()).await;
     let consensus = &nodes[0].core_of_test().consensus;
-    let seen = consensus.current_membership().await.unwrap();
+    let seen = consensus.membership.current_membership().await.unwrap();
     let held = consensus.database().hold_up_applying();
     let short = Duration::from_millis(100);
     let before = consensus.last_log_index().max(consensus.database().applied_index());
-    let mut raise = Box::pin(consensus.raise_level(&seen, NEW));
+    let mut raise = Box::pin(consensus.membership.raise_level(&seen, NEW));
     let began = std::time::Instant::now();
     // It is given up once it is in the log.
     while consensus.last_log_index() <= before {
@@ -55,7 +55,7 @@ async fn nobody_comes_in_beside_a_raise_that_was_given_up() {
     }
     drop(raise);
     let change = vec![MemberChange::Set("n3".to_owned(), MemberInfo::default())];
-    let mut change = Box::pin(consensus.change_members(&seen, change));
+    let mut change = Box::pin(consensus.membership.change_members(&seen, change));
     assert!(tokio::time::timeout(short, change.as_mut()).await.is_err(), "it waits");
     drop(held);
     assert_eq!(change.await.unwrap(), None, "what it was decided by is over");
@@ -70,12 +70,12 @@ async fn a_raise_is_of_the_term_in_which_it_was_decided() {
     let dir = tempfile::tempdir().unwrap();
     let (_, nodes) = mixed::<2>(dir.path()).await;
     let consensus = &nodes[0].core_of_test().consensus;
-    let seen = consensus.current_membership().await.unwrap();
+    let seen = consensus.membership.current_membership().await.unwrap();
     for to in ["n2", "n1"] {
         nodes[0].transfer_leadership(to, None).await.unwrap();
     }
     nodes[0].execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
-    assert_eq!(consensus.raise_level(&seen, NEW).await.unwrap(), None);
+    assert_eq!(consensus.membership.raise_level(&seen, NEW).await.unwrap(), None);
     assert_eq!(level(&nodes[0]), OLD);
     for node in nodes {
         node.close().await.unwrap();
@@ -92,7 +92,7 @@ async fn a_cluster_is_not_raised_while_a_member_has_halted() {
     let two = Node::open(config(dir.path(), 1, &addresses, OLD..=NEW)).await.unwrap();
     for node in [&one, &two] {
         // One of them leads.
-        _ = node.core_of_test().raise_level().await;
+        _ = node.core_of_test().upgrade.raise_level().await;
         assert_eq!(level(node), OLD, "an older build may be what can go on");
     }
     one.retry_apply(None).await.unwrap();
@@ -118,10 +118,11 @@ async fn nothing_of_a_forgotten_level_is_taken_in() {
         earlier_levels_upto: index,
         ..Default::default()
     };
-    let refused = consensus.append(codec::encode(&append)).await.unwrap_err();
+    let refused = consensus.service.append(codec::encode(&append)).await.unwrap_err();
     assert_eq!(refused.code(), "SNAPSHOT_NOT_READY");
     let begin = proto::SnapshotBegin { level: OLD, ..Default::default() };
-    let refused = consensus.handle(Method::SnapshotBegin, codec::encode(&begin)).await.unwrap_err();
+    let refused =
+        consensus.service.handle(Method::SnapshotBegin, codec::encode(&begin)).await.unwrap_err();
     assert_eq!(refused.code(), "FORMAT_TOO_OLD");
     node.execute("CREATE TABLE t(v)", ()).await.expect("it goes on");
     node.close().await.unwrap();
@@ -134,8 +135,8 @@ async fn a_member_that_comes_back_as_an_older_build_gets_nothing_of_a_newer_leve
     let (addresses, [one, two, three]) = mixed::<3>(dir.path()).await;
     three.close().await.unwrap();
     let consensus = &one.core_of_test().consensus;
-    let seen = consensus.current_membership().await.unwrap();
-    consensus.raise_level(&seen, NEW).await.unwrap().expect("nobody has come or gone");
+    let seen = consensus.membership.current_membership().await.unwrap();
+    consensus.membership.raise_level(&seen, NEW).await.unwrap().expect("nobody has come or gone");
     one.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
     let older = config(dir.path(), 2, &addresses, OLD..=OLD).timeout(Duration::from_secs(3));
     let three = Node::open(older).await.unwrap();

@@ -56,9 +56,10 @@ impl Handler for Deaf {
 /// A node called `node_id` that never catches up, and how it asks to join the cluster of `of`.
 async fn deaf(of: &Node, node_id: &str) -> (Server, proto::JoinRequest) {
     let core = of.core_of_test();
-    let cluster = u128::from_str_radix(&core.cluster_id(), 16).unwrap().to_be_bytes();
+    let cluster =
+        u128::from_str_radix(&core.replica.identity.cluster_hex(), 16).unwrap().to_be_bytes();
     let instance = b"an open node    ".to_vec();
-    let (node_id, build) = (node_id.to_owned(), core.build());
+    let (node_id, build) = (node_id.to_owned(), core.replica.identity.build());
     let deaf = Arc::new(Deaf { node_id, cluster, build, instance: instance.clone() });
     let address = free_address();
     let tls = Tls::from_config(&Security::Secret(SECRET.to_owned())).unwrap();
@@ -92,10 +93,9 @@ async fn others_join_and_leave_while_one_catches_up() {
     let nodes = cluster(dir.path()).await;
     let (server, request) = deaf(&nodes[0], "n4").await;
     let leader = nodes[0].core_of_test().clone();
-    let joining =
-        tokio::spawn(
-            async move { leader.join_on_leader(request, Instant::now() + PATIENCE).await },
-        );
+    let joining = tokio::spawn(async move {
+        leader.membership.join_on_leader(request, Instant::now() + PATIENCE).await
+    });
     until("it is let in", || names(&nodes[0]).contains(&"n4".to_owned())).await;
     let first = nodes[0].status().unwrap().address.unwrap();
     let five = member(dir.path(), "n5", &free_address(), &[&first]).await;
@@ -126,7 +126,7 @@ async fn a_late_request_to_make_way_removes_nobody_who_has_joined_meanwhile() {
             replaces: replaces.map(<[u8]>::to_vec),
             ..request.clone()
         };
-        leader.join_on_leader(request, Instant::now() + PATIENCE).await
+        leader.membership.join_on_leader(request, Instant::now() + PATIENCE).await
     };
     // The member itself had asked, before it joined.
     let listed = make_way(&directory, Some(&directory)).await.unwrap().listed.unwrap();
@@ -142,7 +142,8 @@ async fn a_late_request_to_make_way_removes_nobody_who_has_joined_meanwhile() {
         assert_eq!(names(&nodes[0]).len(), 3);
     }
     // Nor does it take the member's place in another way.
-    let refused = leader.join_on_leader(request.clone(), Instant::now() + PATIENCE).await;
+    let refused =
+        leader.membership.join_on_leader(request.clone(), Instant::now() + PATIENCE).await;
     assert_eq!(refused.unwrap_err().code(), "MEMBER_REPLACED");
     // It names the one that is there: that goes.
     assert_eq!(make_way(&request.directory, Some(&directory)).await.unwrap().listed, None);
@@ -163,7 +164,7 @@ async fn a_removal_that_comes_twice_is_no_error_and_removes_no_other_member() {
     };
     let leader = nodes[0].core_of_test().clone();
     for _ in 0..2 {
-        leader.handle_change(Method::RemoveMember, &removal).await.unwrap();
+        leader.membership.handle_change(Method::RemoveMember, &removal).await.unwrap();
         assert_eq!(names(&nodes[0]), ["n1", "n2"]);
     }
     let address = nodes[2].status().unwrap().address.unwrap();
@@ -171,10 +172,10 @@ async fn a_removal_that_comes_twice_is_no_error_and_removes_no_other_member() {
     std::fs::remove_dir_all(dir.path().join("n3")).unwrap();
     let first = nodes[0].status().unwrap().address.unwrap();
     nodes[2] = member(dir.path(), "n3", &address, &[&first]).await;
-    leader.handle_change(Method::RemoveMember, &removal).await.unwrap();
+    leader.membership.handle_change(Method::RemoveMember, &removal).await.unwrap();
     assert_eq!(names(&nodes[0]), ["n1", "n2", "n3"]);
     for method in [Method::Promote, Method::Demote] {
-        let refused = leader.handle_change(method, &removal).await.unwrap_err();
+        let refused = leader.membership.handle_change(method, &removal).await.unwrap_err();
         assert_eq!(refused.code(), "CONFIG_MEMBER");
     }
     close(nodes).await;
@@ -185,7 +186,7 @@ async fn a_removal_that_its_leader_has_begun_is_completed_as_one() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     let consensus = &nodes[0].core_of_test().consensus;
-    drop(consensus.begin_change(MemberChange::Remove("n3".to_owned())).await);
+    drop(consensus.membership.begin_change(MemberChange::Remove("n3".to_owned())).await);
     until("it is removed", || names(&nodes[0]) == ["n1", "n2"]).await;
     close(nodes).await;
 }
@@ -200,7 +201,8 @@ async fn who_has_applied_what_the_cluster_has_not_does_not_join_again() {
         let applied = Some(proto::LogId { term, index });
         let request = proto::JoinRequest { applied, ..request.clone() };
         let leader = nodes[0].core_of_test();
-        let refused = leader.join_on_leader(request, Instant::now() + PATIENCE).await.unwrap_err();
+        let refused =
+            leader.membership.join_on_leader(request, Instant::now() + PATIENCE).await.unwrap_err();
         assert_eq!(refused.code(), "CORRUPTION_HISTORY");
         assert_eq!(names(&nodes[0]).len(), 3);
     }
@@ -215,14 +217,19 @@ async fn what_later_versions_say_of_members_outlives_all_changes_by_this_one() {
     let mut nodes = cluster(dir.path()).await;
     let core = nodes[0].core_of_test().clone();
     let consensus = &core.consensus;
-    let seen = consensus.current_membership().await.unwrap();
+    let seen = consensus.membership.current_membership().await.unwrap();
     let said = |id: &str| format!("of {id}, in words that are unknown here").into_bytes();
     let say = |m: MemberEntry| {
         let info = MemberInfo { later: said(&m.node_id), ..m.info };
         MemberChange::Set(m.node_id, info)
     };
     let changes = seen.members().into_iter().map(say).collect();
-    consensus.change_members(&seen, changes).await.unwrap().expect("nobody else changes it");
+    consensus
+        .membership
+        .change_members(&seen, changes)
+        .await
+        .unwrap()
+        .expect("nobody else changes it");
 
     nodes[0].demote("n2", false, None).await.unwrap();
     nodes[0].promote("n2", None).await.unwrap();
@@ -231,10 +238,10 @@ async fn what_later_versions_say_of_members_outlives_all_changes_by_this_one() {
     let first = nodes[0].status().unwrap().address.unwrap();
     nodes[2].close().await.unwrap();
     nodes[2] = member(dir.path(), "n3", &free_address(), &[&first]).await;
-    drop(consensus.begin_change(MemberChange::Demote("n3".to_owned())).await);
+    drop(consensus.membership.begin_change(MemberChange::Demote("n3".to_owned())).await);
     let learns = || nodes[0].status().unwrap().members[2].role == Role::Learner;
     until("it is completed", learns).await;
-    for m in consensus.members() {
+    for m in consensus.membership.members() {
         assert_eq!(m.info.later, said(&m.node_id), "{m:?}");
     }
     close(nodes).await;
@@ -247,7 +254,7 @@ async fn a_voter_that_lacks_a_part_of_the_log_is_not_asked_to_lead() {
     nodes[2].close().await.unwrap();
     nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
     let consensus = &nodes[0].core_of_test().consensus;
-    let refused = consensus.transfer_leadership("n3").await.unwrap_err();
+    let refused = consensus.leadership.transfer_leadership("n3").await.unwrap_err();
     assert_eq!(refused.code(), "CONFIG_TRANSFER");
     // The leader did not stop to write.
     let term = nodes[0].status().unwrap().term;
@@ -271,7 +278,7 @@ async fn a_node_joins_through_the_srv_records_of_a_service() {
 
     // A name of which nothing is heard takes no time from the others.
     let asked = vec!["_silent._tcp.example.com".to_string(), first.clone()];
-    let greeted = two.core_of_test().handshake_all(asked).await;
+    let greeted = two.core_of_test().peers.handshake_all(asked).await;
     assert!(greeted.iter().any(|(address, hello)| *address == first && hello.is_ok()));
 
     let unknown = Config::new(dir.path().join("n3")).listen(free_address()).secret(SECRET);

@@ -82,16 +82,19 @@ async fn a_follower_and_its_leader_need_no_third_for_a_read_index() {
         node.query_with("SELECT 1".into(), at(Consistency::Linearizable, 30_000)).await.unwrap();
     }
     let [leader, follower, third] = nodes.each_ref().map(|node| &node.core_of_test().consensus);
-    let follower_ack = follower.follower_ack().unwrap();
-    assert!(leader.read_index_from_ack(follower_ack).await >= Some(written));
-    assert_eq!(third.read_index_from_ack(follower_ack).await, None, "it does not lead");
+    let follower_ack = follower.reads.follower_ack().unwrap();
+    assert!(leader.reads.read_index_from_ack(follower_ack).await >= Some(written));
+    assert_eq!(third.reads.read_index_from_ack(follower_ack).await, None, "it does not lead");
     // What was said in one term says nothing in the next.
     nodes[0].transfer_leadership("n3", None).await.unwrap();
     let written = nodes[1].execute("INSERT INTO t VALUES (1)", ()).await.unwrap().index;
-    assert_eq!(leader.read_index_from_ack(follower_ack).await, None);
-    assert_eq!(third.read_index_from_ack(follower_ack).await, None);
+    assert_eq!(leader.reads.read_index_from_ack(follower_ack).await, None);
+    assert_eq!(third.reads.read_index_from_ack(follower_ack).await, None);
     nodes[1].query("SELECT a FROM t", ()).await.unwrap();
-    assert!(third.read_index_from_ack(follower.follower_ack().unwrap()).await >= Some(written));
+    assert!(
+        third.reads.read_index_from_ack(follower.reads.follower_ack().unwrap()).await
+            >= Some(written)
+    );
     close(nodes).await;
 }
 
@@ -229,7 +232,7 @@ async fn a_reservation_starts_after_earlier_writes_are_applied() {
             drop(held);
             released
         };
-        match tokio::join!(core.consensus.reserve_writes(7), release) {
+        match tokio::join!(core.consensus.proposer.reserve_writes(7), release) {
             (Ok((_, reservation)), released) => break (reservation, released),
             // A busy machine has held it up for longer than a write reservation waits.
             (Err(e), _) => assert!(e.code() == "TIMEOUT" && began.elapsed() < PATIENCE, "{e}"),
@@ -296,7 +299,7 @@ async fn opens_before_the_end_of_a_write() -> bool {
         async move { node.execute(format!("INSERT INTO t {rows} SELECT sum(i % 7) FROM n"), ()).await }
     });
     let applied = node.core_of_test().consensus.database().applied_index();
-    while node.core_of_test().consensus.applying() <= Some(applied) {
+    while node.core_of_test().consensus.apply.applying() <= Some(applied) {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     // What a kill at this moment leaves.

@@ -151,7 +151,7 @@ async fn what_waits_to_be_proposed_takes_a_bounded_place() {
     let consensus = &node.core_of_test().consensus;
     let large = 16 << 20;
     let mut rooms = Vec::new();
-    while let Some(room) = consensus.queue_permit(large, 0).now_or_never() {
+    while let Some(room) = consensus.proposer.queue_permit(large, 0).now_or_never() {
         rooms.push(room);
         assert!(rooms.len() * large <= 64 << 20, "there is no end");
     }

@@ -143,14 +143,14 @@ async fn a_leader_that_leaves_one_member_behind_is_not_the_whole_cluster() {
     let began = Instant::now();
     loop {
         assert!(began.elapsed() < PATIENCE, "it does not leave");
-        let seen = consensus.current_membership().await.unwrap();
+        let seen = consensus.membership.current_membership().await.unwrap();
         let change =
             vec![MemberChange::Promote("n2".to_owned()), MemberChange::Remove("n1".to_owned())];
-        if consensus.change_members(&seen, change).await.unwrap().is_some() {
+        if consensus.membership.change_members(&seen, change).await.unwrap().is_some() {
             break;
         }
     }
-    while consensus.is_leader() {
+    while consensus.leadership.is_leader() {
         assert!(began.elapsed() < PATIENCE, "it does not step down");
         let answer = leaves.query_now(&"SELECT 1".into(), &at(Consistency::Linearizable, 1000));
         assert!(!matches!(answer, Ok(Some(_))), "the other one may have written meanwhile");

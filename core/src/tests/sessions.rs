@@ -52,7 +52,7 @@ async fn busy_timeout_bounds_the_wait_for_a_reservation() {
     const RESERVATIONS: usize = 12;
     let take = |reservation| {
         let core = node.core_of_test().clone();
-        async move { core.consensus.reserve_writes(reservation).await.unwrap() }
+        async move { core.consensus.proposer.reserve_writes(reservation).await.unwrap() }
     };
     let mut reservations: FuturesUnordered<_> = (1..=RESERVATIONS as u64).map(take).collect();
     assert!(reservations.next().now_or_never().is_none(), "they stand in line");

@@ -57,7 +57,7 @@ async fn a_node_that_has_failed_says_why_in_status_and_events() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     let events = nodes[1].events().unwrap();
-    nodes[1].core_of_test().consensus.panic_applying().await;
+    nodes[1].core_of_test().consensus.apply.panic_applying().await;
     let stopped = async {
         loop {
             let event = events.next().await.expect("the node is open");

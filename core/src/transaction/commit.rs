@@ -94,7 +94,7 @@ impl Inner {
         let is_local = progress.recorded.iter().any(|recorded| recorded.is_local);
         let steps: u64 = progress.recorded.iter().filter_map(|recorded| recorded.query_steps).sum();
         let time = STEP * u32::try_from(steps).unwrap_or(u32::MAX);
-        let is_long = |beyond| beyond > core.longest_round_trip() * RESERVATION_ROUND_TRIPS;
+        let is_long = |beyond| beyond > core.peers.longest_round_trip() * RESERVATION_ROUND_TRIPS;
         // Those that can be compared must not make those fail that cannot.
         let is_chosen = |r: &Recorded| r.query_steps.is_some() && r.is_local == is_local;
         let mut unwritten = read;
@@ -116,7 +116,7 @@ impl Inner {
         let statements: Arc<[_]> = statements.into();
         let reservation = progress.reservation.as_ref().map_or(0, WriteReservation::number);
         let result =
-            core.commit(&statements, &steps, self.key.as_ref(), reservation, deadline).await;
+            core.writes.commit(&statements, &steps, self.key.as_ref(), reservation, deadline).await;
         if let Some(reservation) = progress.reservation {
             reservation.used();
         }
@@ -159,13 +159,15 @@ impl Inner {
         let Some(read_set) = advance(read_set).await? else { return Ok(None) };
         if !progress.reservation.as_ref().is_some_and(WriteReservation::has_time_left) {
             progress.reservation = None;
-            progress.reservation = core.reserve_writes(self.patience, deadline).await?;
+            progress.reservation =
+                core.reservations.reserve_writes(self.patience, deadline).await?;
         }
-        core.wait_applied(
-            progress.reservation.as_ref().map_or(0, |reservation| reservation.index),
-            deadline,
-        )
-        .await?;
+        core.replica
+            .wait_applied(
+                progress.reservation.as_ref().map_or(0, |reservation| reservation.index),
+                deadline,
+            )
+            .await?;
         Ok(advance(read_set).await?.map(|read_set| read_set.index()))
     }
 }

@@ -303,7 +303,7 @@ impl Transaction {
         check_size(progress.bytes + size, progress.recorded.len() + statements.len() + SAVEPOINTS)?;
 
         let core = inner.node.core()?.clone();
-        core.check_running()?;
+        core.replica.check_running()?;
         if !reads_only && matches!(kind, Kind::Write | Kind::Batch) {
             core.consensus.database().readers().check_changed()?;
         }
@@ -314,7 +314,7 @@ impl Transaction {
         };
         let deadline = inner.deadline();
         if !reads_only {
-            core.preflight(statements.iter().map(|s| s.sql.as_str()), deadline).await?;
+            core.writes.preflight(statements.iter().map(|s| s.sql.as_str()), deadline).await?;
         }
         let callbacks = inner.callbacks.lock().clone();
         // To hand it to another thread would take longer than a brief statement does.
@@ -332,12 +332,13 @@ impl Transaction {
                 if inner.options.mode == TransactionMode::Immediate && !reads_only {
                     // The one before may have been waiting for a state that did not come.
                     progress.reservation = None;
-                    progress.reservation = core.reserve_writes(inner.patience, deadline).await?;
+                    progress.reservation =
+                        core.reservations.reserve_writes(inner.patience, deadline).await?;
                     after = after.max(
                         progress.reservation.as_ref().map_or(0, |reservation| reservation.index),
                     );
                 }
-                core.wait_applied(after, deadline).await?;
+                core.replica.wait_applied(after, deadline).await?;
                 let readers = core.consensus.database().readers();
                 let at_once = |first| readers.try_snapshot(first, deadline, &inner.cancel);
                 progress.snapshot =

@@ -34,7 +34,7 @@ impl Transaction {
         }
         let core = inner.node.core()?;
         let snapshot_reader = self.snapshot_reader().await?;
-        core.check_running()?;
+        core.replica.check_running()?;
         inner.begins(false, &self.inner);
         let kept = (Streaming(Arc::downgrade(&self.inner)), inner.node.reads().token());
         let deadline = inner.deadline();

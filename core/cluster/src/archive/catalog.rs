@@ -33,7 +33,7 @@ pub struct StoredBackup {
 
 /// A base or a segment in the store.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Object {
+pub(crate) struct Object {
     pub name: Name,
     /// Its path below the prefix.
     pub key: String,

@@ -18,11 +18,12 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::catalog::{Catalog, FAMILY, Goal, Object, StoredBackup};
 use super::format::{Decoder, Header, MAGIC, MAX_HEADER, damaged};
+use super::io::{PART, run_blocking};
 use super::name::{Point, microseconds, system_time};
 use super::options::{Restore, is_path, not_restored};
-use super::upload::{Archive, PART, Segment, run_blocking};
+use super::upload::{Archive, Segment};
 use crate::consensus::TRANSACTION_ENTRIES;
-use crate::consensus::integrity::startup_check::random_id;
+use crate::random::random_id;
 
 /// The number of concurrent requests, each for at most one part.
 const PREFETCH: usize = 4;

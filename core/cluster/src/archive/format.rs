@@ -19,7 +19,7 @@ use ring::digest::{Context, Digest, SHA256, digest};
 use sha2::Sha256;
 
 use super::name::Name;
-use crate::consensus::integrity::startup_check::random_id;
+use crate::random::random_id;
 
 pub(super) const MAGIC: &[u8; 8] = b"QLBACKUP";
 const VERSION: u8 = 1;

@@ -17,6 +17,7 @@ mod folder;
 mod format;
 #[cfg(feature = "object-store")]
 mod http;
+mod io;
 mod name;
 mod options;
 #[cfg(feature = "object-store")]

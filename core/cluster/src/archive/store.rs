@@ -22,12 +22,12 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use url::Url;
 
-use super::folder;
-use super::http::{self, Connector};
+use super::http::Connector;
+use super::io::{PART, run_blocking};
 use super::name::{EXTENSION, is_cluster};
 use super::options::{invalid_store, is_path};
 use super::secrets::Secrets;
-use super::upload::{PART, run_blocking};
+use super::{folder, http};
 
 /// Immediate retries of a request. The caller handles longer outages.
 const RETRIES: usize = 4;

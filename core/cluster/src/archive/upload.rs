@@ -8,20 +8,18 @@ use std::time::Duration;
 use prost::Message;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
-use quorumlite_base::env::blocking;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::Result;
 use quorumlite_base::host::disk::backup_failed;
 use quorumlite_base::host::files::File;
 
 use super::catalog::{Catalog, Object};
 use super::format::{Encoder, FRAME, Header, MAX_HEADER};
+use super::io::{PART, run_blocking};
 use super::name::{LATEST, Name, is_cluster};
 use super::options::Backups;
 use super::store::Store;
 use crate::consensus::ArchivedEntry;
 
-/// The smallest part that S3 takes. All but the last are of one size, as some stores demand.
-pub(super) const PART: usize = 5 << 20;
 /// S3 takes 10,000, and frames add a little.
 const MAX_PARTS: usize = 9000;
 /// The timeout for aborting a multipart upload.
@@ -38,20 +36,6 @@ pub(super) struct Segment {
 pub struct Archive {
     pub(super) store: Store,
     pub(super) secret: Option<String>,
-}
-
-/// Runs `work` on the blocking pool.
-pub(super) async fn run_blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T> + Send + 'static,
-) -> Result<T> {
-    blocking::run(work).await.unwrap_or_else(|e| {
-        Err(Error::new(
-            ErrorKind::Unavailable,
-            "BACKUP_FAILED",
-            "a backup task failed unexpectedly",
-        )
-        .with_source(e))
-    })
 }
 
 impl Archive {

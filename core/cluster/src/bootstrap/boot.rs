@@ -13,18 +13,15 @@ use quorumlite_log::{Log, LogOptions};
 use quorumlite_sqlite::Database;
 use quorumlite_transport::ClusterId;
 
-use crate::backup_file::with_decompressed;
+use crate::backup_file::gzip::with_decompressed;
 use crate::config::Config;
 use crate::consensus::MemberInfo;
 use crate::consensus::integrity::repair;
-use crate::consensus::integrity::startup_check::random_id;
-use crate::directory::{DataDirectory, StoredIdentity, directory_error};
-use crate::identity::random_node_id;
+use crate::directory::{DataDirectory, STAGING_DIR, StoredIdentity, directory_error};
+use crate::random::{random_id, random_node_id};
 
 /// The subfolder in which the database is prepared.
 pub(super) const FOLDER: &str = "quorumlite.boot";
-/// The subfolder for the temporary files of loads and backups.
-pub(crate) const STAGING_DIR: &str = "quorumlite.load";
 
 /// Initializes an empty `directory` from the `boot` file, if one is configured. Blocks.
 ///

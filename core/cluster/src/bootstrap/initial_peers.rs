@@ -12,11 +12,10 @@ use quorumlite_base::env;
 use quorumlite_base::env::Mistake;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::role::Role;
-use quorumlite_transport::Peer;
+use quorumlite_transport::{Local, Peer};
 use sha2::{Digest, Sha256};
 
-use super::join::JoinOptions;
-use crate::ClusterCore;
+use super::context::{Bootstrap, JoinOptions};
 
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
@@ -34,7 +33,7 @@ enum Discovery {
     Waiting(String),
 }
 
-impl ClusterCore {
+impl Bootstrap {
     /// Creates a cluster with the nodes at `peers`, or joins the one that they have.
     ///
     /// # Errors
@@ -63,9 +62,7 @@ impl ClusterCore {
                 }
                 Discovery::Waiting(why) => why,
             };
-            if let Some(e) = self.stopped() {
-                return Err(e);
-            }
+            self.replica.check_running()?;
             if env::now() + pause >= deadline {
                 return Err(peers_missing(&missing));
             }
@@ -78,17 +75,15 @@ impl ClusterCore {
     /// this node only.
     pub(super) async fn wait_for_peers(&self, peers: &[String], deadline: Instant) -> Result<()> {
         // Announcing an address tells the others that they can join.
-        self.identity.set_address(self.own_address());
+        self.replica.identity.set_address(self.replica.address.clone());
         let majority = distinct(peers).len() / 2 + 1;
         loop {
-            let members = self.consensus.members();
+            let members = self.consensus.membership.members();
             if members.iter().filter(|m| m.role == Role::Voter).count() >= majority {
                 self.wait_for_all(peers, deadline).await;
                 return Ok(());
             }
-            if let Some(e) = self.stopped() {
-                return Err(e);
-            }
+            self.replica.check_running()?;
             if env::now() + MIN_BACKOFF >= deadline {
                 return Err(peers_missing(
                     "this node has begun it, and a majority has not joined yet",
@@ -103,8 +98,8 @@ impl ClusterCore {
     async fn wait_for_all(&self, peers: &[String], deadline: Instant) {
         let until = deadline.min(env::now() + JOIN_WAIT);
         let all = distinct(peers).len();
-        while self.consensus.members().iter().filter(|m| !m.info.joining).count() < all
-            && self.stopped().is_none()
+        while self.consensus.membership.members().iter().filter(|m| !m.info.joining).count() < all
+            && self.replica.stopped().is_none()
             && env::now() + MIN_BACKOFF < until
         {
             env::sleep(MIN_BACKOFF).await;
@@ -112,17 +107,17 @@ impl ClusterCore {
     }
 
     async fn discover(&self, peers: &[String]) -> Result<Discovery> {
-        let me = self.node_id();
-        let instance = self.request_ids.instance();
+        let me = self.replica.node_id();
+        let instance = self.replica.identity.instance();
         let addresses = distinct(peers);
         // A node may be unable to reach its own advertised address.
-        let others: Vec<_> = addresses.iter().filter(|a| !self.is_own(a)).cloned().collect();
+        let others: Vec<_> = addresses.iter().filter(|a| !self.peers.is_own(a)).cloned().collect();
         if others.is_empty() {
             return Err(only_itself());
         }
         let mut names = BTreeMap::from([(me.to_owned(), instance.clone())]);
         let (mut discovered, mut missing) = (Vec::new(), Vec::new());
-        for (address, hello) in self.handshake_all(others).await {
+        for (address, hello) in self.peers.handshake_all(others).await {
             match hello {
                 // Only members announce an address. A joining node already knows the cluster ID.
                 Ok(peer) if peer.cluster_id.is_some() && peer.address.is_some() => {
@@ -155,12 +150,12 @@ impl ClusterCore {
             ));
         }
         if Mistake::BootstrapWithoutPeers.is_made()
-            && peers.first().is_some_and(|first| self.is_own(first))
+            && peers.first().is_some_and(|first| self.peers.is_own(first))
         {
             return Ok(Discovery::Complete { first: true });
         }
         let peers_digest = missing.is_empty().then(|| digest(&names));
-        self.identity.set_peers_digest(peers_digest.clone());
+        self.replica.identity.set_peers_digest(peers_digest.clone());
         let Some(peers_digest) = peers_digest else {
             return Ok(Discovery::Waiting(missing.join("; ")));
         };

@@ -1,47 +1,31 @@
 //! The requesting side of a join, which also changes a member's address or role.
 
 use std::convert::Infallible;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
+use futures_util::StreamExt;
 use futures_util::future::join_all;
-use futures_util::stream::{FuturesUnordered, select_all};
-use futures_util::{FutureExt, Stream, StreamExt};
-use quorumlite_base::address::split_address;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::role::Role;
-use quorumlite_base::voter_policy::VoterPolicy;
-use quorumlite_transport::local_network::is_local_network;
-use quorumlite_transport::{CallError, Lane, Local, Peer, machines, nodes_of};
+use quorumlite_transport::{CallError, Lane, Local, Peer};
 
-use crate::ClusterCore;
-use crate::consensus::codec;
-use crate::proto::{self, Method};
-use crate::routing::leader::remaining_ms;
+use super::context::{Bootstrap, JoinOptions};
+use crate::consensus::{MemberEntry, codec};
+use crate::discovery::HELLO_TIMEOUT;
+use crate::membership::service::belongs_to;
+use crate::proto;
+use crate::proto::Method;
+use crate::routing::deadline::remaining_ms;
 
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
-/// The timeout of one handshake.
-const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The membership entry that this node requests.
-#[derive(Debug, Clone)]
-pub struct JoinOptions {
-    pub address: String,
-    pub role: Role,
-    pub(crate) failure_domain: String,
-    /// Addresses to ask, besides those of the members that this node knows.
-    pub join: Vec<String>,
-    /// The voter policy, if this node creates the cluster.
-    pub voter_policy: Option<VoterPolicy>,
-}
-
-impl ClusterCore {
+impl Bootstrap {
     /// Whether this node has fully joined with the requested address and role. A later promotion or
     /// demotion is ignored.
     pub(crate) fn is_member_as(&self, wanted: &JoinOptions) -> bool {
-        self.consensus.members().iter().any(|m| {
+        self.consensus.membership.members().iter().any(|m| {
             m.node_id == self.consensus.node_id()
                 && m.info.address == wanted.address
                 && m.info.opened_as == wanted.role
@@ -51,10 +35,9 @@ impl ClusterCore {
 
     /// Whether the membership has the requested failure domain.
     pub(super) fn has_failure_domain(&self, wanted: &JoinOptions) -> bool {
-        self.consensus
-            .members()
-            .iter()
-            .any(|m| m.node_id == self.node_id() && m.info.failure_domain == wanted.failure_domain)
+        self.consensus.membership.members().iter().any(|m| {
+            m.node_id == self.replica.node_id() && m.info.failure_domain == wanted.failure_domain
+        })
     }
 
     /// Updates the failure domain. A failure is only logged.
@@ -73,7 +56,7 @@ impl ClusterCore {
     /// `Forbidden` if a configured peer, or every known one, rejects this node permanently (wrong
     /// secret or cluster). `Config` if the request is rejected or there is no address
     /// (`CONFIG_JOIN`). `Unavailable` (`JOIN_FAILED`) at the deadline.
-    pub async fn join(&self, wanted: &JoinOptions, deadline: Instant) -> Result<()> {
+    pub(crate) async fn join(&self, wanted: &JoinOptions, deadline: Instant) -> Result<()> {
         tokio::select! {
             joined = self.join_any(wanted, deadline) => joined,
             never = self.announce_address(wanted) => match never {},
@@ -85,7 +68,7 @@ impl ClusterCore {
     pub(super) async fn announce_address(&self, wanted: &JoinOptions) -> Infallible {
         while !self.consensus.is_fresh() {
             let others = self.candidates(wanted);
-            self.handshake_all(others).await;
+            self.peers.handshake_all(others).await;
             env::sleep(MAX_BACKOFF).await;
         }
         std::future::pending().await
@@ -106,7 +89,7 @@ impl ClusterCore {
         let mut last: Option<Error> = None;
         loop {
             // Handshakes run concurrently, so an unresponsive peer delays no other.
-            let mut handshakes = self.handshake_stream(self.candidates(wanted), deadline);
+            let mut handshakes = self.peers.handshake_stream(self.candidates(wanted), deadline);
             let mut refusal = None;
             // A refusal from an address that was not configured, and whether a retry can succeed.
             let (mut refused_elsewhere, mut is_open) = (None, false);
@@ -118,7 +101,7 @@ impl ClusterCore {
                     Err(e) => Err(e),
                 };
                 match joined {
-                    Ok(index) => return self.wait_caught_up(index, deadline).await,
+                    Ok(index) => return self.replica.wait_caught_up(index, deadline).await,
                     // A member that is updated before the others waits for them.
                     Err(e) if e.code() == "FORBIDDEN_VERSION" && !self.consensus.is_fresh() => {
                         (last, is_open) = (Some(e.context(address)), true);
@@ -137,9 +120,7 @@ impl ClusterCore {
                         (last, is_open) = (Some(e.context(address)), true);
                     }
                 }
-                if let Some(e) = self.stopped() {
-                    return Err(e);
-                }
+                self.replica.check_running()?;
             }
             drop(handshakes);
             if let Some(refusal) = refusal.or(refused_elsewhere.filter(|_| !is_open)) {
@@ -172,7 +153,7 @@ impl ClusterCore {
         wanted: &JoinOptions,
         deadline: Instant,
     ) -> Result<()> {
-        for (address, hello) in self.handshakes(self.candidates(wanted), deadline).await {
+        for (address, hello) in self.peers.handshakes(self.candidates(wanted), deadline).await {
             match hello {
                 Err(e) if e.code() == "FORBIDDEN_CLUSTER" => {
                     return Err(e.context(format!("cannot join through {address}")));
@@ -190,13 +171,13 @@ impl ClusterCore {
     /// `Forbidden` if so many voters reject this member permanently (for a wrong secret, for
     /// example) that the rest are not a majority.
     pub(crate) async fn check_not_rejected(&self, deadline: Instant) -> Result<()> {
-        let members = self.consensus.members();
+        let members = self.consensus.membership.members();
         let voters = members.iter().filter(|m| m.role == Role::Voter).count();
         let others = members.into_iter().filter(|m| m.node_id != self.consensus.node_id());
         let left = deadline.saturating_duration_since(env::now()).min(HELLO_TIMEOUT);
         let asked = others.filter(|m| m.role == Role::Voter).map(|m| async move {
-            let address = self.consensus.address_of(&m);
-            let hello = self.client.hello_to(&address, Some(&m.node_id), left).await;
+            let address = self.consensus.membership.address_of(&m);
+            let hello = self.replica.client.hello_to(&address, Some(&m.node_id), left).await;
             (address, hello.map_err(CallError::into_error))
         });
         let mut refusals: Vec<_> = join_all(asked)
@@ -225,101 +206,28 @@ impl ClusterCore {
         }
     }
 
-    /// Performs a handshake with all addresses concurrently.
-    pub async fn handshake_all(&self, addresses: Vec<String>) -> Vec<(String, Result<Peer>)> {
-        self.handshakes(addresses, env::now() + HELLO_TIMEOUT).await
-    }
-
-    async fn handshakes(
-        &self,
-        addresses: Vec<String>,
-        deadline: Instant,
-    ) -> Vec<(String, Result<Peer>)> {
-        // Resolve concurrently, so that a slow lookup delays no other.
-        let asked = addresses.into_iter().map(|address| async {
-            let anybody = is_local_network(&address);
-            let nodes = nodes_of(address).await.into_iter();
-            join_all(nodes.map(|node| self.handshake(node, anybody, deadline))).await
-        });
-        join_all(asked).await.into_iter().flatten().collect()
-    }
-
-    /// Performs a handshake with each machine behind these addresses, and yields results as they
-    /// arrive.
-    fn handshake_stream(
-        &self,
-        addresses: Vec<String>,
-        deadline: Instant,
-    ) -> impl Stream<Item = (String, Result<Peer>)> + Unpin {
-        let asked = addresses.into_iter().map(|address| {
-            let anybody = is_local_network(&address);
-            let found = async move {
-                let all = async {
-                    let nodes = nodes_of(address.clone()).await;
-                    join_all(nodes.iter().map(|node| machines(node))).await.concat()
-                };
-                let found = env::timeout(HELLO_TIMEOUT, all).await;
-                let found = found.unwrap_or_else(|_| vec![address]);
-                let hello = |a| Box::pin(self.handshake(a, anybody, deadline));
-                let asked = found.into_iter().map(hello);
-                asked.collect::<FuturesUnordered<_>>()
-            };
-            Box::pin(found.flatten_stream())
-        });
-        select_all(asked)
-    }
-
-    /// `anybody`: the address came from local network discovery, so it may belong to an unrelated
-    /// cluster.
-    async fn handshake(
-        &self,
-        address: String,
-        anybody: bool,
-        deadline: Instant,
-    ) -> (String, Result<Peer>) {
-        let left = deadline.saturating_duration_since(env::now());
-        let hello = self.client.hello(&address, left.min(HELLO_TIMEOUT)).await;
-        let hello = hello.map_err(CallError::into_error).map_err(|e| match e.kind() {
-            ErrorKind::Forbidden if anybody && e.code() != "FORBIDDEN_VERSION" => Error::new(
-                ErrorKind::Unavailable,
-                "PEER_OTHER_NODE",
-                format!(
-                    "the node announced there does not belong to this cluster: {}",
-                    e.message()
-                ),
-            ),
-            _ => e,
-        });
-        (address, hello)
-    }
-
     /// Whether `address` comes only from the stored membership and not from `join`.
     fn is_only_remembered(&self, address: &str, wanted: &JoinOptions) -> bool {
         let named = address.split('@').next().unwrap_or(address);
         let is_configured = wanted.join.iter().any(|seed| seed == named);
         !is_configured
-            && self.consensus.members().iter().any(|m| self.consensus.address_of(m) == named)
+            && self
+                .consensus
+                .membership
+                .members()
+                .iter()
+                .any(|m| self.consensus.membership.address_of(m) == named)
     }
 
     /// The addresses to ask, each once, without this node's own.
     fn candidates(&self, wanted: &JoinOptions) -> Vec<String> {
         let mut addresses = wanted.join.clone();
         addresses.extend(
-            self.consensus
-                .members()
-                .into_iter()
-                .filter(|m| m.node_id != self.consensus.node_id())
-                .map(|m| self.consensus.address_of(&m)),
+            self.consensus.membership.others().map(|m| self.consensus.membership.address_of(&m)),
         );
         let mut seen = std::collections::HashSet::new();
-        addresses.retain(|a| !a.is_empty() && !self.is_own(a) && seen.insert(a.clone()));
+        addresses.retain(|a| !a.is_empty() && !self.peers.is_own(a) && seen.insert(a.clone()));
         addresses
-    }
-
-    /// See [`is_own`].
-    pub(crate) fn is_own(&self, address: &str) -> bool {
-        let advertised = self.address().unwrap_or_default();
-        is_own(address, advertised, self.server.as_ref().map(|server| server.local_addr()))
     }
 
     async fn join_via(
@@ -346,10 +254,10 @@ impl ClusterCore {
                 format!("the node at {address} has not joined a cluster yet itself"),
             ));
         };
-        self.identity.adopt(cluster)?;
-        if self.consensus.is_fresh() && !self.admitted() {
+        self.replica.identity.adopt(cluster)?;
+        if self.consensus.is_fresh() && !self.consensus.service.is_admitted() {
             self.take_over_name(address, wanted, deadline).await?;
-            self.set_admitted();
+            self.consensus.service.admit();
         }
         match self.send_join(address, self.join_request(wanted, deadline), deadline).await {
             Ok(joined) => Ok(joined.index),
@@ -364,7 +272,7 @@ impl ClusterCore {
                 format!(
                     "another data directory has joined the cluster as {:?} since this one was removed: remove \
                      that member first, or let this node join with an empty directory and another node_id",
-                    self.node_id()
+                    self.replica.node_id()
                 ),
             )),
         }
@@ -392,8 +300,8 @@ impl ClusterCore {
             match self.send_join(address, request, deadline).await?.listed {
                 None => return Ok(()),
                 Some(listed) if listed.directory == mine => {
-                    return match listed.votes && !self.admitted() {
-                        true => Err(self.lost_log()),
+                    return match listed.votes && !self.consensus.service.is_admitted() {
+                        true => Err(self.replica.identity.lost_log()),
                         false => Ok(()),
                     };
                 }
@@ -418,12 +326,12 @@ impl ClusterCore {
     ) -> proto::JoinRequest {
         let applied = self.consensus.database().applied().position;
         proto::JoinRequest {
-            node_id: self.identity.node_id(),
+            node_id: self.replica.identity.node_id(),
             address: wanted.address.clone(),
             learner: wanted.role == Role::Learner,
             timeout_ms: remaining_ms(deadline),
             prepare: false,
-            instance: self.request_ids.instance(),
+            instance: self.replica.identity.instance(),
             directory: self.consensus.directory_id().to_vec(),
             failure_domain: wanted.failure_domain.clone(),
             replaces: None,
@@ -441,57 +349,34 @@ impl ClusterCore {
         let timeout = deadline.saturating_duration_since(env::now());
         let body = codec::encode(&request);
         let reply = self
+            .replica
             .client
             .call(address, None, Lane::Control, Method::JoinVia as u32, body, timeout)
             .await
             .map_err(CallError::into_error)?;
         codec::decode(reply, "the answer to a join")
     }
-}
 
-/// Whether `address` is the advertised address or another spelling of the bound one. Host names are
-/// not resolved, because they may stand for several nodes.
-fn is_own(address: &str, advertised: &str, bound: Option<SocketAddr>) -> bool {
-    if address == advertised {
-        return true;
-    }
-    let parse = |address| {
-        let (host, port) = split_address(address)?;
-        let ip = match host {
-            "localhost" => IpAddr::V4(Ipv4Addr::LOCALHOST),
-            host => host.parse().ok()?,
-        };
-        Some(SocketAddr::new(ip, port))
-    };
-    let Some(named) = parse(address) else { return false };
-    parse(advertised) == Some(named)
-        || bound.is_some_and(|bound| {
-            let everywhere = bound.ip().is_unspecified() && named.ip().is_loopback();
-            bound.port() == named.port() && (bound.ip() == named.ip() || everywhere)
-        })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_node_knows_its_own_address_in_every_spelling() {
-        let bound = |address: &str| Some(address.parse().unwrap());
-        for (address, advertised, bound, own) in [
-            ("n1:7001", "n1:7001", bound("10.0.0.1:7001"), true),
-            ("10.0.0.1:7001", "n1:7001", bound("10.0.0.1:7001"), true),
-            ("localhost:7001", "127.0.0.1:7001", bound("127.0.0.1:7001"), true),
-            ("127.0.0.1:7001", "localhost:7001", bound("127.0.0.1:7001"), true),
-            ("[0::1]:7001", "[::1]:7001", bound("[::1]:7001"), true),
-            ("localhost:7001", "n1:7001", bound("0.0.0.0:7001"), true),
-            ("127.0.0.1:7002", "127.0.0.1:7001", bound("127.0.0.1:7001"), false),
-            ("127.0.0.2:7001", "127.0.0.1:7001", bound("127.0.0.1:7001"), false),
-            ("10.0.0.2:7001", "10.0.0.1:7001", bound("0.0.0.0:7001"), false),
-            // It may come to stand for another node.
-            ("nodes.internal:7001", "10.0.0.1:7001", bound("0.0.0.0:7001"), false),
-        ] {
-            assert_eq!(is_own(address, advertised, bound), own, "{address} {advertised} {bound:?}");
+    /// Refuses a copy of a member's directory at another address, while the member itself runs: both would be
+    /// taken for the same voter.
+    ///
+    /// # Errors
+    /// `Config` (`CONFIG_NODE_ID`).
+    pub(crate) async fn refuse_if_running_elsewhere(&self, wanted: &JoinOptions) -> Result<()> {
+        let me = self
+            .consensus
+            .membership
+            .members()
+            .into_iter()
+            .find(|m| m.node_id == self.replica.node_id());
+        let elsewhere =
+            |me: &MemberEntry| !me.info.address.is_empty() && me.info.address != wanted.address;
+        if let Some(me) = me.filter(elsewhere)
+            && let Some(pong) = self.peers.ping(&me.info.address, &me.node_id).await
+            && pong.instance != self.replica.identity.instance()
+        {
+            return Err(belongs_to(&me));
         }
+        Ok(())
     }
 }

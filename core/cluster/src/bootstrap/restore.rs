@@ -21,7 +21,7 @@ use crate::directory::DataDirectory;
 /// # Errors
 /// Those of [`fetch`] and [`boot::adopt`], and `Closed` if `abandoned` completes first; these leave
 /// the directory empty. Disk errors.
-pub async fn restore(
+pub(crate) async fn restore(
     directory: &Arc<DataDirectory>,
     config: &Config,
     abandoned: Pin<&mut impl Future<Output = ()>>,

@@ -11,16 +11,15 @@ use quorumlite_base::voter_policy::VoterPolicy;
 use quorumlite_transport::Local;
 use tracing::Instrument;
 
+use super::context::{Bootstrap, JoinOptions};
 use super::initial_peers;
-use super::join::JoinOptions;
-use crate::ClusterCore;
 use crate::config::Config;
 use crate::consensus::MemberInfo;
-use crate::consensus::integrity::startup_check::{older_identity, random_id};
+use crate::consensus::integrity::startup_check::older_identity;
 use crate::membership::levels::no_level_yet;
-use crate::membership::removal::not_a_member;
 use crate::proto::JoinRequest;
-use crate::waits::POLL_INTERVAL;
+use crate::random::random_id;
+use crate::replica::{POLL_INTERVAL, not_a_member};
 
 /// How long a restarting member waits for a leader before `open` returns anyway. When a whole
 /// cluster restarts, one node has to be first. Later calls do their own waiting.
@@ -32,27 +31,27 @@ const GRACE: Duration = Duration::from_secs(2);
 /// The timeout of one background attempt to publish the address.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
 
-impl ClusterCore {
+impl Bootstrap {
     pub(crate) async fn enter_cluster(&self, config: &Config, deadline: Instant) -> Result<()> {
         let me = self.consensus.node_id().to_owned();
         let wanted = self.wanted(config);
-        let members = self.consensus.members();
-        if !members.is_empty() && self.identity.cluster_id().is_none() {
+        let members = self.consensus.membership.members();
+        if !members.is_empty() && self.replica.identity.cluster_id().is_none() {
             return Err(older_identity());
         }
         if !config.peers.is_empty()
             && self.consensus.is_fresh()
-            && self.identity.cluster_id().is_none()
+            && self.replica.identity.cluster_id().is_none()
             && wanted.role == Role::Voter
         {
             initial_peers::refuse_shared_names(&config.peers).await?;
             let entered = self.bootstrap_or_join(&config.peers, &wanted, deadline).await;
-            self.identity.set_peers_digest(None);
+            self.replica.identity.set_peers_digest(None);
             return entered;
         }
         // The node stopped while catching up, so its log still describes the member that it
         // replaces.
-        if self.consensus.is_replaying_predecessor() {
+        if self.consensus.leadership.is_replaying_predecessor() {
             return match wanted.join.is_empty() {
                 true => Err(needs_join()),
                 false => self.join(&wanted, deadline).await,
@@ -60,9 +59,9 @@ impl ClusterCore {
         }
         let alone = members.iter().all(|m| m.node_id == me);
         if !alone || self.consensus.database().applied().has_level() {
-            self.publish_level();
+            self.upgrade.publish_level();
         }
-        if alone && self.identity.is_bootstrap_node() {
+        if alone && self.replica.identity.is_bootstrap_node() {
             match self.consensus.is_fresh() {
                 // The bootstrap was interrupted.
                 true => self.bootstrap(&wanted, deadline).await?,
@@ -85,7 +84,7 @@ impl ClusterCore {
         if alone {
             return self.restart_alone(&wanted, deadline).await;
         }
-        if self.address.is_none() {
+        if self.replica.address.is_none() {
             let members: Vec<_> = members.into_iter().map(|m| m.node_id).collect();
             return Err(Error::config(
                 "CONFIG_NEEDS_LISTEN",
@@ -100,11 +99,11 @@ impl ClusterCore {
     }
 
     fn wanted(&self, config: &Config) -> JoinOptions {
-        let me = self.node_id();
-        let listed = self.consensus.members().into_iter().find(|m| m.node_id == me);
+        let me = self.replica.node_id();
+        let listed = self.consensus.membership.members().into_iter().find(|m| m.node_id == me);
         let before = listed.filter(|_| config.keeps_role).map(|m| m.info.opened_as);
         JoinOptions {
-            address: self.address.clone().unwrap_or_default(),
+            address: self.replica.address.clone().unwrap_or_default(),
             role: before.unwrap_or(config.role),
             failure_domain: config.failure_domain.clone(),
             join: [&config.join[..], &config.peers].concat(),
@@ -120,10 +119,10 @@ impl ClusterCore {
                 "the first node of a cluster cannot be a learner; give it join, or leave role out",
             ));
         }
-        if !self.identity.create_cluster(random_id()?)? {
+        if !self.replica.identity.create_cluster(random_id()?)? {
             return Err(needs_join());
         }
-        self.set_admitted();
+        self.consensus.service.admit();
         let me = MemberInfo {
             address: wanted.address.clone(),
             directory: Some(self.consensus.directory_id()),
@@ -138,20 +137,20 @@ impl ClusterCore {
     /// Restarts the only member, which needs no votes. Its address may have changed.
     async fn restart_alone(&self, wanted: &JoinOptions, deadline: Instant) -> Result<()> {
         self.refuse_other_clusters(wanted, deadline).await?;
-        self.consensus.elect().await?;
+        self.consensus.leadership.elect().await?;
         self.wait_ready(deadline).await?;
         // The deadline may have passed during the grace period.
         let deadline = deadline.max(env::now() + GRACE);
         // See `publish_address_later`.
-        if self.is_behind() { Ok(()) } else { self.publish_address(wanted, deadline).await }
+        if self.replica.is_behind() { Ok(()) } else { self.publish_address(wanted, deadline).await }
     }
 
     /// Records a single node's current address in the membership.
     async fn publish_address(&self, wanted: &JoinOptions, deadline: Instant) -> Result<()> {
         let is_published = self.is_member_as(wanted) && self.has_failure_domain(wanted);
-        if self.address.is_some() && !is_published {
+        if self.replica.address.is_some() && !is_published {
             let request = JoinRequest { learner: false, ..self.join_request(wanted, deadline) };
-            self.join_on_leader(request, deadline).await?;
+            self.membership.join_on_leader(request, deadline).await?;
         }
         Ok(())
     }
@@ -159,18 +158,20 @@ impl ClusterCore {
     /// Runs [`Bootstrap::publish_address`] after the replay, if the node opened before that
     /// finished.
     pub(crate) fn publish_address_later(self: &Arc<Self>, config: &Config) {
-        let me = self.node_id();
-        if !self.is_behind() || self.consensus.members().iter().any(|m| m.node_id != me) {
+        let me = self.replica.node_id();
+        if !self.replica.is_behind()
+            || self.consensus.membership.members().iter().any(|m| m.node_id != me)
+        {
             return;
         }
-        let (core, wanted) = (Arc::downgrade(self), self.wanted(config));
+        let (this, wanted) = (Arc::downgrade(self), self.wanted(config));
         let task = async move {
-            while let Some(core) = core.upgrade().filter(|core| core.stopped().is_none()) {
+            while let Some(this) = this.upgrade().filter(|this| this.replica.stopped().is_none()) {
                 let deadline = env::now() + PUBLISH_TIMEOUT;
-                let behind = core.replay_target.load(Ordering::Acquire);
+                let behind = this.replica.replay_target.load(Ordering::Acquire);
                 let published = async {
-                    core.wait_applied(behind, deadline).await?;
-                    core.publish_address(&wanted, deadline).await
+                    this.replica.wait_applied(behind, deadline).await?;
+                    this.publish_address(&wanted, deadline).await
                 };
                 match published.await {
                     Ok(()) => return,
@@ -179,7 +180,7 @@ impl ClusterCore {
                     }
                 }
                 // Do not keep the node alive while sleeping.
-                drop(core);
+                drop(this);
                 env::sleep(POLL_INTERVAL).await;
             }
         };
@@ -189,14 +190,14 @@ impl ClusterCore {
     async fn restart_member(&self, wanted: &JoinOptions, deadline: Instant) -> Result<()> {
         if !self.is_member_as(wanted) {
             self.refuse_if_running_elsewhere(wanted).await?;
-            self.identity.set_address(self.address.clone());
+            self.replica.identity.set_address(self.replica.address.clone());
             return match self.join(wanted, deadline).await {
                 Err(e) if e.code() == "FORBIDDEN_REMOVED" => Err(not_a_member()),
                 joined => joined,
             };
         }
-        self.identity.set_address(self.address.clone());
-        self.wait_caught_up(self.consensus.commit_index(), deadline).await?;
+        self.replica.identity.set_address(self.replica.address.clone());
+        self.replica.wait_caught_up(self.consensus.commit_index(), deadline).await?;
         let until = deadline.min(env::now() + RESTART_WAIT);
         // No leader contacts a removed node, and its known peers may all have moved. Try the `join`
         // addresses too.
@@ -213,7 +214,7 @@ impl ClusterCore {
                 }
                 false => self.check_not_rejected(deadline).await,
             },
-            () = self.wait_for_removal() => match wanted.join.is_empty() {
+            () = self.peers.wait_for_removal() => match wanted.join.is_empty() {
                 true => Err(not_a_member()),
                 false => self.join(wanted, deadline).await,
             },
@@ -224,10 +225,10 @@ impl ClusterCore {
     /// may be gone. Returns false at the deadline.
     async fn wait_for_contact(&self, deadline: Instant) -> Result<bool> {
         loop {
-            if let Some(e) = self.stopped() {
-                return Err(e);
-            }
-            if self.consensus.leader().is_some() && self.consensus.has_contact() {
+            self.replica.check_running()?;
+            if self.consensus.leadership.leader().is_some()
+                && self.consensus.leadership.has_contact()
+            {
                 return Ok(true);
             }
             let now = env::now();
@@ -254,24 +255,24 @@ impl ClusterCore {
         match ready {
             // This is the only voter, so the whole log will be committed.
             Err(e) if e.retryable() && self.consensus.database().applied().has_level() => {
-                self.open_while_replaying(before, self.consensus.last_log_index(), e)
+                self.replica.open_while_replaying(before, self.consensus.last_log_index(), e)
             }
             result => result,
         }
     }
 
     async fn lead_and_catch_up(&self, deadline: Instant) -> Result<()> {
-        self.wait_for_leader(deadline).await?;
-        let index = self.read_index(deadline).await?;
-        self.wait_caught_up(index, deadline).await?;
+        self.replica.wait_for_leader(deadline).await?;
+        let index = self.reads.read_index(deadline).await?;
+        self.replica.wait_caught_up(index, deadline).await?;
         // A new database gets the newest feature version before any write or join.
-        match env::timeout_at(deadline, self.raise_level()).await {
+        match env::timeout_at(deadline, self.upgrade.raise_level()).await {
             Ok(raised) => raised?,
             // A long transaction delays the upgrade; the background task completes it.
             Err(_) if self.consensus.database().applied().has_level() => {}
             Err(_) => return Err(no_level_yet()),
         }
-        self.publish_level();
+        self.upgrade.publish_level();
         Ok(())
     }
 }

@@ -21,7 +21,7 @@ use super::failure::Failure;
 use super::leadership::step_down;
 use super::network::addresses::Addresses;
 use super::snapshot::retention::LogRetention;
-use super::types::Raft;
+use super::storage::state_machine::Raft;
 
 /// How often an idle node checks that its files still exist.
 const IDLE_INTERVAL: Duration = Duration::from_secs(5);
@@ -41,10 +41,10 @@ struct Purges {
 }
 
 /// The background task of one node.
-pub struct Compaction {
+pub(crate) struct Compaction {
     stop: watch::Sender<bool>,
     task: Mutex<Option<JoinHandle<()>>>,
-    keep_from: Arc<AtomicU64>,
+    pub(super) keep_from: Arc<AtomicU64>,
 }
 
 /// The state of the task.
@@ -69,13 +69,8 @@ impl Compaction {
         Compaction { stop, task: Mutex::new(Some(running)), keep_from }
     }
 
-    /// Backups still need the log from this index on.
-    pub(super) fn keep_from(&self, index: u64) {
-        self.keep_from.store(index, Ordering::Relaxed);
-    }
-
     /// Stops the task and waits for it.
-    pub async fn stop(&self) {
+    pub(crate) async fn stop(&self) {
         self.stop.send_replace(true);
         let task = self.task.lock().take();
         if let Some(task) = task

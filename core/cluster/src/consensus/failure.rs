@@ -23,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The failure state of a node. A failure is permanent.
 #[derive(Clone)]
-pub struct Failure {
+pub(crate) struct Failure {
     /// The error that stopped the apply thread.
     applying: watch::Receiver<Option<Error>>,
     log: Log,
@@ -48,7 +48,7 @@ impl Failure {
 
     /// The most specific cause, if this node has failed. Every request calls this, so it takes no
     /// lock on a healthy node.
-    pub fn get(&self) -> Option<Error> {
+    pub(crate) fn get(&self) -> Option<Error> {
         // Nothing is ever marked as seen on these two.
         let read = |cause: &watch::Receiver<Option<Error>>| match cause.has_changed() {
             Ok(false) => None,

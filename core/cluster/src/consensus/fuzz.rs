@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use prost::Message;
-use quorumlite_base::error::ErrorKind;
+use quorumlite_base::error::{ErrorKind, Result};
 use quorumlite_base::statement::{Params, Rows, Statement};
 use quorumlite_base::testing::fuzz;
 use quorumlite_base::testing::fuzz::Random;
@@ -12,8 +12,8 @@ use quorumlite_base::value::Value;
 use quorumlite_sqlite::{Database, Entry, EntryKind, Position};
 
 use super::codec;
+use super::codec::{Proposed, ProposedBatch};
 use super::member::MemberInfo;
-use super::propose::command::{Proposed, ProposedBatch};
 use super::snapshot::receive::SnapshotReceiver;
 use super::types::{Membership, NodeId, Payload, SharedInfo};
 use crate::proto;

@@ -1,5 +1,7 @@
 //! [`Leadership`]: leader tracking, elections and leadership transfer.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use openraft::async_runtime::watch::WatchReceiver;
@@ -9,19 +11,20 @@ use openraft::type_config::alias::{SerdeInstantOf, WatchReceiverOf};
 use openraft::{Instant as _, ServerState};
 use quorumlite_base::env;
 use quorumlite_base::env::Mistake;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::{Error, Result};
+use quorumlite_sqlite::Database;
 use quorumlite_transport::{Client, Lane};
 use tokio::sync::watch;
 
 use super::apply::fast_path::FastPath;
-use super::integrity::startup_check::DirectoryId;
-use super::raft::Consensus;
-use super::types::{Membership, Metrics, NodeId, Raft, TypeConfig, Vote};
-use super::{MemberEntry, MemberInfo};
+use super::handle::{RaftHandle, not_leader};
+use super::member::{DirectoryId, MemberInfo};
+use super::network::addresses::Addresses;
+use super::network::service::RaftService;
+use super::storage::state_machine::Raft;
+use super::timing::LEADER_TIMEOUT;
+use super::types::{Membership, Metrics, NodeId, TypeConfig, Vote};
 
-/// A leader that is silent for this long no longer counts as one. It is more than twice the longest
-/// election timeout.
-pub const LEADER_TIMEOUT: Duration = Duration::from_millis(2000);
 /// The timeouts for stepping down: in total, and for each candidate.
 const STEP_DOWN_TIMEOUT: Duration = Duration::from_secs(1);
 const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(500);
@@ -30,7 +33,16 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// A voter that did not answer for so long is not asked to take over.
 const CONTACT_TIMEOUT: Duration = Duration::from_millis(500);
 
-impl Consensus {
+/// Tracks the current leader, starts elections and transfers leadership.
+pub struct Leadership {
+    pub(super) raft: RaftHandle,
+    pub(super) client: Client,
+    pub(super) addresses: Addresses,
+    pub(super) database: Database,
+    pub(super) service: Arc<RaftService>,
+}
+
+impl Leadership {
     /// The ID of the current leader. Unlike Raft's own metrics, this excludes a leader that has
     /// been silent or without a quorum for too long.
     pub(crate) fn leader(&self) -> Option<String> {
@@ -43,7 +55,7 @@ impl Consensus {
         let metrics = metrics.borrow_watched();
         // One that has removed itself may never hear of another leader.
         metrics.state == ServerState::Leader
-            && metrics.current_leader.as_ref() == Some(&self.node_id)
+            && metrics.current_leader.as_ref() == Some(&self.raft.node_id)
     }
 
     /// Whether this node leads and a quorum has recently acknowledged it.
@@ -73,7 +85,7 @@ impl Consensus {
             let address = self.addresses.get(&id).unwrap_or_else(|| listed.clone());
             (id, address)
         };
-        let lives = match id == self.node_id {
+        let lives = match id == self.raft.node_id {
             true => self.has_majority(),
             false => {
                 self.since_contact().is_some_and(|since_contact| since_contact < LEADER_TIMEOUT)
@@ -87,7 +99,7 @@ impl Consensus {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         metrics.last_quorum_acked.is_none_or(|at| at.elapsed() < LEADER_TIMEOUT)
-            || metrics.membership_config.voter_ids().eq([self.node_id.clone()])
+            || metrics.membership_config.voter_ids().eq([self.raft.node_id.clone()])
     }
 
     /// The time since the last message from a leader.
@@ -135,10 +147,10 @@ impl Consensus {
 
     /// Whether this node's log still lists the earlier member of the same name that it replaced.
     pub(crate) fn is_replaying_predecessor(&self) -> bool {
-        let is_other = |m: &MemberEntry| {
-            m.node_id == self.node_id() && is_predecessor(&m.info, self.directory_id)
-        };
-        self.members().iter().any(is_other)
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let listed = metrics.membership_config.membership().get_node(&self.raft.node_id);
+        listed.is_some_and(|listed| is_predecessor(listed, self.raft.directory_id))
     }
 
     async fn vote(&self) -> Option<Vote> {
@@ -157,7 +169,7 @@ impl Consensus {
             return Ok(());
         }
         let last = self.raft.server_metrics().borrow_watched().current_leader.clone();
-        Err(not_leader(last.filter(|id| *id != self.node_id)))
+        Err(not_leader(last.filter(|id| *id != self.raft.node_id)))
     }
 
     /// Transfers leadership to the voter `to`. Leader only.
@@ -168,7 +180,7 @@ impl Consensus {
     pub async fn transfer_leadership(&self, to: &str) -> Result<()> {
         self.check_leader()?;
         let id = NodeId::from(to);
-        if id == self.node_id {
+        if id == self.raft.node_id {
             // Raft would wait for itself to take over, and take no writes meanwhile.
             return Ok(());
         }
@@ -185,7 +197,7 @@ impl Consensus {
             .await
             .is_err()
         {
-            if let Some(e) = self.failure() {
+            if let Some(e) = self.raft.failure.get() {
                 return Err(e);
             }
             let missing = end
@@ -199,7 +211,7 @@ impl Consensus {
                 ),
             ));
         }
-        self.raft.trigger().transfer_leader(id).await.map_err(|e| self.stopped(&e))
+        self.raft.trigger().transfer_leader(id).await.map_err(|e| self.raft.stopped(&e))
     }
 
     /// The replication state of each member; empty unless this node leads.
@@ -222,11 +234,43 @@ impl Consensus {
         };
         answers.iter().map(follower).collect()
     }
+
+    /// How many entries of this leader's log each member lacks; empty if this node does not lead.
+    pub(crate) fn lags(&self) -> BTreeMap<String, u64> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let last = metrics.last_log_index.unwrap_or(0);
+        let matched = metrics.replication.iter().flatten();
+        let lag = matched.map(|(id, at)| {
+            let has = at.as_ref().map_or(0, |at| at.index);
+            (id.as_str().to_owned(), last.saturating_sub(has))
+        });
+        lag.collect()
+    }
+
+    /// The current leader and its term.
+    pub(crate) fn leader_in_term(&self) -> Option<(String, u64)> {
+        let leader = self.leader()?;
+        let server = self.raft.server_metrics();
+        let term = server.borrow_watched().vote.leader_id.term;
+        Some((leader, term))
+    }
+
+    /// Asks for the leadership at once, without waiting for the election timeout.
+    pub(crate) async fn elect(&self) -> Result<()> {
+        self.raft.trigger().elect(false).await.map_err(|e| self.raft.stopped(&e))
+    }
+
+    /// Whether this node leads, or a leader has sent it something since it was opened.
+    pub(crate) fn has_contact(&self) -> bool {
+        self.service.last_contact().is_some()
+            || self.raft.metrics().borrow_watched().last_quorum_acked.is_some()
+    }
 }
 
 /// The leader's view of a follower.
 #[derive(Debug, Clone)]
-pub struct Follower {
+pub(crate) struct Follower {
     pub node_id: String,
     /// How long ago it answered; none if it has not since this node leads.
     pub(crate) since_contact: Option<Duration>,
@@ -234,7 +278,7 @@ pub struct Follower {
     pub lag: Option<u64>,
 }
 
-/// See [`Consensus::step_down`].
+/// See [`Leadership::step_down`].
 pub(super) async fn step_down(raft: &Raft, client: &Client) {
     let until = env::now() + STEP_DOWN_TIMEOUT;
     let mut server = raft.server_metrics();
@@ -327,7 +371,7 @@ fn successor(raft: &Raft, client: &Client, asked: &[NodeId]) -> Option<NodeId> {
 }
 
 /// A subscription to leader changes.
-pub struct LeaderWatch {
+pub(crate) struct LeaderWatch {
     metrics: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
     contacts: watch::Receiver<Option<Instant>>,
 }
@@ -346,7 +390,7 @@ impl LeaderWatch {
 
     /// Waits for the next change, at most until `deadline`. False: the deadline has passed or Raft
     /// has stopped.
-    pub async fn changed(&mut self, deadline: Instant) -> bool {
+    pub(crate) async fn changed(&mut self, deadline: Instant) -> bool {
         let changed = async {
             tokio::select! {
                 changed = self.metrics.changed() => changed.is_ok(),
@@ -363,9 +407,4 @@ impl LeaderWatch {
             Err(_) => false,
         }
     }
-}
-
-pub(super) fn not_leader(leader: Option<NodeId>) -> Error {
-    Error::new(ErrorKind::Unavailable, "NOT_LEADER", "this node does not lead the cluster")
-        .with_leader(leader.map(|id| id.as_str().to_owned()))
 }

@@ -1,14 +1,10 @@
 //! [`MemberInfo`]: the metadata that the membership stores for each node.
 
-use std::time::Duration;
-
-use quorumlite_base::error::Result;
 use quorumlite_base::role::Role;
 use quorumlite_base::voter_policy::VoterPolicy;
 
-use super::codec::malformed;
-use super::integrity::startup_check::DirectoryId;
-use crate::proto;
+/// The random ID of a data directory, also stored in its log and database.
+pub type DirectoryId = [u8; 16];
 
 /// The metadata of a member.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -19,18 +15,18 @@ pub struct MemberInfo {
     /// `None` in memberships from older versions.
     pub directory: Option<DirectoryId>,
     /// Members with the same label fail together. Empty: it fails alone.
-    pub(crate) failure_domain: String,
+    pub failure_domain: String,
     /// The `role` with which it was opened last.
-    pub(crate) opened_as: Role,
+    pub opened_as: Role,
     /// The role last requested, by that option or by a call. Automatic voter management promotes
     /// only members that requested `Voter`.
     pub wanted: Role,
     /// It was let in as a learner and votes once it has caught up.
     pub joining: bool,
     /// The failed voter that this member temporarily replaces.
-    pub(crate) substitute_for: Option<String>,
+    pub substitute_for: Option<String>,
     /// The member is being removed, not just demoted.
-    pub(crate) leaving: bool,
+    pub leaving: bool,
     /// The cluster's voter policy. It is repeated in every member because Raft's membership has no
     /// cluster-wide field.
     pub voter_policy: Option<VoterPolicy>,
@@ -44,153 +40,4 @@ pub struct MemberEntry {
     pub node_id: String,
     pub role: Role,
     pub info: MemberInfo,
-}
-
-/// The stored numbers of the roles; 0 is that of older versions, which did not say.
-fn role_number(role: Role) -> u32 {
-    match role {
-        Role::Voter => 1,
-        Role::Learner => 2,
-    }
-}
-
-impl MemberInfo {
-    pub(super) fn to_proto(&self, node_id: &str) -> proto::MemberNode {
-        proto::MemberNode {
-            node_id: node_id.to_owned(),
-            address: self.address.clone(),
-            directory: directory_to_proto(self.directory),
-            failure_domain: self.failure_domain.clone(),
-            opened_as: role_number(self.opened_as),
-            wanted: role_number(self.wanted),
-            substitute_for: self.substitute_for.clone().unwrap_or_default(),
-            leaving: self.leaving,
-            joining: self.joining,
-            later: self.later.clone(),
-        }
-    }
-
-    /// `role` is the node's actual role in this membership.
-    pub(super) fn from_proto(
-        node: proto::MemberNode,
-        role: Role,
-        voter_policy: Option<VoterPolicy>,
-    ) -> Result<MemberInfo> {
-        let stored_role = |number| match number {
-            0 => Ok(role),
-            1 => Ok(Role::Voter),
-            2 => Ok(Role::Learner),
-            _ => Err(malformed("a member's role")),
-        };
-        Ok(MemberInfo {
-            address: node.address,
-            directory: directory_from_proto(&node.directory)?,
-            failure_domain: node.failure_domain,
-            opened_as: stored_role(node.opened_as)?,
-            wanted: stored_role(node.wanted)?,
-            substitute_for: Some(node.substitute_for).filter(|id| !id.is_empty()),
-            leaving: node.leaving,
-            joining: node.joining,
-            voter_policy,
-            later: node.later,
-        })
-    }
-}
-
-/// The bytes of a directory's id; none if it is not known.
-pub(crate) fn directory_to_proto(directory: Option<DirectoryId>) -> Vec<u8> {
-    directory.map(Vec::from).unwrap_or_default()
-}
-
-/// The inverse of [`directory_to_proto`].
-pub(crate) fn directory_from_proto(bytes: &[u8]) -> Result<Option<DirectoryId>> {
-    match bytes {
-        [] => Ok(None),
-        bytes => bytes.try_into().map(Some).map_err(|_| malformed("a directory's id")),
-    }
-}
-
-pub(crate) fn policy_to_proto(policy: &VoterPolicy) -> proto::VoterPolicy {
-    let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-    proto::VoterPolicy {
-        voters: policy.voters,
-        replace_after_ms: ms(policy.replace_after),
-        remove_after_ms: policy.remove_after.map(ms),
-    }
-}
-
-pub(crate) fn policy_from_proto(policy: &proto::VoterPolicy) -> VoterPolicy {
-    VoterPolicy {
-        voters: policy.voters,
-        replace_after: Duration::from_millis(policy.replace_after_ms),
-        remove_after: policy.remove_after_ms.map(Duration::from_millis),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use prost::Message;
-
-    use super::*;
-    use crate::consensus::codec;
-
-    #[test]
-    fn a_membership_that_an_older_version_wrote_is_read() {
-        /// As it was before members had more than an address.
-        #[derive(Clone, PartialEq, prost::Message)]
-        struct OldNode {
-            #[prost(string, tag = "1")]
-            node_id: String,
-            #[prost(string, tag = "2")]
-            address: String,
-        }
-        #[derive(Clone, PartialEq, prost::Message)]
-        struct OldMembership {
-            #[prost(message, repeated, tag = "1")]
-            configs: Vec<proto::VoterSet>,
-            #[prost(message, repeated, tag = "2")]
-            nodes: Vec<OldNode>,
-        }
-        let node = |id: &str| OldNode { node_id: id.to_owned(), address: format!("{id}:1") };
-        let old = OldMembership {
-            configs: vec![proto::VoterSet { node_ids: vec!["a".to_owned()] }],
-            nodes: vec![node("a"), node("b")],
-        };
-        let read = codec::decode(old.encode_to_vec().into(), "a membership").unwrap();
-        let membership = codec::membership_from_proto(read).unwrap();
-        let info = |id: &str| MemberInfo::clone(membership.get_node(&id.into()).unwrap());
-        for (id, role) in [("a", Role::Voter), ("b", Role::Learner)] {
-            let expected = MemberInfo {
-                address: format!("{id}:1"),
-                opened_as: role,
-                wanted: role,
-                ..Default::default()
-            };
-            assert_eq!(info(id), expected);
-        }
-        // And what this version writes, it reads as it was.
-        let again = codec::membership_from_proto(codec::membership_to_proto(&membership)).unwrap();
-        assert_eq!(again, membership);
-    }
-
-    #[test]
-    fn member_metadata_round_trips() {
-        let info = MemberInfo {
-            address: "a:1".to_owned(),
-            directory: Some([7; 16]),
-            failure_domain: "rack 1".to_owned(),
-            opened_as: Role::Voter,
-            wanted: Role::Learner,
-            substitute_for: Some("n9".to_owned()),
-            leaving: true,
-            joining: true,
-            voter_policy: Some(VoterPolicy::new(5).remove_after(Duration::from_secs(60))),
-            later: b"unknown here".to_vec(),
-        };
-        let nodes = std::collections::BTreeMap::from([("n1".into(), info.into())]);
-        let voters = vec![nodes.keys().cloned().collect()];
-        let membership = super::super::types::Membership::new(voters, nodes).unwrap();
-        let message = codec::membership_to_proto(&membership);
-        assert_eq!(codec::membership_from_proto(message).unwrap(), membership);
-    }
 }

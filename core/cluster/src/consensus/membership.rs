@@ -2,20 +2,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
+use openraft::impls::ProgressResponder;
 use openraft::raft::Precondition;
 use openraft::{ChangeMembers, ServerState};
 use quorumlite_base::env;
 use quorumlite_base::error::Result;
 use quorumlite_base::role::Role;
 use quorumlite_base::voter_policy::VoterPolicy;
+use quorumlite_sqlite::Database;
 
+use super::codec;
+use super::handle::RaftHandle;
 use super::member::{MemberEntry, MemberInfo};
-use super::raft::Consensus;
-use super::types::{LogId, Membership, Metrics, NodeId, Raft, SharedInfo, TypeConfig, term_of};
+use super::network::addresses::Addresses;
+use super::storage::state_machine::Raft;
+use super::types::{LogId, Membership, Metrics, NodeId, SharedInfo, TypeConfig, members, term_of};
 
 /// A member may vote once it is this close to the end of the log, in entries.
 const MAX_PROMOTION_LAG: u64 = 64;
@@ -107,7 +113,26 @@ impl MemberChange {
     }
 }
 
-impl Consensus {
+/// Reads and changes Raft's membership, and the feature version that all members must support.
+pub struct RaftMembership {
+    pub(super) raft: RaftHandle,
+    pub(super) addresses: Addresses,
+    pub(super) database: Database,
+    /// Serializes changes of the membership and of the feature version.
+    pub(super) change_lock: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl RaftMembership {
+    /// All members except this node.
+    pub(crate) fn others(&self) -> impl Iterator<Item = MemberEntry> {
+        self.members().into_iter().filter(|m| m.node_id != self.raft.node_id.as_str())
+    }
+
+    /// The IDs of the voters, in ascending order.
+    pub(crate) fn voter_ids(&self) -> Vec<String> {
+        self.members().into_iter().filter(|m| m.role == Role::Voter).map(|m| m.node_id).collect()
+    }
+
     /// All members.
     pub fn members(&self) -> Vec<MemberEntry> {
         let metrics = self.raft.metrics();
@@ -145,7 +170,7 @@ impl Consensus {
                 term: state.vote_ref().leader_id.term,
             }
         });
-        current.await.map_err(|e| self.stopped(&e))
+        current.await.map_err(|e| self.raft.stopped(&e))
     }
 
     /// Changes the membership and returns the log index. Leader only. Returns `None` if `seen` is
@@ -155,12 +180,12 @@ impl Consensus {
         seen: &CurrentMembership,
         changes: Vec<MemberChange>,
     ) -> Result<Option<u64>> {
-        let _one = self.membership_change.lock().await;
+        let _one = self.change_lock.lock().await;
         if seen.level != self.level() {
             return Ok(None);
         }
         if is_joint(&seen.membership) {
-            complete_change(&self.raft).await.map_err(|e| self.write_error(e))?;
+            complete_change(&self.raft).await.map_err(|e| self.raft.write_error(e))?;
             return Ok(None);
         }
         let retain = !changes.iter().any(|change| matches!(change, MemberChange::Remove(_)));
@@ -170,7 +195,7 @@ impl Consensus {
         match self.raft.change_membership_if(changes, retain, [unchanged]).await {
             Ok(response) => Ok(Some(response.log_id.index)),
             Err(RaftError::APIError(ClientWriteError::PreconditionFailed(_))) => Ok(None),
-            Err(e) => Err(self.write_error(e)),
+            Err(e) => Err(self.raft.write_error(e)),
         }
     }
 
@@ -186,7 +211,7 @@ impl Consensus {
         index: u64,
     ) -> Result<()> {
         let id = NodeId::from(node_id);
-        if id == self.node_id {
+        if id == self.raft.node_id {
             return Ok(());
         }
         let stored = |m: &Metrics| {
@@ -204,7 +229,7 @@ impl Consensus {
             })
         };
         let waited = self.raft.wait(None).metrics(stored, "the member has the log").await;
-        waited.map(drop).map_err(|e| self.stopped(&e))
+        waited.map(drop).map_err(|e| self.raft.stopped(&e))
     }
 
     /// The term and index of the last membership that is known to be committed, and whether the member
@@ -227,14 +252,14 @@ impl Consensus {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let last = &metrics.membership_config;
-        last.membership().get_node(&self.node_id)?;
+        last.membership().get_node(&self.raft.node_id)?;
         last.log_id().as_ref().map(|at| (term_of(at), at.index))
     }
 
     /// Enters a joint configuration, and prevents its completion while the guard lives.
     #[cfg(any(test, feature = "testing"))]
     pub async fn begin_change(&self, change: MemberChange) -> tokio::sync::OwnedMutexGuard<()> {
-        let changing = self.membership_change.clone().lock_owned().await;
+        let changing = self.change_lock.clone().lock_owned().await;
         let mut metrics = self.raft.server_metrics();
         let begun = async {
             while !is_joint(metrics.borrow_and_update().membership_config.membership()) {
@@ -251,6 +276,36 @@ impl Consensus {
             _ = change => panic!("it was completed"),
         }
         changing
+    }
+
+    /// The feature version at the commit index; 0 if the database has applied nothing.
+    pub fn level(&self) -> u32 {
+        self.database.level().load(Ordering::Acquire)
+    }
+
+    /// Raises the feature version to one that all members of `seen` support. Leader only. Returns
+    /// the log index, or `None` if the membership or term has changed.
+    ///
+    /// The change continues if this future is dropped, and blocks membership changes until it ends.
+    pub async fn raise_level(&self, seen: &CurrentMembership, level: u32) -> Result<Option<u64>> {
+        let one = self.change_lock.clone().lock_owned().await;
+        if !self.current_membership().await?.is(seen) {
+            return Ok(None);
+        }
+        let (raft, leader) =
+            (self.raft.clone(), crate::consensus::types::log_id(seen.term(), 0).leader_id);
+        let raised = env::spawn(async move {
+            let _one = one;
+            let (responder, result) = ProgressResponder::<TypeConfig, _>::complete_only();
+            let entry = raft.write(codec::level_to_entry(level)).with_leader(leader);
+            entry.responder(responder).await.ok()?;
+            result.await.ok()
+        });
+        match raised.await.ok().flatten() {
+            Some(Ok(response)) => Ok(Some(response.log_id.index)),
+            Some(Err(e)) => Err(self.raft.write_error(RaftError::APIError(e))),
+            None => Err(self.raft.stopped(&"the apply level was not raised")),
+        }
     }
 }
 
@@ -302,18 +357,6 @@ async fn complete_change(
 
 fn is_joint(membership: &Membership) -> bool {
     membership.get_joint_config().len() > 1
-}
-
-pub(super) fn members(membership: &Membership) -> Vec<MemberEntry> {
-    let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
-    membership
-        .nodes()
-        .map(|(id, info)| MemberEntry {
-            node_id: id.as_str().to_owned(),
-            role: if voters.contains(id) { Role::Voter } else { Role::Learner },
-            info: MemberInfo::clone(info),
-        })
-        .collect()
 }
 
 fn voter_policy(membership: &Membership) -> Option<VoterPolicy> {

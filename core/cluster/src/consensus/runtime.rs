@@ -11,16 +11,13 @@ use openraft::{AsyncRuntime, Instant as _, OptionalSend};
 use openraft_rt_tokio::TokioRuntime;
 use quorumlite_base::env;
 use quorumlite_base::env::{Mistake, TaskGroup};
+use quorumlite_base::error::Result;
+use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::RecvError;
-use tokio::sync::oneshot::{self};
 use tracing::Instrument;
 
-use super::start::HEARTBEAT;
+use super::timing::{HEARTBEAT, RPC_TIMEOUT};
 
-/// The minimum RPC timeout. openraft's defaults are the heartbeat interval and the shortest
-/// election timeout, so no leader could be elected over a slower link. Dead peers are detected by
-/// their connections and their silence.
-pub(super) const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 /// The timeout of a heartbeat. A follower with a stalled disk does not respond, and must get the
 /// next heartbeat before it starts an election.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(800);
@@ -40,13 +37,13 @@ fn tick() -> Duration {
 
 /// The async runtime given to openraft.
 #[derive(Debug)]
-pub struct Runtime(TokioRuntime);
+pub(crate) struct Runtime(TokioRuntime);
 
 type Inner = TokioRuntime;
 
 /// Why a task has no result.
 #[derive(Debug, thiserror::Error)]
-pub enum JoinError {
+pub(crate) enum JoinError {
     #[error("the task panicked")]
     Panicked,
     #[error("the task ended with its runtime")]

@@ -1,7 +1,6 @@
 //! How openraft is set up and started.
 
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use base2histogram::LogScale;
 use openraft::SnapshotPolicy;
@@ -11,14 +10,9 @@ use quorumlite_base::host::fork;
 
 use super::network::client::Network;
 use super::storage::log_store::LogStore;
-use super::storage::state_machine::StateMachine;
-use super::types::{Metrics, NodeId, Raft};
-
-pub(super) const HEARTBEAT: Duration = Duration::from_millis(200);
-/// A leader's lease is the longest of these, and a voter waits for one more of them: a leader that is
-/// suspended, or cut off, is replaced after 1.2 to 1.6 s.
-const ELECTION_MIN: Duration = Duration::from_millis(400);
-const ELECTION_MAX: Duration = Duration::from_millis(800);
+use super::storage::state_machine::{Raft, StateMachine};
+use super::timing::{ELECTION_MAX, ELECTION_MIN, HEARTBEAT};
+use super::types::{Metrics, NodeId};
 
 pub(super) async fn start_raft(
     node_id: NodeId,

@@ -1,13 +1,8 @@
 //! The status and metrics of a Raft node.
 
-use std::time::Duration;
-
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
-use quorumlite_base::env;
-use quorumlite_base::error::Error;
 use quorumlite_base::metrics::Buckets;
-use quorumlite_base::status::SnapshotProgress;
 
 use super::raft::Consensus;
 
@@ -25,8 +20,8 @@ pub struct RaftStatus {
 impl Consensus {
     /// Raft's state and log positions.
     pub fn status(&self) -> RaftStatus {
-        let m = self.metrics();
-        let leader = self.leader();
+        let m = self.raft.current_metrics();
+        let leader = self.leadership.leader();
         let state = match m.state {
             _ if self.failure().is_some() => "stopped",
             ServerState::Leader if leader.is_none() => "candidate",
@@ -46,28 +41,6 @@ impl Consensus {
         }
     }
 
-    /// How far the snapshot is that this node receives, or how far the last one came.
-    pub(crate) fn snapshot_progress(&self) -> Option<SnapshotProgress> {
-        self.service.snapshot_progress()
-    }
-
-    /// Why the snapshot that this node needs cannot be received, where that is this node's own trouble.
-    pub(crate) fn snapshot_error(&self) -> Option<Error> {
-        self.service.snapshot_error()
-    }
-
-    /// Whether this node leads, or a leader has sent it something since it was opened.
-    pub(crate) fn has_contact(&self) -> bool {
-        self.service.last_contact().is_some()
-            || self.raft.metrics().borrow_watched().last_quorum_acked.is_some()
-    }
-
-    /// The age of the local data. `None` if it has not been current since the node opened.
-    pub fn staleness(&self) -> Option<Duration> {
-        self.freshness.lead(&self.raft.metrics().borrow_watched());
-        self.freshness.at(self.database.applied_index()).map(env::since)
-    }
-
     /// The index up to which this node knows entries to be committed.
     pub fn commit_index(&self) -> u64 {
         self.raft.metrics().borrow_watched().local_committed.map_or(0, |id| id.index)
@@ -83,11 +56,6 @@ impl Consensus {
         self.log.syncs()
     }
 
-    /// How many writes wait to be put into the log.
-    pub fn waiting_proposals(&self) -> u64 {
-        self.proposer.waiting() as u64
-    }
-
     /// A warning about clock skew, if any.
     pub fn clock_warning(&self) -> Option<String> {
         self.clock.warning(self.database.applied().timestamp_us)
@@ -96,15 +64,5 @@ impl Consensus {
     /// The index of the last entry in this node's log.
     pub fn last_log_index(&self) -> u64 {
         self.raft.metrics().borrow_watched().last_log_index.unwrap_or(0)
-    }
-
-    /// Whether the apply thread works on a transaction.
-    pub(crate) fn is_applying(&self) -> bool {
-        self.database.monitor().upgrade().is_some_and(|pace| pace.is_busy())
-    }
-
-    /// The entry whose command is being applied.
-    pub fn applying(&self) -> Option<u64> {
-        self.database.monitor().upgrade()?.applying()
     }
 }

@@ -16,8 +16,9 @@ use tokio::sync::watch;
 
 use super::leadership::leads_alone;
 use super::read::freshness::Freshness;
-use super::start::HEARTBEAT;
-use super::types::{NodeId, Raft, TypeConfig};
+use super::storage::state_machine::Raft;
+use super::timing::HEARTBEAT;
+use super::types::{NodeId, TypeConfig};
 
 /// Ticks resume after this much silence: two missed heartbeats, well within the lease.
 const CONTACT_TIMEOUT: Duration = Duration::from_millis(500);

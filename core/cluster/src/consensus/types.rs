@@ -1,12 +1,14 @@
 //! The types with which openraft is instantiated.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use quorumlite_base::role::Role;
 use quorumlite_sqlite::CommandResult;
 
-use super::member::MemberInfo;
+use super::member::{MemberEntry, MemberInfo};
 
 /// A node's name as Raft sees it; cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -85,14 +87,6 @@ pub type StoredMembership = openraft::StoredMembership<CommittedLeaderId, NodeId
 pub type Payload = openraft::EntryPayload<EntryData, NodeId, SharedInfo>;
 pub type Entry = openraft::Entry<CommittedLeaderId, Payload>;
 pub type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, NodeId, SharedInfo>;
-pub type Snapshot = openraft::Snapshot<
-    CommittedLeaderId,
-    NodeId,
-    SharedInfo,
-    crate::consensus::snapshot::send::SnapshotData,
->;
-pub(crate) type Raft =
-    openraft::Raft<TypeConfig, crate::consensus::storage::state_machine::StateMachine>;
 pub(crate) type Metrics = openraft::RaftMetrics<TypeConfig>;
 
 /// Shared member metadata, which keeps Raft's errors small.
@@ -106,4 +100,16 @@ pub(crate) fn log_id(term: u64, index: u64) -> LogId {
 /// The term of a log id.
 pub(crate) fn term_of(id: &LogId) -> u64 {
     id.committed_leader_id().term
+}
+
+pub(crate) fn members(membership: &Membership) -> Vec<MemberEntry> {
+    let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
+    membership
+        .nodes()
+        .map(|(id, info)| MemberEntry {
+            node_id: id.as_str().to_owned(),
+            role: if voters.contains(id) { Role::Voter } else { Role::Learner },
+            info: MemberInfo::clone(info),
+        })
+        .collect()
 }

@@ -7,14 +7,13 @@ use std::time::{Duration, Instant};
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, Result};
-use quorumlite_base::events::{Event, EventKind};
+use quorumlite_base::events::{Event, EventKind, Events};
 use quorumlite_base::sync::Mutex;
 use tokio_util::task::TaskTracker;
-use tracing::Instrument;
 
-use super::shipper::Shipper;
-use crate::ClusterCore;
 use crate::archive::{Archive, Backups};
+use crate::consensus::Consensus;
+use crate::replica::Replica;
 
 /// How long shutdown waits for the final upload.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,8 +21,10 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The state that a node's backup tasks share.
-#[derive(Default)]
-pub struct BackupService {
+pub(crate) struct BackupService {
+    pub(super) consensus: Arc<Consensus>,
+    pub(super) replica: Arc<Replica>,
+    pub(super) events: Events,
     progress: Mutex<Progress>,
     /// Requests a final upload.
     pub(super) closing: Cancel,
@@ -62,16 +63,18 @@ impl Backoff {
     }
 
     /// Reports `error`, unless shutdown or a leader change caused it.
-    pub(super) fn failed(&mut self, core: &ClusterCore, error: &Error) {
-        if !core.is_leader() || core.backups.cancel.ended() {
+    pub(super) fn failed(&mut self, backups: &BackupService, error: &Error) {
+        if !backups.consensus.leadership.is_leader() || backups.cancel.ended() {
             return;
         }
         let text = format!("{}: {}", error.code(), error.message());
         let again = self.pause.as_secs();
         tracing::warn!(error = text, again, "a backup has failed");
-        core.backups.progress.lock().errors[self.work as usize] = Some(text.clone());
+        backups.progress.lock().errors[self.work as usize] = Some(text.clone());
         let message = format!("a backup has failed, and is tried again in {again} s: {text}");
-        core.events.send(Event::new(EventKind::BackupFailed, message).about(core.node_id()));
+        backups
+            .events
+            .send(Event::new(EventKind::BackupFailed, message).about(backups.replica.node_id()));
         self.until = env::now() + self.pause;
         let longest = match self.work {
             Work::Log => Duration::from_secs(60),
@@ -81,13 +84,25 @@ impl Backoff {
         self.pause = longest.min(2 * self.pause);
     }
 
-    pub(super) fn succeeded(&mut self, core: &ClusterCore) {
+    pub(super) fn succeeded(&mut self, backups: &BackupService) {
         *self = Backoff::new(self.work);
-        core.backups.progress.lock().errors[self.work as usize] = None;
+        backups.progress.lock().errors[self.work as usize] = None;
     }
 }
 
 impl BackupService {
+    pub(crate) fn new(replica: &Arc<Replica>, events: Events) -> Arc<Self> {
+        Arc::new(Self {
+            consensus: replica.consensus.clone(),
+            replica: replica.clone(),
+            events,
+            progress: Mutex::default(),
+            closing: Cancel::default(),
+            cancel: Cancel::default(),
+            tasks: TaskTracker::new(),
+        })
+    }
+
     /// The last index known to be restorable, and the current error.
     pub(super) fn status(&self) -> (u64, Option<String>) {
         let progress = self.progress.lock();
@@ -99,7 +114,7 @@ impl BackupService {
     }
 
     /// Attempts a final upload within a timeout, then stops all tasks.
-    pub async fn stop(&self) {
+    pub(crate) async fn stop(&self) {
         self.closing.close();
         self.tasks.close();
         if env::timeout(FLUSH_TIMEOUT, self.tasks.wait()).await.is_err() {
@@ -111,37 +126,8 @@ impl BackupService {
 }
 
 /// Validates the options before the node opens. Sends no request.
-pub async fn prepare(options: Option<&Backups>) -> Result<Option<(Archive, Backups)>> {
+pub(crate) async fn prepare(options: Option<&Backups>) -> Result<Option<(Archive, Backups)>> {
     let Some(options) = options else { return Ok(None) };
     let archive = Archive::open(&options.url, &options.options, options.key.as_deref()).await?;
     Ok(Some((archive, options.clone())))
-}
-
-/// Starts the task of one node; it ends with [`BackupService::stop`].
-pub fn start(core: &Arc<ClusterCore>, prepared: Option<(Archive, Backups)>) {
-    let Some((archive, options)) = prepared else { return };
-    let (core, archive, options) = (core.clone(), Arc::new(archive), Arc::new(options));
-    let tasks = core.backups.tasks.clone();
-    let task = async move {
-        let mut panics = Backoff::new(Work::Log);
-        // A panic in the store's client must not stop backups silently.
-        loop {
-            let shipper = Shipper::new(core.clone(), archive.clone(), options.clone());
-            if env::spawn_tracked(&core.backups.tasks, shipper.run().in_current_span())
-                .await
-                .is_ok()
-            {
-                return;
-            }
-            panics.failed(&core, &super::shipper::task_failed());
-            let pause = async {
-                env::sleep_until(panics.until).await;
-                Ok(())
-            };
-            if core.backups.closing.unless(pause).await.is_err() {
-                return;
-            }
-        }
-    };
-    env::spawn_tracked(&tasks, task.in_current_span());
 }

@@ -1,16 +1,41 @@
 //! [`Loader`]: replaces the cluster's database with a file, through the log.
 
+use std::sync::Arc;
 use std::time::Instant;
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_sqlite::LoadStep;
 
-use crate::ClusterCore;
-use crate::consensus::codec;
-use crate::proto::{self, Method};
-use crate::routing::leader::remaining_ms;
+use crate::consensus::{Consensus, codec};
+use crate::peers::Peers;
+use crate::proto;
+use crate::proto::Method;
+use crate::replica::Replica;
+use crate::routing::deadline::remaining_ms;
+use crate::routing::leader::Router;
 
-impl ClusterCore {
+/// Sends the steps of a load to the leader, and checks for free disk space.
+pub struct Loader {
+    consensus: Arc<Consensus>,
+    peers: Arc<Peers>,
+    router: Arc<Router>,
+    replica: Arc<Replica>,
+}
+
+impl Loader {
+    pub(crate) fn new(
+        replica: &Arc<Replica>,
+        peers: &Arc<Peers>,
+        router: &Arc<Router>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            consensus: replica.consensus.clone(),
+            peers: peers.clone(),
+            router: router.clone(),
+            replica: replica.clone(),
+        })
+    }
+
     /// Executes a step of a load on the leader. Idempotent.
     pub async fn load_on_leader(&self, step: &LoadStep, deadline: Instant) -> Result<u64> {
         let request = proto::LoadRequest {
@@ -18,15 +43,15 @@ impl ClusterCore {
             timeout_ms: remaining_ms(deadline),
         };
         let local = || self.handle_load(step);
-        self.member_change(deadline, Method::Load, codec::encode(&request), local).await
+        self.router.member_change(deadline, Method::Load, codec::encode(&request), local).await
     }
 
     /// # Errors
     /// `Busy` (`BUSY_DISK`) if the leader lacks disk space for the step. Followers were checked
     /// earlier.
     pub(crate) async fn handle_load(&self, step: &LoadStep) -> Result<u64> {
-        check(self.node_id(), self.consensus.database().free_bytes(), step.disk_bytes())?;
-        self.consensus.load(step).await
+        check(self.replica.node_id(), self.consensus.database().free_bytes(), step.disk_bytes())?;
+        self.consensus.control.load(step).await
     }
 
     /// Checks that every reachable member has `bytes` of free disk space.
@@ -34,10 +59,10 @@ impl ClusterCore {
     /// # Errors
     /// `Busy` (`BUSY_DISK`) if one has not, because it would stop during the load.
     pub async fn check_free_space(&self, bytes: u64) -> Result<()> {
-        check(self.node_id(), self.consensus.database().free_bytes(), bytes)?;
-        let others = self.consensus.members().into_iter().filter(|m| m.node_id != self.node_id());
+        check(self.replica.node_id(), self.consensus.database().free_bytes(), bytes)?;
+        let others = self.consensus.membership.others();
         let asked = others.map(|m| async move {
-            let pong = self.ping(&self.consensus.address_of(&m), &m.node_id).await;
+            let pong = self.peers.ping_member(&m).await;
             let free = pong.map(|pong| pong.free_bytes).filter(|free| *free > 0);
             check(&m.node_id, free, bytes)
         });

@@ -2,11 +2,10 @@
 //! recovery from stuck commands.
 
 pub(super) mod backups;
-mod load;
+pub(super) mod load;
 pub(super) mod observer;
-pub(super) mod peers;
 pub(super) mod replica_check;
-mod shipper;
+pub(super) mod shipper;
 pub(super) mod status;
-mod void;
+pub(super) mod void;
 pub(super) mod watchdog;

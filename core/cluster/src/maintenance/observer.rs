@@ -1,25 +1,34 @@
 //! [`Observer`]: produces `Node::events` by comparing successive states of the node.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::env;
 use quorumlite_base::error::ErrorKind;
-use quorumlite_base::events::{Event, EventKind, EventStream};
+use quorumlite_base::events::{Event, EventKind, EventStream, Events};
+use quorumlite_base::metrics::Counters;
 use quorumlite_base::role::Role;
 use quorumlite_base::status::Halted;
+use quorumlite_base::sync::Mutex;
 use tracing::Instrument;
 
-use crate::ClusterCore;
+use crate::consensus::Consensus;
+use crate::peers::Peers;
+use crate::replica::Replica;
+
+/// The interval at which members are pinged.
+const INTERVAL: Duration = Duration::from_secs(5);
+/// Connections that close within this time trigger one poll.
+const DEBOUNCE: Duration = Duration::from_millis(50);
 
 /// A fallback only: components call [`Observer::observe`] after changes that Raft does not report.
 const MAX_WAIT: Duration = Duration::from_secs(3600);
 
 /// The state from which events are derived.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Observed {
+pub(crate) struct Observed {
     leader: Option<(String, u64)>,
     /// Ids, addresses and roles.
     members: Vec<(String, String, Role)>,
@@ -102,7 +111,36 @@ impl Observed {
     }
 }
 
-impl ClusterCore {
+/// Emits an event for each change in the state of the node or its cluster.
+pub struct Observer {
+    consensus: Arc<Consensus>,
+    peers: Arc<Peers>,
+    replica: Arc<Replica>,
+    events: Events,
+    counters: Arc<Counters>,
+    observed: Mutex<Observed>,
+    /// The first difference found between replicas. It is never cleared.
+    pub(super) divergence: Mutex<Option<String>>,
+}
+
+impl Observer {
+    pub(crate) fn new(
+        replica: &Arc<Replica>,
+        peers: &Arc<Peers>,
+        events: Events,
+        counters: Arc<Counters>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            consensus: replica.consensus.clone(),
+            peers: peers.clone(),
+            replica: replica.clone(),
+            events,
+            counters,
+            observed: Mutex::default(),
+            divergence: Mutex::default(),
+        })
+    }
+
     /// Emits events for all changes since the last call. Does no I/O.
     pub(crate) fn observe(&self) {
         // Holding the lock keeps the events in order.
@@ -119,17 +157,17 @@ impl ClusterCore {
     }
 
     fn capture(&self) -> Observed {
-        let answers = self.peers.answers();
+        let answers = self.peers.health();
         let silent = answers.into_iter().filter(|(_, answer)| answer.is_none());
         let failure = self.consensus.failure().filter(|e| e.kind() != ErrorKind::Closed);
-        let members = self.consensus.members().into_iter();
+        let members = self.consensus.membership.members().into_iter();
         Observed {
-            leader: self.consensus.leader_in_term(),
+            leader: self.consensus.leadership.leader_in_term(),
             members: members.map(|m| (m.node_id, m.info.address, m.role)).collect(),
             unreachable: silent.map(|(id, _)| id).collect(),
             stopped: failure.map(|e| e.message().to_owned()),
             halted: self.consensus.database().halted(),
-            divergence: self.replica_check.found().divergence,
+            divergence: self.divergence.lock().clone(),
         }
     }
 
@@ -143,17 +181,38 @@ impl ClusterCore {
 }
 
 /// Watches for leader and membership changes until the node stops.
-pub fn start(core: &Arc<ClusterCore>) {
-    let weak: Weak<ClusterCore> = Arc::downgrade(core);
-    let mut watch = core.consensus.watch_leader();
+pub(crate) fn start(observer: &Arc<Observer>) {
+    let weak = Arc::downgrade(observer);
+    let mut watch = observer.consensus.leadership.watch_leader();
     let task = async move {
-        while let Some(core) = weak.upgrade() {
-            core.observe();
-            if core.stopped().is_some() {
+        while let Some(observer) = weak.upgrade() {
+            observer.observe();
+            if observer.replica.stopped().is_some() {
                 return;
             }
-            drop(core);
+            drop(observer);
             watch.changed(env::now() + MAX_WAIT).await;
+        }
+    };
+    env::spawn(task.in_current_span());
+}
+
+/// Polls the other members until the node stops.
+pub(crate) fn start_polling(observer: &Arc<Observer>) {
+    let weak = Arc::downgrade(observer);
+    let wake = observer.peers.wake.clone();
+    let task = async move {
+        while let Some(observer) =
+            weak.upgrade().filter(|observer| observer.replica.stopped().is_none())
+        {
+            observer.peers.poll_all().await;
+            observer.observe();
+            observer.peers.compare_clocks();
+            drop(observer);
+            tokio::select! {
+                () = env::sleep(env::in_step(INTERVAL)) => {}
+                () = wake.notified() => env::sleep(DEBOUNCE).await,
+            }
         }
     };
     env::spawn(task.in_current_span());

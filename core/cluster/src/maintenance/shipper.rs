@@ -20,10 +20,9 @@ use quorumlite_sqlite::check_copy;
 use tokio::task::JoinHandle;
 use tracing::Instrument;
 
-use super::backups::{Backoff, Work};
-use crate::ClusterCore;
+use super::backups::{Backoff, BackupService, Work};
 use crate::archive::{Archive, Backups, Kind, Name, Point};
-use crate::consensus::integrity::startup_check::random_u64;
+use crate::random::random_u64;
 
 /// The maximum size of a segment, unless one entry is larger.
 const SEGMENT: usize = 4 << 20;
@@ -41,7 +40,7 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(30);
 /// The context of a leader's uploads between two resyncs.
 #[derive(Clone)]
 struct LeaderTerm {
-    core: Arc<ClusterCore>,
+    backups: Arc<BackupService>,
     archive: Arc<Archive>,
     options: Arc<Backups>,
     term: u64,
@@ -71,12 +70,12 @@ pub(super) struct Shipper {
 
 impl Shipper {
     pub(super) fn new(
-        core: Arc<ClusterCore>,
+        backups: Arc<BackupService>,
         archive: Arc<Archive>,
         options: Arc<Backups>,
     ) -> Shipper {
         Shipper {
-            leader: LeaderTerm { core, archive, options, term: 0, epoch: 0 },
+            leader: LeaderTerm { backups, archive, options, term: 0, epoch: 0 },
             tip: None,
             has_base: false,
             base: None,
@@ -88,23 +87,23 @@ impl Shipper {
 
     /// Runs until the node stops.
     pub(super) async fn run(mut self) {
-        let core = self.leader.core.clone();
+        let backups = self.leader.backups.clone();
         // Check only for failure: a closing node still makes a final upload.
-        while core.consensus.failure().is_none() {
-            let is_last = core.backups.closing.ended();
-            if !core.is_leader() {
-                core.consensus.keep_log_from(None);
-                self.logs.succeeded(&core);
-                self.bases.succeeded(&core);
+        while backups.consensus.failure().is_none() {
+            let is_last = backups.closing.ended();
+            if !backups.consensus.leadership.is_leader() {
+                backups.consensus.export.keep_log_from(None);
+                self.logs.succeeded(&backups);
+                self.bases.succeeded(&backups);
             } else if is_last || env::now() >= self.logs.until {
-                let led = core.backups.cancel.unless(self.lead()).await;
+                let led = backups.cancel.unless(self.lead()).await;
                 if let Some(upload) = self.upload.take() {
                     upload.cancel.close();
                 }
                 match led {
                     Ok(true) => return,
                     Ok(false) => continue,
-                    Err(e) => self.logs.failed(&core, &e),
+                    Err(e) => self.logs.failed(&backups, &e),
                 }
             }
             if is_last {
@@ -116,7 +115,7 @@ impl Shipper {
 
     /// Uploads until the next resync is due. Returns true if the node is closing.
     async fn lead(&mut self) -> Result<bool> {
-        let (core, options) = (self.leader.core.clone(), self.leader.options.clone());
+        let (backups, options) = (self.leader.backups.clone(), self.leader.options.clone());
         self.resync().await?;
         let (resynced, mut shipped) = (env::now(), None::<Instant>);
         let (mut checked, mut due) = (resynced, None::<Instant>);
@@ -125,10 +124,10 @@ impl Shipper {
             if options.is_continuous() { pause * SEGMENTS_PER_CHECK } else { RESYNC_INTERVAL };
         let pause = pause.min(options.interval).min(POLL_INTERVAL);
         while self.leader.is_current() {
-            let is_last = core.backups.closing.ended();
+            let is_last = backups.closing.ended();
             if self.upload.is_none() && env::now() >= self.bases.until && self.is_due().await? {
                 let is_late = env::since(*due.get_or_insert_with(env::now)) >= MAX_BASE_DELAY;
-                if is_last || is_late || !core.consensus.database().readers().is_held() {
+                if is_last || is_late || !backups.consensus.database().readers().is_held() {
                     due = None;
                     self.begin_base().await?;
                 }
@@ -136,10 +135,10 @@ impl Shipper {
             let is_time = shipped.is_none_or(|at| env::since(at) >= options.continuous);
             if is_last || (is_time && env::now() >= self.logs.until) {
                 shipped = Some(env::now());
-                match self.ship(core.consensus.database().applied_index()).await {
-                    Ok(()) => self.logs.succeeded(&core),
+                match self.ship(backups.consensus.database().applied_index()).await {
+                    Ok(()) => self.logs.succeeded(&backups),
                     // Do not abort a running base upload because a segment failed.
-                    Err(e) if self.upload.is_some() => self.logs.failed(&core, &e),
+                    Err(e) if self.upload.is_some() => self.logs.failed(&backups, &e),
                     Err(e) => return Err(e),
                 }
             }
@@ -174,16 +173,16 @@ impl Shipper {
             env::sleep(time).await;
             Ok(())
         };
-        _ = self.leader.core.backups.closing.unless(sleep).await;
+        _ = self.leader.backups.closing.unless(sleep).await;
     }
 
     async fn resync(&mut self) -> Result<()> {
-        let LeaderTerm { core, archive, options, .. } = self.leader.clone();
+        let LeaderTerm { backups, archive, options, .. } = self.leader.clone();
         if options.is_continuous() {
-            core.consensus.keep_log_from(Some(0));
+            backups.consensus.export.keep_log_from(Some(0));
         }
-        self.leader.term = core.consensus.term();
-        let catalog = archive.catalog(&core.cluster_id()).await?;
+        self.leader.term = backups.consensus.leadership.term();
+        let catalog = archive.catalog(&backups.replica.identity.cluster_hex()).await?;
         self.leader.confirm().await?;
         self.leader.epoch = catalog.next_epoch();
         let latest = catalog.latest();
@@ -194,7 +193,7 @@ impl Shipper {
             let end = last.name.to;
             let is_ours = self.tip == Some(end) || self.leader.point(end.index).await? == Some(end);
             if is_ours {
-                core.backups.reaches(end.index);
+                backups.reaches(end.index);
             }
             tip = (is_ours && options.is_continuous()).then_some(end);
             base = (is_ours || !options.is_continuous()).then(|| first.name.clone());
@@ -204,14 +203,14 @@ impl Shipper {
     }
 
     async fn is_due(&self) -> Result<bool> {
-        let LeaderTerm { core, options, .. } = &self.leader;
+        let LeaderTerm { backups, options, .. } = &self.leader;
         let Some(base) = &self.base else { return Ok(true) };
         // The absolute difference also handles a base dated in the future.
         let age = Duration::from_micros(self.leader.now().abs_diff(base.made().unwrap_or(0)));
         if age < options.interval || !options.only_if_changed {
             return Ok(age >= options.interval);
         }
-        let applied = core.consensus.database().applied_index();
+        let applied = backups.consensus.database().applied_index();
         let now = match self.tip {
             Some(tip) => Some(tip),
             None if applied == base.to.index => Some(base.to),
@@ -224,9 +223,9 @@ impl Shipper {
     /// Sends the log up to `last`, which is applied.
     async fn ship(&mut self, last: u64) -> Result<()> {
         while let Some(from) = self.tip.filter(|tip| tip.index < last) {
-            let (core, first) = (self.leader.core.clone(), from.index + 1);
+            let (backups, first) = (self.leader.backups.clone(), from.index + 1);
             let read = self.leader.run_blocking(move || {
-                let entries = core.consensus.to_ship(first, last, SEGMENT)?;
+                let entries = backups.consensus.export.to_ship(first, last, SEGMENT)?;
                 Ok((from.after(&entries), entries))
             });
             let (to, entries) = read.await?;
@@ -244,14 +243,14 @@ impl Shipper {
             }
             // A forced void can cancel an entry that an earlier leader already uploaded as applied.
             let voids = entries.iter().any(|entry| entry.voids());
-            let LeaderTerm { core, archive, options, .. } = &self.leader;
+            let LeaderTerm { backups, archive, options, .. } = &self.leader;
             let name = self.leader.name(Kind::Segment { from, is_early: !self.has_base }, to);
             archive.write_segment(&name, entries, options).await?;
             self.tip = Some(to);
             self.base.take_if(|_| voids);
-            core.consensus.keep_log_from(Some(to.index));
+            backups.consensus.export.keep_log_from(Some(to.index));
             if self.has_base {
-                core.backups.reaches(to.index);
+                backups.reaches(to.index);
             }
         }
         Ok(())
@@ -259,15 +258,18 @@ impl Shipper {
 
     /// Copies the database, ends a segment at the copy's index, and starts the upload.
     async fn begin_base(&mut self) -> Result<()> {
-        let core = self.leader.core.clone();
-        let cancel = Cancel::child([&core.backups.cancel]);
+        let backups = self.leader.backups.clone();
+        let cancel = Cancel::child([&backups.cancel]);
         if self.leader.options.is_continuous() && self.tip.is_none() {
-            core.consensus.keep_log_from(Some(core.consensus.database().applied_index()));
+            backups
+                .consensus
+                .export
+                .keep_log_from(Some(backups.consensus.database().applied_index()));
         }
         let (copy, index) = match self.leader.copy(&cancel).await {
             Ok(copied) => copied,
             Err(e) => {
-                self.bases.failed(&core, &e);
+                self.bases.failed(&backups, &e);
                 return Ok(());
             }
         };
@@ -286,7 +288,7 @@ impl Shipper {
         };
         let name = self.leader.name(Kind::Base { made }, to);
         let upload = self.leader.clone().upload(name.clone(), copy, cancel.clone());
-        let task = env::spawn_tracked(&core.backups.tasks, upload.in_current_span());
+        let task = env::spawn_tracked(&backups.tasks, upload.in_current_span());
         self.base = Some(name.clone());
         self.upload = Some(Upload { name, cancel, task });
         Ok(())
@@ -296,40 +298,45 @@ impl Shipper {
     async fn end_base(&mut self) {
         let Some(upload) = &mut self.upload else { return };
         let uploaded = (&mut upload.task).await.unwrap_or_else(|_| Err(task_failed()));
-        let (name, core) = (upload.name.clone(), self.leader.core.clone());
+        let (name, backups) = (upload.name.clone(), self.leader.backups.clone());
         self.upload = None;
         if let Err(e) = uploaded {
             self.base = None;
             self.tip.take_if(|_| !self.has_base);
-            return self.bases.failed(&core, &e);
+            return self.bases.failed(&backups, &e);
         }
         self.has_base = self.tip.is_some();
-        core.backups.reaches(self.tip.unwrap_or(name.to).index);
+        backups.reaches(self.tip.unwrap_or(name.to).index);
         let message = format!("the database at log index {} is backed up as {name}", name.to.index);
         tracing::info!(index = name.to.index, %name, "the database is backed up");
-        core.events.send(
-            Event::new(EventKind::BackupMade, message).about(core.node_id()).at(name.to.index),
+        backups.events.send(
+            Event::new(EventKind::BackupMade, message)
+                .about(backups.replica.node_id())
+                .at(name.to.index),
         );
         match self.leader.prune().await {
-            Ok(()) => self.bases.succeeded(&core),
-            Err(e) => self.bases.failed(&core, &e),
+            Ok(()) => self.bases.succeeded(&backups),
+            Err(e) => self.bases.failed(&backups, &e),
         }
     }
 }
 
 impl LeaderTerm {
     fn is_current(&self) -> bool {
-        let consensus = &self.core.consensus;
-        consensus.is_leader() && consensus.term() == self.term && consensus.failure().is_none()
+        let consensus = &self.backups.consensus;
+        consensus.leadership.is_leader()
+            && consensus.leadership.term() == self.term
+            && consensus.failure().is_none()
     }
 
     /// Confirms that this node still leads in this term and has applied everything that earlier
     /// leaders uploaded.
     async fn confirm(&self) -> Result<()> {
-        let consensus = &self.core.consensus;
+        let consensus = &self.backups.consensus;
         let confirmed = env::timeout(CONFIRM_TIMEOUT, async {
-            let index = consensus.read_index().await?;
-            let applied = consensus.applied().wait_for(|applied| *applied >= index).await.is_ok();
+            let index = consensus.reads.read_index().await?;
+            let applied =
+                consensus.apply.applied().wait_for(|applied| *applied >= index).await.is_ok();
             Ok::<_, Error>(applied && self.is_current())
         });
         if confirmed.await.unwrap_or(Ok(false))? {
@@ -340,12 +347,12 @@ impl LeaderTerm {
     }
 
     fn now(&self) -> u64 {
-        let recorded = self.core.consensus.database().applied().timestamp_us;
-        self.core.consensus.clock().stamp_us(recorded).max(0).cast_unsigned()
+        let recorded = self.backups.consensus.database().applied().timestamp_us;
+        self.backups.consensus.clock().stamp_us(recorded).max(0).cast_unsigned()
     }
 
     fn name(&self, kind: Kind, to: Point) -> Name {
-        Name { cluster: self.core.cluster_id(), epoch: self.epoch, kind, to }
+        Name { cluster: self.backups.replica.identity.cluster_hex(), epoch: self.epoch, kind, to }
     }
 
     /// Runs `work` on the blocking pool. Shutdown waits for it even if this future is dropped.
@@ -353,21 +360,23 @@ impl LeaderTerm {
         &self,
         work: impl FnOnce() -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let kept = self.core.backups.tasks.token();
+        let kept = self.backups.tasks.token();
         let done = blocking::run(move || (work(), kept)).await;
         done.map_or_else(|_| Err(task_failed()), |(done, _)| done)
     }
 
     /// The point at `index`, or `None` if that entry is unapplied or purged.
     async fn point(&self, index: u64) -> Result<Option<Point>> {
-        let core = self.core.clone();
+        let backups = self.backups.clone();
         self.run_blocking(move || {
-            if index > core.consensus.database().applied_index() {
+            if index > backups.consensus.database().applied_index() {
                 return Ok(None);
             }
             let mut entries = Vec::new();
             for at in (0..=index).rev() {
-                let Some(entry) = core.consensus.to_ship(at, at, 0)?.pop() else { return Ok(None) };
+                let Some(entry) = backups.consensus.export.to_ship(at, at, 0)?.pop() else {
+                    return Ok(None);
+                };
                 let is_first = entry.time().is_some();
                 entries.push(entry);
                 if is_first {
@@ -381,8 +390,9 @@ impl LeaderTerm {
     }
 
     async fn copy(&self, cancel: &Cancel) -> Result<(TempCopy, u64)> {
-        let folder = self.core.staging_dir()?.join(format!("{:016x}", random_u64()?));
-        let (database, cancel) = (self.core.consensus.database().clone(), cancel.clone());
+        let folder =
+            self.backups.replica.identity.staging_dir()?.join(format!("{:016x}", random_u64()?));
+        let (database, cancel) = (self.backups.consensus.database().clone(), cancel.clone());
         self.run_blocking(move || {
             files::create_dir_all(&folder).map_err(|e| backup_failed("create", &folder, e))?;
             let copy = TempCopy(folder);
@@ -414,7 +424,7 @@ impl LeaderTerm {
         if !self.options.timestamped {
             return Ok(());
         }
-        let catalog = self.archive.catalog(&self.core.cluster_id()).await?;
+        let catalog = self.archive.catalog(&self.backups.replica.identity.cluster_hex()).await?;
         let surplus = catalog.surplus(self.options.keep as usize);
         if surplus.is_empty() {
             return Ok(());
@@ -447,4 +457,30 @@ pub(super) fn task_failed() -> Error {
     let message =
         "a backup task failed unexpectedly: check the credentials and the options of the store";
     Error::new(ErrorKind::Unavailable, "BACKUP_FAILED", message)
+}
+
+/// Starts the task of one node; it ends with [`BackupService::stop`].
+pub(crate) fn start(backups: &Arc<BackupService>, prepared: Option<(Archive, Backups)>) {
+    let Some((archive, options)) = prepared else { return };
+    let (backups, archive, options) = (backups.clone(), Arc::new(archive), Arc::new(options));
+    let tasks = backups.tasks.clone();
+    let task = async move {
+        let mut panics = Backoff::new(Work::Log);
+        // A panic in the store's client must not stop backups silently.
+        loop {
+            let shipper = Shipper::new(backups.clone(), archive.clone(), options.clone());
+            if env::spawn_tracked(&backups.tasks, shipper.run().in_current_span()).await.is_ok() {
+                return;
+            }
+            panics.failed(&backups, &task_failed());
+            let pause = async {
+                env::sleep_until(panics.until).await;
+                Ok(())
+            };
+            if backups.closing.unless(pause).await.is_err() {
+                return;
+            }
+        }
+    };
+    env::spawn_tracked(&tasks, task.in_current_span());
 }

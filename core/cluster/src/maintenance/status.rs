@@ -1,23 +1,62 @@
 //! [`Reporter`]: status and metrics, collected without network or disk I/O.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorumlite_base::env;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::ErrorKind;
-use quorumlite_base::metrics::{Counted, figures, text};
+use quorumlite_base::metrics::{Counted, Counters, Recorded, figures, text};
 use quorumlite_base::role::Role;
 use quorumlite_base::status::{Member, Status, VERSION};
+use quorumlite_base::sync::Mutex;
 use quorumlite_transport::Local;
 use tracing::Instrument;
 
-use crate::ClusterCore;
+use super::backups::BackupService;
+use super::observer::Observer;
+use super::replica_check::ReplicaCheck;
+use crate::consensus::Consensus;
+use crate::peers::Peers;
+use crate::replica::Replica;
 
 /// The interval of updates to the application's metrics recorder.
 const RECORD_INTERVAL: Duration = Duration::from_secs(2);
 
-impl ClusterCore {
+/// Collects the node's status and metrics.
+pub struct Reporter {
+    consensus: Arc<Consensus>,
+    peers: Arc<Peers>,
+    observer: Arc<Observer>,
+    replica_check: Arc<ReplicaCheck>,
+    backups: Arc<BackupService>,
+    replica: Arc<Replica>,
+    counters: Arc<Counters>,
+    recorded: Mutex<Recorded>,
+}
+
+impl Reporter {
+    pub(crate) fn new(
+        replica: &Arc<Replica>,
+        peers: &Arc<Peers>,
+        observer: &Arc<Observer>,
+        replica_check: &Arc<ReplicaCheck>,
+        backups: &Arc<BackupService>,
+        counters: Arc<Counters>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            consensus: replica.consensus.clone(),
+            peers: peers.clone(),
+            observer: observer.clone(),
+            replica_check: replica_check.clone(),
+            backups: backups.clone(),
+            replica: replica.clone(),
+            counters,
+            recorded: Mutex::default(),
+        })
+    }
+
     /// See `Node::status`.
     pub fn status(&self) -> Status {
         let raft = self.consensus.status();
@@ -26,14 +65,13 @@ impl ClusterCore {
         // An applied entry is committed, whatever Raft has reported so far.
         let commit_index = raft.commit_index.max(applied_index);
         let members = self.known_members();
-        let role = members.iter().find(|m| m.node_id == self.node_id()).map(|m| m.role);
-        let build = self.build();
-        let found = self.replica_check.found();
+        let role = members.iter().find(|m| m.node_id == self.replica.node_id()).map(|m| m.role);
+        let build = self.replica.identity.build();
         let (running_reads, waiting_reads) = database.readers().load();
         let (backup_index, backup_error) = self.backups.status();
         Status {
-            node_id: self.node_id().to_owned(),
-            cluster_id: self.cluster_id(),
+            node_id: self.replica.node_id().to_owned(),
+            cluster_id: self.replica.identity.cluster_hex(),
             role: role.unwrap_or(Role::Learner),
             state: raft.state,
             leader_id: raft.leader,
@@ -45,13 +83,13 @@ impl ClusterCore {
             durable_index: database.durable().map_or(0, |p| p.index),
             purged_index: raft.purged_index,
             log_bytes: self.consensus.log_bytes(),
-            waiting_proposals: self.consensus.waiting_proposals(),
+            waiting_proposals: self.consensus.proposer.waiting() as u64,
             waiting_entries: commit_index - applied_index,
             running_reads,
             waiting_reads,
-            address: self.address().map(str::to_owned),
-            checked_index: found.checked_index,
-            divergence: found.divergence,
+            address: self.replica.address().map(str::to_owned),
+            checked_index: self.replica_check.checked_index.load(Ordering::Acquire),
+            divergence: self.observer.divergence.lock().clone(),
             last_refusal: self.last_refusal(),
             clock_warning: self.consensus.clock_warning(),
             backup_index,
@@ -62,20 +100,20 @@ impl ClusterCore {
             cluster_feature_version: build.level,
             fingerprint: build.fingerprint,
             halted: database.halted(),
-            snapshot: self.consensus.snapshot_progress(),
-            voters: self.consensus.voter_policy().map(|policy| policy.voters),
+            snapshot: self.consensus.service.snapshot_progress(),
+            voters: self.consensus.membership.voter_policy().map(|policy| policy.voters),
             members,
         }
     }
 
     /// All members, with their last ping responses.
     pub(crate) fn known_members(&self) -> Vec<Member> {
-        let answers = self.peers.answers();
-        let lags = self.consensus.lags();
+        let answers = self.peers.health();
+        let lags = self.consensus.leadership.lags();
         let mut snapshots = self.consensus.transfers().in_progress();
         let applied_index = self.consensus.database().applied_index();
-        let known = self.consensus.members().into_iter().map(|m| {
-            let me = m.node_id == self.node_id();
+        let known = self.consensus.membership.members().into_iter().map(|m| {
+            let me = m.node_id == self.replica.node_id();
             let asked = answers.get(&m.node_id);
             let answer = asked.and_then(Option::as_ref);
             Member {
@@ -105,18 +143,19 @@ impl ClusterCore {
     /// Why writes, and reads that need the leader, fail on this node now, and what to do about it.
     fn not_serving(&self) -> Option<String> {
         let why = self
+            .replica
             .stopped()
-            .or_else(|| self.removed())
-            .or_else(|| self.check_not_claimed().err())
+            .or_else(|| self.replica.removed())
+            .or_else(|| self.replica.check_not_claimed().err())
             .or_else(|| self.consensus.database().halted().map(|halted| halted.error()));
         if let Some(why) = why {
             return Some(why.message().to_owned());
         }
-        if self.consensus.leader().is_some() {
+        if self.consensus.leadership.leader().is_some() {
             return None;
         }
-        let mut text = self.no_leader().message().to_owned();
-        let answers = self.peers.answers();
+        let mut text = self.replica.no_leader().message().to_owned();
+        let answers = self.peers.health();
         let silent: Vec<_> =
             answers.iter().filter(|(_, a)| a.is_none()).map(|(id, _)| &**id).collect();
         if !silent.is_empty() {
@@ -126,7 +165,7 @@ impl ClusterCore {
     }
 
     fn counted(&self) -> Counted<'_> {
-        let traffic = self.identity.traffic();
+        let traffic = self.replica.identity.traffic();
         let transfers = self.consensus.transfers();
         Counted {
             counters: &self.counters,
@@ -148,16 +187,29 @@ impl ClusterCore {
         let mut recorded = self.recorded.lock();
         let figures = figures(&self.status(), &self.counted());
         // Check under the lock, so that a late update cannot overwrite the final one.
-        if self.stopped().is_none_or(|e| e.kind() != ErrorKind::Closed) {
+        if self.replica.stopped().is_none_or(|e| e.kind() != ErrorKind::Closed) {
             recorded.tell(&figures);
         }
+    }
+
+    /// The last peer that was rejected, and why.
+    pub fn last_refusal(&self) -> Option<String> {
+        let (peer, why, _) = self.replica.server.as_ref()?.last_refusal()?;
+        Some(format!("{peer}: {why}"))
+    }
+
+    /// Pings all members and returns their state.
+    pub async fn ping_members(&self) -> Vec<Member> {
+        self.peers.poll_all().await;
+        self.observer.observe();
+        self.known_members()
     }
 }
 
 /// How long closing waits for the application's recorder.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl ClusterCore {
+impl Reporter {
     /// Sends the final update. The recorder is application code, so it must not be able to block
     /// shutdown.
     pub(crate) async fn record_end(&self) {
@@ -187,16 +239,16 @@ impl ClusterCore {
 }
 
 /// Updates the application's recorder, if there is one, until the node stops.
-pub fn start(core: &Arc<ClusterCore>) {
-    if !core.recorded.lock().begin(core.node_id()) {
+pub(crate) fn start(reporter: &Arc<Reporter>) {
+    if !reporter.recorded.lock().begin(reporter.replica.node_id()) {
         return;
     }
-    let weak: Weak<ClusterCore> = Arc::downgrade(core);
+    let weak = Arc::downgrade(reporter);
     let task = async move {
-        while let Some(core) = weak.upgrade() {
-            let stopped = core.stopped().is_some();
+        while let Some(reporter) = weak.upgrade() {
+            let stopped = reporter.replica.stopped().is_some();
             // The recorder may block or panic.
-            if let Err(e) = blocking::run(move || core.record_metrics()).await {
+            if let Err(e) = blocking::run(move || reporter.record_metrics()).await {
                 tracing::warn!(error = %e, "the recorder of metrics failed");
             }
             if stopped {

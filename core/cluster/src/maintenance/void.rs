@@ -1,16 +1,24 @@
 //! [`ApplyRecovery`]: voids a command that no node can apply, and moves leadership away from a
 //! halted node.
 
-use std::time::Instant;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::role::Role;
+use quorumlite_transport::Lane;
 
-use crate::ClusterCore;
-use crate::consensus::codec;
-use crate::proto::{self, Method};
-use crate::routing::leader::remaining_ms;
+use super::observer::Observer;
+use crate::consensus::{Consensus, MemberEntry, codec};
+use crate::peers::Peers;
+use crate::proto;
+use crate::proto::Method;
+use crate::replica::Replica;
+use crate::routing::deadline::remaining_ms;
+use crate::routing::leader::Router;
+
+/// How long a member may take to answer.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A member's apply progress.
 struct MemberProgress {
@@ -19,12 +27,38 @@ struct MemberProgress {
     halted_index: u64,
 }
 
-impl ClusterCore {
+/// Voids or retries commands that block the apply thread, and resets the command clock.
+pub struct ApplyRecovery {
+    pub(super) consensus: Arc<Consensus>,
+    pub(super) peers: Arc<Peers>,
+    pub(super) router: Arc<Router>,
+    pub(super) observer: Arc<Observer>,
+    pub(super) replica: Arc<Replica>,
+}
+
+impl ApplyRecovery {
+    pub(crate) fn new(
+        replica: &Arc<Replica>,
+        peers: &Arc<Peers>,
+        router: &Arc<Router>,
+        observer: &Arc<Observer>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            consensus: replica.consensus.clone(),
+            peers: peers.clone(),
+            router: router.clone(),
+            observer: observer.clone(),
+            replica: replica.clone(),
+        })
+    }
+
     /// Asks the leader to void the commands at log index `index`; returns the index of the decision.
     pub async fn void_on_leader(&self, index: u64, force: bool, deadline: Instant) -> Result<u64> {
         let request = proto::VoidRequest { index, force, timeout_ms: remaining_ms(deadline) };
         let local = || self.handle_void(index, force);
-        self.member_change(deadline, Method::VoidCommand, codec::encode(&request), local).await
+        self.router
+            .member_change(deadline, Method::VoidCommand, codec::encode(&request), local)
+            .await
     }
 
     /// Voids the commands at log index `index` on this node, which must lead.
@@ -34,7 +68,7 @@ impl ClusterCore {
     pub(crate) async fn handle_void(&self, index: u64, force: bool) -> Result<u64> {
         // Confirm leadership even for a no-op. Use a read index, because a barrier entry would
         // queue behind the stuck command.
-        let barrier = self.consensus.read_index().await?;
+        let barrier = self.consensus.reads.read_index().await?;
         let database = self.consensus.database();
         if database.voided().contains(&index) {
             return Ok(barrier);
@@ -45,23 +79,23 @@ impl ClusterCore {
             )));
         }
         if database.applied_index() >= index {
-            let me = self.node_id();
+            let me = self.replica.node_id();
             return Err(refused(format!(
                 "{me}, which leads, has applied the entry at log index {index}: there is nothing to \
                  take back. A member that cannot apply it should be removed and join again with an \
                  empty directory, or retry_apply()"
             )));
         }
-        if self.consensus.commands_at(index)?.unwrap_or(0) == 0 {
+        if self.consensus.control.commands_at(index)?.unwrap_or(0) == 0 {
             return Err(refused(format!("the entry at log index {index} holds no command")));
         }
-        if !force && self.consensus.applying() == Some(index) {
+        if !force && self.consensus.apply.applying() == Some(index) {
             return self.void_running(index).await.map_err(refused);
         }
         if !force {
             self.check_nobody_applied(index).await?;
         }
-        self.consensus.void_command(index).await
+        self.consensus.control.void_command(index).await
     }
 
     async fn check_nobody_applied(&self, index: u64) -> Result<()> {
@@ -86,9 +120,9 @@ impl ClusterCore {
 
     /// What the other members that answer have applied.
     async fn member_progress(&self) -> Vec<MemberProgress> {
-        let others = self.consensus.members().into_iter().filter(|m| m.node_id != self.node_id());
+        let others = self.consensus.membership.others();
         let asked = others.map(|m| async move {
-            let pong = self.ping(&m.info.address, &m.node_id).await?;
+            let pong = self.peers.ping(&m.info.address, &m.node_id).await?;
             Some(MemberProgress {
                 node_id: m.node_id,
                 applied_index: pong.applied_index,
@@ -100,35 +134,31 @@ impl ClusterCore {
 
     /// Retries the halted entry on this node.
     pub async fn retry_apply(&self, deadline: Instant) -> Result<()> {
-        if let Some(e) = self.stopped() {
-            return Err(e);
-        }
+        self.replica.check_running()?;
         let Some(halted) = self.consensus.database().halted() else { return Ok(()) };
-        env::timeout_at(deadline, self.consensus.retry_apply()).await.unwrap_or_else(|_| {
-            Err(Error::new(
-                ErrorKind::Timeout,
-                "TIMEOUT",
-                "deferred entries are still being applied: status() shows the progress",
-            ))
-        })?;
+        env::timeout_at(deadline, self.consensus.apply.retry_apply()).await.unwrap_or_else(
+            |_| {
+                Err(Error::new(
+                    ErrorKind::Timeout,
+                    "TIMEOUT",
+                    "deferred entries are still being applied: status() shows the progress",
+                ))
+            },
+        )?;
         // Right after opening Raft may not have handed the entry over yet.
-        self.wait_applied(halted.index, deadline).await?;
-        self.observe();
+        self.replica.wait_applied(halted.index, deadline).await?;
+        self.observer.observe();
         Ok(())
     }
 
     /// Hands the leadership to a voter that has applied what this node has not.
     pub(super) async fn transfer_if_halted(&self) {
-        let Some(halted) = self.consensus.database().halted().filter(|_| self.is_leader()) else {
+        let Some(halted) =
+            self.consensus.database().halted().filter(|_| self.consensus.leadership.is_leader())
+        else {
             return;
         };
-        let voters: Vec<_> = self
-            .consensus
-            .members()
-            .into_iter()
-            .filter(|m| m.role == Role::Voter)
-            .map(|m| m.node_id)
-            .collect();
+        let voters: Vec<_> = self.consensus.membership.voter_ids();
         let able = self
             .member_progress()
             .await
@@ -136,10 +166,87 @@ impl ClusterCore {
             .filter(|m| m.applied_index >= halted.index && voters.contains(&m.node_id))
             .max_by_key(|m| m.applied_index);
         if let Some(to) = able
-            && let Err(e) = self.consensus.transfer_leadership(&to.node_id).await
+            && let Err(e) = self.consensus.leadership.transfer_leadership(&to.node_id).await
         {
             tracing::debug!(error = %e, "a leader that has halted did not hand over");
         }
+    }
+
+    /// Waits until the entry at `index`, which voids the entry at `voided`, is applied. A node that
+    /// halted at `voided` resumes when it receives the decision.
+    pub async fn wait_voided(&self, voided: u64, index: u64, deadline: Instant) -> Result<()> {
+        self.replica.check_halted_before(voided)?;
+        self.replica.reach_index(index, deadline).await?;
+        self.observer.observe();
+        Ok(())
+    }
+
+    /// Resets command time to the leader's clock.
+    pub async fn reset_clock_on_leader(&self, deadline: Instant) -> Result<u64> {
+        let request = proto::BarrierRequest { timeout_ms: remaining_ms(deadline) };
+        let local = || self.consensus.control.reset_clock();
+        self.router
+            .member_change(deadline, Method::ResetClock, codec::encode(&request), local)
+            .await
+    }
+
+    /// Voids the entry `index` that this leader is applying, unless another node may have applied
+    /// it. Returns the index of the decision.
+    ///
+    /// # Errors
+    /// The reason why it was not voided.
+    pub(super) async fn void_running(&self, index: u64) -> Result<u64, String> {
+        let others = self.check_voidable(index).await?;
+        let hold = self.consensus.control.hold(index).ok_or("this node does not lead any more")?;
+        if !self.consensus.database().hold(hold) {
+            return Err(format!("{} may have applied it", self.replica.node_id()));
+        }
+        let request = proto::HoldRequest { index, term: hold.term, after: hold.after };
+        let asked = others.iter().map(|member| self.is_held_by(member, request));
+        let held = futures_util::future::join_all(asked).await.into_iter().all(|held| held);
+        // A member that joined meanwhile was not asked.
+        let voids = held && self.consensus.control.is_unanswered(index);
+        let decided = self.consensus.control.decide(hold, voids).await;
+        match voids {
+            true => decided.ok_or_else(|| "the decision is not applied yet".to_owned()),
+            false => Err("a member may have applied it".to_owned()),
+        }
+    }
+
+    /// The members that must agree. An unreachable member is exempt if its log ends before `index`.
+    pub(super) async fn check_voidable(&self, index: u64) -> Result<Vec<MemberEntry>, String> {
+        if !self.consensus.control.is_unanswered(index) {
+            return Err("the membership has changed since it was written".to_owned());
+        }
+        let mut asked = Vec::new();
+        for member in self.consensus.membership.members() {
+            if member.node_id == self.replica.node_id() {
+                continue;
+            }
+            let pong = self.peers.ping_member(&member).await;
+            match pong {
+                None if self.consensus.control.is_behind(&member.node_id, index) => {}
+                None => return Err(format!("{} does not answer", member.node_id)),
+                Some(pong) if pong.applied_index >= index => {
+                    return Err(format!("{} has applied it", member.node_id));
+                }
+                Some(_) => asked.push(member),
+            }
+        }
+        Ok(asked)
+    }
+
+    async fn is_held_by(&self, member: &MemberEntry, request: proto::HoldRequest) -> bool {
+        let address = self.consensus.membership.address_of(member);
+        let (method, body) = (Method::Hold as u32, codec::encode(&request));
+        let id = Some(member.node_id.as_str());
+        let answer = self
+            .replica
+            .client
+            .call(&address, id, Lane::Control, method, body, REQUEST_TIMEOUT)
+            .await;
+        let answer = answer.ok().and_then(|body| codec::decode(body, "the answer to a hold").ok());
+        answer.is_some_and(|answer: proto::HoldResponse| answer.held)
     }
 }
 

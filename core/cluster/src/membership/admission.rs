@@ -4,7 +4,7 @@
 //! with another directory only if it names that directory, and a node is admitted only while it
 //! responds.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorumlite_base::env::Mistake;
 use quorumlite_base::error::{Error, ErrorKind, Result};
@@ -12,15 +12,16 @@ use quorumlite_base::role::Role;
 use quorumlite_transport::Local;
 
 use super::levels::no_level_yet;
-use super::members::belongs_to;
-use crate::consensus::member::{directory_from_proto, directory_to_proto};
-use crate::consensus::{CurrentMembership, MemberChange, MemberEntry, MemberInfo};
-use crate::{ClusterCore, proto};
+use super::service::{MembershipService, belongs_to, has_voter_slot};
+use crate::consensus::codec::{directory_from_proto, directory_to_proto};
+use crate::consensus::{CurrentMembership, MemberChange, MemberEntry, MemberInfo, codec};
+use crate::proto;
+use crate::proto::Method;
 
 /// The timeout for reaching a joining node, including connection setup.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
-impl ClusterCore {
+impl MembershipService {
     /// Executes a join on this node, which must lead: see [`proto::JoinRequest`]. Others may join and leave
     /// while this one catches up.
     ///
@@ -33,8 +34,8 @@ impl ClusterCore {
         request: &proto::JoinRequest,
     ) -> Result<proto::MemberResponse> {
         // Confirm leadership even for a no-op.
-        let mut index = self.consensus.log_barrier().await?;
-        if self.identity.level() == 0 {
+        let mut index = self.consensus.control.log_barrier().await?;
+        if self.replica.identity.level() == 0 {
             return Err(no_level_yet());
         }
         if request.prepare {
@@ -43,7 +44,7 @@ impl ClusterCore {
         let id = &request.node_id;
         let (mut was_member, mut stored) = (false, false);
         loop {
-            let seen = self.consensus.current_membership().await?;
+            let seen = self.consensus.membership.current_membership().await?;
             let present = seen.find(id);
             if present.is_none() && (was_member || request.only_members) {
                 return Err(removed(id));
@@ -58,7 +59,9 @@ impl ClusterCore {
             let Some(member) = present.filter(|member| member.info == info) else {
                 self.refuse_if_elsewhere(request, &seen).await?;
                 let change = MemberChange::Set(id.clone(), info);
-                if let Some(at) = self.consensus.change_members(&seen, vec![change]).await? {
+                if let Some(at) =
+                    self.consensus.membership.change_members(&seen, vec![change]).await?
+                {
                     (index, was_member) = (at, true);
                 }
                 continue;
@@ -71,10 +74,10 @@ impl ClusterCore {
                 _ if info.joining && !has_voter_slot(&seen) => vec![update(false)],
                 (Role::Voter, Role::Learner) if info.joining => {
                     if !stored {
-                        self.consensus.wait_until_stored(&seen, id, index).await?;
+                        self.consensus.membership.wait_until_stored(&seen, id, index).await?;
                         stored = true;
                         // Leadership may have changed during the wait.
-                        self.consensus.check_leader()?;
+                        self.consensus.leadership.check_leader()?;
                         continue;
                     }
                     vec![update(false), MemberChange::Promote(id.clone())]
@@ -88,7 +91,7 @@ impl ClusterCore {
                 _ if seen.is_joint() => Vec::new(),
                 _ => return Ok(proto::MemberResponse { index, listed: None }),
             };
-            if let Some(at) = self.consensus.change_members(&seen, changes).await? {
+            if let Some(at) = self.consensus.membership.change_members(&seen, changes).await? {
                 return Ok(proto::MemberResponse { index: at, listed: None });
             }
         }
@@ -102,7 +105,7 @@ impl ClusterCore {
         mut index: u64,
     ) -> Result<proto::MemberResponse> {
         loop {
-            let seen = self.consensus.current_membership().await?;
+            let seen = self.consensus.membership.current_membership().await?;
             let listed = seen.find(&request.node_id);
             let directory = |member: &MemberEntry| directory_to_proto(member.info.directory);
             let is_replaced = |member: &MemberEntry| {
@@ -121,7 +124,7 @@ impl ClusterCore {
                 return Ok(proto::MemberResponse { index, listed });
             }
             let change = MemberChange::Remove(request.node_id.clone());
-            if let Some(at) = self.consensus.change_members(&seen, vec![change]).await? {
+            if let Some(at) = self.consensus.membership.change_members(&seen, vec![change]).await? {
                 index = at;
             }
         }
@@ -134,13 +137,14 @@ impl ClusterCore {
         request: &proto::JoinRequest,
         seen: &CurrentMembership,
     ) -> Result<()> {
-        let me = (request.node_id == self.node_id()).then(|| self.request_ids.instance());
+        let me =
+            (request.node_id == self.replica.node_id()).then(|| self.replica.identity.instance());
         if let Some(member) = seen.find(&request.node_id) {
             let instance = match &me {
                 Some(mine) => Some(mine.clone()),
                 None if member.info.address == request.address => None,
                 None => {
-                    let pong = self.ping(&member.info.address, &member.node_id).await;
+                    let pong = self.peers.ping(&member.info.address, &member.node_id).await;
                     pong.map(|pong| pong.instance)
                 }
             };
@@ -151,7 +155,7 @@ impl ClusterCore {
         if me.is_some() {
             return Ok(());
         }
-        match self.try_ping(&request.address, &request.node_id, CONNECT_TIMEOUT).await {
+        match self.peers.try_ping(&request.address, &request.node_id, CONNECT_TIMEOUT).await {
             Ok(pong) if pong.instance == request.instance => return Ok(()),
             // It says which of the two must be upgraded.
             Err(e) if e.code() == "FORBIDDEN_VERSION" => return Err(e),
@@ -163,7 +167,7 @@ impl ClusterCore {
             format!(
                 "the leader, {:?}, does not reach {:?} at {}: is that the address at which others reach it \
                  (advertise), and does no firewall stand between?",
-                self.node_id(),
+                self.replica.node_id(),
                 request.node_id,
                 request.address
             ),
@@ -205,6 +209,16 @@ impl ClusterCore {
             ..MemberInfo::default()
         })
     }
+
+    /// Asks the leader to execute a join; returns the index at which it took effect.
+    pub async fn join_on_leader(
+        &self,
+        request: proto::JoinRequest,
+        deadline: Instant,
+    ) -> Result<proto::MemberResponse> {
+        let local = || self.handle_join(&request);
+        self.router.call_leader(deadline, Method::Join, codec::encode(&request), local).await
+    }
 }
 
 /// A member's metadata after it reopens. A role set by a call persists until the `role` option
@@ -236,11 +250,6 @@ fn updated(member: &MemberEntry, request: &proto::JoinRequest) -> Result<MemberI
 
 fn role(request: &proto::JoinRequest) -> Role {
     if request.learner { Role::Learner } else { Role::Voter }
-}
-
-/// Whether one more member may vote.
-pub(super) fn has_voter_slot(seen: &CurrentMembership) -> bool {
-    seen.voter_policy().is_none_or(|policy| seen.voters() < policy.voters as usize)
 }
 
 fn removed(node_id: &str) -> Error {

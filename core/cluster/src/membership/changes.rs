@@ -10,14 +10,14 @@ use quorumlite_base::error::{Error, Result};
 use quorumlite_base::role::Role;
 use quorumlite_base::voter_policy::VoterPolicy;
 
-use super::admission::has_voter_slot;
-use crate::ClusterCore;
-use crate::consensus::member::{directory_to_proto, policy_from_proto, policy_to_proto};
+use super::service::{MembershipService, has_voter_slot, unknown_member};
+use crate::consensus::codec::{directory_to_proto, policy_from_proto, policy_to_proto};
 use crate::consensus::{CurrentMembership, MemberChange, MemberEntry, MemberInfo, codec};
-use crate::proto::{self, Method};
-use crate::routing::leader::remaining_ms;
+use crate::proto;
+use crate::proto::Method;
+use crate::routing::deadline::remaining_ms;
 
-impl ClusterCore {
+impl MembershipService {
     /// Asks the leader to execute `method` (`Promote`, `Demote` or `RemoveMember`) for a member; returns the log
     /// index at which it was done.
     ///
@@ -40,24 +40,25 @@ impl ClusterCore {
 
     /// Asks the leader to remove this node, where it is a member.
     pub async fn leave(&self, force: bool, deadline: Instant) -> Result<()> {
-        if self.removed().is_some() {
+        if self.replica.removed().is_some() {
             return Ok(());
         }
         let members = match self.members_on_leader(deadline).await {
-            Err(_) if self.removed().is_some() => return Ok(()),
+            Err(_) if self.replica.removed().is_some() => return Ok(()),
             members => members?,
         };
         let mine = Some(self.consensus.directory_id());
         let is_me = |m: &&MemberEntry| {
-            m.node_id == self.node_id() && (m.info.directory.is_none() || m.info.directory == mine)
+            m.node_id == self.replica.node_id()
+                && (m.info.directory.is_none() || m.info.directory == mine)
         };
         if let Some(me) = members.iter().find(is_me) {
             let left = self.change_listed(Method::RemoveMember, me, force, deadline).await;
             // The node may learn of its removal before the response arrives.
-            if left.is_err() && self.removed().is_some() {
+            if left.is_err() && self.replica.removed().is_some() {
                 return Ok(());
             }
-            self.left_at(left?);
+            self.replica.left_at(left?);
         }
         Ok(())
     }
@@ -76,7 +77,7 @@ impl ClusterCore {
             force,
         };
         let local = || self.handle_change(method, &request);
-        self.member_change(deadline, method, codec::encode(&request), local).await
+        self.router.member_change(deadline, method, codec::encode(&request), local).await
     }
 
     /// The members as the leader lists them.
@@ -84,28 +85,28 @@ impl ClusterCore {
         let request = proto::BarrierRequest { timeout_ms: remaining_ms(deadline) };
         let body = codec::encode(&request);
         let local = || self.list_members();
-        let listed = self.call_leader(deadline, Method::ListMembers, body, local).await?;
+        let listed = self.router.call_leader(deadline, Method::ListMembers, body, local).await?;
         codec::members_from_proto(listed)
     }
 
     /// All members, on this node, which must lead.
     pub(crate) async fn list_members(&self) -> Result<proto::Membership> {
-        self.consensus.read_index().await?;
-        Ok(self.consensus.current_membership().await?.to_proto())
+        self.consensus.reads.read_index().await?;
+        Ok(self.consensus.membership.current_membership().await?.to_proto())
     }
 
-    /// Executes a change on this node, which must lead: see [`ClusterCore::change_member`].
+    /// Executes a change on this node, which must lead: see [`MembershipService::change_member`].
     pub async fn handle_change(
         &self,
         method: Method,
         request: &proto::MemberRequest,
     ) -> Result<u64> {
         // Confirm leadership even for a no-op.
-        let index = self.consensus.log_barrier().await?;
+        let index = self.consensus.control.log_barrier().await?;
         let id = &request.node_id;
         let mut stored = false;
         loop {
-            let seen = self.consensus.current_membership().await?;
+            let seen = self.consensus.membership.current_membership().await?;
             let is_target =
                 |m: &MemberEntry| directory_to_proto(m.info.directory) == request.directory;
             let Some(member) = seen.find(id).filter(is_target) else {
@@ -126,11 +127,11 @@ impl ClusterCore {
                 Method::Promote if votes => vec![update(Role::Voter)],
                 Method::Promote if !stored => {
                     check_voter_slot(&seen)?;
-                    if !self.answers(&member).await {
+                    if !self.peers.is_reachable(&member).await {
                         return Err(unreachable_learner(id));
                     }
-                    self.consensus.wait_until_stored(&seen, id, index).await?;
-                    self.consensus.check_leader()?;
+                    self.consensus.membership.wait_until_stored(&seen, id, index).await?;
+                    self.consensus.leadership.check_leader()?;
                     stored = true;
                     continue;
                 }
@@ -149,60 +150,16 @@ impl ClusterCore {
                 if !request.force {
                     self.check_quorum_without(id, &seen).await?;
                 }
-                if id == self.node_id() && seen.voters() > 1 {
+                if id == self.replica.node_id() && seen.voters() > 1 {
                     // Let the next leader make the change, which avoids an election timeout.
-                    self.consensus.step_down().await;
-                    self.consensus.check_leader()?;
+                    self.consensus.leadership.step_down().await;
+                    self.consensus.leadership.check_leader()?;
                 }
             }
-            if let Some(at) = self.consensus.change_members(&seen, changes).await? {
+            if let Some(at) = self.consensus.membership.change_members(&seen, changes).await? {
                 return Ok(at);
             }
         }
-    }
-
-    /// Whether a majority of the voters that are left without `node_id` answers now.
-    ///
-    /// # Errors
-    /// `Config` (`CONFIG_QUORUM`, `CONFIG_LAST_VOTER`).
-    pub(super) async fn check_quorum_without(
-        &self,
-        node_id: &str,
-        seen: &CurrentMembership,
-    ) -> Result<()> {
-        let left: Vec<_> = seen
-            .members()
-            .into_iter()
-            .filter(|m| m.role == Role::Voter && m.node_id != node_id)
-            .collect();
-        if left.is_empty() {
-            return Err(Error::config(
-                "CONFIG_LAST_VOTER",
-                "this is the last voter of the cluster and cannot be removed or become a learner: promote \
-                 another member first, or close it and remove its directory to give the cluster up",
-            ));
-        }
-        let answers = futures_util::future::join_all(left.iter().map(|m| self.answers(m))).await;
-        let silent: Vec<_> = left
-            .iter()
-            .zip(answers)
-            .filter(|(_, answers)| !answers)
-            .map(|(m, _)| m.node_id.as_str())
-            .collect();
-        if left.len() - silent.len() > left.len() / 2 {
-            return Ok(());
-        }
-        Err(Error::config(
-            "CONFIG_QUORUM",
-            format!(
-                "without {node_id:?} {} voters are left, and {} of them ({}) do not answer: no majority could \
-                 acknowledge a write. Start those first, or remove them first if they are gone for good; with \
-                 force it is done all the same, and writes wait until a majority is there",
-                left.len(),
-                silent.len(),
-                silent.join(", ")
-            ),
-        ))
     }
 
     /// Sets the voter policy through the leader.
@@ -212,7 +169,9 @@ impl ClusterCore {
             timeout_ms: remaining_ms(deadline),
         };
         let local = || self.handle_keep_voters(&request);
-        self.member_change(deadline, Method::KeepVoters, codec::encode(&request), local).await
+        self.router
+            .member_change(deadline, Method::KeepVoters, codec::encode(&request), local)
+            .await
     }
 
     pub(crate) async fn handle_keep_voters(
@@ -223,9 +182,9 @@ impl ClusterCore {
         if let Some(policy) = &voter_policy {
             policy.validate()?;
         }
-        let index = self.consensus.log_barrier().await?;
+        let index = self.consensus.control.log_barrier().await?;
         loop {
-            let seen = self.consensus.current_membership().await?;
+            let seen = self.consensus.membership.current_membership().await?;
             if seen.voter_policy() == voter_policy {
                 return Ok(index);
             }
@@ -233,7 +192,7 @@ impl ClusterCore {
                 MemberChange::Set(m.node_id, MemberInfo { voter_policy, ..m.info })
             };
             let changes = seen.members().into_iter().map(update).collect();
-            if let Some(at) = self.consensus.change_members(&seen, changes).await? {
+            if let Some(at) = self.consensus.membership.change_members(&seen, changes).await? {
                 return Ok(at);
             }
         }
@@ -261,13 +220,5 @@ fn unreachable_learner(node_id: &str) -> Error {
             "{node_id:?} does not answer now, and as a voter it would count towards the majority that every \
              write needs: start it first"
         ),
-    )
-}
-
-pub(super) fn unknown_member(node_id: &str, members: &[MemberEntry]) -> Error {
-    let names: Vec<_> = members.iter().map(|m| m.node_id.as_str()).collect();
-    Error::config(
-        "CONFIG_MEMBER",
-        format!("{node_id:?} is no member of this cluster; its members are {}", names.join(", ")),
     )
 }

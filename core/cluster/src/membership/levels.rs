@@ -1,43 +1,67 @@
 //! [`VersionUpgrade`]: the leader raises the cluster feature version once all members support it.
 //! After that, no member can be downgraded.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_sqlite::FIRST_LEVEL;
+use quorumlite_transport::Local;
 use tracing::Instrument;
 
-use crate::ClusterCore;
-use crate::consensus::{CurrentMembership, MemberEntry};
+use crate::consensus::{Consensus, CurrentMembership, MemberEntry};
+use crate::peers::Peers;
+use crate::replica::Replica;
 
 /// How often the leader checks the members' versions.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The longest wait for a leader change.
 const IDLE_INTERVAL: Duration = Duration::from_secs(60);
 
-impl ClusterCore {
+/// Raises the cluster's feature version once every member supports a newer one.
+pub struct VersionUpgrade {
+    consensus: Arc<Consensus>,
+    peers: Arc<Peers>,
+    replica: Arc<Replica>,
+    /// The addresses in the `peers` option.
+    initial_peers: Vec<String>,
+}
+
+impl VersionUpgrade {
+    pub(crate) fn new(
+        replica: &Arc<Replica>,
+        peers: &Arc<Peers>,
+        initial_peers: Vec<String>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            consensus: replica.consensus.clone(),
+            peers: peers.clone(),
+            replica: replica.clone(),
+            initial_peers,
+        })
+    }
+
     /// Includes the cluster's feature version in later handshakes.
     pub(crate) fn publish_level(&self) {
-        self.identity.follow_level(self.consensus.database().level());
+        self.replica.identity.follow_level(self.consensus.database().level());
     }
 
     fn may_be_raised(&self) -> bool {
-        self.consensus.level() < self.build().newest_level
+        self.consensus.membership.level() < self.replica.identity.build().newest_level
     }
 
     /// Raises the feature version to the newest that all members support. Leader only. Pings every
     /// member, because one may have restarted with an older build.
     pub async fn raise_level(&self) -> Result<()> {
         while self.may_be_raised() {
-            let seen = self.consensus.current_membership().await?;
+            let seen = self.consensus.membership.current_membership().await?;
             let Some(level) = self.level_for_all(&seen).await else { return Ok(()) };
-            if level <= self.consensus.level() {
+            if level <= self.consensus.membership.level() {
                 return Ok(());
             }
-            if let Some(index) = self.consensus.raise_level(&seen, level).await? {
+            if let Some(index) = self.consensus.membership.raise_level(&seen, level).await? {
                 tracing::info!(level, index, "the cluster goes to a newer apply level");
                 return Ok(());
             }
@@ -51,9 +75,9 @@ impl ClusterCore {
         if self.consensus.database().halted().is_some() {
             return None;
         }
-        let build = self.build();
+        let build = self.replica.identity.build();
         let members = seen.members();
-        let others = members.iter().filter(|m| m.node_id != self.node_id());
+        let others = members.iter().filter(|m| m.node_id != self.replica.node_id());
         let asked = join_all(others.map(|m| self.newest_level_of(m))).await;
         let known = asked.into_iter().chain([Some(build.newest_level)]).min().flatten()?;
         let coming = self.supported_by_initial_peers(&members).await;
@@ -65,7 +89,7 @@ impl ClusterCore {
     }
 
     async fn newest_level_of(&self, member: &MemberEntry) -> Option<u32> {
-        let pong = self.ping(&self.consensus.address_of(member), &member.node_id).await?;
+        let pong = self.peers.ping_member(member).await?;
         // Builds that report no version support only the first.
         (pong.halted_index == 0).then_some(pong.newest_level.max(FIRST_LEVEL))
     }
@@ -76,10 +100,10 @@ impl ClusterCore {
             return Vec::new();
         }
         let is_other = |address: &&String| {
-            !self.is_own(address) && !members.iter().any(|m| m.info.address == **address)
+            !self.peers.is_own(address) && !members.iter().any(|m| m.info.address == **address)
         };
         let others = self.initial_peers.iter().filter(is_other).cloned().collect();
-        let handshakes = self.handshake_all(others).await.into_iter();
+        let handshakes = self.peers.handshake_all(others).await.into_iter();
         handshakes
             // A peer that announces an address was already a member.
             .filter(|(_, hello)| hello.as_ref().map_or(true, |peer| peer.address.is_none()))
@@ -98,24 +122,26 @@ pub(crate) fn no_level_yet() -> Error {
 }
 
 /// Runs until the node stops or the cluster reaches this build's newest feature version.
-pub fn start(core: &Arc<ClusterCore>) {
-    let weak: Weak<ClusterCore> = Arc::downgrade(core);
+pub(crate) fn start(upgrade: &Arc<VersionUpgrade>) {
+    let weak = Arc::downgrade(upgrade);
     let task = async move {
-        while let Some(core) = weak.upgrade().filter(|core| core.stopped().is_none()) {
-            if !core.may_be_raised() {
+        while let Some(upgrade) =
+            weak.upgrade().filter(|upgrade| upgrade.replica.stopped().is_none())
+        {
+            if !upgrade.may_be_raised() {
                 return;
             }
             // Subscribe first, so that no change is missed.
-            let mut leader_watch = core.consensus.watch_leader();
-            if !core.is_leader() {
-                drop(core);
+            let mut leader_watch = upgrade.consensus.leadership.watch_leader();
+            if !upgrade.consensus.leadership.is_leader() {
+                drop(upgrade);
                 leader_watch.changed(env::now() + IDLE_INTERVAL).await;
                 continue;
             }
-            if let Err(e) = core.raise_level().await {
+            if let Err(e) = upgrade.raise_level().await {
                 tracing::debug!(error = %e, "the apply level is left as it is for now");
             }
-            drop(core);
+            drop(upgrade);
             env::sleep(POLL_INTERVAL).await;
         }
     };

@@ -6,16 +6,16 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::role::Role;
 
-use super::changes::unknown_member;
-use crate::ClusterCore;
+use super::service::{MembershipService, unknown_member};
 use crate::consensus::codec;
-use crate::proto::{self, Method};
-use crate::routing::leader::remaining_ms;
+use crate::proto;
+use crate::proto::Method;
+use crate::routing::deadline::remaining_ms;
 
 /// The longest interval between checks for the new leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-impl ClusterCore {
+impl MembershipService {
     /// Hands leadership over and waits until the new leader is known. It is asked for once.
     ///
     /// # Errors
@@ -29,19 +29,18 @@ impl ClusterCore {
         };
         let local = || self.handle_transfer(node_id);
         let body = codec::encode(&request);
-        let term = self.member_change(deadline, Method::TransferLeadership, body, local).await?;
-        let mut watch = self.consensus.watch_leader();
+        let term =
+            self.router.member_change(deadline, Method::TransferLeadership, body, local).await?;
+        let mut watch = self.consensus.leadership.watch_leader();
         loop {
-            let now = self.consensus.term();
-            let why = match self.consensus.leader() {
+            let now = self.consensus.leadership.term();
+            let why = match self.consensus.leadership.leader() {
                 Some(leader) if leader == node_id => return Ok(()),
                 Some(leader) if now > term => format!("{leader} leads now"),
                 _ if env::now() >= deadline => "no leader was elected in time".to_owned(),
                 _ => {
                     watch.changed(deadline.min(env::now() + POLL_INTERVAL)).await;
-                    if let Some(e) = self.stopped() {
-                        return Err(e);
-                    }
+                    self.replica.check_running()?;
                     continue;
                 }
             };
@@ -55,19 +54,19 @@ impl ClusterCore {
 
     /// Hands over from this node, which must lead, and returns the term in which it has led.
     pub(crate) async fn handle_transfer(&self, node_id: &str) -> Result<u64> {
-        self.consensus.check_leader()?;
-        let term = self.consensus.term();
-        let members = self.consensus.members();
+        self.consensus.leadership.check_leader()?;
+        let term = self.consensus.leadership.term();
+        let members = self.consensus.membership.members();
         let Some(member) = members.iter().find(|m| m.node_id == node_id) else {
             return Err(unknown_member(node_id, &members));
         };
         if member.role == Role::Learner {
             return Err(refused(node_id, "it is a learner: promote it first"));
         }
-        if !self.answers(member).await {
+        if !self.peers.is_reachable(member).await {
             return Err(refused(node_id, "it does not answer: start it, or name another voter"));
         }
-        self.consensus.transfer_leadership(node_id).await?;
+        self.consensus.leadership.transfer_leadership(node_id).await?;
         Ok(term)
     }
 }

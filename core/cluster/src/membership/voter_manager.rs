@@ -2,7 +2,7 @@
 //! at a time, provided that the membership has not changed meanwhile.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
@@ -11,8 +11,8 @@ use quorumlite_base::role::Role;
 use quorumlite_base::voter_policy::VoterPolicy;
 
 use super::voter_choice::{Candidate, Choice, choose};
-use crate::ClusterCore;
-use crate::consensus::{CurrentMembership, LEADER_TIMEOUT, MemberChange, MemberInfo};
+use crate::consensus::{Consensus, CurrentMembership, LEADER_TIMEOUT, MemberChange, MemberInfo};
+use crate::replica::Replica;
 
 /// How often the leader evaluates the voters.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -36,55 +36,57 @@ impl Liveness {
     }
 }
 
-impl ClusterCore {
-    async fn keep_voters_once(&self, policy: &VoterPolicy, watch: &mut Liveness) -> Result<()> {
-        let seen = self.consensus.current_membership().await?;
-        let candidates = self.candidates_for_votes(&seen, watch);
-        let Some(choice) = choose(&candidates, policy) else { return Ok(()) };
-        if let Choice::Replace { voter, .. } | Choice::Demote(voter) = &choice
-            && voter == self.node_id()
-        {
-            // The next leader decides it again.
-            self.consensus.step_down().await;
-            return Ok(());
-        }
-        let changes = changes(&seen, &choice);
-        if let Some(index) = self.consensus.change_members(&seen, changes).await? {
-            tracing::info!(?choice, index, "the voters were adjusted");
-        }
-        Ok(())
+async fn keep_voters_once(
+    consensus: &Consensus,
+    policy: &VoterPolicy,
+    watch: &mut Liveness,
+) -> Result<()> {
+    let seen = consensus.membership.current_membership().await?;
+    let candidates = candidates_for_votes(consensus, &seen, watch);
+    let Some(choice) = choose(&candidates, policy) else { return Ok(()) };
+    if let Choice::Replace { voter, .. } | Choice::Demote(voter) = &choice
+        && voter == consensus.node_id()
+    {
+        // The next leader decides it again.
+        consensus.leadership.step_down().await;
+        return Ok(());
     }
+    let changes = changes(&seen, &choice);
+    if let Some(index) = consensus.membership.change_members(&seen, changes).await? {
+        tracing::info!(?choice, index, "the voters were adjusted");
+    }
+    Ok(())
+}
 
-    fn candidates_for_votes(
-        &self,
-        seen: &CurrentMembership,
-        watch: &mut Liveness,
-    ) -> Vec<Candidate> {
-        let followers: HashMap<_, _> =
-            self.consensus.followers().into_iter().map(|f| (f.node_id.clone(), f)).collect();
-        let members = seen.members();
-        watch.0.retain(|id, _| members.iter().any(|m| m.node_id == *id));
-        let candidate = |m: crate::consensus::MemberEntry| {
-            let leads = m.node_id == self.node_id();
-            let follower = followers.get(&m.node_id);
-            let since_contact = follower.and_then(|f| f.since_contact);
-            let reachable =
-                leads || since_contact.is_some_and(|since_contact| since_contact < LEADER_TIMEOUT);
-            Candidate {
-                votes: m.role == Role::Voter,
-                leads,
-                may_vote: m.info.wanted == Role::Voter,
-                failure_domain: m.info.failure_domain,
-                substitute_for: m.info.substitute_for,
-                reachable,
-                since: watch.see(&m.node_id, reachable),
-                caught_up: leads
-                    || follower.and_then(|f| f.lag).is_some_and(|lag| lag <= MAX_PROMOTION_LAG),
-                node_id: m.node_id,
-            }
-        };
-        members.into_iter().map(candidate).collect()
-    }
+fn candidates_for_votes(
+    consensus: &Consensus,
+    seen: &CurrentMembership,
+    watch: &mut Liveness,
+) -> Vec<Candidate> {
+    let followers: HashMap<_, _> =
+        consensus.leadership.followers().into_iter().map(|f| (f.node_id.clone(), f)).collect();
+    let members = seen.members();
+    watch.0.retain(|id, _| members.iter().any(|m| m.node_id == *id));
+    let candidate = |m: crate::consensus::MemberEntry| {
+        let leads = m.node_id == consensus.node_id();
+        let follower = followers.get(&m.node_id);
+        let since_contact = follower.and_then(|f| f.since_contact);
+        let reachable =
+            leads || since_contact.is_some_and(|since_contact| since_contact < LEADER_TIMEOUT);
+        Candidate {
+            votes: m.role == Role::Voter,
+            leads,
+            may_vote: m.info.wanted == Role::Voter,
+            failure_domain: m.info.failure_domain,
+            substitute_for: m.info.substitute_for,
+            reachable,
+            since: watch.see(&m.node_id, reachable),
+            caught_up: leads
+                || follower.and_then(|f| f.lag).is_some_and(|lag| lag <= MAX_PROMOTION_LAG),
+            node_id: m.node_id,
+        }
+    };
+    members.into_iter().map(candidate).collect()
 }
 
 fn changes(seen: &CurrentMembership, choice: &Choice) -> Vec<MemberChange> {
@@ -109,23 +111,28 @@ fn changes(seen: &CurrentMembership, choice: &Choice) -> Vec<MemberChange> {
 }
 
 /// Manages the voters until the node stops.
-pub fn start(core: &Arc<ClusterCore>) {
-    let weak: Weak<ClusterCore> = Arc::downgrade(core);
+pub(crate) fn start(replica: &Arc<Replica>) {
+    let weak = Arc::downgrade(replica);
     env::spawn(async move {
         let mut watch = Liveness::default();
-        while let Some(core) = weak.upgrade().filter(|core| core.stopped().is_none()) {
+        while let Some(replica) = weak.upgrade().filter(|replica| replica.stopped().is_none()) {
             // Subscribe first, so that no change is missed.
-            let mut leader_watch = core.consensus.watch_leader();
-            let Some(policy) = core.consensus.voter_policy().filter(|_| core.is_leader()) else {
+            let mut leader_watch = replica.consensus.leadership.watch_leader();
+            let Some(policy) = replica
+                .consensus
+                .membership
+                .voter_policy()
+                .filter(|_| replica.consensus.leadership.is_leader())
+            else {
                 watch.0.clear();
-                drop(core);
+                drop(replica);
                 leader_watch.changed(env::now() + IDLE_INTERVAL).await;
                 continue;
             };
-            if let Err(e) = core.keep_voters_once(&policy, &mut watch).await {
+            if let Err(e) = keep_voters_once(&replica.consensus, &policy, &mut watch).await {
                 tracing::debug!(error = %e, "the voters could not be adjusted");
             }
-            drop(core);
+            drop(replica);
             env::sleep(POLL_INTERVAL).await;
         }
     });

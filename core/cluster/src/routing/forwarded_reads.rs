@@ -11,7 +11,7 @@ const MAX_EARLY_CANCELS: usize = 1024;
 
 /// The running reads of other nodes, by the number that their sender gave them.
 #[derive(Default)]
-pub struct ForwardedReads {
+pub(crate) struct ForwardedReads {
     closing: Cancel,
     reads: Mutex<Reads>,
 }
@@ -47,7 +47,7 @@ impl ForwardedReads {
     }
 
     /// Cancels a read that is running or has not arrived yet.
-    pub fn cancel(&self, read: u64) {
+    pub(crate) fn cancel(&self, read: u64) {
         let mut reads = self.reads.lock();
         let running = reads.running.get(&read).cloned();
         if running.is_none() && read != 0 {
@@ -69,7 +69,7 @@ impl ForwardedReads {
     }
 
     /// Cancels all current and future reads.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.closing.close();
     }
 }

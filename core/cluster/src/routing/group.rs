@@ -10,12 +10,12 @@ use quorumlite_base::statement::Statement;
 use quorumlite_sqlite::{CommandResult, Key, refuse_early, result_dropped};
 use quorumlite_transport::WireError;
 
-use super::dispatch::{deadline, deadline_exceeded, replaced};
-use super::leader::{MAX_ATTEMPT, Request, maybe_applied, remaining_ms};
-use super::writes::check_size;
-use crate::ClusterCore;
+use super::deadline::{deadline, deadline_exceeded, remaining_ms};
+use super::leader::{MAX_ATTEMPT, Request, maybe_applied, replaced};
+use super::writes::{Writes, check_size};
 use crate::consensus::{MAX_COMMANDS, Proposed, codec, transfer_time};
-use crate::proto::{self, Method};
+use crate::proto;
+use crate::proto::Method;
 
 /// The size limit of a group's results, the same as for one write.
 const MAX_RESULTS: usize = 16 << 20;
@@ -29,7 +29,7 @@ pub struct GroupedWrite {
     pub key: Option<Key>,
 }
 
-impl ClusterCore {
+impl Writes {
     /// Executes writes in their order, each exactly once, and returns a result for each. There are no more of them
     /// than [`MAX_COMMANDS`].
     pub async fn execute_group(
@@ -85,21 +85,26 @@ impl ClusterCore {
         let timeout_ms = remaining_ms(deadline.min(env::now() + attempt));
         let body = codec::encode(&proto::GroupRequest { commands: commands.clone(), timeout_ms });
         let local = || async {
-            let permit = self.consensus.queue_permit(bytes, 0).await;
+            let permit = self.consensus.proposer.queue_permit(bytes, 0).await;
             let commands = commands.iter().cloned().map(Proposed::from_proto);
             let commands = commands.collect::<Result<_>>()?;
-            self.consensus.propose_together(commands, permit).await.map(|few| few.into_vec())
+            self.consensus
+                .proposer
+                .propose_together(commands, permit)
+                .await
+                .map(|few| few.into_vec())
         };
         let request = Request::new(Method::ExecuteGroup, body);
-        self.on_leader(false, deadline, request, local, |body| {
-            let response: proto::GroupResponse = codec::decode(body, "the results of writes")?;
-            response.results.into_iter().map(result_from_proto).collect()
-        })
-        .await
+        self.router
+            .on_leader(false, deadline, request, local, |body| {
+                let response: proto::GroupResponse = codec::decode(body, "the results of writes")?;
+                response.results.into_iter().map(result_from_proto).collect()
+            })
+            .await
     }
 
     /// Executes writes of another node.
-    pub(super) async fn handle_group(&self, body: Bytes) -> Result<Bytes> {
+    pub(crate) async fn handle_group(&self, body: Bytes) -> Result<Bytes> {
         let bytes = body.len();
         let proto::GroupRequest { commands, timeout_ms } = codec::decode(body, "writes")?;
         if commands.len() > MAX_COMMANDS {
@@ -124,14 +129,16 @@ impl ClusterCore {
         let mut results = Vec::new().into_iter();
         if !accepted.is_empty() {
             let proposed = async {
-                let permit = self.consensus.queue_permit(bytes, 0).await;
+                let permit = self.consensus.proposer.queue_permit(bytes, 0).await;
                 self.consensus
+                    .proposer
                     .propose_together(accepted.into(), permit)
                     .await
                     .map(|few| few.into_vec())
             };
-            let (me, at) = ((self.node_id(), ""), deadline(timeout_ms));
-            let proposed = self.unless_replaced(me, Method::ExecuteGroup, at, proposed).await;
+            let (me, at) = ((self.replica.node_id(), ""), deadline(timeout_ms));
+            let proposed =
+                self.router.unless_replaced(me, Method::ExecuteGroup, at, proposed).await;
             results = proposed.ok_or_else(replaced)?.map_err(|_| deadline_exceeded())??.into_iter();
         }
         let mut left = MAX_RESULTS;

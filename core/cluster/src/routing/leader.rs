@@ -1,21 +1,33 @@
 //! [`Router`]: finds or waits for the leader, sends it a request, and retries.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::env;
-use quorumlite_base::env::Mistake;
+use quorumlite_base::env::{Elapsed, Mistake};
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_transport::{CallError, Lane};
 
-use crate::ClusterCore;
-use crate::consensus::{codec, stopped_maybe_applied, transfer_time};
-use crate::proto::{self, Method};
+use crate::consensus::{Consensus, codec, stopped_maybe_applied, transfer_time};
+use crate::peers::Peers;
+use crate::proto;
+use crate::proto::Method;
+use crate::replica::Replica;
 
 /// The first pause between two tries; it doubles up to [`MAX_BACKOFF`].
 const MIN_BACKOFF: Duration = Duration::from_millis(5);
 const MAX_BACKOFF: Duration = Duration::from_millis(200);
+/// A call that takes longer starts to watch for a leader change.
+const SLOW_CALL: Duration = Duration::from_millis(200);
+/// Do not wait for a replaced leader that had been silent for this long.
+const CONTACT_TIMEOUT: Duration = Duration::from_millis(400);
+/// Otherwise the old leader must answer a ping within this time...
+const PING_TIMEOUT: Duration = Duration::from_millis(200);
+/// ...and a write within this time. If it is partitioned, it may never learn the outcome.
+const RESPONSE_GRACE: Duration = Duration::from_millis(500);
 /// The timeout of one attempt. Retrying is safe because the request ID stays the same.
 pub(super) const MAX_ATTEMPT: Duration = Duration::from_secs(5);
 
@@ -31,7 +43,7 @@ pub(super) struct Request {
 }
 
 impl Request {
-    pub fn new(method: Method, body: Bytes) -> Request {
+    pub(crate) fn new(method: Method, body: Bytes) -> Request {
         Request { method, body, read: 0 }
     }
 }
@@ -45,7 +57,22 @@ enum Attempt<T> {
     Unknown(Error),
 }
 
-impl ClusterCore {
+/// Sends requests to the leader, and retries them when the leader changes.
+pub(crate) struct Router {
+    consensus: Arc<Consensus>,
+    peers: Arc<Peers>,
+    replica: Arc<Replica>,
+}
+
+impl Router {
+    pub(crate) fn new(replica: &Arc<Replica>, peers: &Arc<Peers>) -> Arc<Self> {
+        Arc::new(Self {
+            consensus: replica.consensus.clone(),
+            peers: peers.clone(),
+            replica: replica.clone(),
+        })
+    }
+
     /// Runs a request on the leader: by calling `local` if this node leads, otherwise by sending
     /// `request`.
     ///
@@ -62,19 +89,19 @@ impl ClusterCore {
     where
         Fut: Future<Output = Result<T>>,
     {
-        let mut watch = self.consensus.watch_leader();
+        let mut watch = self.consensus.leadership.watch_leader();
         let mut pause = MIN_BACKOFF;
         let mut asked = None;
         loop {
-            if let Some(e) = self.stopped() {
+            if let Some(e) = self.replica.stopped() {
                 return Err(if unknown { stopped_maybe_applied(&e) } else { e });
             }
-            if let Some(e) = self.removed() {
+            if let Some(e) = self.replica.removed() {
                 return Err(if unknown { stopped_maybe_applied(&e) } else { e });
             }
-            self.check_not_claimed()?;
+            self.replica.check_not_claimed()?;
             let last;
-            let leader = self.consensus.leader_address();
+            let leader = self.consensus.leadership.leader_address();
             if leader != asked {
                 // Reset the backoff for a new leader.
                 pause = MIN_BACKOFF;
@@ -101,7 +128,7 @@ impl ClusterCore {
                         _ => Attempt::Unknown(no_answer(&id)),
                     }
                 }
-                None => Attempt::NotSent(self.no_leader()),
+                None => Attempt::NotSent(self.replica.no_leader()),
             };
             match attempt {
                 // A permanent error now does not mean that earlier attempts had no effect.
@@ -158,8 +185,10 @@ impl ClusterCore {
             _ => (Lane::Control, left.min(MAX_ATTEMPT)),
         };
         let (method, body) = (request.method as u32, request.body.clone());
-        let mut abandoned = AbandonedRead { core: self, leader, address, read: request.read };
-        let sent = self.client.call(address, Some(leader), lane, method, body, timeout).await;
+        let mut abandoned =
+            AbandonedRead { replica: &self.replica, leader, address, read: request.read };
+        let sent =
+            self.replica.client.call(address, Some(leader), lane, method, body, timeout).await;
         abandoned.read = 0;
         match sent {
             Ok(body) => Attempt::Done(decode(body)),
@@ -170,44 +199,6 @@ impl ClusterCore {
             // If the leader has closed or failed, retry with the next one.
             Err(CallError::Remote(e)) => classify(Err(other_node_ended(leader, e))),
         }
-    }
-
-    /// # Errors
-    /// `Forbidden` if this node created a cluster, is still its only member, and another cluster
-    /// claims it.
-    pub fn check_not_claimed(&self) -> Result<()> {
-        match self.identity.claimed_elsewhere() {
-            Some(e) if self.consensus.members().len() < 2 => Err(e),
-            _ => Ok(()),
-        }
-    }
-
-    /// The error for a cluster without a leader.
-    pub(crate) fn no_leader(&self) -> Error {
-        if let Some(refusal) = self.identity.build_refusal() {
-            return refusal;
-        }
-        let voters: Vec<_> = self
-            .consensus
-            .members()
-            .into_iter()
-            .filter(|m| m.role == quorumlite_base::role::Role::Voter)
-            .map(|m| m.node_id)
-            .collect();
-        Error::new(
-            ErrorKind::Unavailable,
-            "NO_LEADER",
-            format!(
-                "no node leads now: a majority of the voters ({}) must be running and reach each \
-                 other; retry later",
-                voters.join(", ")
-            ),
-        )
-    }
-
-    /// Whether this node believes that it leads.
-    pub fn is_leader(&self) -> bool {
-        self.consensus.is_leader()
     }
 
     pub(super) async fn index_from_leader<Fut>(
@@ -224,23 +215,6 @@ impl ClusterCore {
             Ok(codec::decode::<proto::BarrierResponse>(body, "a barrier")?.index)
         })
         .await
-    }
-
-    /// Asks the leader to execute a join; returns the index at which it took effect.
-    pub async fn join_on_leader(
-        &self,
-        request: proto::JoinRequest,
-        deadline: Instant,
-    ) -> Result<proto::MemberResponse> {
-        let local = || self.handle_join(&request);
-        self.call_leader(deadline, Method::Join, codec::encode(&request), local).await
-    }
-
-    /// Resets command time to the leader's clock.
-    pub async fn reset_clock_on_leader(&self, deadline: Instant) -> Result<u64> {
-        let request = proto::BarrierRequest { timeout_ms: remaining_ms(deadline) };
-        let local = || self.consensus.reset_clock();
-        self.member_change(deadline, Method::ResetClock, codec::encode(&request), local).await
     }
 
     pub(crate) async fn member_change<Fut>(
@@ -274,6 +248,61 @@ impl ClusterCore {
         let request = Request::new(method, body);
         let decode = |body| codec::decode(body, "the answer of a leader");
         self.on_leader(false, deadline, request, local, decode).await
+    }
+
+    /// Waits for `answer` until `deadline`. Returns `None` if the request should go to a new
+    /// leader.
+    pub(super) async fn unless_replaced<T>(
+        &self,
+        (leader, address): (&str, &str),
+        method: Method,
+        deadline: Instant,
+        answer: impl Future<Output = T>,
+    ) -> Option<Result<T, Elapsed>> {
+        let mut answer = std::pin::pin!(answer);
+        // Most calls are over long before: they need not watch anything.
+        let soon = deadline.min(env::now() + SLOW_CALL);
+        match env::timeout_at(soon, answer.as_mut()).await {
+            Err(_) if soon < deadline => {}
+            answer => return Some(answer),
+        }
+        // Boxed, so that this rare case does not enlarge every call's future.
+        let replaced = self.replaced(leader, address, method);
+        tokio::select! {
+            biased;
+            answer = env::timeout_at(deadline, answer) => Some(answer),
+            () = replaced => None,
+        }
+    }
+
+    /// Returns when another node leads and `leader` will not answer any more.
+    fn replaced<'a>(&'a self, leader: &'a str, address: &'a str, method: Method) -> Boxed<'a, ()> {
+        boxed(async move {
+            let mut watch = self.consensus.leadership.watch_leader();
+            let mut silent = false;
+            while self.consensus.leadership.leader().is_none_or(|now| now == leader) {
+                silent = self
+                    .consensus
+                    .leadership
+                    .since_contact()
+                    .is_none_or(|since_contact| since_contact >= CONTACT_TIMEOUT);
+                watch.changed(env::now() + CONTACT_TIMEOUT).await;
+            }
+            if silent && leader != self.replica.node_id() {
+                return;
+            }
+            let since = env::now();
+            // Keep waiting for a read, because a retry would start it from scratch.
+            while method == Method::Query || env::since(since) < RESPONSE_GRACE {
+                if leader != self.replica.node_id() {
+                    let pong = env::timeout(PING_TIMEOUT, self.peers.ping(address, leader)).await;
+                    if !matches!(pong, Ok(Some(_))) {
+                        return;
+                    }
+                }
+                env::sleep(PING_TIMEOUT).await;
+            }
+        })
     }
 }
 
@@ -324,7 +353,7 @@ pub(super) fn maybe_applied(why: &str) -> Error {
 
 /// Cancels a forwarded read on the leader if it is dropped before the response.
 struct AbandonedRead<'a> {
-    core: &'a ClusterCore,
+    replica: &'a Replica,
     leader: &'a str,
     address: &'a str,
     /// 0 disarms the guard.
@@ -337,11 +366,11 @@ impl Drop for AbandonedRead<'_> {
             return;
         }
         let body = codec::encode(&proto::CancelRequest { read: self.read });
-        let client = self.core.client.clone();
+        let client = self.replica.client.clone();
         let (leader, address) = (self.leader.to_owned(), self.address.to_owned());
         // Use the control lane, because reads may saturate the data lane. Older nodes ignore the
         // request.
-        self.core.runtime.spawn(async move {
+        self.replica.runtime.spawn(async move {
             let method = Method::CancelQuery as u32;
             let sent =
                 client.call(&address, Some(&leader), Lane::Control, method, body, CANCEL_TIMEOUT);
@@ -352,8 +381,7 @@ impl Drop for AbandonedRead<'_> {
     }
 }
 
-/// What is left until `deadline`, in milliseconds.
-pub(crate) fn remaining_ms(deadline: Instant) -> u64 {
-    let left = deadline.saturating_duration_since(env::now());
-    u64::try_from(left.as_millis()).unwrap_or(u64::MAX)
+pub(crate) fn replaced() -> Error {
+    Error::new(ErrorKind::Unavailable, "LEADER_CHANGED", "the leader changed during the write")
+        .with_effect(Effect::Unknown)
 }

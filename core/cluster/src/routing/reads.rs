@@ -1,28 +1,65 @@
 //! [`Reads`]: local reads, reads on the leader, and read barriers.
 
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use futures_util::future::{Either, ready, select};
 use quorumlite_base::cancel::Cancel;
+use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
 use quorumlite_base::env::{Mistake, blocking};
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_sqlite::{Permit, ReadKind, Readers};
 
-use super::leader::{Request, remaining_ms};
-use crate::ClusterCore;
-use crate::consensus::codec;
-use crate::consensus::member::directory_to_proto;
-use crate::proto::{self, Method};
+use super::deadline::{deadline, remaining_ms, within};
+use super::forwarded_reads::ForwardedReads;
+use super::leader::{Request, Router};
+use crate::consensus::codec::{directory_from_proto, directory_to_proto};
+use crate::consensus::{Consensus, FollowerAck, ReadBarrier, codec};
+use crate::proto;
+use crate::proto::Method;
+use crate::replica::Replica;
+
+/// How long one round of the read barrier may take before its readers try again.
+const BARRIER_ROUND: Duration = Duration::from_secs(4);
 
 /// How long after its deadline a read may take to react to the interrupt.
 const INTERRUPT_GRACE: Duration = Duration::from_millis(200);
 
-impl ClusterCore {
+/// Executes reads locally or on the leader, and obtains their read indexes.
+pub struct Reads {
+    consensus: Arc<Consensus>,
+    router: Arc<Router>,
+    replica: Arc<Replica>,
+    barrier: ReadBarrier,
+    pub(crate) forwarded_reads: Arc<ForwardedReads>,
+}
+
+impl Reads {
+    pub(crate) fn new(replica: &Arc<Replica>, router: &Arc<Router>) -> Arc<Self> {
+        Arc::new_cyclic(|weak: &Weak<Self>| {
+            let weak = weak.clone();
+            let barrier = ReadBarrier::start(move || {
+                let reads = weak.upgrade();
+                Box::pin(async move {
+                    let reads = reads.ok_or_else(Error::closed)?;
+                    reads.read_index(env::now() + BARRIER_ROUND).await
+                })
+            });
+            Self {
+                consensus: replica.consensus.clone(),
+                router: router.clone(),
+                replica: replica.clone(),
+                barrier,
+                forwarded_reads: Arc::default(),
+            }
+        })
+    }
+
     /// Reads on the node that leads, once that has applied the log index `after`; if this is dropped, the read ends there too.
     pub async fn query_leader(
         &self,
@@ -42,12 +79,13 @@ impl ClusterCore {
         let request = Request { method: Method::Query, body, read };
         let local =
             || self.query_as_leader(statement.clone(), after, deadline, cancel, guard.clone());
-        self.on_leader(false, deadline, request, local, |body| {
-            let response: proto::QueryResponse = codec::decode(body, "the result of a read")?;
-            Ok((codec::rows_from_proto(response.rows)?, response.index))
-        })
-        .await
-        .map_err(read_error)
+        self.router
+            .on_leader(false, deadline, request, local, |body| {
+                let response: proto::QueryResponse = codec::decode(body, "the result of a read")?;
+                Ok((codec::rows_from_proto(response.rows)?, response.index))
+            })
+            .await
+            .map_err(read_error)
     }
 
     /// Reads on the leader once its startup replay and `after` are applied. A new leader may not
@@ -60,7 +98,9 @@ impl ClusterCore {
         cancel: &Cancel,
         guard: impl Send + 'static,
     ) -> Result<(Rows, u64)> {
-        self.wait_applied(after.max(self.replay_target.load(Ordering::Acquire)), deadline).await?;
+        self.replica
+            .wait_applied(after.max(self.replica.replay_target.load(Ordering::Acquire)), deadline)
+            .await?;
         self.query_local(statement, deadline, cancel, guard).await
     }
 
@@ -145,20 +185,21 @@ impl ClusterCore {
         } else {
             self.shared_read_index(deadline).await?
         };
-        self.wait_applied(index, deadline).await?;
+        self.replica.wait_applied(index, deadline).await?;
         read().await
     }
 
     /// The log index that covers everything acknowledged before this call.
     pub(crate) async fn read_index(&self, deadline: Instant) -> Result<u64> {
-        let follower_ack = self.consensus.follower_ack();
+        let follower_ack = self.consensus.reads.follower_ack();
         let request = proto::ReadIndexRequest {
             timeout_ms: remaining_ms(deadline),
             term: follower_ack.map_or(0, |follower_ack| follower_ack.term),
             directory: directory_to_proto(follower_ack.map(|follower_ack| follower_ack.directory)),
         };
-        let local = || self.consensus.read_index();
-        self.index_from_leader(deadline, Method::ReadIndex, codec::encode(&request), local)
+        let local = || self.consensus.reads.read_index();
+        self.router
+            .index_from_leader(deadline, Method::ReadIndex, codec::encode(&request), local)
             .await
             .map_err(read_error)
     }
@@ -166,10 +207,106 @@ impl ClusterCore {
     /// The index of an entry that was committed for this call.
     pub async fn log_barrier(&self, deadline: Instant) -> Result<u64> {
         let request = proto::BarrierRequest { timeout_ms: remaining_ms(deadline) };
-        let local = || self.consensus.log_barrier();
-        self.index_from_leader(deadline, Method::LogBarrier, codec::encode(&request), local)
+        let local = || self.consensus.control.log_barrier();
+        self.router
+            .index_from_leader(deadline, Method::LogBarrier, codec::encode(&request), local)
             .await
             .map_err(read_error)
+    }
+
+    /// Gets a read index from the shared barrier, retrying until `deadline`.
+    pub async fn shared_read_index(&self, deadline: Instant) -> Result<u64> {
+        loop {
+            match env::timeout_at(deadline, self.barrier.index()).await {
+                Ok(Ok(index)) => return Ok(index),
+                Ok(Err(e)) if env::now() >= deadline => return Err(e),
+                Ok(Err(e)) => match e.kind() {
+                    ErrorKind::Unavailable | ErrorKind::Timeout
+                        if self.replica.stopped().is_none() && self.replica.removed().is_none() => {
+                    }
+                    _ => return Err(self.replica.stopped().unwrap_or(e)),
+                },
+                Err(_) if self.consensus.leadership.leader().is_none() => {
+                    return Err(self.replica.no_leader());
+                }
+                Err(_) => {
+                    return Err(Error::new(
+                        ErrorKind::Timeout,
+                        "TIMEOUT",
+                        "the leader could not confirm before the deadline that it still leads; it \
+                         may have lost its majority",
+                    ));
+                }
+            }
+        }
+    }
+
+    /// Refuses a local read on a node whose data is too old: it was out of touch, or is behind.
+    pub fn check_staleness(
+        &self,
+        consistency: Consistency,
+        max_staleness: Option<Duration>,
+    ) -> Result<()> {
+        let Some(max) = max_staleness else { return Ok(()) };
+        if !matches!(consistency, Consistency::None | Consistency::Session) {
+            return Ok(());
+        }
+        match self.consensus.reads.staleness() {
+            Some(age) if age <= max => Ok(()),
+            age => Err(Error::new(
+                ErrorKind::Unavailable,
+                "STALE",
+                format!(
+                    "the data of this node is {} old, max_staleness is {} s: it is out of touch with \
+                     the leader, or has not applied yet what it heard of; read at another node, or \
+                     allow more",
+                    age.map_or("of before it was opened, or".to_owned(), |a| format!(
+                        "{:.3} s",
+                        a.as_secs_f64()
+                    )),
+                    max.as_secs_f64()
+                ),
+            )),
+        }
+    }
+
+    pub(crate) async fn handle_read_index(&self, body: Bytes) -> Result<Bytes> {
+        let request: proto::ReadIndexRequest = codec::decode(body, "a read")?;
+        let follower_ack = directory_from_proto(&request.directory)?
+            .map(|directory| FollowerAck { term: request.term, directory });
+        let index = async {
+            if let Some(follower_ack) = follower_ack
+                && let Some(index) = self.consensus.reads.read_index_from_ack(follower_ack).await
+            {
+                return Ok(index);
+            }
+            self.consensus.reads.read_index().await
+        };
+        let index = within(request.timeout_ms, index).await?;
+        Ok(codec::encode(&proto::BarrierResponse { index }))
+    }
+
+    pub(crate) async fn handle_query(&self, body: Bytes) -> Result<Bytes> {
+        let request: proto::QueryRequest = codec::decode(body, "a read")?;
+        let statement = request.statement.ok_or_else(|| codec::malformed("a read"))?;
+        let statement = codec::statement_from_proto(statement)?;
+        // Raft notices a failure late, or never if Raft itself failed.
+        if !self.consensus.leadership.is_leader() || self.consensus.failure().is_some() {
+            return Err(Error::new(
+                ErrorKind::Unavailable,
+                "NOT_LEADER",
+                "this node does not lead the cluster",
+            )
+            .with_leader(self.consensus.leadership.leader()));
+        }
+        let (cancel, _registered) = self.forwarded_reads.begin(request.read);
+        let deadline = deadline(request.timeout_ms);
+        let read = self.query_as_leader(Arc::new(statement), request.after, deadline, &cancel, ());
+        let (rows, _) = read.await?;
+        // The caller's session must wait for this index before it next reads locally.
+        let index = self.consensus.database().visible_index();
+        let rows = Some(codec::rows_to_proto(&rows));
+        Ok(codec::encode(&proto::QueryResponse { rows, index }))
     }
 }
 

@@ -3,19 +3,19 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use quorumlite_base::env;
 use quorumlite_base::env::Mistake;
-use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::error::Result;
 use quorumlite_base::statement::Statement;
 use quorumlite_base::sync::Mutex;
 use quorumlite_sqlite::{Key, Step};
 
 use crate::consensus::{Proposed, codec};
 use crate::proto;
+use crate::random::random_id;
 
 /// Assigns request IDs and tracks which have completed (the client side of RIFL, Lee et al., SOSP
 /// 2015).
-pub struct RequestIds {
+pub(crate) struct RequestIds {
     instance: u128,
     window: Mutex<Window>,
 }
@@ -33,7 +33,7 @@ struct Window {
 const MAX_WINDOW: u64 = 8192;
 
 /// The ID of one write. Dropping it marks the write as completed.
-pub struct RequestId {
+pub(crate) struct RequestId {
     request_ids: Arc<RequestIds>,
     client: u128,
     sequence: u64,
@@ -42,26 +42,18 @@ pub struct RequestId {
 }
 
 impl RequestIds {
-    pub fn new() -> Result<Arc<RequestIds>> {
-        let mut client = [0; 16];
-        env::random::fill(&mut client).map_err(|e| {
-            Error::new(
-                ErrorKind::Unavailable,
-                "NO_RANDOMNESS",
-                format!("the operating system gives no randomness: {e}"),
-            )
-        })?;
-        let client = u128::from_be_bytes(client);
+    pub(crate) fn new() -> Result<Arc<RequestIds>> {
+        let client = u128::from_be_bytes(random_id()?);
         let window = Window { client, floor: 1, answered: VecDeque::new() };
         Ok(Arc::new(RequestIds { instance: client, window: Mutex::new(window) }))
     }
 
     /// A random ID that changes each time the node is opened.
-    pub fn instance(&self) -> Vec<u8> {
+    pub(crate) fn instance(&self) -> Vec<u8> {
         self.instance.to_be_bytes().to_vec()
     }
 
-    pub fn begin(self: &Arc<Self>) -> RequestId {
+    pub(crate) fn begin(self: &Arc<Self>) -> RequestId {
         let mut window = self.window.lock();
         if window.answered.len() as u64 >= MAX_WINDOW {
             let client = window.client.wrapping_add(1);

@@ -10,11 +10,13 @@ use quorumlite_base::error::{ErrorKind, Result};
 use quorumlite_base::sync::Mutex;
 use quorumlite_transport::Lane;
 
-use super::leader::remaining_ms;
+use super::deadline::remaining_ms;
+use super::leader::Router;
 use super::reads::read_error;
-use crate::ClusterCore;
-use crate::consensus::{MAX_RESERVATION, ReservationGuard, codec};
-use crate::proto::{self, Method};
+use crate::consensus::{Consensus, MAX_RESERVATION, ReservationGuard, codec};
+use crate::proto;
+use crate::proto::Method;
+use crate::replica::Replica;
 
 /// The longest wait. It is below the RPC timeout, so no reservation goes to a caller that has timed
 /// out.
@@ -25,10 +27,6 @@ const MIN_WAIT: Duration = Duration::from_secs(1);
 /// The number of releases kept that arrived before their grants.
 const MAX_EARLY_RELEASES: usize = 1024;
 
-/// The turns that this leader has given.
-#[derive(Default)]
-pub struct Reservations(Mutex<Grants>);
-
 #[derive(Default)]
 struct Grants {
     /// The holder and guard of each reservation.
@@ -37,38 +35,9 @@ struct Grants {
     early: VecDeque<u64>,
 }
 
-impl Reservations {
-    fn begin(&self, request: &proto::ReservationRequest, guard: ReservationGuard) {
-        let mut granted = self.0.lock();
-        if !granted.early.contains(&request.reservation) {
-            granted.active.insert(request.reservation, (request.node_id.clone(), guard));
-        }
-    }
-
-    fn end(&self, reservation: u64) {
-        let mut granted = self.0.lock();
-        if granted.active.remove(&reservation).is_none() {
-            if granted.early.len() >= MAX_EARLY_RELEASES {
-                granted.early.pop_front();
-            }
-            granted.early.push_back(reservation);
-        }
-    }
-
-    /// It has ended by itself.
-    fn forget(&self, reservation: u64) {
-        self.0.lock().active.remove(&reservation);
-    }
-
-    /// Releases the reservations of a node that has disconnected.
-    pub(super) fn disconnected(&self, node_id: &str) {
-        self.0.lock().active.retain(|_, (of, _)| of != node_id);
-    }
-}
-
 /// A transaction's write reservation, released on drop.
 pub struct WriteReservation {
-    core: Arc<ClusterCore>,
+    owner: Arc<Reservations>,
     reservation: u64,
     granted: Instant,
     /// What the transaction reads must include this log index.
@@ -92,7 +61,24 @@ impl WriteReservation {
     }
 }
 
-impl ClusterCore {
+/// Requests write reservations, and tracks those that this node has granted as leader.
+pub struct Reservations {
+    consensus: Arc<Consensus>,
+    router: Arc<Router>,
+    replica: Arc<Replica>,
+    grants: Arc<Mutex<Grants>>,
+}
+
+impl Reservations {
+    pub(crate) fn new(replica: &Arc<Replica>, router: &Arc<Router>) -> Arc<Self> {
+        Arc::new(Self {
+            consensus: replica.consensus.clone(),
+            router: router.clone(),
+            replica: replica.clone(),
+            grants: Arc::default(),
+        })
+    }
+
     /// Waits up to `timeout` for a reservation. On `None` the transaction continues without one.
     ///
     /// # Errors
@@ -108,15 +94,16 @@ impl ClusterCore {
         let deadline = now + timeout.min(deadline.saturating_duration_since(now) / 2);
         let reservation = env::random::u64().unwrap_or_default().max(1);
         let mut waiting =
-            WriteReservation { core: self.clone(), reservation, granted: now, index: 0 };
+            WriteReservation { owner: self.clone(), reservation, granted: now, index: 0 };
         let request = proto::ReservationRequest {
             reservation,
-            node_id: self.node_id().to_owned(),
+            node_id: self.replica.node_id().to_owned(),
             timeout_ms: remaining_ms(deadline),
         };
         let local = || self.grant(request.clone());
         let body = codec::encode(&request);
-        let granted = self.index_from_leader(deadline, Method::ReserveWrites, body, local).await;
+        let granted =
+            self.router.index_from_leader(deadline, Method::ReserveWrites, body, local).await;
         match granted.map_err(read_error) {
             Ok(index) => (waiting.index, waiting.granted) = (index, env::now()),
             Err(e) if e.kind() == ErrorKind::Timeout || e.retryable() => return Ok(None),
@@ -126,35 +113,57 @@ impl ClusterCore {
     }
 
     /// Grants a reservation on the leader. Returns the index that its holder must apply first.
-    pub(super) async fn grant(&self, request: proto::ReservationRequest) -> Result<u64> {
-        let (index, guard) = self.consensus.reserve_writes(request.reservation).await?;
-        self.reservations.begin(&request, guard);
-        let reservations = self.reservations.clone();
-        self.runtime.spawn(async move {
+    pub(crate) async fn grant(&self, request: proto::ReservationRequest) -> Result<u64> {
+        let (index, guard) = self.consensus.proposer.reserve_writes(request.reservation).await?;
+        self.begin(&request, guard);
+        let grants = self.grants.clone();
+        self.replica.runtime.spawn(async move {
             env::sleep(MAX_RESERVATION).await;
-            reservations.forget(request.reservation);
+            grants.lock().active.remove(&request.reservation);
         });
         Ok(index)
     }
 
     /// Releases a granted or pending reservation.
-    pub(super) fn release_reservation(&self, reservation: u64) {
+    pub(crate) fn release_reservation(&self, reservation: u64) {
         if reservation != 0 {
-            self.reservations.end(reservation);
+            self.end(reservation);
         }
+    }
+
+    fn begin(&self, request: &proto::ReservationRequest, guard: ReservationGuard) {
+        let mut granted = self.grants.lock();
+        if !granted.early.contains(&request.reservation) {
+            granted.active.insert(request.reservation, (request.node_id.clone(), guard));
+        }
+    }
+
+    fn end(&self, reservation: u64) {
+        let mut granted = self.grants.lock();
+        if granted.active.remove(&reservation).is_none() {
+            if granted.early.len() >= MAX_EARLY_RELEASES {
+                granted.early.pop_front();
+            }
+            granted.early.push_back(reservation);
+        }
+    }
+
+    /// Releases the reservations of a node that has disconnected.
+    pub(crate) fn disconnected(&self, node_id: &str) {
+        self.grants.lock().active.retain(|_, (of, _)| of != node_id);
     }
 }
 
 impl Drop for WriteReservation {
     fn drop(&mut self) {
-        let (core, reservation) = (self.core.clone(), self.reservation);
-        let Some((leader, address)) = core.consensus.leader_address() else { return };
-        if reservation == 0 || leader == core.node_id() {
-            return core.release_reservation(reservation);
+        let (owner, reservation) = (self.owner.clone(), self.reservation);
+        let Some((leader, address)) = owner.consensus.leadership.leader_address() else { return };
+        if reservation == 0 || leader == owner.replica.node_id() {
+            return owner.release_reservation(reservation);
         }
         let body = codec::encode(&proto::ReservationRequest { reservation, ..Default::default() });
-        let client = core.client.clone();
-        core.runtime.spawn(async move {
+        let client = owner.replica.client.clone();
+        owner.replica.runtime.spawn(async move {
             let method = Method::ReleaseWrites as u32;
             // If this is lost, the reservation expires.
             _ = client

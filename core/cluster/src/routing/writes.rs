@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::env;
 use quorumlite_base::env::blocking;
@@ -12,11 +13,13 @@ use quorumlite_base::statement::{ExecuteResult, Statement};
 use quorumlite_sqlite::{Key, Step, refuse_early, too_complex};
 use tokio::sync::oneshot;
 
-use super::leader::{Request, is_transient, maybe_applied, remaining_ms};
-use super::request_id::RequestId;
-use crate::ClusterCore;
-use crate::consensus::codec;
-use crate::proto::{self, Method};
+use super::deadline::{deadline, deadline_exceeded, remaining_ms};
+use super::leader::{Request, Router, is_transient, maybe_applied, replaced};
+use super::request_id::{RequestId, RequestIds};
+use crate::consensus::{Consensus, Proposed, codec};
+use crate::proto;
+use crate::proto::Method;
+use crate::replica::Replica;
 
 /// The timeout for compiling a write, plus an allowance for each SQL text. SQLite's compiler cannot
 /// always be interrupted.
@@ -28,7 +31,28 @@ pub const MAX_COMMAND_BYTES: usize = 16 * 1024 * 1024;
 /// The most statements in one batch.
 pub const MAX_STATEMENTS: usize = 100_000;
 
-impl ClusterCore {
+/// Executes each write exactly once, on this node if it leads and otherwise through the leader.
+pub struct Writes {
+    pub(super) consensus: Arc<Consensus>,
+    pub(super) router: Arc<Router>,
+    pub(super) replica: Arc<Replica>,
+    pub(super) request_ids: Arc<RequestIds>,
+}
+
+impl Writes {
+    pub(crate) fn new(
+        replica: &Arc<Replica>,
+        router: &Arc<Router>,
+        request_ids: Arc<RequestIds>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            consensus: replica.consensus.clone(),
+            router: router.clone(),
+            replica: replica.clone(),
+            request_ids,
+        })
+    }
+
     /// Executes a write exactly once; with a `key`, also if another client has begun it.
     pub fn execute(
         &self,
@@ -74,28 +98,31 @@ impl ClusterCore {
         // Compile locally first, so that a statement that kills a process cannot kill each leader
         // in turn.
         self.preflight(statements.iter().map(|s| s.sql.as_str()), deadline).await?;
-        self.check_not_claimed()?;
+        self.replica.check_not_claimed()?;
         let request_id = self.request_ids.begin();
         let write = Write { request_id, statements, steps, key, bytes, reservation, deadline };
         let mut unknown = false;
-        if self.is_leader() {
-            let (me, proposed) = ((self.node_id(), ""), pin!(self.propose(&write)));
-            unknown = match self.unless_replaced(me, Method::Execute, deadline, proposed).await {
-                None => true,
-                Some(Ok(Err(e))) if is_transient(&e) => e.effect() == Effect::Unknown,
-                Some(Ok(result)) => return result,
-                Some(Err(_)) => return Err(maybe_applied("the write was not committed in time")),
-            };
+        if self.consensus.leadership.is_leader() {
+            let (me, proposed) = ((self.replica.node_id(), ""), pin!(self.propose(&write)));
+            unknown =
+                match self.router.unless_replaced(me, Method::Execute, deadline, proposed).await {
+                    None => true,
+                    Some(Ok(Err(e))) if is_transient(&e) => e.effect() == Effect::Unknown,
+                    Some(Ok(result)) => return result,
+                    Some(Err(_)) => {
+                        return Err(maybe_applied("the write was not committed in time"));
+                    }
+                };
         }
         self.forward(&write, unknown).await
     }
 
     async fn propose(&self, write: &Write<'_>) -> Result<Vec<ExecuteResult>> {
         let Write { request_id, statements, steps, key, .. } = write;
-        let permit = self.consensus.queue_permit(write.bytes, write.reservation).await;
+        let permit = self.consensus.proposer.queue_permit(write.bytes, write.reservation).await;
         let proposed = {
             let command = request_id.proposed(Arc::clone(statements), steps, *key)?;
-            self.consensus.propose(command, permit)
+            self.consensus.proposer.propose(command, permit)
         };
         proposed.await?
     }
@@ -148,9 +175,28 @@ impl ClusterCore {
         });
         let (request, local) =
             (Request::new(Method::Execute, body), move || boxed(self.propose(write)));
-        boxed(self.on_leader(unknown, write.deadline, request, local, |body| {
+        boxed(self.router.on_leader(unknown, write.deadline, request, local, |body| {
             codec::results_from_proto(codec::decode(body, "the result of a write")?)
         }))
+    }
+
+    pub(crate) async fn handle_execute(&self, body: Bytes) -> Result<Bytes> {
+        let bytes = body.len();
+        let request: proto::ExecuteRequest = codec::decode(body, "a write")?;
+        let command = request.command.ok_or_else(|| codec::malformed("a write"))?;
+        let command = Proposed::from_proto(command)?;
+        // An earlier leader may have proposed it.
+        let late = |e: Error| if e.kind() == ErrorKind::Timeout { deadline_exceeded() } else { e };
+        self.preflight(command.texts(), deadline(request.timeout_ms)).await.map_err(late)?;
+        let proposed = async {
+            let permit = self.consensus.proposer.queue_permit(bytes, request.reservation).await;
+            self.consensus.proposer.propose(command, permit).await
+        };
+        let (me, at) = ((self.replica.node_id(), ""), deadline(request.timeout_ms));
+        let proposed =
+            self.router.unless_replaced(me, Method::Execute, at, std::pin::pin!(proposed)).await;
+        let results = proposed.ok_or_else(replaced)?.map_err(|_| deadline_exceeded())???;
+        Ok(codec::encode(&codec::results_to_proto(&results)))
     }
 }
 

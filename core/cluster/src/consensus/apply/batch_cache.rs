@@ -52,7 +52,7 @@ mod tests {
     use quorumlite_sqlite::Command;
 
     use super::*;
-    use crate::consensus::propose::command::ProposedBatch;
+    use crate::consensus::codec::ProposedBatch;
     use crate::proto;
 
     fn batch(sequence: u64) -> ProposedBatch {

@@ -7,8 +7,8 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_log::Log;
 use quorumlite_sqlite::Position;
 
+use super::queue::ToApply;
 use crate::consensus::integrity::startup_check;
-use crate::consensus::storage::state_machine::ToApply;
 use crate::consensus::types::Payload;
 use crate::consensus::{codec, types};
 use crate::proto;

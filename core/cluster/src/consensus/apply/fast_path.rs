@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 use quorumlite_base::env;
 use tokio::sync::mpsc;
 
+use super::queue::{ToApply, Work};
 use crate::consensus::codec;
-use crate::consensus::storage::state_machine::{ToApply, Work};
 use crate::consensus::types::{Entry, LogId, Payload};
 
 /// From so many bytes on, applying an entry takes longer than waking a thread for it.

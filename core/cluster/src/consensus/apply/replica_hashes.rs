@@ -19,7 +19,7 @@ const BEGIN_WAIT: Duration = Duration::from_secs(1);
 
 /// The latest hashes. Clones share state.
 #[derive(Clone)]
-pub struct ReplicaHashes {
+pub(crate) struct ReplicaHashes {
     hashes: Arc<Mutex<VecDeque<(u64, String)>>>,
     latest: Arc<watch::Sender<u64>>,
 }
@@ -32,7 +32,7 @@ impl Default for ReplicaHashes {
 
 impl ReplicaHashes {
     /// The hash at `index`, if it was made.
-    pub fn get(&self, index: u64) -> Option<String> {
+    pub(crate) fn get(&self, index: u64) -> Option<String> {
         self.hashes.lock().iter().find(|(i, _)| *i == index).map(|(_, hash)| hash.clone())
     }
 

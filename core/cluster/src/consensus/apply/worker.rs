@@ -2,8 +2,8 @@
 
 use openraft::storage::ApplyResponder;
 use quorumlite_base::env;
-use quorumlite_base::env::Mistake;
 use quorumlite_base::env::simulation::{Observed, observe};
+use quorumlite_base::env::{Mistake, simulation};
 use quorumlite_base::error::Result;
 use quorumlite_sqlite::{Applied, Database, EntryKind, Position, Writer};
 use tokio::sync::watch;
@@ -12,12 +12,11 @@ use super::batch_cache::BatchCache;
 use super::deferred;
 use super::deferred::Deferred;
 use super::fast_path::Inbox;
+use super::queue::{ApplyFailure, ToApply, Work};
 use super::replica_hashes::ReplicaHashes;
 use crate::consensus::codec::Decoded;
 use crate::consensus::integrity::startup_check;
-use crate::consensus::storage::log_store::observed;
-use crate::consensus::storage::state_machine::{ApplyFailure, ToApply, Work};
-use crate::consensus::types::{Payload, TypeConfig};
+use crate::consensus::types::{Entry, Payload, TypeConfig};
 use crate::consensus::{codec, types};
 
 /// The state of the apply thread.
@@ -272,4 +271,10 @@ pub(crate) fn decode(entry: types::Entry) -> Result<(quorumlite_sqlite::Entry, b
         },
     };
     Ok((quorumlite_sqlite::Entry { position, kind }, check))
+}
+
+/// The entry as reported to the simulator.
+pub(crate) fn observed(entry: &Entry) -> simulation::Entry {
+    let checksum = crc32c::crc32c(&codec::payload_to_bytes(&entry.payload));
+    simulation::Entry { index: entry.log_id.index, term: types::term_of(&entry.log_id), checksum }
 }

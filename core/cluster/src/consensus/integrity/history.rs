@@ -25,7 +25,7 @@ use crate::proto;
 const MARKER_FILE: &str = "diverged";
 
 /// Compares the leader's entries with the local log.
-pub struct History {
+pub(crate) struct History {
     log: Log,
     database: Database,
     dir: PathBuf,
@@ -36,7 +36,7 @@ pub struct History {
 }
 
 impl History {
-    pub fn new(log: Log, database: Database, dir: &Path) -> History {
+    pub(crate) fn new(log: Log, database: Database, dir: &Path) -> History {
         let dir = dir.to_owned();
         History { log, database, dir, checksum: Mutex::default(), leader: Mutex::default() }
     }

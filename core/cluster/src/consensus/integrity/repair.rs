@@ -9,9 +9,9 @@ use quorumlite_sqlite::Applied;
 
 use super::startup_check;
 use super::startup_check::{durable, mismatch, read_error};
+use crate::consensus::codec;
 use crate::consensus::member::{MemberEntry, MemberInfo};
-use crate::consensus::types::{Membership, NodeId, Payload, Vote};
-use crate::consensus::{codec, membership};
+use crate::consensus::types::{Membership, NodeId, Payload, Vote, members};
 use crate::proto;
 
 /// Bytes of log that are read at a time.
@@ -19,7 +19,7 @@ const READ_BYTES: usize = 4 << 20;
 
 /// The result of scanning a log.
 #[derive(Debug, Default)]
-pub struct LogSummary {
+pub(crate) struct LogSummary {
     /// The index of the first record; none if there is none.
     pub first_index: Option<u64>,
     /// The last record, or the last one purged.
@@ -64,7 +64,7 @@ pub(crate) fn summarize(log: &Log, applied: Option<&Applied>) -> LogSummary {
     if let Err(e) = read_all(log, &mut summary, &mut membership) {
         summary.problems.push(e);
     }
-    summary.members = membership.map(|(_, m)| membership::members(&m)).unwrap_or_default();
+    summary.members = membership.map(|(_, m)| members(&m)).unwrap_or_default();
     if let Some(applied) = applied
         && let Err(e) = startup_check::check_positions(log, applied)
     {

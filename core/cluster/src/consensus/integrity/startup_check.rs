@@ -6,15 +6,14 @@
 use std::io;
 use std::sync::mpsc;
 
-use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::disk;
 use quorumlite_base::host::disk::Cause;
 use quorumlite_log::{Done, Log, LogPosition};
 use quorumlite_sqlite::{Applied, Database, Writer};
 
-/// The random ID of a data directory, also stored in its log and database.
-pub type DirectoryId = [u8; 16];
+use crate::consensus::member::DirectoryId;
+use crate::random::random_id;
 
 /// Runs the checks, marks the log as in use and returns the directory ID. Assigns an ID durably if
 /// an older version stored none. Blocks.
@@ -46,26 +45,6 @@ pub(crate) fn establish(
     if log.owner() != Some(id) || log.was_closed() {
         durable(|done| log.save_owner(id, done))?;
     }
-    Ok(id)
-}
-
-/// A random ID for a short-lived object.
-pub fn random_u64() -> Result<u64> {
-    env::random::u64().map_err(no_randomness)
-}
-
-fn no_randomness(e: env::random::Error) -> Error {
-    Error::new(
-        ErrorKind::Unavailable,
-        "NO_RANDOMNESS",
-        format!("the operating system gives no randomness: {e}"),
-    )
-}
-
-/// A random 128-bit ID.
-pub(crate) fn random_id() -> Result<DirectoryId> {
-    let mut id = DirectoryId::default();
-    env::random::fill(&mut id).map_err(no_randomness)?;
     Ok(id)
 }
 

@@ -17,45 +17,39 @@ use openraft::raft::{
 };
 use quorumlite_base::env::Mistake;
 use quorumlite_base::env::simulation::{Observed, observe};
+use quorumlite_base::error::Result;
 use quorumlite_sqlite::Database;
 use quorumlite_transport::{CallError, Client, Lane, PendingCall};
 
 use super::addresses::Addresses;
 use super::timestamps::TimestampEcho;
 use crate::consensus::codec;
+use crate::consensus::codec::directory_to_proto;
 use crate::consensus::integrity::history::History;
-use crate::consensus::integrity::startup_check::DirectoryId;
-use crate::consensus::member::directory_to_proto;
+use crate::consensus::member::DirectoryId;
 use crate::consensus::read::freshness::Freshness;
-use crate::consensus::runtime::RPC_TIMEOUT;
+use crate::consensus::snapshot::data::{Snapshot, SnapshotData};
 use crate::consensus::snapshot::progress::Transfers;
 use crate::consensus::snapshot::retention::LogRetention;
 use crate::consensus::snapshot::send;
-use crate::consensus::snapshot::send::SnapshotData;
-use crate::consensus::types::{LogId, NodeId, Payload, SharedInfo, Snapshot, TypeConfig, Vote};
-use crate::proto::{self, Method};
+use crate::consensus::timing::{RPC_TIMEOUT, transfer_time};
+use crate::consensus::types::{LogId, NodeId, Payload, SharedInfo, TypeConfig, Vote};
+use crate::proto;
+use crate::proto::Method;
 
 /// The maximum number of appends in flight to one follower.
 const WINDOW: usize = 8;
 /// The timeout of an append, excluding transfer time. It allows for disk stalls; transport pings
 /// detect dead connections sooner.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(10);
-/// The slowest supported link in bytes per second: 64 kbit/s less TCP and TLS overhead. On a slower
-/// link a large append would time out and restart forever.
-const MIN_BANDWIDTH: u64 = 7000;
 
 /// The backoff range after a follower rejects an append.
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
-/// The time that `bytes` take on the slowest supported link.
-pub fn transfer_time(bytes: usize) -> Duration {
-    Duration::from_secs(bytes as u64 / MIN_BANDWIDTH)
-}
-
 /// Makes the connections to other nodes.
 #[derive(Clone)]
-pub struct Network {
+pub(crate) struct Network {
     pub client: Client,
     pub addresses: Addresses,
     pub database: Database,
@@ -101,7 +95,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 }
 
 /// Raft's messages to one other node.
-pub struct PeerNetwork {
+pub(crate) struct PeerNetwork {
     client: Client,
     addresses: Addresses,
     database: Database,

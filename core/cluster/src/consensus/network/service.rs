@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest,
 };
@@ -16,25 +17,27 @@ use quorumlite_sqlite::{Database, Levels};
 use tokio::sync::watch;
 
 use super::timestamps::FollowerClock;
+use crate::consensus::handle::RaftHandle;
 use crate::consensus::integrity::history::History;
-use crate::consensus::integrity::startup_check::DirectoryId;
-use crate::consensus::leadership::LEADER_TIMEOUT;
+use crate::consensus::member::DirectoryId;
 use crate::consensus::read::freshness::Freshness;
 use crate::consensus::snapshot::progress::Transfers;
 use crate::consensus::snapshot::receive::SnapshotReceiver;
-use crate::consensus::types::{Entry, NodeId, Raft, TypeConfig, Vote};
+use crate::consensus::timing::LEADER_TIMEOUT;
+use crate::consensus::types::{Entry, NodeId, TypeConfig, Vote};
 use crate::consensus::{codec, types};
 use crate::proto;
+use crate::proto::Method;
 
 /// Raft's server side.
 pub struct RaftService {
-    raft: Raft,
+    raft: RaftHandle,
     incoming: SnapshotReceiver,
     database: Database,
     /// False while this node is empty and the leader has not admitted it. It may be a member whose
     /// disk was lost: its vote could then elect a leader without the entries that it had
     /// acknowledged, and an append would find its log reverted.
-    admitted: AtomicBool,
+    pub(in crate::consensus) admitted: Arc<AtomicBool>,
     /// The time of the last message from a leader. Watchers are notified only after a long silence.
     contact: watch::Sender<Option<Instant>>,
     freshness: Arc<Freshness>,
@@ -66,8 +69,8 @@ fn check_recipient(recipient: &[u8], directory: DirectoryId) -> Result<()> {
 }
 
 impl RaftService {
-    pub fn new(
-        raft: Raft,
+    pub(in crate::consensus) fn new(
+        raft: RaftHandle,
         incoming: SnapshotReceiver,
         database: Database,
         freshness: Arc<Freshness>,
@@ -79,7 +82,7 @@ impl RaftService {
             raft,
             incoming,
             database,
-            admitted: AtomicBool::new(false),
+            admitted: Arc::default(),
             contact: watch::Sender::new(None),
             freshness,
             follower_clock: FollowerClock::new(),
@@ -170,26 +173,20 @@ impl RaftService {
             "SNAPSHOT_NOT_READY",
             format!(
                 "{:?} does not know the apply level of these entries any more: it waits for a snapshot",
-                self.node_id().as_str()
+                self.raft.node_id.as_str()
             ),
         ))
     }
 
-    fn node_id(&self) -> NodeId {
-        use openraft::async_runtime::watch::WatchReceiver;
-        self.raft.server_metrics().borrow_watched().id.clone()
-    }
-
     fn vote(&self) -> Vote {
-        use openraft::async_runtime::watch::WatchReceiver;
         self.raft.metrics().borrow_watched().vote.clone()
     }
 
     /// The part up to the first await hands the entries to Raft, so appends keep their order.
-    pub async fn append(&self, body: Bytes, directory: DirectoryId) -> Result<Bytes> {
+    pub async fn append(&self, body: Bytes) -> Result<Bytes> {
         self.check_admitted()?;
         let request: proto::AppendRequest = codec::decode(body, "an append")?;
-        check_recipient(&request.directory, directory)?;
+        check_recipient(&request.directory, self.raft.directory_id)?;
         self.check_entries_supported(&request)?;
         // Record these before the entries can be applied.
         let voided = request.entries.iter().filter(|e| e.voided).map(|e| e.index);
@@ -259,10 +256,10 @@ impl RaftService {
         Ok(codec::encode(&out))
     }
 
-    pub(crate) async fn request_vote(&self, body: Bytes, directory: DirectoryId) -> Result<Bytes> {
+    async fn request_vote(&self, body: Bytes) -> Result<Bytes> {
         self.check_admitted()?;
         let request: proto::VoteRequest = codec::decode(body, "a vote request")?;
-        check_recipient(&request.directory, directory)?;
+        check_recipient(&request.directory, self.raft.directory_id)?;
         let mut rpc = VoteRequest::new(
             codec::vote_from_proto(request.vote)?,
             request.last_log_id.as_ref().map(codec::log_id_from_proto),
@@ -281,7 +278,7 @@ impl RaftService {
         }))
     }
 
-    pub(crate) async fn transfer(&self, body: Bytes) -> Result<Bytes> {
+    async fn transfer(&self, body: Bytes) -> Result<Bytes> {
         self.check_admitted()?;
         let request: proto::TransferRequest = codec::decode(body, "a leadership transfer")?;
         let rpc = TransferLeaderRequest::new(
@@ -295,14 +292,10 @@ impl RaftService {
         self.snapshot_response(self.vote())
     }
 
-    pub(crate) async fn snapshot_begin(
-        &self,
-        body: Bytes,
-        directory: DirectoryId,
-    ) -> Result<Bytes> {
+    async fn snapshot_begin(&self, body: Bytes) -> Result<Bytes> {
         self.check_admitted()?;
         let begin: proto::SnapshotBegin = codec::decode(body, "a snapshot")?;
-        check_recipient(&begin.directory, directory)?;
+        check_recipient(&begin.directory, self.raft.directory_id)?;
         if begin.level != 0 {
             self.levels.check(begin.level)?;
         }
@@ -314,29 +307,42 @@ impl RaftService {
         }
         let bytes = begin.length;
         let compare = self.incoming.begin(begin).await?;
-        self.transfers.receive(&self.node_id(), bytes);
+        self.transfers.receive(&self.raft.node_id, bytes);
         Ok(codec::encode(&proto::SnapshotBeginResponse { compare }))
     }
 
-    pub(crate) async fn snapshot_pages(&self, body: Bytes) -> Result<Bytes> {
+    async fn snapshot_pages(&self, body: Bytes) -> Result<Bytes> {
         let pages = self.incoming.pages(body).await?.into();
         Ok(codec::encode(&proto::SnapshotPagesResponse { pages }))
     }
 
-    pub(crate) async fn snapshot_chunk(&self, body: Bytes) -> Result<Bytes> {
+    async fn snapshot_chunk(&self, body: Bytes) -> Result<Bytes> {
         self.incoming.chunk(body).await.map(|()| Bytes::new())
     }
 
-    pub(crate) async fn snapshot_end(&self, body: Bytes) -> Result<Bytes> {
+    async fn snapshot_end(&self, body: Bytes) -> Result<Bytes> {
         let arrived = self.incoming.end(body).await?;
         let response =
             self.raft.install_full_snapshot(arrived.vote, arrived.snapshot).await.map_err(fatal)?;
-        self.transfers.install(&self.node_id());
+        self.transfers.install(&self.raft.node_id);
         self.snapshot_response(response.vote)
     }
 
     fn snapshot_response(&self, vote: Vote) -> Result<Bytes> {
         let vote = Some(codec::vote_to_proto(&vote));
         Ok(codec::encode(&proto::SnapshotResponse { vote }))
+    }
+
+    /// Handles any Raft RPC except an append.
+    pub async fn handle(&self, method: Method, body: Bytes) -> Result<Bytes> {
+        match method {
+            Method::Vote => self.request_vote(body).await,
+            Method::Transfer => self.transfer(body).await,
+            Method::SnapshotBegin => self.snapshot_begin(body).await,
+            Method::SnapshotPages => self.snapshot_pages(body).await,
+            Method::SnapshotChunk => self.snapshot_chunk(body).await,
+            Method::SnapshotEnd => self.snapshot_end(body).await,
+            _ => Err(codec::malformed("a request")),
+        }
     }
 }

@@ -1,33 +1,39 @@
 //! [`ControlEntries`]: barriers, void decisions, clock resets, replica checks and loads.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::ServerState;
-use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
 use openraft::impls::ProgressResponder;
 use quorumlite_base::env;
-use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
-use quorumlite_sqlite::{Hold, LoadStep};
+use quorumlite_base::error::{Effect, Error, Result};
+use quorumlite_log::Log;
+use quorumlite_sqlite::{Database, Hold, LoadStep};
 
-use super::command::ProposedBatch;
+use crate::consensus::clock::Clock;
 use crate::consensus::codec;
+use crate::consensus::codec::ProposedBatch;
+use crate::consensus::handle::RaftHandle;
 use crate::consensus::integrity::startup_check;
-use crate::consensus::leadership::not_leader;
-use crate::consensus::membership::CurrentMembership;
-use crate::consensus::raft::Consensus;
-use crate::consensus::start::HEARTBEAT;
+use crate::consensus::timing::HEARTBEAT;
 use crate::consensus::types::{NodeId, Payload, TypeConfig};
 
 /// The timeout for applying a decision.
 const DECISION_TIMEOUT: Duration = Duration::from_secs(10);
 
-impl Consensus {
+/// Appends control entries on the leader, bypassing the batching of client commands.
+pub(crate) struct ControlEntries {
+    pub(in crate::consensus) raft: RaftHandle,
+    pub(in crate::consensus) log: Log,
+    pub(in crate::consensus) database: Database,
+    pub(in crate::consensus) clock: Clock,
+}
+
+impl ControlEntries {
     /// Commits an empty entry and returns its index; only the leader can.
-    pub async fn log_barrier(&self) -> Result<u64> {
+    pub(crate) async fn log_barrier(&self) -> Result<u64> {
         match self.raft.write_blank().await {
             Ok(response) => Ok(response.log_id.index),
-            Err(e) => Err(self.write_error(e)),
+            Err(e) => Err(self.raft.write_error(e)),
         }
     }
 
@@ -36,7 +42,7 @@ impl Consensus {
         let batch = ProposedBatch { timestamp_us: 0, commands: Vec::new(), check_replicas: true };
         match self.raft.client_write(batch.to_entry()).await {
             Ok(_) => Ok(()),
-            Err(e) => Err(self.write_error(e)),
+            Err(e) => Err(self.raft.write_error(e)),
         }
     }
 
@@ -45,14 +51,14 @@ impl Consensus {
     pub(crate) async fn void_command(&self, index: u64) -> Result<u64> {
         match self.raft.client_write(codec::void_to_entry(index)).await {
             Ok(response) => Ok(response.log_id.index),
-            Err(e) => Err(self.write_error(e)),
+            Err(e) => Err(self.raft.write_error(e)),
         }
     }
 
     /// The request that keeps members from committing entry `index` until this leader decides.
     /// `None` if this node does not lead.
     pub(crate) fn hold(&self, index: u64) -> Option<Hold> {
-        let metrics = self.metrics();
+        let metrics = self.raft.current_metrics();
         let after = metrics.last_log_index.unwrap_or(0);
         let hold = Hold { index, term: metrics.current_term, after };
         (metrics.state == ServerState::Leader).then_some(hold)
@@ -61,19 +67,19 @@ impl Consensus {
     /// Whether no former member can have acknowledged entry `index`: either this leader proposed
     /// it, or the membership has not changed since.
     pub(crate) fn is_unanswered(&self, index: u64) -> bool {
-        let metrics = self.metrics();
+        let metrics = self.raft.current_metrics();
         let settled = metrics.membership_config.log_id().is_none_or(|id| id.index < index);
         settled || self.is_of_this_term(index)
     }
 
     fn is_of_this_term(&self, index: u64) -> bool {
-        self.log.term_at(index) == Some(self.metrics().current_term)
+        self.log.term_at(index) == Some(self.raft.current_metrics().current_term)
     }
 
     /// Whether a member cannot have applied the entry `index`: this leader proposed it, and the member's log
     /// ends before it.
-    pub fn is_behind(&self, node_id: &str, index: u64) -> bool {
-        let metrics = self.metrics();
+    pub(crate) fn is_behind(&self, node_id: &str, index: u64) -> bool {
+        let metrics = self.raft.current_metrics();
         let matched = metrics.replication.as_ref().and_then(|r| r.get(&NodeId::from(node_id)));
         matched.is_some_and(|at| at.as_ref().is_none_or(|at| at.index < index))
             && self.is_of_this_term(index)
@@ -83,7 +89,9 @@ impl Consensus {
     /// the end of the term. Returns the decision's index once it is applied.
     pub(crate) async fn decide(&self, hold: Hold, voids: bool) -> Option<u64> {
         let index = if voids { hold.index } else { 0 };
-        while self.metrics().current_term == hold.term && self.failure().is_none() {
+        while self.raft.current_metrics().current_term == hold.term
+            && self.raft.failure.get().is_none()
+        {
             let (responder, result) = ProgressResponder::<TypeConfig, _>::complete_only();
             let leader = crate::consensus::types::log_id(hold.term, 0).leader_id;
             let entry = self.raft.write(codec::void_to_entry(index)).with_leader(leader);
@@ -120,7 +128,7 @@ impl Consensus {
         }
         match self.raft.client_write(codec::clock_to_entry(now)).await {
             Ok(response) => Ok(response.log_id.index),
-            Err(e) => Err(self.write_error(e)),
+            Err(e) => Err(self.raft.write_error(e)),
         }
     }
 
@@ -128,11 +136,11 @@ impl Consensus {
     ///
     /// # Errors
     /// `Conflict` (`LOAD_SUPERSEDED`) or `Config` (`CONFIG_LOAD`), identically on every replica.
-    pub async fn load(&self, step: &LoadStep) -> Result<u64> {
+    pub(crate) async fn load(&self, step: &LoadStep) -> Result<u64> {
         let mut entry = codec::load_step_to_proto(step);
         entry.timestamp_us = self.clock.stamp_us(self.database.applied().timestamp_us);
         let entry = codec::load_to_entry(&entry);
-        let response = self.raft.client_write(entry).await.map_err(|e| self.write_error(e))?;
+        let response = self.raft.client_write(entry).await.map_err(|e| self.raft.write_error(e))?;
         match response.data.into_iter().next() {
             Some(result) => result.map(|_| response.log_id.index),
             // The entry was deferred.
@@ -141,36 +149,6 @@ impl Consensus {
                 let error = halted.map_or_else(Error::closed, |halted| halted.error());
                 Err(error.with_effect(Effect::Unknown))
             }
-        }
-    }
-
-    /// The feature version at the commit index; 0 if the database has applied nothing.
-    pub fn level(&self) -> u32 {
-        self.database.level().load(Ordering::Acquire)
-    }
-
-    /// Raises the feature version to one that all members of `seen` support. Leader only. Returns
-    /// the log index, or `None` if the membership or term has changed.
-    ///
-    /// The change continues if this future is dropped, and blocks membership changes until it ends.
-    pub async fn raise_level(&self, seen: &CurrentMembership, level: u32) -> Result<Option<u64>> {
-        let one = self.membership_change.clone().lock_owned().await;
-        if !self.current_membership().await?.is(seen) {
-            return Ok(None);
-        }
-        let (raft, leader) =
-            (self.raft.clone(), crate::consensus::types::log_id(seen.term(), 0).leader_id);
-        let raised = env::spawn(async move {
-            let _one = one;
-            let (responder, result) = ProgressResponder::<TypeConfig, _>::complete_only();
-            let entry = raft.write(codec::level_to_entry(level)).with_leader(leader);
-            entry.responder(responder).await.ok()?;
-            result.await.ok()
-        });
-        match raised.await.ok().flatten() {
-            Some(Ok(response)) => Ok(Some(response.log_id.index)),
-            Some(Err(e)) => Err(self.write_error(RaftError::APIError(e))),
-            None => Err(self.stopped(&"the apply level was not raised")),
         }
     }
 
@@ -187,31 +165,6 @@ impl Consensus {
                 Ok(Some(codec::batch_from_entry(data)?.commands.len()))
             }
             _ => Ok(None),
-        }
-    }
-
-    pub(crate) fn write_error(
-        &self,
-        e: RaftError<TypeConfig, ClientWriteError<TypeConfig>>,
-    ) -> Error {
-        match e {
-            RaftError::Fatal(e) => self.stopped(&e),
-            RaftError::APIError(e) => match e {
-                ClientWriteError::ForwardToLeader(f) | ClientWriteError::LogEntryDiscarded(f) => {
-                    not_leader(f.leader_id)
-                }
-                ClientWriteError::ChangeMembershipError(
-                    ChangeMembershipError::EmptyMembership(_),
-                ) => Error::config(
-                    "CONFIG_LAST_VOTER",
-                    "this is the last voter of the cluster and cannot be removed",
-                ),
-                e => Error::new(
-                    ErrorKind::Unavailable,
-                    "MEMBERSHIP_CHANGING",
-                    format!("the membership cannot be changed now: {e}"),
-                ),
-            },
         }
     }
 }

@@ -1,6 +1,5 @@
 //! Appending entries to the log on the leader.
 
-pub(super) mod command;
 pub(super) mod control;
 pub(super) mod pacing;
 pub(super) mod proposer;

@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::impls::ProgressResponder;
 use quorumlite_base::env;
@@ -16,13 +17,15 @@ use quorumlite_sqlite::{CommandResult, Database};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tracing::Instrument;
 
-use super::command::{Proposed, ProposedBatch};
 use super::pacing::{Pacing, Slot, yield_while_growing};
 use crate::consensus::apply::batch_cache::BatchCache;
 use crate::consensus::clock::Clock;
-use crate::consensus::failure::Failure;
-use crate::consensus::leadership::not_leader;
-use crate::consensus::types::{Raft, TypeConfig};
+use crate::consensus::codec;
+use crate::consensus::codec::{Proposed, ProposedBatch};
+use crate::consensus::failure::{Failure, stopped_maybe_applied};
+use crate::consensus::handle::not_leader;
+use crate::consensus::storage::state_machine::Raft;
+use crate::consensus::types::TypeConfig;
 
 /// Commands in one log entry.
 pub const MAX_COMMANDS: usize = 512;
@@ -41,7 +44,7 @@ pub const MAX_RESERVATION: Duration = Duration::from_millis(250);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A vector optimized for one element.
-pub type Few<T> = smallvec::SmallVec<[T; 1]>;
+pub(crate) type Few<T> = smallvec::SmallVec<[T; 1]>;
 
 struct Proposal {
     /// They come into one entry, in this order.
@@ -93,6 +96,8 @@ pub struct ReservationGuard(#[expect(dead_code)] oneshot::Sender<()>);
 pub struct Proposer {
     queue: mpsc::Sender<Request>,
     units: Arc<Semaphore>,
+    database: Database,
+    failure: Failure,
 }
 
 impl Proposer {
@@ -119,12 +124,12 @@ impl Proposer {
             failure: failure.clone(),
             gathered: 0,
             clock,
-            database,
+            database: database.clone(),
             batch_cache,
             seed: SplitMix64(seed),
         };
-        tasks.spawn(failure.guard("the proposer", task.run()).in_current_span());
-        Proposer { queue, units: Arc::new(Semaphore::new(QUEUE_UNITS)) }
+        tasks.spawn(failure.clone().guard("the proposer", task.run()).in_current_span());
+        Proposer { queue, units: Arc::new(Semaphore::new(QUEUE_UNITS)), database, failure }
     }
 
     /// How many commands wait to be put into an entry.
@@ -149,7 +154,7 @@ impl Proposer {
     /// # Errors
     /// A retryable `Unavailable` (`NOT_LEADER`, `LEADER_CHANGED`), or `Closed` if the node stops.
     /// If the [`Effect`] is unknown, retry only with the same request IDs.
-    pub(crate) fn propose(
+    fn enqueue(
         &self,
         commands: Few<Proposed>,
         queue_permit: QueuePermit,
@@ -177,6 +182,13 @@ impl Proposer {
     /// A retryable `Unavailable` if this node does not lead; `Timeout`; the error that stopped the
     /// node.
     pub async fn reserve_writes(&self, reservation: u64) -> Result<(u64, ReservationGuard)> {
+        match self.enqueue_reservation(reservation).await {
+            Err(e) if e.kind() == ErrorKind::Closed => Err(self.failure.cause().await),
+            result => result,
+        }
+    }
+
+    async fn enqueue_reservation(&self, reservation: u64) -> Result<(u64, ReservationGuard)> {
         let (granted, index) = oneshot::channel();
         let (guard, released) = oneshot::channel();
         if self
@@ -189,6 +201,44 @@ impl Proposer {
         }
         let index = index.await.unwrap_or_else(|_| Err(Error::closed()))?;
         Ok((index, ReservationGuard(guard)))
+    }
+
+    /// Like [`Proposer::propose_together`], for one command.
+    pub(crate) fn propose(
+        &self,
+        command: Proposed,
+        queue_permit: QueuePermit,
+    ) -> impl Future<Output = Result<CommandResult>> {
+        self.propose_together([command].into(), queue_permit).map(|results| {
+            results?.pop().ok_or_else(|| codec::malformed("the results of an entry"))
+        })
+    }
+
+    /// Proposes independent commands that are applied in order. Leader only.
+    ///
+    /// # Errors
+    /// A retryable `Unavailable` if this node does not lead; `STOPPED_MAYBE_APPLIED` if it stops
+    /// meanwhile. If it had already stopped, returns the cause and proposes nothing.
+    pub(crate) fn propose_together(
+        &self,
+        commands: Few<Proposed>,
+        queue_permit: QueuePermit,
+    ) -> impl Future<Output = Result<Few<CommandResult>>> {
+        let proposed = match self.failure.get().or_else(|| Some(self.database.halted()?.error())) {
+            Some(e) => Err(e),
+            None => Ok(self.enqueue(commands, queue_permit)),
+        };
+        async move {
+            let effect = match proposed?.await {
+                Err(e) if e.kind() == ErrorKind::Closed => e.effect(),
+                result => return result,
+            };
+            let cause = Box::pin(self.failure.cause()).await;
+            Err(match effect {
+                Effect::None => cause,
+                Effect::Unknown => stopped_maybe_applied(&cause),
+            })
+        }
     }
 }
 

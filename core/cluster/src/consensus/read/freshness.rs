@@ -21,7 +21,7 @@ const RESOLUTION: Duration = Duration::from_millis(10);
 const MAX_SAMPLES: usize = 1024;
 
 /// Samples of the cluster's commit index over time.
-pub struct Freshness(Mutex<State>);
+pub(crate) struct Freshness(Mutex<State>);
 
 impl Default for Freshness {
     fn default() -> Freshness {
@@ -117,7 +117,7 @@ impl Freshness {
 
     /// The last moment at which everything that was committed then is part of `applied`. None: not
     /// since this node was opened.
-    pub fn at(&self, applied: u64) -> Option<Instant> {
+    pub(crate) fn at(&self, applied: u64) -> Option<Instant> {
         let mut state = self.state();
         while let Some((committed, at)) = state.samples.front().copied()
             && committed <= applied
@@ -170,7 +170,7 @@ impl Freshness {
 
     /// Samples the commit index sent by the leader of `term`. `followed` is that leader's last
     /// quorum acknowledgement, because a deposed leader does not know of later commits.
-    pub fn follow(&self, term: u64, leader_commit: Option<&LogId>, followed: Instant) {
+    pub(crate) fn follow(&self, term: u64, leader_commit: Option<&LogId>, followed: Instant) {
         if let Some(committed) = leader_commit
             && types::term_of(committed) == term
         {

@@ -4,10 +4,23 @@
 //! term with the request ([`FollowerAck`]) gives the same confirmation as a heartbeat response. If
 //! the two form a quorum, as with three voters, one round trip is enough. No clock is involved.
 
-use openraft::ServerState;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use crate::consensus::integrity::startup_check::DirectoryId;
-use crate::consensus::raft::Consensus;
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::errors::{LinearizableReadError, RaftError};
+use openraft::{LinearizerOption, ReadPolicy, ServerState};
+use quorumlite_base::env;
+use quorumlite_base::env::Mistake;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_log::Log;
+use quorumlite_sqlite::Database;
+
+use super::freshness::Freshness;
+use crate::consensus::handle::{RaftHandle, not_leader};
+use crate::consensus::member::DirectoryId;
+use crate::consensus::timing::RPC_TIMEOUT;
 use crate::consensus::types::{Membership, NodeId};
 use crate::consensus::{codec, types};
 use crate::proto;
@@ -36,19 +49,31 @@ impl FollowerAck {
     }
 }
 
-impl Consensus {
+/// Determines which log index a read must wait for, and how stale the local data is.
+pub struct ReadIndex {
+    pub(in crate::consensus) raft: RaftHandle,
+    pub(in crate::consensus) log: Log,
+    pub(in crate::consensus) database: Database,
+    pub(in crate::consensus) freshness: Arc<Freshness>,
+    /// Whether this node may answer Raft RPCs.
+    pub(in crate::consensus) admitted: Arc<AtomicBool>,
+}
+
+impl ReadIndex {
     /// This node's acknowledgement, or `None` if it would not answer a heartbeat either.
     pub fn follower_ack(&self) -> Option<FollowerAck> {
         // Read the vote from the log, which stores it before it is sent. Raft's metrics lag.
         let vote = codec::decode::<proto::Vote>(self.log.vote()?, "the stored vote").ok()?;
         let term = codec::vote_from_proto(Some(vote)).ok()?.leader_id.term;
-        self.service.is_admitted().then_some(FollowerAck { term, directory: self.directory_id })
+        self.admitted
+            .load(Ordering::Acquire)
+            .then_some(FollowerAck { term, directory: self.raft.directory_id })
     }
 
     /// Like [`ReadIndex::read_index`], without a heartbeat round. `None` if the acknowledgement is
     /// insufficient.
     pub async fn read_index_from_ack(&self, follower_ack: FollowerAck) -> Option<u64> {
-        let me = self.node_id.clone();
+        let me = self.raft.node_id.clone();
         let found = self.raft.with_raft_state(move |state| {
             let term = state.vote_ref().leader_id.term;
             // Before it has committed an entry of its own, a leader does not know what is committed.
@@ -59,6 +84,33 @@ impl Consensus {
             .then_some(committed.index)
         });
         found.await.ok()?
+    }
+
+    /// The log index that a linearizable read must have applied; only the leader can say.
+    pub(crate) async fn read_index(&self) -> Result<u64> {
+        if Mistake::ReadIndexWithoutQuorum.is_made() {
+            return Ok(self.raft.current_metrics().local_committed.map_or(0, |id| id.index));
+        }
+        let fresh = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(RPC_TIMEOUT);
+        match self.raft.get_read_log_id(fresh).await {
+            Ok((read, _)) => Ok(read.index()),
+            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(f))) => {
+                Err(not_leader(f.leader_id))
+            }
+            Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => Err(Error::new(
+                ErrorKind::Unavailable,
+                "NO_QUORUM",
+                "the leader cannot reach a majority of the voters now; retry later, or read \
+                     with consistency \"none\"",
+            )),
+            Err(RaftError::Fatal(e)) => Err(self.raft.stopped(&e)),
+        }
+    }
+
+    /// The age of the local data. `None` if it has not been current since the node opened.
+    pub fn staleness(&self) -> Option<Duration> {
+        self.freshness.lead(&self.raft.metrics().borrow_watched());
+        self.freshness.at(self.database.applied_index()).map(env::since)
     }
 }
 

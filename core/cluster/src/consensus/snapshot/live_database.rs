@@ -6,9 +6,9 @@ use quorumlite_base::env;
 use quorumlite_base::error::{ErrorKind, Result};
 use quorumlite_sqlite::{Database, Image};
 
+use super::io::blocking;
 use super::retention::{LogRetention, RetentionGuard};
-use super::send::blocking;
-use crate::consensus::storage::state_machine::ApplyQueue;
+use crate::consensus::apply::queue::ApplyQueue;
 
 /// The delay after each chunk, which limits a transfer to about 60 MB/s.
 const THROTTLE_DELAY: Duration = Duration::from_millis(3);
@@ -18,7 +18,7 @@ const THROTTLE_WAL_LIMIT: u64 = 256 << 20;
 
 /// A lazy reference to the database. openraft requests a snapshot before it knows that the receiver
 /// is reachable, and treats an error as fatal, so creating this is cheap and infallible.
-pub struct LiveDatabase {
+pub(crate) struct LiveDatabase {
     database: Database,
     queue: ApplyQueue,
     log: LogRetention,

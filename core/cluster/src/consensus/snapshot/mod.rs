@@ -1,5 +1,7 @@
 //! Sending and receiving snapshots of the database.
 
+pub(super) mod data;
+pub(super) mod io;
 pub(super) mod live_database;
 pub(super) mod progress;
 pub(super) mod receive;

@@ -4,40 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use openraft::async_runtime::watch::WatchReceiver;
 use quorumlite_base::events::{Event, EventKind, Events};
 use quorumlite_base::status::SnapshotProgress;
 use quorumlite_base::sync::Mutex;
 
-use crate::consensus::raft::Consensus;
 use crate::consensus::types::NodeId;
-
-impl Consensus {
-    /// How many entries of this leader's log each member lacks; empty if this node does not lead.
-    pub(crate) fn lags(&self) -> BTreeMap<String, u64> {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let last = metrics.last_log_index.unwrap_or(0);
-        let matched = metrics.replication.iter().flatten();
-        let lag = matched.map(|(id, at)| {
-            let has = at.as_ref().map_or(0, |at| at.index);
-            (id.as_str().to_owned(), last.saturating_sub(has))
-        });
-        lag.collect()
-    }
-
-    /// The current leader and its term.
-    pub(crate) fn leader_in_term(&self) -> Option<(String, u64)> {
-        let leader = self.leader()?;
-        let server = self.raft.server_metrics();
-        let term = server.borrow_watched().vote.leader_id.term;
-        Some((leader, term))
-    }
-}
 
 /// Tracks snapshot transfers. Clones share state.
 #[derive(Clone)]
-pub struct Transfers(Arc<Inner>);
+pub(crate) struct Transfers(Arc<Inner>);
 
 struct Inner {
     events: Events,
@@ -62,7 +37,7 @@ impl Transfers {
     }
 
     /// The number of snapshots sent and installed.
-    pub fn sent(&self) -> u64 {
+    pub(crate) fn sent(&self) -> u64 {
         self.0.sent.load(Ordering::Relaxed)
     }
 

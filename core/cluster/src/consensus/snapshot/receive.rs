@@ -24,10 +24,12 @@ use quorumlite_base::host::{files, private};
 use quorumlite_base::status::SnapshotProgress;
 use quorumlite_sqlite::{Database, Image};
 use sha2::{Digest, Sha256};
-use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::sync::Mutex;
 
-use super::send::{PAGES_PER_REQUEST, ReadyImage, SnapshotData, blocking, storage_failed};
-use crate::consensus::types::{Snapshot, SnapshotMeta, StoredMembership, Vote};
+use super::data::{Snapshot, SnapshotData};
+use super::io::{PAGES_PER_REQUEST, blocking, storage_failed};
+use crate::consensus::apply::queue::{FileGuard, ReadyImage};
+use crate::consensus::types::{SnapshotMeta, StoredMembership, Vote};
 use crate::consensus::{codec, types};
 use crate::proto;
 
@@ -54,12 +56,8 @@ pub(crate) fn page_hash(page: &[u8]) -> PageHash {
     hash
 }
 
-/// Exclusive access to the snapshot file. A transfer holds it, even through a cancelled call, and
-/// passes it on to the installation.
-pub(crate) type FileGuard = OwnedMutexGuard<()>;
-
 /// The receiving side: at most one transfer at a time, a newer one replaces it.
-pub struct SnapshotReceiver {
+pub(crate) struct SnapshotReceiver {
     dir: PathBuf,
     database: Database,
     current: Arc<Mutex<Option<Transfer>>>,
@@ -94,14 +92,14 @@ struct LocalPages {
 }
 
 /// A complete, verified image that is ready to be installed.
-pub struct Received {
+pub(crate) struct Received {
     pub vote: Vote,
     pub snapshot: Snapshot,
 }
 
 impl SnapshotReceiver {
     /// Images are collected in `dir`.
-    pub fn new(dir: PathBuf, database: Database) -> Result<SnapshotReceiver> {
+    pub(crate) fn new(dir: PathBuf, database: Database) -> Result<SnapshotReceiver> {
         let io = |e| storage_failed(&dir, e);
         files::create_dir_all(&dir).map_err(io)?;
         for path in files::list(&dir).map_err(io)? {
@@ -122,12 +120,12 @@ impl SnapshotReceiver {
     }
 
     /// Where images are collected.
-    pub fn dir(&self) -> &Path {
+    pub(crate) fn dir(&self) -> &Path {
         &self.dir
     }
 
     /// The progress of the current or last transfer.
-    pub fn progress(&self) -> Option<SnapshotProgress> {
+    pub(crate) fn progress(&self) -> Option<SnapshotProgress> {
         self.progress.lock().clone()
     }
 
@@ -148,7 +146,7 @@ impl SnapshotReceiver {
     /// # Errors
     /// `Unavailable` (`SNAPSHOT_INSTALLING`) while an earlier snapshot is being installed; a
     /// malformed request; disk errors.
-    pub async fn begin(&self, begin: proto::SnapshotBegin) -> Result<bool> {
+    pub(crate) async fn begin(&self, begin: proto::SnapshotBegin) -> Result<bool> {
         let membership = begin.membership.ok_or_else(|| codec::malformed("a snapshot"))?;
         let meta = SnapshotMeta {
             last_log_id: begin.last_log_id.as_ref().map(codec::log_id_from_proto),
@@ -269,7 +267,7 @@ impl SnapshotReceiver {
     }
 
     /// The image is complete: makes it durable and verifies that it is what was announced.
-    pub async fn end(&self, body: Bytes) -> Result<Received> {
+    pub(crate) async fn end(&self, body: Bytes) -> Result<Received> {
         let end: proto::SnapshotEnd = codec::decode(body, "the end of a snapshot")?;
         let mut current = self.current.lock().await;
         let mut transfer = current.take_if(|t| t.id == end.transfer).ok_or_else(replaced)?;

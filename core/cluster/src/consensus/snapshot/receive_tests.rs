@@ -5,9 +5,9 @@ use quorumlite_sqlite::{Command, Entry, EntryKind, Position, Writer};
 
 use super::*;
 use crate::consensus::codec::encode;
-use crate::consensus::network::client::transfer_time;
-use crate::consensus::snapshot::send::CHUNK_BYTES;
+use crate::consensus::snapshot::io::CHUNK_BYTES;
 use crate::consensus::storage::state_machine::StateMachine;
+use crate::consensus::timing::transfer_time;
 
 /// A database of about 3 MB after `entries` commands.
 struct Source {

@@ -6,40 +6,33 @@
 mod tests;
 
 use std::collections::VecDeque;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorumlite_base::env;
-use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::host::descriptors::above_standard;
-use quorumlite_base::host::disk;
-use quorumlite_base::host::disk::Cause;
 use quorumlite_sqlite::Image;
 use quorumlite_transport::{CallError, Client, Lane, PendingCall};
 
+use super::data::{Snapshot, SnapshotData};
+use super::io::{CHUNK_BYTES, PAGES_PER_REQUEST, blocking};
 use super::live_database::LiveDatabase;
 use super::progress::{Transfer, Transfers};
 use super::receive;
 use crate::consensus::codec;
-use crate::consensus::integrity::startup_check::{DirectoryId, random_u64};
-use crate::consensus::member::directory_to_proto;
-use crate::consensus::network::client::transfer_time;
-use crate::consensus::storage::state_machine;
-use crate::consensus::types::{Snapshot, Vote};
-use crate::proto::{self, Method};
+use crate::consensus::codec::directory_to_proto;
+use crate::consensus::member::DirectoryId;
+use crate::consensus::timing::transfer_time;
+use crate::consensus::types::Vote;
+use crate::proto;
+use crate::proto::Method;
+use crate::random::random_u64;
 
-/// The uncompressed size of a chunk. It is small enough to arrive within the receiver's idle
-/// timeout on the slowest link.
-pub(crate) const CHUNK_BYTES: usize = 256 * 1024;
 /// The maximum number of chunks in flight.
 const WINDOW: usize = 16;
 /// The maximum number of hash requests in flight.
 const DIFF_WINDOW: usize = 4;
-/// Pages whose hashes are sent in one message.
-pub(crate) const PAGES_PER_REQUEST: usize = 1024;
 /// The timeout of the initial ping.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of a chunk, excluding transfer time.
@@ -54,95 +47,11 @@ fn time_to_read(bytes: u64) -> Duration {
     Duration::from_secs(600 + bytes / MIN_DISK_RATE)
 }
 
-/// The content of a snapshot.
-pub enum SnapshotData {
-    /// Only the durable applied index was recorded; there is nothing to send.
-    Recorded,
-    /// The live database, which is not pinned until a transfer starts.
-    Live(LiveDatabase),
-    /// A received and verified image beside the live file.
-    Received(ReadyImage),
-}
-
-/// An image file with exclusive access.
-pub struct ReadyImage {
-    path: PathBuf,
-    _file_lock: Option<receive::FileGuard>,
-}
-
-impl ReadyImage {
-    pub(crate) fn new(path: PathBuf, file_lock: Option<receive::FileGuard>) -> ReadyImage {
-        ReadyImage { path, _file_lock: file_lock }
-    }
-
-    pub(crate) fn path(&self) -> &Path {
-        &self.path
-    }
-}
-
-impl SnapshotData {
-    /// A file with the image, ready to be swapped in.
-    pub(crate) async fn into_file(self, incoming: &Path) -> Result<ReadyImage> {
-        match self {
-            SnapshotData::Received(image) => Ok(image),
-            SnapshotData::Live(live) => {
-                let path = incoming.join("local.image");
-                let target = path.clone();
-                let image = live.image().await?;
-                blocking(move || copy_image(&image, &target)).await?;
-                Ok(ReadyImage::new(path, None))
-            }
-            SnapshotData::Recorded => Err(Error::new(
-                ErrorKind::Corruption,
-                "CORRUPTION_SNAPSHOT",
-                "a snapshot without data cannot be installed",
-            )),
-        }
-    }
-}
-
-fn copy_image(image: &Image, path: &Path) -> Result<()> {
-    use std::io::Write;
-    let io = |e: std::io::Error| storage_failed(path, e);
-    let file = quorumlite_base::host::private::create_file().truncate(true).open(path);
-    let mut file = file.and_then(above_standard).map_err(io)?;
-    let mut offset = 0;
-    while offset < image.len() {
-        let chunk = image.read(offset, CHUNK_BYTES)?;
-        offset += chunk.len() as u64;
-        file.write_all(&chunk).map_err(io)?;
-    }
-    file.sync_all().map_err(io)
-}
-
-pub(crate) fn storage_failed(path: &Path, e: std::io::Error) -> Error {
-    let cause = Cause::of(&e);
-    if cause == Cause::TooManyFiles {
-        return disk::too_many_files(format!("{}: {e}", path.display()));
-    }
-    Error::new(
-        ErrorKind::Unavailable,
-        "STORAGE_FAILED",
-        format!("cannot write {}: {e}; {}", path.display(), cause.advice()),
-    )
-    .with_retryable(false)
-    .with_source(e)
-}
-
-pub(crate) async fn blocking<T: Send + 'static>(
-    f: impl FnOnce() -> Result<T> + Send + 'static,
-) -> Result<T> {
-    match blocking::run(f).await {
-        Ok(result) => result,
-        Err(e) => Err(Error::closed().with_source(e)),
-    }
-}
-
 /// Streams `snapshot` to `address`, and returns the receiver's vote after installation.
 ///
 /// The database is pinned only once the receiver responds. The image sent may be newer than the
 /// metadata of `snapshot`.
-pub async fn send(
+pub(crate) async fn send(
     client: &Client,
     transfers: &Transfers,
     address: &str,
@@ -164,7 +73,7 @@ pub async fn send(
     // A shared image may already be too old, and retries must not keep it pinned.
     image.check_held_up().map_err(CallError::NotSent)?;
     let _retained_for_image = live.retain_log_for(&image);
-    let meta = state_machine::meta(image.applied()).map_err(CallError::NotSent)?;
+    let meta = codec::snapshot_meta(image.applied()).map_err(CallError::NotSent)?;
     let transfer = random_u64().map_err(CallError::NotSent)?;
     let begin = proto::SnapshotBegin {
         vote: Some(codec::vote_to_proto(vote)),

@@ -1,11 +1,15 @@
 //! [`LogExport`]: applied log entries for continuous backups.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use bytes::Bytes;
 use quorumlite_base::error::Result;
+use quorumlite_log::Log;
+use quorumlite_sqlite::Database;
 
 use crate::consensus::apply::worker;
 use crate::consensus::integrity::startup_check::read_error;
-use crate::consensus::raft::Consensus;
 use crate::consensus::types::EntryData;
 use crate::consensus::{codec, types};
 
@@ -46,7 +50,15 @@ impl ArchivedEntry {
     }
 }
 
-impl Consensus {
+/// Reads applied entries for backups, and delays their purging.
+pub(crate) struct LogExport {
+    pub(in crate::consensus) log: Log,
+    pub(in crate::consensus) database: Database,
+    /// The first index that backups still need. Log compaction reads it.
+    pub(in crate::consensus) keep_from: Arc<AtomicU64>,
+}
+
+impl LogExport {
     /// Reads the applied entries `first..=last`, up to `bytes` but at least one. Empty if `first`
     /// is purged. Blocks.
     ///
@@ -72,6 +84,6 @@ impl Consensus {
 
     /// Retains the log from `index`, up to a size limit. `None` ends the retention.
     pub(crate) fn keep_log_from(&self, index: Option<u64>) {
-        self.compaction.keep_from(index.unwrap_or(u64::MAX));
+        self.keep_from.store(index.unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 }

@@ -10,13 +10,15 @@ use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::{OptionalSend, RaftTypeConfig};
 use prost::Message;
 use quorumlite_base::env::simulation::{Observed, observe};
-use quorumlite_base::env::{Mistake, TaskGroup, blocking, simulation};
+use quorumlite_base::env::{Mistake, TaskGroup, blocking};
+use quorumlite_base::error::Result;
 use quorumlite_log::{Log, LogPosition, Record};
 use quorumlite_sqlite::{Database, Position};
 
-use super::state_machine::Work;
 use crate::consensus::apply::deferred::voided_by;
 use crate::consensus::apply::fast_path::{FastPath, FastPathAction};
+use crate::consensus::apply::queue::Work;
+use crate::consensus::apply::worker::observed;
 use crate::consensus::types::{Entry, LogId, TypeConfig, Vote};
 use crate::consensus::{codec, types};
 use crate::proto;
@@ -26,7 +28,7 @@ const MAX_REPLICATION_BYTES: usize = 2 * 1024 * 1024;
 
 /// The log, the vote and the committed index of one node.
 #[derive(Clone)]
-pub struct LogStore {
+pub(crate) struct LogStore {
     log: Log,
     database: Database,
     tasks: TaskGroup,
@@ -76,12 +78,6 @@ fn entry_to_record(entry: Entry) -> Record {
         index: entry.log_id.index,
         payload: codec::payload_to_bytes(&entry.payload),
     }
-}
-
-/// The entry as reported to the simulator.
-pub(crate) fn observed(entry: &Entry) -> simulation::Entry {
-    let checksum = crc32c::crc32c(&codec::payload_to_bytes(&entry.payload));
-    simulation::Entry { index: entry.log_id.index, term: types::term_of(&entry.log_id), checksum }
 }
 
 fn position(id: &LogId) -> LogPosition {

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
 use openraft::OptionalSend;
-use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
+use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use quorumlite_base::env;
 use quorumlite_base::env::simulation::{Observed, observe};
 use quorumlite_base::env::{Mistake, blocking, threads};
@@ -28,15 +28,15 @@ use crate::consensus::apply::batch_cache::BatchCache;
 use crate::consensus::apply::deferred;
 use crate::consensus::apply::deferred::Deferred;
 use crate::consensus::apply::fast_path::{FastPath, Inbox};
+use crate::consensus::apply::queue::{ApplyFailure, ApplyQueue, ToApply, Work};
 use crate::consensus::apply::replica_hashes::ReplicaHashes;
 use crate::consensus::apply::worker::ApplyLoop;
+use crate::consensus::codec::{applied_log_id, snapshot_meta};
 use crate::consensus::failure::panicked;
+use crate::consensus::snapshot::data::{Snapshot, SnapshotData};
 use crate::consensus::snapshot::live_database::LiveDatabase;
 use crate::consensus::snapshot::retention::LogRetention;
-use crate::consensus::snapshot::send::{ReadyImage, SnapshotData};
-use crate::consensus::types::{
-    LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
-};
+use crate::consensus::types::{LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::consensus::{codec, types};
 
 /// Chunks that may wait for the apply thread; with [`CHUNK_BYTES`] it bounds memory.
@@ -50,45 +50,9 @@ pub const TRANSACTION_ENTRIES: usize = 512;
 /// The longest wait for the apply queue when an older state is acceptable.
 const SETTLE: Duration = Duration::from_secs(2);
 
-pub(crate) type ToApply = (types::Entry, Option<ApplyResponder<TypeConfig>>);
-
-pub(crate) enum Work {
-    Apply(Vec<ToApply>),
-    /// An entry that is being synced; see [`FastPath`].
-    ApplyAhead(types::Entry),
-    /// An entry waits to be written to the log; see `FastPath`.
-    WriteLog,
-    /// Reports the applied state once everything queued before is applied.
-    State(oneshot::Sender<Result<Applied>>),
-    /// Replaces the database by a verified image.
-    Install(ReadyImage, oneshot::Sender<Result<Applied>>),
-    /// Retries the halted entry and applies those after it.
-    Retry(oneshot::Sender<Result<Applied>>),
-    #[cfg(any(test, feature = "testing"))]
-    Panic,
-}
-
-/// The first failure of the apply thread; nothing is applied after it.
-#[derive(Clone)]
-pub(crate) struct ApplyFailure(Arc<watch::Sender<Option<Error>>>);
-
-impl ApplyFailure {
-    pub(crate) fn get(&self) -> Option<Error> {
-        self.0.borrow().clone()
-    }
-
-    pub(crate) fn set(&self, error: Error) {
-        self.0.send_if_modified(|first| {
-            let fresh = first.is_none();
-            first.get_or_insert(error);
-            fresh
-        });
-    }
-}
-
 /// The state machine of one node. Clones share the apply thread.
 #[derive(Clone)]
-pub struct StateMachine {
+pub(crate) struct StateMachine {
     database: Database,
     work: mpsc::Sender<Work>,
     applied: watch::Receiver<u64>,
@@ -103,12 +67,12 @@ pub struct StateMachine {
 }
 
 /// Waits for the apply thread to end.
-pub struct ApplyThread(std::thread::JoinHandle<()>);
+pub(crate) struct ApplyThread(std::thread::JoinHandle<()>);
 
 impl ApplyThread {
     /// Returns when the thread has ended, which it does once all handles of its state machine are
     /// gone and its queue is empty.
-    pub fn join(self) {
+    pub(crate) fn join(self) {
         if self.0.join().is_err() {
             tracing::error!("the apply thread panicked");
         }
@@ -117,7 +81,7 @@ impl ApplyThread {
 
 impl StateMachine {
     /// Starts the apply thread. `incoming` is where received snapshot images lie.
-    pub fn start(
+    pub(crate) fn start(
         database: Database,
         mut writer: Writer,
         log: &Log,
@@ -176,17 +140,17 @@ impl StateMachine {
     }
 
     /// Watches the index that SQLite has applied.
-    pub fn applied(&self) -> watch::Receiver<u64> {
+    pub(crate) fn applied(&self) -> watch::Receiver<u64> {
         self.applied.clone()
     }
 
     /// Watches the index up to which entries wait for the apply thread, or are applied.
-    pub fn queued_index(&self) -> watch::Receiver<u64> {
+    pub(crate) fn queued_index(&self) -> watch::Receiver<u64> {
         self.queued_index.subscribe()
     }
 
     /// A weak handle to the apply queue.
-    pub fn queue(&self) -> ApplyQueue {
+    pub(crate) fn queue(&self) -> ApplyQueue {
         ApplyQueue(self.work.downgrade())
     }
 
@@ -211,7 +175,7 @@ impl StateMachine {
     }
 
     /// Watches for a failure of the apply thread.
-    pub fn failure(&self) -> watch::Receiver<Option<Error>> {
+    pub(crate) fn failure(&self) -> watch::Receiver<Option<Error>> {
         self.failure.0.subscribe()
     }
 
@@ -258,37 +222,6 @@ impl StateMachine {
     }
 }
 
-/// A sender that does not keep the apply thread alive.
-pub struct ApplyQueue(mpsc::WeakSender<Work>);
-
-impl ApplyQueue {
-    /// Retries the halted entry, and returns when all deferred entries are applied.
-    pub(crate) async fn retry(&self) -> Result<()> {
-        self.ask(Work::Retry).await
-    }
-
-    /// Returns when all is applied that was queued before.
-    pub(crate) async fn applied(&self) -> Result<()> {
-        self.ask(Work::State).await
-    }
-
-    /// Has the apply thread panic.
-    #[cfg(any(test, feature = "testing"))]
-    pub(crate) async fn panic(&self) {
-        if let Some(queue) = self.0.upgrade() {
-            _ = queue.send(Work::Panic).await;
-        }
-    }
-
-    async fn ask(&self, work: impl FnOnce(oneshot::Sender<Result<Applied>>) -> Work) -> Result<()> {
-        let queue = self.0.upgrade().ok_or_else(Error::closed)?;
-        let (tx, rx) = oneshot::channel();
-        queue.send(work(tx)).await.map_err(|_| Error::closed())?;
-        drop(queue);
-        rx.await.unwrap_or_else(|_| Err(Error::closed())).map(drop)
-    }
-}
-
 fn command_voided(index: u64) -> Event {
     let message = format!("the commands at log index {index} were taken back on all nodes");
     Event::new(EventKind::CommandVoided, message).at(index)
@@ -298,29 +231,13 @@ fn storage_error(e: Error) -> io::Error {
     io::Error::other(e)
 }
 
-fn log_id(position: Option<Position>) -> Option<LogId> {
-    position.map(|p| types::log_id(p.term, p.index))
-}
-
-fn membership(stored: Option<(Option<Position>, bytes::Bytes)>) -> Result<StoredMembership> {
-    codec::stored_membership(stored.map(|(position, bytes)| (log_id(position), bytes)))
-}
-
-/// How openraft describes the state `applied`.
-pub(crate) fn meta(applied: &Applied) -> Result<SnapshotMeta> {
-    Ok(SnapshotMeta {
-        last_log_id: log_id(applied.position),
-        last_membership: membership(applied.membership.clone())?,
-    })
-}
-
 impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotData = SnapshotData;
     type SnapshotBuilder = Self;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
         self.settle().await.map_err(storage_error)?;
-        let meta = meta(&self.database.applied()).map_err(storage_error)?;
+        let meta = snapshot_meta(&self.database.applied()).map_err(storage_error)?;
         let again = u64::from(Mistake::ApplyTwiceAfterRestart.is_made());
         let last = meta.last_log_id.map(|id| LogId { index: id.index.saturating_sub(again), ..id });
         Ok((last, meta.last_membership))
@@ -381,7 +298,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.database.watchdog().replaced(meta.last_log_id.as_ref().map(upto));
         observe(|| Observed::Installing { index: meta.last_log_id.map_or(0, |id| id.index) });
         let applied = self.ask(|tx| Work::Install(image, tx)).await.map_err(storage_error)?;
-        if log_id(applied.position) != meta.last_log_id {
+        if applied_log_id(applied.position) != meta.last_log_id {
             let e = Error::new(
                 ErrorKind::Corruption,
                 "CORRUPTION_SNAPSHOT",
@@ -402,7 +319,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         }
         if Mistake::BusyKillsStateMachine.is_made() {
             let database = self.database.clone();
-            crate::consensus::snapshot::send::blocking(move || database.image())
+            crate::consensus::snapshot::io::blocking(move || database.image())
                 .await
                 .map_err(storage_error)?;
         }
@@ -415,7 +332,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             self.retention(),
             applied.index(),
         );
-        let meta = meta(&applied).map_err(storage_error)?;
+        let meta = snapshot_meta(&applied).map_err(storage_error)?;
         Ok(Some(Snapshot { meta, snapshot: SnapshotData::Live(live) }))
     }
 }
@@ -427,7 +344,9 @@ impl RaftSnapshotBuilder<TypeConfig> for StateMachine {
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         let applied = self.barrier().await.map_err(storage_error)?;
         self.snapshot_built.store(true, Ordering::Release);
-        let meta = meta(&applied).map_err(storage_error)?;
+        let meta = snapshot_meta(&applied).map_err(storage_error)?;
         Ok(Snapshot { meta, snapshot: SnapshotData::Recorded })
     }
 }
+
+pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;

@@ -13,7 +13,9 @@ use quorumlite_base::statement::{Params, Statement};
 use quorumlite_base::value::Value;
 use quorumlite_sqlite::Command;
 
-use crate::consensus::codec;
+use super::command::{client_from_bytes, command_of};
+use super::entry::{Batch, kind_of};
+use super::value::statements_from_proto;
 use crate::consensus::types::EntryData;
 use crate::proto;
 
@@ -29,8 +31,8 @@ pub struct Proposed {
 impl Proposed {
     /// Checks that the state machine can decode it: once it is in the log, every node has to.
     pub(crate) fn from_proto(mut command: proto::Command) -> Result<Proposed> {
-        let client = codec::client_from_bytes(&std::mem::take(&mut command.client))?;
-        let statements = codec::statements_from_proto(std::mem::take(&mut command.statements))?;
+        let client = client_from_bytes(&std::mem::take(&mut command.client))?;
+        let statements = statements_from_proto(std::mem::take(&mut command.statements))?;
         Proposed::new(client, statements, command)
     }
 
@@ -40,7 +42,7 @@ impl Proposed {
         statements: Arc<[Statement]>,
         command: proto::Command,
     ) -> Result<Proposed> {
-        let decoded = codec::command_of(client, statements, &command)?;
+        let decoded = command_of(client, statements, &command)?;
         let rest = proto::Command { steps: command.steps, key: command.key, ..Default::default() };
         Ok(Proposed { command: decoded, rest: rest.encode_to_vec() })
     }
@@ -61,16 +63,16 @@ pub(crate) struct ProposedBatch {
 impl ProposedBatch {
     pub(crate) fn to_entry(&self) -> EntryData {
         let mut out = Vec::with_capacity(1 + length(self));
-        out.push(codec::kind_of(self.commands.iter().map(|proposed| &proposed.command)));
+        out.push(kind_of(self.commands.iter().map(|proposed| &proposed.command)));
         self.put(&mut out);
         EntryData(out.into())
     }
 
-    /// What [`codec::batch_from_entry`] makes of that entry.
-    pub(crate) fn into_batch(self) -> codec::Batch {
+    /// What [`super::batch_from_entry`] makes of that entry.
+    pub(crate) fn into_batch(self) -> Batch {
         let ProposedBatch { timestamp_us, commands, check_replicas } = self;
         let commands = commands.into_iter().map(|proposed| proposed.command).collect();
-        codec::Batch { timestamp_us, commands, check_replicas }
+        Batch { timestamp_us, commands, check_replicas }
     }
 
     #[cfg(any(test, feature = "testing"))]
@@ -216,4 +218,10 @@ impl Out for Length {
     fn content(&mut self, _: &impl Fields, length: usize) {
         self.0 += length;
     }
+}
+
+/// Encodes the commands of one log entry, as a proposer would.
+#[cfg(any(test, feature = "testing"))]
+pub fn batch_to_entry(batch: &proto::CommandBatch) -> EntryData {
+    ProposedBatch::from_proto(batch.clone()).expect("well formed").to_entry()
 }

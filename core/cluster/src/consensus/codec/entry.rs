@@ -1,22 +1,14 @@
-//! Conversions between openraft's types, the public types and the protobuf messages. Whatever comes
-//! in is checked here, so that nothing malformed reaches Raft or SQLite.
-
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+//! The body of a log entry: one byte for its kind, then a protobuf message.
 
 use bytes::Bytes;
 use prost::Message;
-use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::role::Role;
-use quorumlite_base::statement::{DeclaredTypes, ExecuteResult, Params, Rows, Statement};
-use quorumlite_base::value::Value;
-use quorumlite_sqlite::{
-    Command, Key, LoadAction, LoadStep, Observed, RecordedCalls, Step, StepKind,
-};
+use quorumlite_base::error::{Error, Result};
+use quorumlite_sqlite::{Command, LoadAction, LoadStep};
 
-use super::member::{self, MemberEntry, MemberInfo};
-use super::membership;
-use super::types::{self, EntryData, LogId, Membership, NodeId, Payload, StoredMembership, Vote};
+use super::command::command_from_proto;
+use super::message::{decode, malformed};
+use super::raft::{membership_from_proto, membership_to_proto};
+use crate::consensus::types::{EntryData, Payload};
 use crate::proto;
 
 const ENTRY_BLANK: u8 = 0;
@@ -42,15 +34,6 @@ const MAX_CHUNK_BYTES: usize = 1 << 20;
 /// With chunks of 256 KiB this exceeds SQLite's largest database.
 const MAX_CHUNKS: u64 = 1 << 31;
 
-/// The error for bytes that do not decode.
-pub fn malformed(what: &str) -> Error {
-    Error::new(
-        ErrorKind::Corruption,
-        "MALFORMED_MESSAGE",
-        format!("{what} cannot be decoded; do all nodes run compatible versions?"),
-    )
-}
-
 /// The error for an entry kind from a newer version. No later entry can be applied either.
 fn unknown_entry(kind: u8) -> Error {
     Error::config(
@@ -60,100 +43,6 @@ fn unknown_entry(kind: u8) -> Error {
              wrote it. Upgrade this node to the version of the others"
         ),
     )
-}
-
-/// Decodes a message, naming it in the error.
-pub fn decode<M: Message + Default>(body: Bytes, what: &str) -> Result<M> {
-    M::decode(body).map_err(|e| malformed(what).with_source(e))
-}
-
-/// Encodes a message.
-pub fn encode<M: Message>(message: &M) -> Bytes {
-    message.encode_to_vec().into()
-}
-
-fn present<T>(field: Option<T>, what: &str) -> Result<T> {
-    field.ok_or_else(|| malformed(what))
-}
-
-pub(crate) fn vote_to_proto(vote: &Vote) -> proto::Vote {
-    proto::Vote {
-        term: vote.leader_id.term,
-        node_id: vote.leader_id.voted_for.as_str().to_owned(),
-        committed: vote.committed,
-    }
-}
-
-pub(crate) fn vote_from_proto(vote: Option<proto::Vote>) -> Result<Vote> {
-    let vote = present(vote, "a vote")?;
-    let leader_id =
-        types::LeaderId { term: vote.term, voted_for: NodeId::from(vote.node_id.as_str()) };
-    Ok(Vote { leader_id, committed: vote.committed })
-}
-
-pub(crate) fn log_id_to_proto(id: &LogId) -> proto::LogId {
-    proto::LogId { term: types::term_of(id), index: id.index }
-}
-
-pub(crate) fn log_id_from_proto(id: &proto::LogId) -> LogId {
-    types::log_id(id.term, id.index)
-}
-
-pub(crate) fn membership_to_proto(membership: &Membership) -> proto::Membership {
-    proto::Membership {
-        configs: membership
-            .get_joint_config()
-            .iter()
-            .map(|set| proto::VoterSet {
-                node_ids: set.iter().map(|id| id.as_str().to_owned()).collect(),
-            })
-            .collect(),
-        nodes: membership.nodes().map(|(id, info)| info.to_proto(id.as_str())).collect(),
-        voter_policy: membership
-            .nodes()
-            .find_map(|(_, info)| info.voter_policy.as_ref().map(member::policy_to_proto)),
-    }
-}
-
-pub(crate) fn membership_from_proto(membership: proto::Membership) -> Result<Membership> {
-    let configs: Vec<BTreeSet<NodeId>> = membership
-        .configs
-        .into_iter()
-        .map(|set| set.node_ids.into_iter().map(NodeId::from).collect())
-        .collect();
-    let voter_policy = membership.voter_policy.as_ref().map(member::policy_from_proto);
-    let nodes = membership
-        .nodes
-        .into_iter()
-        .map(|node| {
-            let id = NodeId::from(node.node_id.as_str());
-            let votes = configs.iter().any(|voters| voters.contains(&id));
-            let role = if votes { Role::Voter } else { Role::Learner };
-            Ok((id, MemberInfo::from_proto(node, role, voter_policy)?.into()))
-        })
-        .collect::<Result<BTreeMap<_, _>>>()?;
-    if configs.is_empty() && nodes.is_empty() {
-        return Ok(Membership::default());
-    }
-    Membership::new(configs, nodes).map_err(|e| malformed("a membership").with_source(e))
-}
-
-/// The members that a leader has listed.
-pub(crate) fn members_from_proto(membership: proto::Membership) -> Result<Vec<MemberEntry>> {
-    Ok(membership::members(&membership_from_proto(membership)?))
-}
-
-/// The membership as the state machine keeps it.
-pub(crate) fn stored_membership(
-    stored: Option<(Option<LogId>, Bytes)>,
-) -> Result<StoredMembership> {
-    match stored {
-        None => Ok(StoredMembership::default()),
-        Some((log_id, bytes)) => {
-            let membership = membership_from_proto(decode(bytes, "the stored membership")?)?;
-            Ok(StoredMembership::new(log_id, membership))
-        }
-    }
 }
 
 /// The body of an entry, as stored in the log and sent to peers.
@@ -194,12 +83,12 @@ pub fn payload_from_bytes(body: Bytes) -> Result<Payload> {
 }
 
 /// Whether this record has identical bytes on every node.
-pub(super) fn is_verbatim(body: &[u8]) -> bool {
+pub(crate) fn is_verbatim(body: &[u8]) -> bool {
     body.first().is_some_and(|kind| NORMAL.contains(kind))
 }
 
 /// The kind of the entry that holds `commands`.
-pub(super) fn kind_of<'a>(commands: impl Iterator<Item = &'a Command> + Clone) -> u8 {
+pub(crate) fn kind_of<'a>(commands: impl Iterator<Item = &'a Command> + Clone) -> u8 {
     let any = |is: fn(&Command) -> bool| commands.clone().any(is);
     let first = commands.clone().next().map_or(&[][..], |command| &command.steps);
     match () {
@@ -211,14 +100,6 @@ pub(super) fn kind_of<'a>(commands: impl Iterator<Item = &'a Command> + Clone) -
         () if any(|command| !command.steps.is_empty()) => ENTRY_TRANSACTIONS,
         () => ENTRY_COMMANDS,
     }
-}
-
-/// Encodes the commands of one log entry, as a proposer would.
-#[cfg(any(test, feature = "testing"))]
-pub fn batch_to_entry(batch: &proto::CommandBatch) -> EntryData {
-    super::propose::command::ProposedBatch::from_proto(batch.clone())
-        .expect("well formed")
-        .to_entry()
 }
 
 fn to_entry<M: Message>(kind: u8, message: &M) -> EntryData {
@@ -253,7 +134,7 @@ pub(crate) fn level_to_entry(level: u32) -> EntryData {
 }
 
 /// The level to which an entry raises the cluster, if it is one that does.
-pub(super) fn raised_by(data: &EntryData) -> Option<u32> {
+pub(crate) fn raised_by(data: &EntryData) -> Option<u32> {
     match data.0.first() {
         // A decoding error is reported when the entry is applied.
         Some(&ENTRY_LEVEL) => Some(decode::<proto::LevelEntry>(data.0.slice(1..), "").ok()?.level),
@@ -307,7 +188,7 @@ pub(crate) fn installs(data: &EntryData) -> bool {
 }
 
 /// The entry's timestamp, if its kind has one.
-pub(super) fn time_of(body: &Bytes) -> Option<i64> {
+pub(crate) fn time_of(body: &Bytes) -> Option<i64> {
     match *body.first()? {
         ENTRY_LOAD => Some(proto::LoadEntry::decode(body.slice(1..)).ok()?.timestamp_us),
         // Both messages start with the same field; the commands are skipped.
@@ -376,240 +257,15 @@ pub fn batch_from_entry(data: EntryData) -> Result<Batch> {
     Ok(Batch { timestamp_us: batch.timestamp_us, commands, check_replicas: batch.check_replicas })
 }
 
-/// A client id from its 16 bytes.
-pub(crate) fn client_from_bytes(bytes: &[u8]) -> Result<u128> {
-    let bytes: [u8; 16] = bytes.try_into().map_err(|_| malformed("a client id"))?;
-    Ok(u128::from_be_bytes(bytes))
-}
-
-fn command_from_proto(mut command: proto::Command) -> Result<Command> {
-    let statements = statements_from_proto(std::mem::take(&mut command.statements))?;
-    command_of(client_from_bytes(&command.client)?, statements, &command)
-}
-
-/// Builds a command from `client`, `statements` and the other fields of `command`.
-pub(super) fn command_of(
-    client: u128,
-    statements: Arc<[Statement]>,
-    command: &proto::Command,
-) -> Result<Command> {
-    Ok(Command {
-        steps: steps_from_proto(&command.steps, statements.len())?,
-        key: command.key.as_ref().map(key_from_proto).transpose()?,
-        client,
-        sequence: command.sequence,
-        acked_below: command.acked_below,
-        seed: command.seed,
-        statements,
-    })
-}
-
-pub(super) fn statements_from_proto(statements: Vec<proto::Statement>) -> Result<Arc<[Statement]>> {
-    // Validate first: an infallible iterator is collected with one allocation.
-    statements.iter().try_for_each(check_statement)?;
-    Ok(statements.into_iter().map(checked_statement).collect())
-}
-
-pub(crate) fn key_to_proto(key: &Key) -> proto::Key {
-    proto::Key { name: key.name.to_vec(), request: key.request.to_vec() }
-}
-
-fn key_from_proto(key: &proto::Key) -> Result<Key> {
-    match (key.name[..].try_into(), key.request[..].try_into()) {
-        (Ok(name), Ok(request)) => Ok(Key { name, request }),
-        _ => Err(malformed("an idempotency key")),
-    }
-}
-
-const ACTS: [StepKind; 4] =
-    [StepKind::Run, StepKind::Savepoint, StepKind::Return, StepKind::Release];
-
-pub(crate) fn step_to_proto(step: &Step) -> proto::Step {
-    let act = ACTS.iter().position(|act| *act == step.act).unwrap_or_default();
-    let given = step.answers.iter().flat_map(|answers| &answers.given);
-    proto::Step {
-        functions: step.answers.iter().flat_map(|answers| answers.names.clone()).collect(),
-        questions: given.clone().flat_map(|(question, _)| *question).collect(),
-        answers: given.map(|(_, value)| value_to_proto(value)).collect(),
-        act: act as u32,
-        timestamp_us: step.timestamp_us,
-        seed: step.seed,
-        error: step.seen.error.map(Vec::from).unwrap_or_default(),
-        rows: step.seen.rows.map(Vec::from).unwrap_or_default(),
-        rows_affected: step.seen.rows_affected,
-        last_insert_rowid: step.seen.last_insert_rowid,
-        tables: step.tables.clone(),
-        holds_after: step.holds_after,
-    }
-}
-
-/// Also checks the nesting of savepoints. SQLite's error for a missing one would count as a node
-/// failure.
-fn steps_from_proto(steps: &[proto::Step], statements: usize) -> Result<Vec<Step>> {
-    let wrong = || malformed("a transaction");
-    if !steps.is_empty() && steps.len() != statements {
-        return Err(wrong());
-    }
-    let mut open = 0u64;
-    let from_proto = |step: &proto::Step| {
-        let act = ACTS.get(step.act as usize).copied().ok_or_else(wrong)?;
-        open = match act {
-            StepKind::Run => open,
-            StepKind::Savepoint => open + 1,
-            StepKind::Return | StepKind::Release => open.checked_sub(1).ok_or_else(wrong)?,
-        };
-        let digest = |bytes: &[u8]| match bytes {
-            [] => Ok(None),
-            bytes => bytes.try_into().map(Some).map_err(|_| wrong()),
-        };
-        let (questions, rest) = step.questions.as_chunks();
-        if !rest.is_empty() || questions.len() != step.answers.len() || !questions.is_sorted() {
-            return Err(wrong());
-        }
-        let answers = || {
-            let values = step.answers.iter().cloned().map(value_from_proto);
-            let given = questions.iter().copied().zip(values).collect();
-            Arc::new(RecordedCalls { names: step.functions.clone(), given })
-        };
-        Ok(Step {
-            answers: (!step.functions.is_empty()).then(answers),
-            act,
-            timestamp_us: step.timestamp_us,
-            seed: step.seed,
-            seen: Observed {
-                error: digest(&step.error)?,
-                rows: digest(&step.rows)?,
-                rows_affected: step.rows_affected,
-                last_insert_rowid: step.last_insert_rowid,
-            },
-            tables: step.tables.clone(),
-            holds_after: step.holds_after,
-        })
-    };
-    steps.iter().map(from_proto).collect()
-}
-
-fn value_to_proto(value: &Value) -> proto::Value {
-    use proto::value::Kind;
-    let kind = match value {
-        Value::Null => None,
-        Value::Integer(v) => Some(Kind::Integer(*v)),
-        Value::Real(v) => Some(Kind::Real(*v)),
-        Value::Text(v) => Some(Kind::Text(v.clone())),
-        Value::Blob(v) => Some(Kind::Blob(v.clone())),
-    };
-    proto::Value { kind }
-}
-
-fn value_from_proto(value: proto::Value) -> Value {
-    use proto::value::Kind;
-    match value.kind {
-        None => Value::Null,
-        Some(Kind::Integer(v)) => Value::Integer(v),
-        Some(Kind::Real(v)) => Value::Real(v),
-        Some(Kind::Text(v)) => Value::Text(v),
-        Some(Kind::Blob(v)) => Value::Blob(v),
-    }
-}
-
-pub fn statement_to_proto(statement: &Statement) -> proto::Statement {
-    let (values, names, named) = match &statement.params {
-        Params::Positional(v) => (v.iter().map(value_to_proto).collect(), Vec::new(), false),
-        Params::Named(v) => (
-            v.iter().map(|(_, value)| value_to_proto(value)).collect(),
-            v.iter().map(|(name, _)| name.clone()).collect(),
-            true,
-        ),
-    };
-    proto::Statement { sql: statement.sql.clone(), values, names, named }
-}
-
-pub fn statement_from_proto(statement: proto::Statement) -> Result<Statement> {
-    check_statement(&statement).map(|()| checked_statement(statement))
-}
-
-fn check_statement(statement: &proto::Statement) -> Result<()> {
-    match statement.named && statement.names.len() != statement.values.len() {
-        true => Err(malformed("a statement")),
-        false => Ok(()),
-    }
-}
-
-fn checked_statement(statement: proto::Statement) -> Statement {
-    let values = statement.values.into_iter().map(value_from_proto);
-    let params = match statement.named {
-        true => Params::Named(statement.names.into_iter().zip(values).collect()),
-        false => Params::Positional(values.collect()),
-    };
-    Statement { sql: statement.sql, params }
-}
-
-pub fn rows_to_proto(rows: &Rows) -> proto::Rows {
-    proto::Rows {
-        columns: rows.columns().to_vec(),
-        row_count: rows.len() as u64,
-        values: rows.values().iter().flatten().map(value_to_proto).collect(),
-        declared_types: rows.types().0.clone(),
-    }
-}
-
-pub fn rows_from_proto(rows: Option<proto::Rows>) -> Result<Rows> {
-    let rows = rows.unwrap_or_default();
-    let width = rows.columns.len();
-    if (width as u64).checked_mul(rows.row_count) != Some(rows.values.len() as u64) {
-        return Err(malformed("rows"));
-    }
-    // Rows without columns do not exist; their count would be unbounded.
-    if width == 0 {
-        return Ok(Rows::default());
-    }
-    let mut out = Vec::with_capacity(rows.row_count as usize);
-    let mut values = rows.values.into_iter().map(value_from_proto);
-    loop {
-        let row: Vec<Value> = values.by_ref().take(width).collect();
-        if row.is_empty() {
-            let declared = DeclaredTypes(rows.declared_types);
-            return Ok(Rows::new(rows.columns, out).with_types(declared));
-        }
-        out.push(row);
-    }
-}
-
-pub(crate) fn results_to_proto(results: &[ExecuteResult]) -> proto::ExecuteResponse {
-    proto::ExecuteResponse {
-        results: results
-            .iter()
-            .map(|r| proto::ExecuteResult {
-                rows_affected: r.rows_affected,
-                last_insert_rowid: r.last_insert_rowid,
-                index: r.index,
-                rows: (!r.rows.columns().is_empty()).then(|| rows_to_proto(&r.rows)),
-            })
-            .collect(),
-    }
-}
-
-pub(crate) fn results_from_proto(response: proto::ExecuteResponse) -> Result<Vec<ExecuteResult>> {
-    response
-        .results
-        .into_iter()
-        .map(|r| {
-            Ok(ExecuteResult {
-                rows_affected: r.rows_affected,
-                last_insert_rowid: r.last_insert_rowid,
-                index: r.index,
-                rows: rows_from_proto(r.rows)?,
-            })
-        })
-        .collect()
-}
-
 #[cfg(test)]
 mod tests {
-    use prost::Message;
+    use quorumlite_base::error::ErrorKind;
+    use quorumlite_base::statement::{Params, Statement};
+    use quorumlite_base::value::Value;
+    use quorumlite_sqlite::Key;
 
     use super::*;
-    use crate::consensus::Proposed;
+    use crate::consensus::codec::{Proposed, batch_to_entry, key_to_proto, statement_to_proto};
 
     /// An older version would apply a command and forget its key.
     #[test]

@@ -1,0 +1,99 @@
+//! The work queue of the apply thread.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use openraft::storage::ApplyResponder;
+use quorumlite_base::error::{Error, Result};
+use quorumlite_sqlite::Applied;
+use tokio::sync::{OwnedMutexGuard, mpsc, oneshot, watch};
+
+use crate::consensus::types;
+use crate::consensus::types::TypeConfig;
+
+pub(crate) type ToApply = (types::Entry, Option<ApplyResponder<TypeConfig>>);
+
+pub(crate) enum Work {
+    Apply(Vec<ToApply>),
+    /// An entry that is being synced; see [`FastPath`].
+    ApplyAhead(types::Entry),
+    /// An entry waits to be written to the log; see `FastPath`.
+    WriteLog,
+    /// Reports the applied state once everything queued before is applied.
+    State(oneshot::Sender<Result<Applied>>),
+    /// Replaces the database by a verified image.
+    Install(ReadyImage, oneshot::Sender<Result<Applied>>),
+    /// Retries the halted entry and applies those after it.
+    Retry(oneshot::Sender<Result<Applied>>),
+    #[cfg(any(test, feature = "testing"))]
+    Panic,
+}
+
+/// The first failure of the apply thread; nothing is applied after it.
+#[derive(Clone)]
+pub(crate) struct ApplyFailure(pub(crate) Arc<watch::Sender<Option<Error>>>);
+
+impl ApplyFailure {
+    pub(crate) fn get(&self) -> Option<Error> {
+        self.0.borrow().clone()
+    }
+
+    pub(crate) fn set(&self, error: Error) {
+        self.0.send_if_modified(|first| {
+            let fresh = first.is_none();
+            first.get_or_insert(error);
+            fresh
+        });
+    }
+}
+
+/// A sender that does not keep the apply thread alive.
+pub(crate) struct ApplyQueue(pub(crate) mpsc::WeakSender<Work>);
+
+impl ApplyQueue {
+    /// Retries the halted entry, and returns when all deferred entries are applied.
+    pub(crate) async fn retry(&self) -> Result<()> {
+        self.ask(Work::Retry).await
+    }
+
+    /// Returns when all is applied that was queued before.
+    pub(crate) async fn applied(&self) -> Result<()> {
+        self.ask(Work::State).await
+    }
+
+    /// Has the apply thread panic.
+    #[cfg(any(test, feature = "testing"))]
+    pub(crate) async fn panic(&self) {
+        if let Some(queue) = self.0.upgrade() {
+            _ = queue.send(Work::Panic).await;
+        }
+    }
+
+    async fn ask(&self, work: impl FnOnce(oneshot::Sender<Result<Applied>>) -> Work) -> Result<()> {
+        let queue = self.0.upgrade().ok_or_else(Error::closed)?;
+        let (tx, rx) = oneshot::channel();
+        queue.send(work(tx)).await.map_err(|_| Error::closed())?;
+        drop(queue);
+        rx.await.unwrap_or_else(|_| Err(Error::closed())).map(drop)
+    }
+}
+
+/// An image file with exclusive access.
+pub(crate) struct ReadyImage {
+    path: PathBuf,
+    _file_lock: Option<FileGuard>,
+}
+
+impl ReadyImage {
+    pub(crate) fn new(path: PathBuf, file_lock: Option<FileGuard>) -> ReadyImage {
+        ReadyImage { path, _file_lock: file_lock }
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+}
+
+/// Exclusive access to the snapshot file. A transfer holds it, even through a cancelled call, and
+/// passes it on to the installation.
+pub(crate) type FileGuard = OwnedMutexGuard<()>;

@@ -1,0 +1,18 @@
+//! Conversions between openraft's types, the public types and the protobuf messages. Whatever comes
+//! in is checked here, so that nothing malformed reaches Raft or SQLite.
+
+mod batch;
+mod command;
+mod entry;
+mod member;
+mod message;
+mod raft;
+mod value;
+
+pub use batch::*;
+pub(crate) use command::*;
+pub use entry::*;
+pub(crate) use member::*;
+pub use message::*;
+pub(crate) use raft::*;
+pub use value::*;

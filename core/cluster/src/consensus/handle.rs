@@ -1,0 +1,69 @@
+//! [`RaftHandle`]: the openraft instance, and the translation of its errors.
+
+use std::ops::Deref;
+
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::errors::{ChangeMembershipError, ClientWriteError, RaftError};
+use quorumlite_base::error::{Error, ErrorKind};
+
+use super::failure::{Failure, stopped};
+use super::member::DirectoryId;
+use super::storage::state_machine::Raft;
+use super::types::{Metrics, NodeId, TypeConfig};
+
+/// Dereferences to the openraft instance. Clones share it.
+#[derive(Clone)]
+pub(super) struct RaftHandle {
+    pub(super) inner: Raft,
+    pub(super) node_id: NodeId,
+    pub(super) directory_id: DirectoryId,
+    pub(super) failure: Failure,
+}
+
+impl Deref for RaftHandle {
+    type Target = Raft;
+
+    fn deref(&self) -> &Raft {
+        &self.inner
+    }
+}
+
+impl RaftHandle {
+    pub(super) fn current_metrics(&self) -> Metrics {
+        self.metrics().borrow_watched().clone()
+    }
+
+    pub(super) fn stopped(&self, e: &dyn std::fmt::Display) -> Error {
+        self.failure.get().unwrap_or_else(|| stopped(e))
+    }
+
+    pub(crate) fn write_error(
+        &self,
+        e: RaftError<TypeConfig, ClientWriteError<TypeConfig>>,
+    ) -> Error {
+        match e {
+            RaftError::Fatal(e) => self.stopped(&e),
+            RaftError::APIError(e) => match e {
+                ClientWriteError::ForwardToLeader(f) | ClientWriteError::LogEntryDiscarded(f) => {
+                    not_leader(f.leader_id)
+                }
+                ClientWriteError::ChangeMembershipError(
+                    ChangeMembershipError::EmptyMembership(_),
+                ) => Error::config(
+                    "CONFIG_LAST_VOTER",
+                    "this is the last voter of the cluster and cannot be removed",
+                ),
+                e => Error::new(
+                    ErrorKind::Unavailable,
+                    "MEMBERSHIP_CHANGING",
+                    format!("the membership cannot be changed now: {e}"),
+                ),
+            },
+        }
+    }
+}
+
+pub(crate) fn not_leader(leader: Option<NodeId>) -> Error {
+    Error::new(ErrorKind::Unavailable, "NOT_LEADER", "this node does not lead the cluster")
+        .with_leader(leader.map(|id| id.as_str().to_owned()))
+}

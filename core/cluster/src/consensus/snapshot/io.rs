@@ -1,0 +1,38 @@
+//! Sizes and I/O helpers that the sender and the receiver of a snapshot share.
+
+use std::path::Path;
+
+use quorumlite_base::env::blocking;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::host::disk;
+use quorumlite_base::host::disk::Cause;
+
+/// The uncompressed size of a chunk. It is small enough to arrive within the receiver's idle
+/// timeout on the slowest link.
+pub(crate) const CHUNK_BYTES: usize = 256 * 1024;
+
+/// Pages whose hashes are sent in one message.
+pub(crate) const PAGES_PER_REQUEST: usize = 1024;
+
+pub(crate) fn storage_failed(path: &Path, e: std::io::Error) -> Error {
+    let cause = Cause::of(&e);
+    if cause == Cause::TooManyFiles {
+        return disk::too_many_files(format!("{}: {e}", path.display()));
+    }
+    Error::new(
+        ErrorKind::Unavailable,
+        "STORAGE_FAILED",
+        format!("cannot write {}: {e}; {}", path.display(), cause.advice()),
+    )
+    .with_retryable(false)
+    .with_source(e)
+}
+
+pub(crate) async fn blocking<T: Send + 'static>(
+    f: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    match blocking::run(f).await {
+        Ok(result) => result,
+        Err(e) => Err(Error::closed().with_source(e)),
+    }
+}

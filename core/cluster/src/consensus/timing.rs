@@ -1,0 +1,29 @@
+//! Raft's intervals and timeouts.
+
+use std::time::Duration;
+
+pub(crate) const HEARTBEAT: Duration = Duration::from_millis(200);
+
+/// A leader's lease is the longest of these, and a voter waits for one more of them: a leader that is
+/// suspended, or cut off, is replaced after 1.2 to 1.6 s.
+pub(crate) const ELECTION_MIN: Duration = Duration::from_millis(400);
+
+pub(crate) const ELECTION_MAX: Duration = Duration::from_millis(800);
+
+/// A leader that is silent for this long no longer counts as one. It is more than twice the longest
+/// election timeout.
+pub const LEADER_TIMEOUT: Duration = Duration::from_millis(2000);
+
+/// The minimum RPC timeout. openraft's defaults are the heartbeat interval and the shortest
+/// election timeout, so no leader could be elected over a slower link. Dead peers are detected by
+/// their connections and their silence.
+pub(crate) const RPC_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The slowest supported link in bytes per second: 64 kbit/s less TCP and TLS overhead. On a slower
+/// link a large append would time out and restart forever.
+const MIN_BANDWIDTH: u64 = 7000;
+
+/// The time that `bytes` take on the slowest supported link.
+pub fn transfer_time(bytes: usize) -> Duration {
+    Duration::from_secs(bytes as u64 / MIN_BANDWIDTH)
+}

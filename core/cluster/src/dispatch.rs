@@ -1,0 +1,243 @@
+//! [`Dispatcher`]: passes each RPC from another node to the component that handles it.
+
+use std::sync::{Arc, OnceLock, Weak};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_sqlite::Hold;
+use quorumlite_transport::{Handler, Local, Peer, still_same_meaning};
+
+use crate::consensus::{Consensus, codec};
+use crate::maintenance::load::Loader;
+use crate::maintenance::void::ApplyRecovery;
+use crate::membership::service::MembershipService;
+use crate::peers::Peers;
+use crate::proto;
+use crate::proto::Method;
+use crate::replica::Replica;
+use crate::routing::deadline::{deadline, within};
+use crate::routing::failover::Failover;
+use crate::routing::reads::Reads;
+use crate::routing::reservations::Reservations;
+use crate::routing::writes::Writes;
+
+/// Hands requests to the node, once it has started.
+#[derive(Default)]
+pub(crate) struct Dispatcher {
+    services: OnceLock<Weak<Services>>,
+}
+
+impl Dispatcher {
+    /// Starts dispatching to `services`.
+    pub(crate) fn connect(&self, services: Weak<Services>) {
+        let _ = self.services.set(services);
+    }
+}
+
+impl Handler for Dispatcher {
+    fn handle(&self, peer: &Peer, method: u32, body: Bytes) -> BoxFuture<'static, Result<Bytes>> {
+        let services = self.services.get().and_then(Weak::upgrade);
+        let same_cluster = peer.cluster_id.is_some();
+        // Check again: this node may have joined a cluster since the handshake.
+        let admitted = services.as_ref().map_or(Ok(()), |services| {
+            services.replica.identity.admit(peer)?;
+            still_same_meaning(&*services.replica.identity, peer)
+        });
+        Box::pin(answer(services, admitted, same_cluster, method, body))
+    }
+
+    fn connected(&self, peer: &Peer) {
+        if let Some(services) = self.services.get().and_then(Weak::upgrade)
+            && let Some(address) = &peer.address
+        {
+            services.replica.client.is_back(address);
+        }
+    }
+
+    fn disconnected(&self, peer: &Peer) {
+        if let Some(services) = self.services.get().and_then(Weak::upgrade) {
+            services.reservations.disconnected(&peer.node_id);
+            services.peers.poll_soon();
+            services.failover.disconnected(&peer.node_id);
+        }
+    }
+
+    fn is_only_for_its_answer(&self, method: u32) -> bool {
+        method == Method::Query as u32 || method == Method::ReserveWrites as u32
+    }
+}
+
+/// Boxes all handlers except the most frequent. This future is as large as its largest branch, and
+/// is created and moved for every request.
+async fn answer(
+    services: Option<Arc<Services>>,
+    admitted: Result<()>,
+    same_cluster: bool,
+    method: u32,
+    body: Bytes,
+) -> Result<Bytes> {
+    let services = services.ok_or_else(|| {
+        Error::new(ErrorKind::Unavailable, "STARTING", "the node is starting or stopping")
+    })?;
+    admitted?;
+    let method = Method::from_number(method).ok_or_else(|| {
+        Error::new(
+            ErrorKind::Forbidden,
+            "UNKNOWN_METHOD",
+            "the node runs an older version that does not know this request; update it",
+        )
+    })?;
+    if !same_cluster && method != Method::JoinVia {
+        return Err(Error::new(
+            ErrorKind::Forbidden,
+            "FORBIDDEN_CLUSTER",
+            "a node that belongs to no cluster may only ask to join",
+        ));
+    }
+    match method {
+        Method::Append => services.consensus.service.append(body).await,
+        Method::Execute => Box::pin(services.writes.handle_execute(body)).await,
+        Method::ExecuteGroup => Box::pin(services.writes.handle_group(body)).await,
+        Method::Query => Box::pin(services.reads.handle_query(body)).await,
+        Method::ReadIndex => Box::pin(services.reads.handle_read_index(body)).await,
+        _ => Box::pin(services.handle_other(method, body)).await,
+    }
+}
+
+/// The components that answer requests from other nodes.
+pub(crate) struct Services {
+    pub consensus: Arc<Consensus>,
+    pub peers: Arc<Peers>,
+    pub writes: Arc<Writes>,
+    pub reads: Arc<Reads>,
+    pub reservations: Arc<Reservations>,
+    pub failover: Arc<Failover>,
+    pub membership: Arc<MembershipService>,
+    pub loader: Arc<Loader>,
+    pub recovery: Arc<ApplyRecovery>,
+    pub replica: Arc<Replica>,
+}
+
+impl Services {
+    async fn handle_other(&self, method: Method, body: Bytes) -> Result<Bytes> {
+        match method {
+            Method::CancelQuery => {
+                let request: proto::CancelRequest = codec::decode(body, "a cancellation")?;
+                self.reads.forwarded_reads.cancel(request.read);
+                Ok(Bytes::new())
+            }
+            Method::ReserveWrites => {
+                let request: proto::ReservationRequest =
+                    codec::decode(body, "a write reservation")?;
+                let index = within(request.timeout_ms, self.reservations.grant(request)).await?;
+                Ok(codec::encode(&proto::BarrierResponse { index }))
+            }
+            Method::ReleaseWrites => {
+                self.reservations.release_reservation(
+                    codec::decode::<proto::ReservationRequest>(body, "a write reservation")?
+                        .reservation,
+                );
+                Ok(Bytes::new())
+            }
+            Method::LogBarrier => {
+                let request: proto::BarrierRequest = codec::decode(body, "a read")?;
+                let index =
+                    within(request.timeout_ms, self.consensus.control.log_barrier()).await?;
+                Ok(codec::encode(&proto::BarrierResponse { index }))
+            }
+            Method::Join => {
+                let request = join_request(body)?;
+                let change = self.membership.handle_join(&request);
+                Ok(codec::encode(&within(request.timeout_ms, change).await?))
+            }
+            // Two nodes joining through each other would both wait until their deadlines.
+            Method::JoinVia if self.consensus.membership.members().is_empty() => Err(Error::new(
+                ErrorKind::Unavailable,
+                "NOT_A_MEMBER",
+                "this node has not joined the cluster yet itself",
+            )),
+            Method::JoinVia => {
+                let request = join_request(body)?;
+                let deadline = deadline(request.timeout_ms);
+                Ok(codec::encode(&self.membership.join_on_leader(request, deadline).await?))
+            }
+            Method::Promote | Method::Demote | Method::RemoveMember => {
+                let request: proto::MemberRequest = codec::decode(body, "a change of a member")?;
+                let change = self.membership.handle_change(method, &request);
+                member_response(within(request.timeout_ms, change).await?)
+            }
+            Method::ListMembers => {
+                let request: proto::BarrierRequest = codec::decode(body, "a list of members")?;
+                Ok(codec::encode(
+                    &within(request.timeout_ms, self.membership.list_members()).await?,
+                ))
+            }
+            Method::KeepVoters => {
+                let request: proto::KeepVotersRequest = codec::decode(body, "a setting")?;
+                let change = self.membership.handle_keep_voters(&request);
+                member_response(within(request.timeout_ms, change).await?)
+            }
+            Method::TransferLeadership => {
+                let request: proto::MemberRequest = codec::decode(body, "a transfer")?;
+                let transfer = self.membership.handle_transfer(&request.node_id);
+                member_response(within(request.timeout_ms, transfer).await?)
+            }
+            Method::Ping => self.peers.handle_ping(body),
+            Method::ReplicaHash => {
+                let request: proto::HashRequest = codec::decode(body, "a hash request")?;
+                let hash = self.consensus.apply.hashes().get(request.index).unwrap_or_default();
+                Ok(codec::encode(&proto::HashResponse { hash }))
+            }
+            Method::ResetClock => {
+                let request: proto::BarrierRequest = codec::decode(body, "a reset of the clock")?;
+                member_response(
+                    within(request.timeout_ms, self.consensus.control.reset_clock()).await?,
+                )
+            }
+            Method::VoidCommand => {
+                let request: proto::VoidRequest = codec::decode(body, "a decision to void")?;
+                let change = self.recovery.handle_void(request.index, request.force);
+                member_response(within(request.timeout_ms, change).await?)
+            }
+            Method::Load => {
+                let request: proto::LoadRequest = codec::decode(body, "a step of a load")?;
+                let step = request.step.ok_or_else(|| codec::malformed("a step of a load"))?;
+                let step = codec::load_step_from_proto(step)?;
+                member_response(within(request.timeout_ms, self.loader.handle_load(&step)).await?)
+            }
+            Method::Hold => {
+                let asked: proto::HoldRequest = codec::decode(body, "a request to hold an entry")?;
+                let hold = Hold { index: asked.index, term: asked.term, after: asked.after };
+                let held = self.consensus.database().hold(hold);
+                Ok(codec::encode(&proto::HoldResponse { held }))
+            }
+            raft => self.consensus.service.handle(raft, body).await,
+        }
+    }
+}
+
+fn join_request(body: Bytes) -> Result<proto::JoinRequest> {
+    let request: proto::JoinRequest = codec::decode(body, "a join")?;
+    quorumlite_base::address::validate_node_id(&request.node_id)?;
+    Ok(request)
+}
+
+fn member_response(index: u64) -> Result<Bytes> {
+    Ok(codec::encode(&proto::MemberResponse { index, listed: None }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn size_of_made<F>(_: impl FnOnce(Arc<Services>) -> F) -> usize {
+        size_of::<F>()
+    }
+
+    #[test]
+    fn a_rare_request_does_not_make_the_common_ones_large() {
+        let size = size_of_made(|services| answer(Some(services), Ok(()), true, 0, Bytes::new()));
+        assert!(size < 4096, "{size} bytes");
+    }
+}

@@ -1,0 +1,180 @@
+//! [`Peers`]: the reachability, progress and clock offset of the other members.
+//!
+//! They are polled every five seconds and whenever a connection closes. The offsets keep a leader
+//! with a fast clock from moving command time into the future.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorumlite_base::env;
+use quorumlite_base::error::Result;
+use quorumlite_base::status::VERSION;
+use quorumlite_base::sync::Mutex;
+use quorumlite_transport::{CallError, Lane, Local};
+use tokio::sync::Notify;
+
+use crate::consensus::{Consensus, MemberEntry, codec};
+use crate::proto;
+use crate::proto::Method;
+use crate::replica::Replica;
+
+/// A member that does not answer a ping for so long is called unreachable.
+const PING_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often a restarting member asks whether it was removed.
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A member's last ping response.
+#[derive(Debug, Clone)]
+pub(crate) struct PeerHealth {
+    pub applied_index: u64,
+    /// Includes connection setup, if that was needed.
+    pub round_trip: Duration,
+    /// How far its clock is ahead of this node's, in microseconds, if reported.
+    pub clock_offset_us: Option<i64>,
+    /// The version of the library that it runs, if reported.
+    pub version: Option<String>,
+}
+
+/// Pings the other members and remembers their last responses.
+pub struct Peers {
+    consensus: Arc<Consensus>,
+    pub(crate) replica: Arc<Replica>,
+    /// By member ID. `None` for a member that did not respond.
+    health: Mutex<BTreeMap<String, Option<PeerHealth>>>,
+    pub(crate) wake: Arc<Notify>,
+}
+
+impl Peers {
+    pub(crate) fn new(replica: &Arc<Replica>) -> Arc<Self> {
+        Arc::new(Self {
+            consensus: replica.consensus.clone(),
+            replica: replica.clone(),
+            health: Mutex::default(),
+            wake: Arc::default(),
+        })
+    }
+
+    /// The longest round trip in the last poll.
+    pub fn longest_round_trip(&self) -> Duration {
+        let answers = self.health.lock();
+        answers.values().flatten().map(|answer| answer.round_trip).max().unwrap_or_default()
+    }
+
+    /// Pings all other members and stores their responses.
+    pub(crate) async fn poll_all(&self) {
+        let others = self.consensus.membership.others();
+        let asked = others.map(|m| async move {
+            let answer = self.poll_member(&m).await;
+            (m.node_id, answer)
+        });
+        let answers = futures_util::future::join_all(asked).await;
+        *self.health.lock() = answers.into_iter().collect();
+    }
+
+    async fn poll_member(&self, member: &MemberEntry) -> Option<PeerHealth> {
+        let (before, begun) = (self.consensus.clock().now_us(), env::now());
+        let pong = self.ping_member(member).await?;
+        let round_trip = env::since(begun);
+        let halfway = before + round_trip.as_micros() as i64 / 2;
+        let clock_offset_us = (pong.clock_us != 0).then(|| pong.clock_us.saturating_sub(halfway));
+        let version = Some(pong.version).filter(|version| !version.is_empty());
+        Some(PeerHealth { applied_index: pong.applied_index, round_trip, clock_offset_us, version })
+    }
+
+    pub(crate) fn compare_clocks(&self) {
+        let answers = self.health();
+        let ahead = answers.values().flatten().filter_map(|answer| answer.clock_offset_us);
+        self.consensus.clock().compare(ahead.collect(), answers.len() + 1);
+    }
+
+    pub(crate) fn health(&self) -> BTreeMap<String, Option<PeerHealth>> {
+        self.health.lock().clone()
+    }
+
+    /// Requests an early poll after a connection has closed.
+    pub(crate) fn poll_soon(&self) {
+        self.wake.notify_one();
+    }
+
+    /// Pings a member at its latest address.
+    pub(crate) async fn ping_member(&self, member: &MemberEntry) -> Option<proto::PingResponse> {
+        self.ping(&self.consensus.membership.address_of(member), &member.node_id).await
+    }
+
+    pub(crate) async fn ping(&self, address: &str, node_id: &str) -> Option<proto::PingResponse> {
+        self.try_ping(address, node_id, PING_TIMEOUT).await.ok()
+    }
+
+    /// Pings the node `node_id` at `address`.
+    ///
+    /// # Errors
+    /// Transport errors; `Forbidden` if either side rejects the other.
+    pub(crate) async fn try_ping(
+        &self,
+        address: &str,
+        node_id: &str,
+        timeout: Duration,
+    ) -> Result<proto::PingResponse> {
+        let body = codec::encode(&proto::PingRequest {
+            node_id: self.replica.node_id().to_owned(),
+            directory: self.consensus.directory_id().to_vec(),
+        });
+        let method = Method::Ping as u32;
+        let call =
+            self.replica.client.call(address, Some(node_id), Lane::Control, method, body, timeout);
+        let answer = call.await;
+        // All members ping each other, so a stale address from a delayed handshake is soon
+        // discarded everywhere.
+        if let Err(CallError::NotSent(_)) = answer {
+            self.consensus.membership.forget_address(node_id, address);
+        }
+        let pong = codec::decode(answer.map_err(CallError::into_error)?, "the answer to a ping")?;
+        self.replica.record_membership(&pong);
+        Ok(pong)
+    }
+
+    /// Whether a member answers now.
+    pub async fn is_reachable(&self, member: &MemberEntry) -> bool {
+        member.node_id == self.replica.node_id() || self.ping_member(member).await.is_some()
+    }
+
+    pub(crate) fn handle_ping(&self, body: Bytes) -> Result<Bytes> {
+        let request: proto::PingRequest = codec::decode(body, "a ping")?;
+        let (membership, listed) =
+            self.consensus.membership.is_committed_member(&request.node_id, &request.directory);
+        let applied_index = self.consensus.database().applied_index();
+        let instance = self.replica.identity.instance();
+        let clock_us = self.consensus.clock().now_us();
+        let halted_index = self.consensus.database().halted().map_or(0, |h| h.index);
+        Ok(codec::encode(&proto::PingResponse {
+            applied_index,
+            instance,
+            halted_index,
+            clock_us,
+            membership: membership.map(|(term, index)| proto::LogId { term, index }),
+            listed,
+            newest_level: self.replica.identity.build().newest_level,
+            version: VERSION.to_owned(),
+            free_bytes: self.consensus.database().free_bytes().map_or(0, |free| free.max(1)),
+        }))
+    }
+
+    /// Asks the other members until one of them knows that this node was removed.
+    pub(crate) async fn wait_for_removal(&self) {
+        loop {
+            self.poll_membership().await;
+            if self.replica.removed().is_some() {
+                return;
+            }
+            env::sleep(STARTUP_POLL_INTERVAL).await;
+        }
+    }
+
+    pub(crate) async fn poll_membership(&self) {
+        let members = self.consensus.membership.members();
+        let others = members.iter().filter(|m| m.node_id != self.replica.node_id());
+        futures_util::future::join_all(others.map(|m| self.is_reachable(m))).await;
+    }
+}

@@ -1,0 +1,29 @@
+//! Random identifiers.
+
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+
+/// A random ID for a short-lived object.
+pub fn random_u64() -> Result<u64> {
+    env::random::u64().map_err(no_randomness)
+}
+
+/// A random 128-bit ID.
+pub(crate) fn random_id() -> Result<[u8; 16]> {
+    let mut id = [0; 16];
+    env::random::fill(&mut id).map_err(no_randomness)?;
+    Ok(id)
+}
+
+fn no_randomness(e: env::random::Error) -> Error {
+    Error::new(
+        ErrorKind::Unavailable,
+        "NO_RANDOMNESS",
+        format!("the operating system gives no randomness: {e}"),
+    )
+}
+
+/// A name for a node that was opened without `node_id`.
+pub(crate) fn random_node_id() -> Result<String> {
+    Ok(format!("node-{:08x}", env::random::u32().map_err(no_randomness)?))
+}

@@ -1,0 +1,255 @@
+//! [`Replica`]: whether the local node can serve requests, and waiting until it can.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use quorumlite_base::env;
+use quorumlite_base::error::{Error, ErrorKind, Result};
+use quorumlite_base::sync::Mutex;
+use quorumlite_transport::{Client, Server};
+
+use crate::consensus::Consensus;
+use crate::identity::Identity;
+use crate::proto;
+
+/// The interval at which leader contact is checked.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The local member of the cluster: its identity, its network endpoints and its readiness.
+pub struct Replica {
+    pub(crate) client: Client,
+    pub(crate) consensus: Arc<Consensus>,
+    pub(crate) server: Option<Server>,
+    pub(crate) address: Option<String>,
+    /// The runtime on which the node was opened.
+    pub(crate) runtime: env::Spawner,
+    /// The committed index that was not yet applied when `open` returned, or 0. All reads except
+    /// those at `none` wait for it.
+    pub replay_target: AtomicU64,
+    /// The term and index of a committed membership that excludes this node.
+    removal: Mutex<Option<(u64, u64)>>,
+    closed: AtomicBool,
+    /// Declared last, so that the directory lock is dropped last.
+    pub identity: Arc<Identity>,
+}
+
+impl Replica {
+    pub(crate) fn new(
+        identity: Arc<Identity>,
+        client: Client,
+        consensus: Arc<Consensus>,
+        server: Option<Server>,
+        address: Option<String>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            client,
+            consensus,
+            server,
+            address,
+            runtime: env::Spawner::current(),
+            replay_target: AtomicU64::new(0),
+            removal: Mutex::default(),
+            closed: AtomicBool::new(false),
+            identity,
+        })
+    }
+
+    /// Marks the node as closed. Returns false if it was closed already.
+    pub(crate) fn mark_closed(&self) -> bool {
+        !self.closed.swap(true, Ordering::AcqRel)
+    }
+
+    /// The error that stopped this node, if any.
+    pub fn stopped(&self) -> Option<Error> {
+        if self.closed.load(Ordering::Acquire) {
+            return Some(Error::closed());
+        }
+        self.consensus.failure()
+    }
+
+    /// # Errors
+    /// The error of [`Replica::stopped`].
+    pub fn check_running(&self) -> Result<()> {
+        self.stopped().map_or(Ok(()), Err)
+    }
+
+    /// This node's id.
+    pub fn node_id(&self) -> &str {
+        self.consensus.node_id()
+    }
+
+    /// The address at which other nodes reach this one.
+    pub fn address(&self) -> Option<&str> {
+        self.address.as_deref()
+    }
+
+    /// An error if this node was removed from the cluster.
+    pub(crate) fn removed(&self) -> Option<Error> {
+        let without = (*self.removal.lock())?;
+        // It may have joined again.
+        match self.consensus.membership.listed_here_at() {
+            Some(listed) if listed >= without => None,
+            _ => Some(not_a_member()),
+        }
+    }
+
+    /// Records a removal reported in a ping response.
+    pub(crate) fn record_membership(&self, pong: &proto::PingResponse) {
+        let Some(known) = pong.membership else { return };
+        // A node that joins is not in the memberships before that.
+        if !pong.listed
+            && self
+                .consensus
+                .membership
+                .listed_here_at()
+                .is_some_and(|at| at < (known.term, known.index))
+        {
+            let mut without = self.removal.lock();
+            if without.replace((known.term, known.index)).is_none() {
+                tracing::warn!("this node was removed from its cluster");
+            }
+        }
+    }
+
+    /// Records that this node left the cluster at `index`.
+    pub(crate) fn left_at(&self, index: u64) {
+        *self.removal.lock() = Some((self.consensus.leadership.term(), index));
+    }
+
+    /// # Errors
+    /// `Forbidden` if this node created a cluster, is still its only member, and another cluster
+    /// claims it.
+    pub fn check_not_claimed(&self) -> Result<()> {
+        match self.identity.claimed_elsewhere() {
+            Some(e) if self.consensus.membership.members().len() < 2 => Err(e),
+            _ => Ok(()),
+        }
+    }
+
+    /// The error for a cluster without a leader.
+    pub(crate) fn no_leader(&self) -> Error {
+        if let Some(refusal) = self.identity.build_refusal() {
+            return refusal;
+        }
+        let voters: Vec<_> = self.consensus.membership.voter_ids();
+        Error::new(
+            ErrorKind::Unavailable,
+            "NO_LEADER",
+            format!(
+                "no node leads now: a majority of the voters ({}) must be running and reach each \
+                 other; retry later",
+                voters.join(", ")
+            ),
+        )
+    }
+
+    /// Waits until some node leads, and returns its id.
+    pub async fn wait_for_leader(&self, deadline: Instant) -> Result<String> {
+        let mut watch = self.consensus.leadership.watch_leader();
+        loop {
+            self.check_running()?;
+            if let Some(e) = self.removed() {
+                return Err(e);
+            }
+            if let Some(leader) = self.consensus.leadership.leader() {
+                return Ok(leader);
+            }
+            let now = env::now();
+            if now >= deadline {
+                return Err(self.no_leader());
+            }
+            // Raft reports no change when a known leader becomes reachable again, so poll.
+            watch.changed(deadline.min(now + POLL_INTERVAL)).await;
+        }
+    }
+
+    /// Like [`Replica::wait_applied`], during startup. Also succeeds on a halted node, which can
+    /// still serve reads.
+    pub(crate) async fn wait_caught_up(&self, index: u64, deadline: Instant) -> Result<()> {
+        if *self.consensus.apply.applied().borrow() < index
+            && let Err(e) = self.check_halted_before(index + 1)
+        {
+            tracing::error!(error = %e, "opened without applying a command");
+            return Ok(());
+        }
+        let before = self.consensus.database().applied_index();
+        match self.reach_index(index, deadline).await {
+            Err(e) if e.kind() == ErrorKind::Timeout => self.open_while_replaying(before, index, e),
+            result => result,
+        }
+    }
+
+    /// Lets the node open although one transaction used up the whole deadline, so that nothing was
+    /// applied after `before`. Failing would rerun the transaction at every start, and only open
+    /// nodes can void a runaway command. Reads wait until `index` is applied.
+    ///
+    /// # Errors
+    /// `error`, if no such transaction is running.
+    pub(crate) fn open_while_replaying(&self, before: u64, index: u64, error: Error) -> Result<()> {
+        if self.consensus.database().applied_index() != before
+            || !self.consensus.apply.is_applying()
+        {
+            return Err(error);
+        }
+        tracing::error!(after = before, "opened while a long transaction is being applied");
+        self.replay_target.store(index, Ordering::Release);
+        Ok(())
+    }
+
+    /// Whether this node is still replaying the entries that it had when it opened.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.consensus.database().applied_index() < self.replay_target.load(Ordering::Acquire)
+    }
+
+    /// Waits until this node's database has applied `index`.
+    pub async fn wait_applied(&self, index: u64, deadline: Instant) -> Result<()> {
+        if *self.consensus.apply.applied().borrow() < index {
+            self.check_halted_before(index.saturating_add(1))?;
+            if let Some(e) = self.removed() {
+                return Err(e);
+            }
+        }
+        self.reach_index(index, deadline).await
+    }
+
+    pub(crate) fn check_halted_before(&self, index: u64) -> Result<()> {
+        match self.consensus.database().halted() {
+            Some(halted) if halted.index < index => Err(halted.error()),
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) async fn reach_index(&self, index: u64, deadline: Instant) -> Result<()> {
+        let mut applied = self.consensus.apply.applied();
+        match env::timeout_at(deadline, applied.wait_for(|i| *i >= index)).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(_)) => Err(self.stopped().unwrap_or_else(Error::closed)),
+            Err(_) => Err(self.stopped().or_else(|| self.removed()).unwrap_or_else(|| {
+                Error::new(
+                    ErrorKind::Timeout,
+                    "TIMEOUT",
+                    format!(
+                        "this node has applied index {} and did not reach {index} before the \
+                         deadline; {}",
+                        self.consensus.database().applied_index(),
+                        self.consensus.service.snapshot_error().map_or_else(
+                            || "it is behind the leader or cut off from it".to_owned(),
+                            |e| format!("the copy of the database that it needs cannot come: {e}")
+                        )
+                    ),
+                )
+            })),
+        }
+    }
+}
+
+pub(crate) fn not_a_member() -> Error {
+    Error::new(
+        ErrorKind::Unavailable,
+        "NOT_A_MEMBER",
+        "this node was removed from its cluster: close it. To let it join again with its data, open it with \
+         join=[the address of a member]; reads at \"none\" go on meanwhile",
+    )
+    .with_retryable(false)
+}
