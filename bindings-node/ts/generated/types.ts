@@ -9,7 +9,7 @@ export type Consistency = "none" | "session" | "weak" | "linearizable" | "strong
 /** The type of an event. Later releases may add types. */
 export type EventKind = "leader_changed" | "member_joined" | "member_removed" | "member_changed" | "peer_unreachable" | "peer_reachable" | "stopped" | "halted" | "resumed" | "command_voided" | "diverged" | "snapshot_begun" | "snapshot_installed" | "backup_made" | "backup_failed" | "missed";
 
-/** How much a `Finding` matters. */
+/** The severity of a `Finding`. */
 export type Severity = "error" | "note";
 
 /** The options for opening a node. Every default is safe. */
@@ -129,57 +129,56 @@ export interface Backups {
    */
   url: string | URL;
   /**
-   * Of the store, such as `endpoint`, `region`, `access_key_id` and `secret_access_key`. They
-   * go before what the environment says (`AWS_*`, `GOOGLE_*`, `AZURE_*`).
+   * Store options, such as `endpoint`, `region`, `access_key_id` and `secret_access_key`. They
+   * override the environment (`AWS_*`, `GOOGLE_*`, `AZURE_*`).
    */
   options?: Readonly<Record<string, string>> | undefined;
-  /**
-   * Everything is encrypted with this random text of at least 16 bytes. Without it nothing can
-   * be restored.
-   */
+  /** The encryption key: a random string of at least 16 bytes. A restore needs the same key. */
   key?: string | undefined;
   /**
-   * From one full backup to the next: an hour by default, a day at most. Given in milliseconds.
+   * The time between full backups: one hour by default, at most one day. Given in milliseconds.
    */
   intervalMs?: number | undefined;
   /**
-   * How often what was written meanwhile is sent after it: every second by default, never where
-   * this is zero. Given in milliseconds.
+   * The time between uploads of the log: one second by default. Zero disables them. Given in
+   * milliseconds.
    */
   continuousMs?: number | undefined;
-  /** How many full backups stay, each with the log after it; 24 by default. */
+  /** The number of full backups to keep, each with its log; 24 by default. */
   keep?: number | undefined;
   /**
-   * Whether a full backup is left out where nothing was written since the last; by default it
-   * is. Default: `true`.
+   * Skip a full backup if nothing was written since the last one. True by default. Default:
+   * `true`.
    */
   onlyIfChanged?: boolean | undefined;
   /**
-   * Whether each full backup has a name of its own, as by default. Otherwise each takes the
-   * place of the one before, and no log is sent. Default: `true`.
+   * Give each full backup its own name. True by default. If false, each overwrites the previous
+   * one and the log is not uploaded. Default: `true`.
    */
   timestamped?: boolean | undefined;
-  /** Whether it is compressed (LZ4), as by default. Default: `true`. */
+  /** Compress with LZ4. True by default. Default: `true`. */
   compress?: boolean | undefined;
 }
 
-/** What an empty directory begins with: see `restore` and `docs/backups.md`. */
+/**
+ * The backup from which an empty directory is initialized. See `restore` and `docs/backups.md`.
+ */
 export interface Restore {
-  /** As `Backups.url`; or the path of one full backup out of a store, or of an SQLite file. */
+  /** Like `Backups.url`; or the path of one full backup out of a store, or of an SQLite file. */
   url: string | URL;
-  /** As `Backups.options`. */
+  /** Like `Backups.options`. */
   options?: Readonly<Record<string, string>> | undefined;
-  /** As `Backups.key`. */
+  /** Like `Backups.key`. */
   key?: string | undefined;
-  /** The content at this index of the log, in place of the latest. */
+  /** Restore up to this log index instead of the latest state. */
   toIndex?: number | undefined;
-  /** The content at this time, by the clock of the leaders, in place of the latest. */
+  /** Restore up to this time, by the leaders' clocks, instead of the latest state. */
   toTime?: Date | undefined;
-  /** The id of the cluster, where several have written there. */
+  /** The ID of the cluster to restore, if the store holds several. */
   cluster?: string | undefined;
   /**
-   * Whether an empty database is begun where the store answers and has no backup at all, as at
-   * the very first start. By default that is an error. Default: `false`.
+   * Start with an empty database if the store is reachable and has no backup. By default that
+   * is an error. Default: `false`.
    */
   orEmpty?: boolean | undefined;
 }
@@ -376,11 +375,11 @@ export interface Event {
   message: string;
 }
 
-/** What `check` says of a data directory. */
+/** The result of `check`. */
 export interface CheckReport {
   /** Whether nothing is damaged: no finding is an error. */
   ok: boolean;
-  /** The node's id; empty where the directory does not say. */
+  /** The node's ID; empty if the directory has none. */
   nodeId: string;
   /** The cluster's id, 32 hexadecimal digits; empty before the node has joined one. */
   clusterId: string;
@@ -388,21 +387,21 @@ export interface CheckReport {
   term: number;
   /** The term of the last entry in the log. */
   lastLogTerm: number;
-  /** The index of the last entry in the log (0 where it is empty). */
+  /** The index of the last entry in the log (0 if it is empty). */
   lastLogIndex: number;
   /** The last index that was purged from the log. */
   purgedIndex: number;
   /** The index up to which entries are applied to the database. */
   appliedIndex: number;
-  /** The members that log and database name last; not asked whether they are there. */
+  /** The latest membership in the log or the database. The members are not contacted. */
   members: Member[];
-  /** What was found; empty where there is nothing to say. */
+  /** The errors and notes; empty for a healthy directory. */
   findings: Finding[];
 }
 
 /** One thing that `check` found. */
 export interface Finding {
-  /** How much it matters. One of `error`, `note`. */
+  /** Whether this is damage or only a note. One of `error`, `note`. */
   severity: Severity;
   /** A stable code, such as `CORRUPTION_LOG`. */
   code: string;
@@ -416,10 +415,8 @@ export interface Recovery {
   nodeId: string;
   /** The id of the new cluster, 32 hexadecimal digits. */
   clusterId: string;
-  /**
-   * The index of the last entry of the old cluster that this directory has, and so the new one.
-   */
+  /** The index of the last entry that the new cluster inherits. */
   lastLogIndex: number;
-  /** The members of the old cluster that are none of the new one. */
+  /** The members of the old cluster that are not in the new one. */
   removed: string[];
 }

@@ -226,21 +226,21 @@ class Backups:
     Args:
         url: ``s3://bucket/prefix``, ``gs://bucket/prefix``, ``az://container/prefix``, or the
             path of a folder.
-        options: Of the store, such as ``endpoint``, ``region``, ``access_key_id`` and
-            ``secret_access_key``. They go before what the environment says (``AWS_*``,
-            ``GOOGLE_*``, ``AZURE_*``).
-        key: Everything is encrypted with this random text of at least 16 bytes. Without it
-            nothing can be restored.
-        interval: From one full backup to the next: an hour by default, a day at most. Given in
+        options: Store options, such as ``endpoint``, ``region``, ``access_key_id`` and
+            ``secret_access_key``. They override the environment (``AWS_*``, ``GOOGLE_*``,
+            ``AZURE_*``).
+        key: The encryption key: a random string of at least 16 bytes. A restore needs the same
+            key.
+        interval: The time between full backups: one hour by default, at most one day. Given in
             seconds.
-        continuous: How often what was written meanwhile is sent after it: every second by
-            default, never where this is zero. Given in seconds.
-        keep: How many full backups stay, each with the log after it; 24 by default.
-        only_if_changed: Whether a full backup is left out where nothing was written since the
-            last; by default it is.
-        timestamped: Whether each full backup has a name of its own, as by default. Otherwise
-            each takes the place of the one before, and no log is sent.
-        compress: Whether it is compressed (LZ4), as by default.
+        continuous: The time between uploads of the log: one second by default. Zero disables
+            them. Given in seconds.
+        keep: The number of full backups to keep, each with its log; 24 by default.
+        only_if_changed: Skip a full backup if nothing was written since the last one. True by
+            default.
+        timestamped: Give each full backup its own name. True by default. If false, each
+            overwrites the previous one and the log is not uploaded.
+        compress: Compress with LZ4. True by default.
     """
 
     def __init__(
@@ -269,18 +269,19 @@ class Backups:
 
 @final
 class Restore:
-    """What an empty directory begins with: see ``restore`` and ``docs/backups.md``.
+    """The backup from which an empty directory is initialized. See ``restore`` and
+    ``docs/backups.md``.
 
     Args:
-        url: As ``Backups.url``; or the path of one full backup out of a store, or of an SQLite
-            file.
-        options: As ``Backups.options``.
-        key: As ``Backups.key``.
-        to_index: The content at this index of the log, in place of the latest.
-        to_time: The content at this time, by the clock of the leaders, in place of the latest.
-        cluster: The id of the cluster, where several have written there.
-        or_empty: Whether an empty database is begun where the store answers and has no backup
-            at all, as at the very first start. By default that is an error.
+        url: Like ``Backups.url``; or the path of one full backup out of a store, or of an
+            SQLite file.
+        options: Like ``Backups.options``.
+        key: Like ``Backups.key``.
+        to_index: Restore up to this log index instead of the latest state.
+        to_time: Restore up to this time, by the leaders' clocks, instead of the latest state.
+        cluster: The ID of the cluster to restore, if the store holds several.
+        or_empty: Start with an empty database if the store is reachable and has no backup. By
+            default that is an error.
     """
 
     def __init__(
@@ -558,12 +559,12 @@ def make_event(fields: dict[str, Any]) -> Event:
 
 
 class CheckReport(Record):
-    """What ``check`` says of a data directory."""
+    """The result of ``check``."""
 
     ok: bool
     """Whether nothing is damaged: no finding is an error."""
     node_id: str
-    """The node's id; empty where the directory does not say."""
+    """The node's ID; empty if the directory has none."""
     cluster_id: str
     """The cluster's id, 32 hexadecimal digits; empty before the node has joined one."""
     term: int
@@ -571,15 +572,15 @@ class CheckReport(Record):
     last_log_term: int
     """The term of the last entry in the log."""
     last_log_index: int
-    """The index of the last entry in the log (0 where it is empty)."""
+    """The index of the last entry in the log (0 if it is empty)."""
     purged_index: int
     """The last index that was purged from the log."""
     applied_index: int
     """The index up to which entries are applied to the database."""
     members: list[Member]
-    """The members that log and database name last; not asked whether they are there."""
+    """The latest membership in the log or the database. The members are not contacted."""
     findings: list[Finding]
-    """What was found; empty where there is nothing to say."""
+    """The errors and notes; empty for a healthy directory."""
 
 
 def make_check_report(fields: dict[str, Any]) -> CheckReport:
@@ -601,7 +602,7 @@ class Finding(Record):
     """One thing that ``check`` found."""
 
     severity: Literal['error', 'note']
-    """How much it matters. One of ``error``, ``note``."""
+    """Whether this is damage or only a note. One of ``error``, ``note``."""
     code: str
     """A stable code, such as ``CORRUPTION_LOG``."""
     message: str
@@ -624,10 +625,9 @@ class Recovery(Record):
     cluster_id: str
     """The id of the new cluster, 32 hexadecimal digits."""
     last_log_index: int
-    """The index of the last entry of the old cluster that this directory has, and so the new
-    one."""
+    """The index of the last entry that the new cluster inherits."""
     removed: list[str]
-    """The members of the old cluster that are none of the new one."""
+    """The members of the old cluster that are not in the new one."""
 
 
 def make_recovery(fields: dict[str, Any]) -> Recovery:

@@ -220,26 +220,24 @@ public struct Backups: Sendable, Hashable {
     /// `s3://bucket/prefix`, `gs://bucket/prefix`, `az://container/prefix`, or the path of a
     /// folder.
     public var url: String
-    /// Of the store, such as `endpoint`, `region`, `access_key_id` and `secret_access_key`.
-    /// They go before what the environment says (`AWS_*`, `GOOGLE_*`, `AZURE_*`).
+    /// Store options, such as `endpoint`, `region`, `access_key_id` and `secret_access_key`.
+    /// They override the environment (`AWS_*`, `GOOGLE_*`, `AZURE_*`).
     public var options: [String: String]
-    /// Everything is encrypted with this random text of at least 16 bytes. Without it nothing
-    /// can be restored.
+    /// The encryption key: a random string of at least 16 bytes. A restore needs the same key.
     public var key: String?
-    /// From one full backup to the next: an hour by default, a day at most. Given in seconds.
+    /// The time between full backups: one hour by default, at most one day. Given in seconds.
     public var interval: TimeInterval?
-    /// How often what was written meanwhile is sent after it: every second by default, never
-    /// where this is zero. Given in seconds.
+    /// The time between uploads of the log: one second by default. Zero disables them. Given in
+    /// seconds.
     public var continuous: TimeInterval?
-    /// How many full backups stay, each with the log after it; 24 by default.
+    /// The number of full backups to keep, each with its log; 24 by default.
     public var keep: UInt32?
-    /// Whether a full backup is left out where nothing was written since the last; by default
-    /// it is.
+    /// Skip a full backup if nothing was written since the last one. True by default.
     public var onlyIfChanged: Bool
-    /// Whether each full backup has a name of its own, as by default. Otherwise each takes the
-    /// place of the one before, and no log is sent.
+    /// Give each full backup its own name. True by default. If false, each overwrites the
+    /// previous one and the log is not uploaded.
     public var timestamped: Bool
-    /// Whether it is compressed (LZ4), as by default.
+    /// Compress with LZ4. True by default.
     public var compress: Bool
 
     public init(
@@ -279,22 +277,23 @@ public struct Backups: Sendable, Hashable {
     }
 }
 
-/// What an empty directory begins with: see `Config.restore` and `docs/backups.md`.
+/// The backup from which an empty directory is initialized. See `Config.restore` and
+/// `docs/backups.md`.
 public struct Restore: Sendable, Hashable {
-    /// As `Backups.url`; or the path of one full backup out of a store, or of an SQLite file.
+    /// Like `Backups.url`; or the path of one full backup out of a store, or of an SQLite file.
     public var url: String
-    /// As `Backups.options`.
+    /// Like `Backups.options`.
     public var options: [String: String]
-    /// As `Backups.key`.
+    /// Like `Backups.key`.
     public var key: String?
-    /// The content at this index of the log, in place of the latest.
+    /// Restore up to this log index instead of the latest state.
     public var toIndex: UInt64?
-    /// The content at this time, by the clock of the leaders, in place of the latest.
+    /// Restore up to this time, by the leaders' clocks, instead of the latest state.
     public var toTime: Date?
-    /// The id of the cluster, where several have written there.
+    /// The ID of the cluster to restore, if the store holds several.
     public var cluster: String?
-    /// Whether an empty database is begun where the store answers and has no backup at all, as
-    /// at the very first start. By default that is an error.
+    /// Start with an empty database if the store is reachable and has no backup. By default
+    /// that is an error.
     public var orEmpty: Bool
 
     public init(
@@ -573,11 +572,11 @@ extension Event {
     }
 }
 
-/// What `check` says of a data directory.
+/// The result of `check`.
 public struct CheckReport: Sendable, Hashable {
     /// Whether nothing is damaged: no finding is an error.
     public let ok: Bool
-    /// The node's id; empty where the directory does not say.
+    /// The node's ID; empty if the directory has none.
     public let nodeId: String
     /// The cluster's id, 32 hexadecimal digits; empty before the node has joined one.
     public let clusterId: String
@@ -585,15 +584,15 @@ public struct CheckReport: Sendable, Hashable {
     public let term: UInt64
     /// The term of the last entry in the log.
     public let lastLogTerm: UInt64
-    /// The index of the last entry in the log (0 where it is empty).
+    /// The index of the last entry in the log (0 if it is empty).
     public let lastLogIndex: UInt64
     /// The last index that was purged from the log.
     public let purgedIndex: UInt64
     /// The index up to which entries are applied to the database.
     public let appliedIndex: UInt64
-    /// The members that log and database name last; not asked whether they are there.
+    /// The latest membership in the log or the database. The members are not contacted.
     public let members: [Member]
-    /// What was found; empty where there is nothing to say.
+    /// The errors and notes; empty for a healthy directory.
     public let findings: [Finding]
 }
 
@@ -614,7 +613,7 @@ extension CheckReport {
 
 /// One thing that `check` found.
 public struct Finding: Sendable, Hashable {
-    /// How much it matters. One of `error`, `note`.
+    /// Whether this is damage or only a note. One of `error`, `note`.
     public let severity: String
     /// A stable code, such as `CORRUPTION_LOG`.
     public let code: String
@@ -636,10 +635,9 @@ public struct Recovery: Sendable, Hashable {
     public let nodeId: String
     /// The id of the new cluster, 32 hexadecimal digits.
     public let clusterId: String
-    /// The index of the last entry of the old cluster that this directory has, and so the new
-    /// one.
+    /// The index of the last entry that the new cluster inherits.
     public let lastLogIndex: UInt64
-    /// The members of the old cluster that are none of the new one.
+    /// The members of the old cluster that are not in the new one.
     public let removed: [String]
 }
 

@@ -184,35 +184,26 @@ public data class Backups(
      */
     val url: String,
     /**
-     * Of the store, such as `endpoint`, `region`, `access_key_id` and `secret_access_key`. They
-     * go before what the environment says (`AWS_*`, `GOOGLE_*`, `AZURE_*`).
+     * Store options, such as `endpoint`, `region`, `access_key_id` and `secret_access_key`.
+     * They override the environment (`AWS_*`, `GOOGLE_*`, `AZURE_*`).
      */
     val options: Map<String, String> = emptyMap(),
-    /**
-     * Everything is encrypted with this random text of at least 16 bytes. Without it nothing
-     * can be restored.
-     */
+    /** The encryption key: a random string of at least 16 bytes. A restore needs the same key. */
     val key: String? = null,
-    /** From one full backup to the next: an hour by default, a day at most. */
+    /** The time between full backups: one hour by default, at most one day. */
     val interval: Duration? = null,
-    /**
-     * How often what was written meanwhile is sent after it: every second by default, never
-     * where this is zero.
-     */
+    /** The time between uploads of the log: one second by default. Zero disables them. */
     val continuous: Duration? = null,
-    /** How many full backups stay, each with the log after it; 24 by default. */
+    /** The number of full backups to keep, each with its log; 24 by default. */
     val keep: Int? = null,
-    /**
-     * Whether a full backup is left out where nothing was written since the last; by default it
-     * is.
-     */
+    /** Skip a full backup if nothing was written since the last one. True by default. */
     val onlyIfChanged: Boolean = true,
     /**
-     * Whether each full backup has a name of its own, as by default. Otherwise each takes the
-     * place of the one before, and no log is sent.
+     * Give each full backup its own name. True by default. If false, each overwrites the
+     * previous one and the log is not uploaded.
      */
     val timestamped: Boolean = true,
-    /** Whether it is compressed (LZ4), as by default. */
+    /** Compress with LZ4. True by default. */
     val compress: Boolean = true,
 ) {
     /** Omits secrets, so that they cannot reach a log. */
@@ -231,23 +222,28 @@ internal fun Backups.toNative() = io.quorumlite.ffi.Backups(
     compress = compress,
 )
 
-/** What an empty directory begins with: see `Config.restore` and `docs/backups.md`. */
+/**
+ * The backup from which an empty directory is initialized. See `Config.restore` and
+ * `docs/backups.md`.
+ */
 public data class Restore @JvmOverloads constructor(
-    /** As `Backups.url`; or the path of one full backup out of a store, or of an SQLite file. */
+    /**
+     * Like `Backups.url`; or the path of one full backup out of a store, or of an SQLite file.
+     */
     val url: String,
-    /** As `Backups.options`. */
+    /** Like `Backups.options`. */
     val options: Map<String, String> = emptyMap(),
-    /** As `Backups.key`. */
+    /** Like `Backups.key`. */
     val key: String? = null,
-    /** The content at this index of the log, in place of the latest. */
+    /** Restore up to this log index instead of the latest state. */
     val toIndex: Long? = null,
-    /** The content at this time, by the clock of the leaders, in place of the latest. */
+    /** Restore up to this time, by the leaders' clocks, instead of the latest state. */
     val toTime: java.time.Instant? = null,
-    /** The id of the cluster, where several have written there. */
+    /** The ID of the cluster to restore, if the store holds several. */
     val cluster: String? = null,
     /**
-     * Whether an empty database is begun where the store answers and has no backup at all, as
-     * at the very first start. By default that is an error.
+     * Start with an empty database if the store is reachable and has no backup. By default that
+     * is an error.
      */
     val orEmpty: Boolean = false,
 ) {
@@ -532,11 +528,11 @@ internal fun io.quorumlite.ffi.Event.toPublic() = Event(
     message = message,
 )
 
-/** What `check` says of a data directory. */
+/** The result of `check`. */
 public data class CheckReport(
     /** Whether nothing is damaged: no finding is an error. */
     val ok: Boolean,
-    /** The node's id; empty where the directory does not say. */
+    /** The node's ID; empty if the directory has none. */
     val nodeId: String,
     /** The cluster's id, 32 hexadecimal digits; empty before the node has joined one. */
     val clusterId: String,
@@ -544,15 +540,15 @@ public data class CheckReport(
     val term: Long,
     /** The term of the last entry in the log. */
     val lastLogTerm: Long,
-    /** The index of the last entry in the log (0 where it is empty). */
+    /** The index of the last entry in the log (0 if it is empty). */
     val lastLogIndex: Long,
     /** The last index that was purged from the log. */
     val purgedIndex: Long,
     /** The index up to which entries are applied to the database. */
     val appliedIndex: Long,
-    /** The members that log and database name last; not asked whether they are there. */
+    /** The latest membership in the log or the database. The members are not contacted. */
     val members: List<Member>,
-    /** What was found; empty where there is nothing to say. */
+    /** The errors and notes; empty for a healthy directory. */
     val findings: List<Finding>,
 )
 
@@ -571,7 +567,7 @@ internal fun io.quorumlite.ffi.CheckReport.toPublic() = CheckReport(
 
 /** One thing that `check` found. */
 public data class Finding(
-    /** How much it matters. One of `error`, `note`. */
+    /** Whether this is damage or only a note. One of `error`, `note`. */
     val severity: String,
     /** A stable code, such as `CORRUPTION_LOG`. */
     val code: String,
@@ -591,12 +587,9 @@ public data class Recovery(
     val nodeId: String,
     /** The id of the new cluster, 32 hexadecimal digits. */
     val clusterId: String,
-    /**
-     * The index of the last entry of the old cluster that this directory has, and so the new
-     * one.
-     */
+    /** The index of the last entry that the new cluster inherits. */
     val lastLogIndex: Long,
-    /** The members of the old cluster that are none of the new one. */
+    /** The members of the old cluster that are not in the new one. */
     val removed: List<String>,
 )
 
