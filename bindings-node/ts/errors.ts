@@ -26,27 +26,27 @@ export interface Failure {
   sqliteCode: number | null;
 }
 
-// The core names calls and options as Rust and Python do. Not where they stand in quotes or in a path: those are the user's.
-const CALLS =
-  "execute_batch|execute_script|execute_script_file|query_stream|recover_lost_quorum|remove_member|" +
-  "transfer_leadership|keep_voters|void_command|retry_apply|reset_clock|content_hash";
-const OF_OPEN = OPTIONS.Config.filter(([, name]) => name.includes("_"));
-const ofOpen = (durations: boolean) =>
-  OF_OPEN.filter(([, , check]) => (check === "duration") === durations).map(([, name]) => name);
-const PLAIN = [CALLS, "read_only", ...ofOpen(false)].join("|");
-const DURATIONS = [
-  "max_staleness|idle_timeout|total_timeout|replace_after|remove_after",
-  ...ofOpen(true),
-].join("|");
-const NAMES = new RegExp(`(?<![\\w"'/.:])(?:${PLAIN}|(${DURATIONS}))(?![\\w"'/])`, "g");
+/** JavaScript's names for the calls and options that the core's messages spell in snake case. */
+const NAMES = new Map<string, string>();
+/** A snake-case word. Words in quotes or paths belong to the user. */
+const SNAKE_CASE = /(?<![\w"'/.:])[a-z]+(?:_[a-z]+)+(?![\w"'/])/g;
+
+/** Makes error messages use these names. */
+export function registerNames(names: readonly string[]): void {
+  for (const name of names) {
+    NAMES.set(name.replace(/Ms$/, "").replace(/[A-Z]/g, "_$&").toLowerCase(), name);
+  }
+}
+
+registerNames(OPTIONS.Config.map(([name]) => name));
+registerNames(["recoverLostQuorum", "readOnly", "maxStalenessMs", "idleTimeoutMs"]);
+registerNames(["totalTimeoutMs", "replaceAfterMs", "removeAfterMs"]);
+
 /** These tell of tables, columns and parameters, which may have such names too. */
 const ABOUT_USERS_NAMES = /^(SQLITE_|SQL_PARAMETERS$)/;
 
 function inOurWords(message: string): string {
-  return message.replace(NAMES, (name, duration: string | undefined) => {
-    const ours = name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
-    return duration === undefined ? ours : `${ours}Ms`;
-  });
+  return message.replace(SNAKE_CASE, (word) => NAMES.get(word) ?? word);
 }
 
 /** Every error of a node. Wrong types of arguments are a `TypeError` or `RangeError` instead. */

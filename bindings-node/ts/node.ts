@@ -4,6 +4,7 @@ import { type InspectOptions, inspect } from "node:util";
 import * as check from "./arguments.js";
 import { perhapsAtOnce } from "./at-once.js";
 import { backup, upload } from "./backup.js";
+import { registerNames } from "./errors.js";
 import { type EventStream, toEvents } from "./events.js";
 import * as locks from "./lock.js";
 import type { Lock, LockHolder, LockOptions } from "./lock.js";
@@ -133,6 +134,7 @@ export class Node {
   static {
     make = (opened, dates) => new Node(MADE_BY_OPEN, opened, dates);
     nativeOf = (node) => node.#native;
+    registerNames(Object.getOwnPropertyNames(this.prototype));
   }
 
   private constructor(token: symbol, opened: NativeNode, dates: Dates | undefined) {

@@ -8,6 +8,7 @@ mod calls;
 mod convert;
 mod delivery;
 mod directory;
+mod driver;
 mod errors;
 mod events;
 mod generated;
@@ -24,7 +25,6 @@ mod relay;
 mod rows;
 mod session;
 mod signals;
-mod sql;
 mod stream;
 mod tool;
 mod transaction;
@@ -41,6 +41,10 @@ mod _quorumlite {
     use crate::bulk::are_plain;
     #[pymodule_export]
     use crate::directory::{check, recover_lost_quorum};
+    #[pymodule_export]
+    use crate::driver::{
+        complete_statement, first_keyword, limit, parse_url, split_at_parameters, split_script,
+    };
     #[pymodule_export]
     use crate::events::NativeEvents;
     #[pymodule_export]
@@ -63,8 +67,6 @@ mod _quorumlite {
     use crate::rows::{Result, Row, Rows, RowsIterator, make_result, make_row, make_rows};
     #[pymodule_export]
     use crate::session::NativeSession;
-    #[pymodule_export]
-    use crate::sql::{complete_statement, first_keyword, limit, split_at_parameters, split_script};
     #[pymodule_export]
     use crate::stream::NativeStream;
     #[pymodule_export]

@@ -80,6 +80,8 @@ def test_a_url_names_a_directory_and_its_options(tmp_path: Path) -> None:
         ("quorumlite://host/data", "a directory of this machine"),
         ("quorumlite:///data?secret=hidden&voters=x", "voters in the URL must be a number"),
         ("quorumlite:///data?secret=hidden&lisen=a:1", "no option lisen"),
+        ("quorumlite:///data?secret=hidden&secret=b", "more than once"),
+        ("quorumlite:///data?secret=a#hidden", "%23"),
     ):
         with pytest.raises(quorumlite.Error, match=message) as caught:
             dbapi2.connect(wrong)

@@ -123,3 +123,11 @@ def test_a_cancelled_task_leaves_no_thread_behind(tmp_path: Path) -> None:
         await engine.dispose()
 
     asyncio.run(main())
+
+
+def test_url_options_get_their_types() -> None:
+    query = "join=a:1,b:2&join=c:3&announce=Yes&socket=0&voters=3&failure_domain=a+b%2B"
+    engine = sqlalchemy.create_engine(f"sqlite+quorumlite:///app?{query}")
+    options = engine.dialect.create_connect_args(engine.url)[1]
+    found = [options[name] for name in ("join", "announce", "socket", "voters", "failure_domain")]
+    assert found == [["a:1", "b:2", "c:3"], True, False, 3, "a b+"]

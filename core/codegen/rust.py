@@ -204,7 +204,17 @@ def ipc():
         yield from convert(OUTPUTS[name], name, f"{core}::{name}", conversion)
 
 
+def url():
+    yield "/// The name and kind of each option that a URL may set."
+    yield "pub(super) const URL_OPTIONS: &[(&str, &str)] = &["
+    # To SQLite drivers, `timeout` means the busy timeout.
+    for f in (f for f in OPTIONS if f.kind != "struct" and f.name != "timeout"):
+        yield f'("{f.name}", "{"list" if f.repeated else f.kind}"),'
+    yield "];"
+
+
 FILES = {
+    "core/src/driver/generated.rs": url,
     "bindings-uniffi/src/generated.rs": uniffi,
     "bindings-node/src/generated.rs": node,
     "bindings-python/src/generated.rs": python,

@@ -299,6 +299,8 @@ export const ErrorCode = {
   CONFIG_LOGGING: "CONFIG_LOGGING",
   /** A driver named a callback kind or an administrative command that the core does not have. */
   CONFIG_DRIVER: "CONFIG_DRIVER",
+  /** A `quorumlite:` URL has a host, a fragment or an invalid option. */
+  CONFIG_URL: "CONFIG_URL",
   /** The directory began to join a cluster and did not finish. */
   CONFIG_NEEDS_JOIN: "CONFIG_NEEDS_JOIN",
   /** `node_id` is not 1 to 64 characters from `a-z A-Z 0-9 . _ -`, or belongs to another node. */

@@ -246,6 +246,8 @@ class ErrorCode:
     CONFIG_DRIVER: Final = "CONFIG_DRIVER"
     """A driver named a callback kind or an administrative command that the core does not
     have."""
+    CONFIG_URL: Final = "CONFIG_URL"
+    """A ``quorumlite:`` URL has a host, a fragment or an invalid option."""
     CONFIG_NEEDS_JOIN: Final = "CONFIG_NEEDS_JOIN"
     """The directory began to join a cluster and did not finish."""
     CONFIG_NODE_ID: Final = "CONFIG_NODE_ID"

@@ -10,12 +10,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from typing import Any
+from urllib.parse import urlencode
 
 from sqlalchemy.dialects.sqlite.pysqlite import SQLiteDialect_pysqlite
 from sqlalchemy.engine import URL
 
 from ._errors import ConfigError
-from .dbapi2._database import OPTIONS, options_of
+from ._quorumlite import parse_url
+from .dbapi2._database import OPTIONS
 
 # What `connect` takes besides.
 _OF_SQLITE3 = frozenset(
@@ -70,7 +72,8 @@ class Dialect(SQLiteDialect_pysqlite):
             )
         arguments, options = super().create_connect_args(plain)
         secret = {} if url.password is None else {"secret": str(url.password)}
-        return arguments, dict(options) | options_of(ours) | secret
+        parsed = parse_url(f"quorumlite:?{urlencode(ours, doseq=True)}")
+        return arguments, dict(options) | {name: parsed[name] for name in ours} | secret
 
     def on_connect(self) -> Callable[[Any], None]:
         """Define no functions: `regexp` and `floor` are there, the same on all nodes."""

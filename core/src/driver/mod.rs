@@ -1,12 +1,15 @@
 //! Building blocks for drivers that put a SQLite-style API, such as Python's DB-API, on a
 //! [`Session`](crate::Session). Applications do not need this module.
 
+mod generated;
 mod insert;
 mod relay;
 mod text;
+mod url;
 
 pub use insert::MultiRowInsert;
 pub use quorumlite_sqlite::{first_keyword, first_statement, limit};
 pub use relay::{Call, CallbackRelay};
 pub use text::{is_blank, is_complete, split_at_parameters, split_script};
 pub(crate) use text::{is_parameter, numbered};
+pub use url::{UrlValue, parse_url};

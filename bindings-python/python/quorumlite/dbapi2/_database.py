@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Mapping
 from typing import Any, TypeAlias
-from urllib.parse import parse_qsl, unquote, unquote_to_bytes, urlsplit
+from urllib.parse import parse_qsl, unquote_to_bytes, urlsplit
 
-from .._errors import ConfigError, OperationalError
+from .._errors import OperationalError
 from .._node import open
+from .._quorumlite import parse_url
 from .._sync.node import Node
 from ..aio import AsyncNode
 from . import _constants as codes
@@ -18,10 +18,7 @@ Database: TypeAlias = str | bytes | os.PathLike[str] | os.PathLike[bytes] | Node
 NODES = (Node, AsyncNode)
 
 _FILES = (".db", ".sqlite", ".sqlite3")
-_TYPES = {name: text.removesuffix(" | None") for name, text in open.__annotations__.items()}
-_NUMBERS = {"float": float, "int": int}
-_LISTS = [name for name in _TYPES if _TYPES[name] == "Sequence[str]"]
-OPTIONS = frozenset(_TYPES) - {"dir", "return", "timeout"}
+OPTIONS = frozenset(open.__annotations__) - {"dir", "return", "timeout"}
 """The options of ``open`` that a URL may have. ``timeout`` is another one in `sqlite3`."""
 
 
@@ -36,7 +33,8 @@ def open_database(
     name = os.fsdecode(database)
     read_only = False
     if name.startswith("quorumlite:"):
-        name, from_url = _parsed(name)
+        from_url = parse_url(name)
+        name = from_url.pop("dir")
         options = from_url | options
     elif uri and name.startswith("file:") and not _is_memory(name):
         name, read_only = _file(name)
@@ -49,44 +47,6 @@ def open_database(
 
 def _is_memory(uri: str) -> bool:
     return uri.startswith("file::memory:") or "mode=memory" in uri
-
-
-def _parsed(url: str) -> tuple[str, dict[str, Any]]:
-    """Take ``quorumlite:///dir?listen=…&join=…`` apart. Messages leave values out: secrets."""
-    parts = urlsplit(url)
-    if parts.netloc:
-        raise ConfigError(
-            f"the URL names a host ({parts.hostname}), and a node is a directory of this machine: "
-            "write quorumlite:///dir?join=host:port"
-        )
-    if parts.fragment:
-        raise ConfigError("write # in a URL as %23: what follows it would be lost")
-    query: dict[str, str | list[str]] = dict(parse_qsl(parts.query, keep_blank_values=True))
-    for name in _LISTS:
-        if name in query:
-            query[name] = [value for key, value in parse_qsl(parts.query) if key == name]
-    return unquote(parts.path), options_of(query)
-
-
-def options_of(query: Mapping[str, str | Iterable[str]]) -> dict[str, Any]:
-    """Make options of ``open`` from texts."""
-    options: dict[str, Any] = {}
-    for name, value in query.items():
-        if name not in OPTIONS:
-            raise ConfigError(f"a URL has no option {name}: {', '.join(sorted(OPTIONS))}")
-        if name in _LISTS:
-            values = [value] if isinstance(value, str) else value
-            options[name] = [address for text in values for address in text.split(",")]
-        elif not isinstance(value, str):
-            raise ConfigError(f"{name} stands in the URL more than once")
-        elif _TYPES[name] == "bool":
-            options[name] = value.lower() in ("1", "true", "yes", "on")
-        else:
-            try:
-                options[name] = _NUMBERS.get(_TYPES[name], str)(value)
-            except ValueError:
-                raise ConfigError(f"{name} in the URL must be a number") from None
-    return options
 
 
 def _file(uri: str) -> tuple[str, bool]:

@@ -236,6 +236,8 @@ public enum ErrorCode {
     public static let `configLogging` = "CONFIG_LOGGING"
     /// A driver named a callback kind or an administrative command that the core does not have.
     public static let `configDriver` = "CONFIG_DRIVER"
+    /// A `quorumlite:` URL has a host, a fragment or an invalid option.
+    public static let `configUrl` = "CONFIG_URL"
     /// The directory began to join a cluster and did not finish.
     public static let `configNeedsJoin` = "CONFIG_NEEDS_JOIN"
     /// `node_id` is not 1 to 64 characters from `a-z A-Z 0-9 . _ -`, or belongs to another

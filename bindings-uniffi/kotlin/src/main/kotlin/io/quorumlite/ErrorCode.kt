@@ -307,6 +307,8 @@ public object ErrorCode {
      * A driver named a callback kind or an administrative command that the core does not have.
      */
     public const val CONFIG_DRIVER: String = "CONFIG_DRIVER"
+    /** A `quorumlite:` URL has a host, a fragment or an invalid option. */
+    public const val CONFIG_URL: String = "CONFIG_URL"
     /** The directory began to join a cluster and did not finish. */
     public const val CONFIG_NEEDS_JOIN: String = "CONFIG_NEEDS_JOIN"
     /**

@@ -1,10 +1,11 @@
-//! The core's functions on SQL text, for `dbapi2`.
+//! The core's driver support, for `dbapi2`.
 
 use pyo3::prelude::*;
-use pyo3::types::PyList;
-use quorumlite::driver;
+use pyo3::types::{PyDict, PyList};
+use quorumlite::driver::{self, UrlValue};
 
 use crate::calls::converting;
+use crate::errors::to_py;
 
 /// Return whether the text ends with a complete SQL statement. The SQL is not validated.
 #[pyfunction]
@@ -31,4 +32,23 @@ pub(crate) fn split_at_parameters<'py>(py: Python<'py>, sql: &str) -> PyResult<B
 #[pyfunction]
 pub(crate) fn limit(category: i32) -> Option<i32> {
     driver::limit(category)
+}
+
+/// The arguments of `open` that a `quorumlite:` URL specifies, including `dir`.
+#[pyfunction]
+pub(crate) fn parse_url<'py>(py: Python<'py>, url: &str) -> PyResult<Bound<'py, PyDict>> {
+    let (dir, options) = driver::parse_url(url).map_err(|e| to_py(py, e))?;
+    converting(py, || {
+        let arguments = PyDict::new(py);
+        for (name, value) in options {
+            match value {
+                UrlValue::Text(v) => arguments.set_item(name, v),
+                UrlValue::Bool(v) => arguments.set_item(name, v),
+                UrlValue::Integer(v) => arguments.set_item(name, v),
+                UrlValue::Seconds(v) => arguments.set_item(name, v),
+                UrlValue::List(v) => arguments.set_item(name, v),
+            }?;
+        }
+        arguments.set_item("dir", dir).map(|()| arguments)
+    })
 }

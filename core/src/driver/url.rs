@@ -1,0 +1,73 @@
+//! Connection URLs: `quorumlite:///data/n1?listen=127.0.0.1:7001&join=127.0.0.1:7002`.
+
+use std::collections::BTreeMap;
+
+use percent_encoding::percent_decode_str;
+use quorumlite_base::error::{Error, Result};
+
+use super::generated::URL_OPTIONS;
+
+/// The value of an option in a URL, typed like the [`Config`](crate::Config) option of that name.
+// No `Debug`: it may be a secret.
+#[derive(Clone, PartialEq)]
+pub enum UrlValue {
+    /// A string, a path or the name of an enum variant.
+    Text(String),
+    /// True for `1`, `true`, `yes` and `on`.
+    Bool(bool),
+    /// A count or a number of bytes.
+    Integer(u64),
+    /// A duration.
+    Seconds(f64),
+    /// Addresses, separated by commas or given repeatedly.
+    List(Vec<String>),
+}
+
+/// Splits a `quorumlite:` URL into its data directory and its options.
+///
+/// # Errors
+/// `Config` (`CONFIG_URL`) for a host, a fragment, or an unknown, repeated or malformed option.
+/// Messages never contain option values, which may be secret.
+pub fn parse_url(url: &str) -> Result<(String, BTreeMap<String, UrlValue>)> {
+    let invalid = |message: &str| Error::config("CONFIG_URL", message);
+    let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+    let rest = url.strip_prefix("quorumlite:").ok_or_else(|| invalid("not a quorumlite: URL"))?;
+    if rest.contains('#') {
+        return Err(invalid("write # in a URL as %23, or the text after it would be lost"));
+    }
+    let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let after_slashes = path.strip_prefix("//");
+    if after_slashes.is_some_and(|rest| !rest.is_empty() && !rest.starts_with('/')) {
+        return Err(invalid(
+            "the URL names a host, but a node is a directory of this machine: write \
+             quorumlite:///dir?join=host:port",
+        ));
+    }
+    let mut options = BTreeMap::new();
+    for pair in query.replace('+', " ").split('&').filter(|pair| !pair.is_empty()) {
+        let (name, text) = pair.split_once('=').unwrap_or((pair, ""));
+        let name = decode(name);
+        let Some((_, kind)) = URL_OPTIONS.iter().find(|(known, _)| *known == name) else {
+            let known: Vec<_> = URL_OPTIONS.iter().map(|(name, _)| *name).collect();
+            return Err(invalid(&format!("a URL has no option {name}: {}", known.join(", "))));
+        };
+        let value = parse_value(kind, decode(text))
+            .ok_or_else(|| invalid(&format!("{name} in the URL must be a number")))?;
+        match (options.get_mut(&name), value) {
+            (None, value) => _ = options.insert(name, value),
+            (Some(UrlValue::List(list)), UrlValue::List(more)) => list.extend(more),
+            _ => return Err(invalid(&format!("{name} appears in the URL more than once"))),
+        }
+    }
+    Ok((decode(after_slashes.unwrap_or(path)), options))
+}
+
+fn parse_value(kind: &str, text: String) -> Option<UrlValue> {
+    Some(match kind {
+        "bool" => UrlValue::Bool(["1", "true", "yes", "on"].contains(&&*text.to_lowercase())),
+        "u32" | "u64" => UrlValue::Integer(text.parse().ok()?),
+        "duration" => UrlValue::Seconds(text.parse().ok()?),
+        "list" => UrlValue::List(text.split_terminator(',').map(String::from).collect()),
+        _ => UrlValue::Text(text),
+    })
+}
