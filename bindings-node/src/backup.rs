@@ -10,7 +10,7 @@ use quorumlite::{Backup, BackupStep, LoadOptions, Upload};
 use crate::operation::{Cancel, OnCancel, start};
 use crate::outcome::Success;
 
-/// A backup under way.
+/// A backup in progress.
 #[napi]
 pub struct NativeBackup {
     pub(crate) backup: Arc<Backup>,
@@ -27,18 +27,18 @@ impl NativeBackup {
         })
     }
 
-    /// Ends it, unless it has ended.
+    /// Aborts the backup if it is still running.
     #[napi]
     pub fn close(&self) {
         self.backup.close();
     }
 }
 
-/// `{ piece }`, `{ progress }` or `{ done }`.
+/// `{ chunk }`, `{ progress }` or `{ done }`.
 pub(crate) fn step(env: &Env, step: BackupStep) -> Result<Object<'_>> {
     let (mut o, mut fields) = (Object::new(env)?, Object::new(env)?);
     match step {
-        BackupStep::Bytes(bytes) => o.set("piece", &BufferSlice::copy_from(env, &bytes)?)?,
+        BackupStep::Bytes(bytes) => o.set("chunk", &BufferSlice::copy_from(env, &bytes)?)?,
         BackupStep::Progress(now) => {
             fields.set("stage", now.stage)?;
             fields.set("done", now.done as f64)?;
@@ -54,7 +54,7 @@ pub(crate) fn step(env: &Env, step: BackupStep) -> Result<Object<'_>> {
     Ok(o)
 }
 
-/// A file that is handed over piece by piece.
+/// A file that is uploaded in chunks.
 #[napi]
 pub struct NativeUpload {
     pub(crate) upload: Arc<Upload>,
@@ -62,16 +62,16 @@ pub struct NativeUpload {
 
 #[napi]
 impl NativeUpload {
-    /// Adds to what has come.
+    /// Appends a chunk.
     #[napi]
-    pub fn write<'e>(&self, env: &'e Env, piece: &[u8], cancel: Cancel<'_>) -> Result<Object<'e>> {
-        let (upload, piece) = (self.upload.clone(), piece.to_vec());
+    pub fn write<'e>(&self, env: &'e Env, chunk: &[u8], cancel: Cancel<'_>) -> Result<Object<'e>> {
+        let (upload, chunk) = (self.upload.clone(), chunk.to_vec());
         start(env, false, cancel, OnCancel::Abandon, async move {
-            upload.write(piece).await.map(|()| Success::Done)
+            upload.write(chunk).await.map(|()| Success::Done)
         })
     }
 
-    /// Loads what has come.
+    /// Loads the uploaded file.
     #[napi]
     pub fn finish<'e>(&self, env: &'e Env, cancel: Cancel<'_>) -> Result<Object<'e>> {
         let upload = self.upload.clone();
@@ -80,7 +80,7 @@ impl NativeUpload {
         })
     }
 
-    /// Throws away what has come.
+    /// Discards the uploaded data.
     #[napi]
     pub fn close(&self) {
         self.upload.close();

@@ -1,4 +1,4 @@
-//! What the synchronous drivers (`ts/blocking/`) ask of a node: each call returns its outcome, not a promise.
+//! Functions for the synchronous drivers (`ts/blocking/`). They return outcomes, not promises.
 
 use napi::bindgen_prelude::{Either, Object};
 use napi::{Env, Result};
@@ -20,7 +20,7 @@ pub fn open_blocking<'e>(env: &'e Env, options: OpenOptions) -> Result<Object<'e
     wait(env, async { Node::open(Config::try_from(options.config)?).await.map(Success::Opened) })
 }
 
-/// Closes it.
+/// Closes a node.
 #[napi]
 pub fn close_blocking<'e>(env: &'e Env, node: &NativeNode) -> Result<Object<'e>> {
     wait(env, async {
@@ -30,21 +30,21 @@ pub fn close_blocking<'e>(env: &'e Env, node: &NativeNode) -> Result<Object<'e>>
     })
 }
 
-/// Writes its database into a new file.
+/// Writes the database to a new file.
 #[napi]
 pub fn backup_blocking<'e>(env: &'e Env, node: &NativeNode, path: String) -> Result<Object<'e>> {
     let backup = node.node.backup(absolute(path.into()), BackupOptions::default());
     wait(env, async { backup.await.map(Success::Backup) })
 }
 
-/// Replaces its content by that of a file.
+/// Replaces the database with the contents of a file.
 #[napi]
 pub fn load_blocking<'e>(env: &'e Env, node: &NativeNode, path: String) -> Result<Object<'e>> {
     let load = node.node.load(absolute(path.into()), LoadOptions::default());
     wait(env, async { load.await.map(Success::Backup) })
 }
 
-/// Opens a session on it whose calls block.
+/// Opens a blocking session.
 #[napi]
 pub fn connect<'e>(env: &'e Env, node: &NativeNode, options: SessionOptions) -> Result<Object<'e>> {
     match quorumlite::SessionOptions::try_from(options).and_then(|o| node.node.session(o)) {
@@ -73,7 +73,7 @@ pub fn is_blank(sql: String) -> bool {
     driver::is_blank(&sql)
 }
 
-/// The text that gives only the first row of a SELECT; null where that is not known.
+/// Adds `LIMIT 1` to a SELECT; returns null if that is not safe.
 #[napi]
 pub fn first_row_only(sql: String) -> Option<String> {
     quorumlite::first_row_only(&sql)

@@ -24,7 +24,7 @@ pub(crate) fn seconds(name: &str, v: Option<f64>) -> quorumlite::Result<Option<D
     })
 }
 
-/// What `keepVoters` was given.
+/// Converts the arguments of `keepVoters`.
 ///
 /// # Errors
 /// As [`seconds`].

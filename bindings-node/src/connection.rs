@@ -1,7 +1,9 @@
-//! [`NativeConnection`]: a session whose calls block, for the synchronous drivers (`ts/blocking/connection.ts`).
+//! [`NativeConnection`]: a blocking session for the synchronous drivers
+//! (`ts/blocking/connection.ts`).
 //!
-//! What a statement gave stays here until the next call takes it. No native object is made for it: Node.js frees those
-//! only when the event loop turns, which a synchronous program may not let it do for millions of statements.
+//! A statement's result stays here until the next call takes it. It is not wrapped in a native
+//! object, because Node.js frees those only between event loop iterations, and a synchronous
+//! program may run millions of statements in one.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -15,23 +17,23 @@ use quorumlite::{Callbacks, Cancel, Rows, Session, Statement, TransactionResult}
 
 use crate::convert::{Plain, plain_statement};
 use crate::operation::{Blocked, block, ended, guarded, wait};
-use crate::outcome::{Failure, Integer, Shown, Success, given};
+use crate::outcome::{Failure, Integer, JsSqlValue, Success, given};
 use crate::rows::add_rows;
 use crate::runtime::runtime;
 use crate::stream::NativeStream;
 
-/// Nothing where the statement has succeeded; `{ failure }`; or `{ call }`, which has to be answered.
+/// Null on success; otherwise `{ failure }`, or `{ call }` for a user-defined function to run.
 type Step<'e> = Result<Option<Object<'e>>>;
 
 /// Rows that were not taken yet.
-enum Held {
+enum PendingRows {
     Result(TransactionResult),
     Batch(Rows),
 }
 
-/// A read without its values (`ts/blocking/places.ts`).
+/// A query without its values (`ts/blocking/query-cache.ts`).
 #[derive(Default)]
-struct Kept {
+struct CachedQuery {
     sql: String,
     names: Option<Vec<String>>,
     expected: String,
@@ -44,21 +46,21 @@ struct Waiting {
     writes: bool,
 }
 
-/// See the module's documentation. Collected, it rolls back.
+/// Rolls back when it is garbage collected.
 #[napi]
 pub struct NativeConnection {
     session: Session,
     never: Cancel,
-    /// Once there are functions.
+    /// Set once a user-defined function exists.
     relay: RefCell<Option<Rc<CallbackRelay>>>,
     /// For each function, whether it takes integers as BigInts.
     bigints: RefCell<Vec<bool>>,
     waiting: Cell<Option<Waiting>>,
-    held: Cell<Option<Held>>,
-    kept: RefCell<Vec<Kept>>,
-    /// What was started as a write since the last time that no transaction was open.
+    held: Cell<Option<PendingRows>>,
+    kept: RefCell<Vec<CachedQuery>>,
+    /// The results of the current or last transaction's writes.
     written: RefCell<Vec<TransactionResult>>,
-    /// The last rowid before these.
+    /// The last inserted rowid before those writes.
     rowid_before: Cell<i64>,
 }
 
@@ -115,7 +117,7 @@ impl NativeConnection {
             }
         };
         let bigint = self.bigints.borrow().get(call.callback as usize) == Some(&true);
-        let arguments: Vec<_> = call.arguments.iter().map(|v| Shown(v, bigint)).collect();
+        let arguments: Vec<_> = call.arguments.iter().map(|v| JsSqlValue(v, bigint)).collect();
         let mut step = Object::new(env)?;
         step.set("call", (call.callback, call.method, call.group, arguments))?;
         self.waiting.set(Some(waiting));
@@ -128,7 +130,7 @@ impl NativeConnection {
                 if writes {
                     self.written.borrow_mut().push(result.clone());
                 }
-                self.held.set(Some(Held::Result(result)));
+                self.held.set(Some(PendingRows::Result(result)));
                 Ok(None)
             }
             Err(failure) => ended(env, failure).map(Some),
@@ -138,7 +140,7 @@ impl NativeConnection {
 
 #[napi]
 impl NativeConnection {
-    /// Carries out a statement; a read that has to wait for nothing, on this thread.
+    /// Runs a statement. A read that needs no waiting runs on this thread.
     #[napi]
     pub fn start<'e>(
         &self,
@@ -158,28 +160,29 @@ impl NativeConnection {
         self.execute(env, statement, writes)
     }
 
-    /// Keeps a read at `place`, for `read`; `expected` as for `rows`.
+    /// Stores a query for `read`. `expected` is as for `rows`.
     #[napi]
-    pub fn keep(&self, place: u8, sql: String, names: Option<Vec<String>>, expected: String) {
-        let (mut kept, place) = (self.kept.borrow_mut(), usize::from(place));
-        if kept.len() <= place {
-            kept.resize_with(place + 1, Kept::default);
+    pub fn keep(&self, index: u8, sql: String, names: Option<Vec<String>>, expected: String) {
+        let (mut kept, index) = (self.kept.borrow_mut(), usize::from(index));
+        if kept.len() <= index {
+            kept.resize_with(index + 1, CachedQuery::default);
         }
-        kept[place] = Kept { sql, names, expected };
+        kept[index] = CachedQuery { sql, names, expected };
     }
 
-    /// Does in one call what `start` and `rows` do, for a read that is kept, ends at once, and has the columns that are expected.
-    /// Where it says false, nothing was added. In the place of `values` may stand the only one, unless that is an object.
+    /// Combines `start` and `rows` for a cached query that finishes inline with the expected
+    /// columns. Otherwise adds nothing and returns false. `values` is an array, or a single
+    /// non-object value.
     #[napi]
     #[allow(clippy::too_many_arguments, reason = "a call costs as much as a tenth of such a read")]
     pub fn read(
         &self,
         env: &Env,
-        place: u8,
+        index: u8,
         values: Unknown<'_>,
         add: Unknown<'_>,
         into: Unknown<'_>,
-        most: u32,
+        limit: u32,
         bigint: bool,
     ) -> Result<bool> {
         let values = match values.get_type()? {
@@ -187,7 +190,7 @@ impl NativeConnection {
             _ => vec![Plain::from_unknown(values)?],
         };
         let mut all = self.kept.borrow_mut();
-        let Some(kept) = all.get_mut(usize::from(place)) else { return Ok(false) };
+        let Some(kept) = all.get_mut(usize::from(index)) else { return Ok(false) };
         let statement = plain_statement(std::mem::take(&mut kept.sql), kept.names.clone(), values);
         let answer = guarded(|| self.session.query_at_once(&statement));
         kept.sql = statement.sql;
@@ -195,14 +198,14 @@ impl NativeConnection {
             Ok(Some(result)) if has_columns(result.rows(), &kept.expected) => {
                 drop(all);
                 let rows = result.rows().values();
-                add_rows(env, &add, &into, &rows[..rows.len().min(most as usize)], bigint)?;
+                add_rows(env, &add, &into, &rows[..rows.len().min(limit as usize)], bigint)?;
                 Ok(true)
             }
             _ => Ok(false),
         }
     }
 
-    /// Answers the call of a function; with `failed`, its statement fails.
+    /// Returns a user-defined function's result. With `failed`, the statement fails.
     #[napi]
     pub fn answer<'e>(&self, env: &'e Env, value: Plain, failed: bool) -> Step<'e> {
         let Some(waiting) = self.waiting.take() else {
@@ -213,9 +216,9 @@ impl NativeConnection {
         self.follow(env, waiting)
     }
 
-    /// Takes the rows that are held: calls `add` on `into` with the values of each, of `most` at most, and tells how many there
-    /// were. `expected` has the names of the columns that `add` was made for, each followed by a NUL; where they are others,
-    /// this only gives these.
+    /// Calls `add` on `into` for up to `limit` pending rows, and returns the number of pending
+    /// rows. `expected` lists the NUL-terminated column names that `add` was built for. If the
+    /// columns differ, this returns their names instead.
     #[napi]
     pub fn rows(
         &self,
@@ -223,26 +226,26 @@ impl NativeConnection {
         expected: String,
         add: Unknown<'_>,
         into: Unknown<'_>,
-        most: u32,
+        limit: u32,
         bigint: bool,
     ) -> Result<Either<f64, Vec<String>>> {
         let held = self.held.take();
         let rows = match &held {
             None => return Ok(Either::A(0.0)),
-            Some(Held::Result(result)) => result.rows(),
-            Some(Held::Batch(rows)) => rows,
+            Some(PendingRows::Result(result)) => result.rows(),
+            Some(PendingRows::Batch(rows)) => rows,
         };
         if !rows.is_empty() && !has_columns(rows, &expected) {
             let columns = rows.columns().to_vec();
             self.held.set(held);
             return Ok(Either::B(columns));
         }
-        let wanted = &rows.values()[..rows.len().min(most as usize)];
+        let wanted = &rows.values()[..rows.len().min(limit as usize)];
         add_rows(env, &add, &into, wanted, bigint)?;
         Ok(Either::A(rows.len() as f64))
     }
 
-    /// `{ value }`: a stream, or null where the statement has to be started instead.
+    /// `{ value }`: a stream, or null if the statement has to be started instead.
     #[napi]
     pub fn stream<'e>(
         &self,
@@ -263,7 +266,7 @@ impl NativeConnection {
         match block(stream.rows.next_batch()) {
             Ok(None) => given(env, Null),
             Ok(Some(rows)) => {
-                self.held.set(Some(Held::Batch(rows)));
+                self.held.set(Some(PendingRows::Batch(rows)));
                 given(env, true)
             }
             Err(failure) => ended(env, failure),
@@ -311,28 +314,28 @@ impl NativeConnection {
         self.session.in_transaction()
     }
 
-    /// How many writes can be asked about, by their places.
+    /// The number of writes whose counters are available.
     #[napi]
     pub fn written(&self) -> f64 {
         self.written.borrow().len() as f64
     }
 
-    /// The rows that a write changed. Within a transaction, to ask is to rely on it.
+    /// The rows that a write changed. Reading this before COMMIT can cause a conflict.
     #[napi]
-    pub fn changes(&self, place: u32) -> f64 {
-        self.written.borrow().get(place as usize).map_or(0, TransactionResult::rows_affected) as f64
+    pub fn changes(&self, index: u32) -> f64 {
+        self.written.borrow().get(index as usize).map_or(0, TransactionResult::rows_affected) as f64
     }
 
     /// The last rowid after a write, likewise.
     #[napi]
-    pub fn rowid(&self, place: u32) -> Integer {
+    pub fn rowid(&self, index: u32) -> Integer {
         let written = self.written.borrow();
-        let up_to = written.iter().take(place as usize + 1);
+        let up_to = written.iter().take(index as usize + 1);
         let last = up_to.rev().map(TransactionResult::last_insert_rowid).find(|rowid| *rowid != 0);
         Integer(last.unwrap_or(self.rowid_before.get()), false)
     }
 
-    /// Both numbers of each write in turn, for when their transaction has ended.
+    /// The change count and rowid of each write, interleaved. Call it after the transaction ends.
     #[napi]
     pub fn numbers(&self) -> BigInt64Array {
         let mut last = self.rowid_before.get();
@@ -345,7 +348,7 @@ impl NativeConnection {
         )
     }
 
-    /// Rolls back what is open.
+    /// Rolls back any open transaction.
     #[napi]
     pub fn close<'e>(&self, env: &'e Env) -> Result<Object<'e>> {
         self.waiting.take();

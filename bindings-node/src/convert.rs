@@ -1,5 +1,5 @@
-//! From JavaScript to the core: values, parameters, statements. `ts/arguments.ts` has checked them
-//! and says what is wrong with a wrong one; what it would not let through is a plain error here.
+//! Converts values, parameters and statements from JavaScript. `ts/arguments.ts` has already
+//! validated them, so errors here are terse.
 
 use napi::bindgen_prelude::{
     Array, BigInt, Float64ArraySlice, FromNapiValue, TypeName, Uint8ArraySlice, ValidateNapiValue,
@@ -7,7 +7,7 @@ use napi::bindgen_prelude::{
 use napi::{Error, Result, Status, ValueType, sys, type_of};
 use quorumlite::{Params, Statement, Value};
 
-/// The largest integer that a number holds exactly together with its neighbours, 2^53 - 1.
+/// `Number.MAX_SAFE_INTEGER`: 2^53 - 1.
 const MAX_SAFE_INTEGER: f64 = 9_007_199_254_740_991.0;
 
 /// One parameter.
@@ -98,7 +98,7 @@ impl ValidateNapiValue for Plain {
     }
 }
 
-/// A statement with plain values, by their places or with a name for each.
+/// A statement with positional values, or with one name per value.
 pub(crate) fn plain_statement(
     sql: String,
     names: Option<Vec<String>>,
@@ -112,7 +112,7 @@ pub(crate) fn plain_statement(
     Statement { sql, params }
 }
 
-/// The parameters of a statement as `ts/arguments.ts` gives them: `[names or null, values]`.
+/// The parameters of a statement as `ts/arguments.ts` returns them: `[names or null, values]`.
 pub struct Parameters(Params);
 
 impl FromNapiValue for Parameters {

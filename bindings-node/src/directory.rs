@@ -1,4 +1,4 @@
-//! What is done to a data directory that no node has open: `check` and `recoverLostQuorum`.
+//! Offline operations on a data directory: `check` and `recoverLostQuorum`.
 
 use std::path::PathBuf;
 

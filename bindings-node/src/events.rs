@@ -12,7 +12,7 @@ use quorumlite::EventStream;
 use crate::generated::Event;
 use crate::runtime::runtime;
 
-/// The native half of a stream of events.
+/// The native side of a stream of events.
 #[napi]
 pub struct NativeEvents {
     events: Arc<EventStream>,
@@ -26,7 +26,7 @@ impl NativeEvents {
 
 #[napi]
 impl NativeEvents {
-    /// Calls `callback` once `take` gives something. That does not keep the process alive.
+    /// Calls `callback` once `take` returns something. That does not keep the process alive.
     #[napi]
     pub fn ready(&self, callback: Function<'_, (), ()>) -> Result<()> {
         let wake = callback
@@ -55,7 +55,7 @@ impl NativeEvents {
         Ok(o)
     }
 
-    /// Ends the stream. Closing again is harmless.
+    /// Ends the stream. Further calls do nothing.
     #[napi]
     pub fn close(&self) {
         self.events.close();

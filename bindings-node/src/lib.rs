@@ -1,5 +1,5 @@
-//! The native half of the npm package: converts, calls the core, maps errors. It is private; the
-//! public package around it is written in TypeScript (`ts/`), which checks the arguments.
+//! The private native addon of the npm package: it converts values, calls the core and maps errors.
+//! The TypeScript code in `ts/` is the public API and validates arguments.
 
 #![cfg_attr(test, allow(dead_code, reason = "napi exports nothing from a test build"))]
 

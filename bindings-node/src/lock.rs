@@ -12,7 +12,7 @@ use crate::operation::{Cancel, OnCancel, start};
 use crate::outcome::Success;
 use crate::runtime::runtime;
 
-/// Gives a `NativeLock`; or null, where it is not to `wait`.
+/// Resolves to a `NativeLock`, or to null if the lock is held and `wait` is false.
 #[napi]
 pub fn take_lock<'e>(
     env: &'e Env,
@@ -34,7 +34,7 @@ pub fn take_lock<'e>(
     })
 }
 
-/// Gives a `LockHolder` of `ts/lock.ts`, or null.
+/// Returns a `LockHolder` of `ts/lock.ts`, or null.
 #[napi]
 pub fn lock_holder<'e>(
     env: &'e Env,
@@ -47,7 +47,7 @@ pub fn lock_holder<'e>(
     start(env, false, cancel, OnCancel::Abandon, work)
 }
 
-/// The same, once that is another than the one with the token `known`.
+/// Resolves once the holder's token differs from `known`.
 #[napi]
 pub fn next_lock_holder<'e>(
     env: &'e Env,
@@ -70,7 +70,7 @@ pub(crate) fn set_holder(env: &Env, o: &mut Object<'_>, holder: Option<LockHolde
     o.set("value", h)
 }
 
-/// The native half of a lock. Collected, it is released.
+/// The native side of a lock. When garbage collected, it is released.
 #[napi]
 pub struct NativeLock {
     pub(crate) lock: Lock,
@@ -78,7 +78,7 @@ pub struct NativeLock {
 
 #[napi]
 impl NativeLock {
-    /// See `Lock` in `ts/lock.ts`, and so for all that follow.
+    /// See `Lock` in `ts/lock.ts`; likewise for the methods below.
     #[napi(getter)]
     pub fn token(&self) -> f64 {
         self.lock.token() as f64

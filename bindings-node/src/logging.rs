@@ -1,4 +1,4 @@
-//! What the core logs, on its way to JavaScript.
+//! Forwards the core's log records to JavaScript.
 
 use napi::bindgen_prelude::{Function, Null, Object};
 use napi::threadsafe_function::ThreadsafeFunctionCallMode;
@@ -44,7 +44,7 @@ pub fn start_logging<'e>(
         .callee_handled::<false>()
         .max_queue_size::<1>()
         .build()?;
-    // Its thread waits for the event loop; what comes meanwhile is bounded by the core.
+    // The logging thread waits for the event loop. The core bounds the backlog.
     let sink = move |records: Vec<host::LogRecord>| {
         let records = records.into_iter().map(NativeLogRecord::from).collect();
         emit.call(records, ThreadsafeFunctionCallMode::Blocking);

@@ -33,7 +33,7 @@ impl From<NativeMigration> for Migration {
     }
 }
 
-/// For those of `folder`, or else of `list`. `{ value }` or `{ failure }`, not a promise.
+/// Reads migrations from `folder`, or else from `list`. Returns an outcome, not a promise.
 #[napi]
 pub fn migrator<'e>(
     env: &'e Env,
@@ -56,7 +56,7 @@ pub fn migrator<'e>(
     }
 }
 
-/// The native half of what applies migrations.
+/// Applies migrations step by step.
 #[napi]
 pub struct NativeMigrator {
     migrator: Arc<Migrator>,
@@ -65,7 +65,7 @@ pub struct NativeMigrator {
 
 #[napi]
 impl NativeMigrator {
-    /// Gives what [`step`] makes.
+    /// Returns what [`step`] makes.
     #[napi]
     pub fn next<'e>(&self, env: &'e Env, cancel: Cancel<'_>) -> Result<Object<'e>> {
         let migrator = self.migrator.clone();

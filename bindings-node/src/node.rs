@@ -29,7 +29,7 @@ pub fn open<'e>(env: &'e Env, options: OpenOptions, cancel: Cancel<'_>) -> Resul
     }
 }
 
-/// The native half of a node. Dropped without `close`, it closes in the background.
+/// The native side of a node. Dropped without `close`, it closes in the background.
 #[napi]
 pub struct NativeNode {
     pub(crate) node: Node,
@@ -44,7 +44,7 @@ impl NativeNode {
         Ok(NativeNode { node, key, bigint })
     }
 
-    /// Starts what only reads, and ends when nobody waits for it any more.
+    /// Starts a read, which stops if it is cancelled.
     fn start_read<'e, F>(&self, env: &'e Env, cancel: Cancel<'_>, work: F) -> Result<Object<'e>>
     where
         F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
@@ -105,7 +105,7 @@ fn read_options(o: QueryOptions) -> quorumlite::Result<ReadOptions> {
 
 #[napi]
 impl NativeNode {
-    /// See `Node.execute` in `ts/node.ts`, and so for all that follow.
+    /// See `Node.execute` in `ts/node.ts`; likewise for the methods below.
     #[napi]
     pub fn execute<'e>(
         &self,
@@ -146,7 +146,7 @@ impl NativeNode {
         }
     }
 
-    /// Cancelled before there was room, it is not written.
+    /// A write that is cancelled while the queue is full is not queued.
     #[napi]
     pub fn enqueue<'e>(
         &self,
@@ -159,7 +159,7 @@ impl NativeNode {
     ) -> Result<Object<'e>> {
         match write_options(timeout, key) {
             Ok(options) => {
-                // It has its place from here on.
+                // This fixes the write's position in the queue.
                 let taken = self.node.enqueue_with(statement(sql, params), options);
                 start(env, self.bigint, cancel, OnCancel::Abandon, async move {
                     taken.await.map(Success::Queued)
@@ -196,7 +196,7 @@ impl NativeNode {
         sql: String,
         params: Parameters,
         options: Option<QueryOptions>,
-        at_once: bool,
+        inline: bool,
         cancel: Cancel<'_>,
     ) -> Result<Object<'e>> {
         let statement = statement(sql, params);
@@ -204,7 +204,7 @@ impl NativeNode {
             Ok(options) => options.unwrap_or_default(),
             Err(e) => return ended(env, e),
         };
-        if at_once && let Ok(Some(rows)) = guarded(|| self.node.query_at_once(&statement, &options))
+        if inline && let Ok(Some(rows)) = guarded(|| self.node.query_at_once(&statement, &options))
         {
             return outcome(env, self.bigint, Ok(Success::Rows(rows)));
         }
@@ -448,7 +448,7 @@ impl NativeNode {
         self.start(env, cancel, async move { node.content_hash().await.map(Success::Hash) })
     }
 
-    /// Closing again is harmless, and waits for the same end.
+    /// Further calls wait for the same shutdown.
     #[napi]
     pub fn close<'e>(&self, env: &'e Env) -> Result<Object<'e>> {
         let (node, key) = (self.node.clone(), self.key);

@@ -1,5 +1,5 @@
-//! Runs one call on the core and brings its outcome back to the event loop. Whoever stops waiting
-//! leaves it running to its end, unless it only reads: a write is never cut in half.
+//! Runs one call on the core and returns its outcome to the event loop. Cancellation stops a read;
+//! a write always runs to completion.
 
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use crate::outcome::{Ending, Failure, Outcome, Success};
 use crate::runtime::runtime;
 
-/// Ends the waiting for one call; made by the front for a call that has an `AbortSignal`.
+/// Cancels one call that has an `AbortSignal`.
 #[napi]
 pub struct Cancellation {
     notify: Arc<Notify>,
@@ -40,9 +40,9 @@ pub(crate) type Cancel<'a> = Option<ClassInstance<'a, Cancellation>>;
 /// What cancelling does to the call itself.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OnCancel {
-    /// It goes on by itself.
+    /// The call continues in the background.
     Detach,
-    /// It is given up: for reads, which end, and `open`, which closes what it has begun.
+    /// The call is dropped: a read stops, and `open` closes what it has opened.
     Abandon,
 }
 
@@ -64,7 +64,7 @@ where
     let cancelled = cancel.map(|c| c.notify.clone());
     let (deferred, promise) = env.create_deferred()?;
     runtime.spawn(async move {
-        // A task of its own, so that it survives the waiting, and a panic ends nothing else.
+        // A separate task survives cancellation and contains panics.
         let mut call = tokio::spawn(work);
         let waiting = async {
             match (&mut call).await {
@@ -92,20 +92,20 @@ where
     Ok(promise)
 }
 
-/// Calls the core on this thread, which a panic must not end.
+/// Calls the core on this thread and catches panics.
 pub(crate) fn guarded<T>(call: impl FnOnce() -> quorumlite::Result<T>) -> Blocked<T> {
     Ok(catch_unwind(AssertUnwindSafe(call)).map_err(|_| Failure::Panic)??)
 }
 
-/// How a call ended for which the thread has waited.
+/// The result of a blocking call.
 pub(crate) type Blocked<T> = std::result::Result<T, Failure>;
 
-/// Carries `work` out on this thread. Nothing of the core needs the event loop, so that may stand still.
+/// Blocks on `work`. The core never needs the event loop, so this cannot deadlock.
 pub(crate) fn block<T>(work: impl Future<Output = quorumlite::Result<T>>) -> Blocked<T> {
     guarded(|| runtime()?.block_on(work))
 }
 
-/// As [`start`], but gives the outcome itself when it is there.
+/// Like [`start`], but blocks and returns the outcome itself.
 pub(crate) fn wait<'e>(
     env: &'e Env,
     work: impl Future<Output = quorumlite::Result<Success>>,

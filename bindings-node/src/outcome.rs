@@ -1,6 +1,6 @@
-//! [`Outcome`]: how a call ended, on its way to JavaScript. A promise of the native half never
-//! rejects: it resolves to `{ value }`, `{ failure }` or `{}` (cancelled), because a rejection of
-//! napi could not carry a code of our own. `ts/outcome.ts` takes it apart again.
+//! [`Outcome`]: the result of a call, converted for JavaScript. Native promises never reject,
+//! because a napi rejection cannot carry our error codes. They resolve to `{ value }`, `{ failure
+//! }` or `{}` (cancelled), which `ts/outcome.ts` unpacks.
 
 use napi::bindgen_prelude::{BigInt, BufferSlice, JsObjectValue, Null, Object, ToNapiValue};
 use napi::{Env, Result, sys};
@@ -17,10 +17,10 @@ use crate::rows::rows;
 use crate::stream::NativeStream;
 use crate::transaction::NativeTransactionResult;
 
-/// The integers that a number holds exactly together with their neighbours.
+/// JavaScript's safe integers.
 const SAFE: std::ops::RangeInclusive<i64> = -9_007_199_254_740_991..=9_007_199_254_740_991;
 
-/// What a call gave, before it becomes JavaScript objects.
+/// A call's result before conversion to JavaScript.
 pub(crate) enum Success {
     Done,
     Opened(Node),
@@ -28,9 +28,9 @@ pub(crate) enum Success {
     Batch(Vec<ExecuteResult>),
     Rows(Rows),
     Stream(RowStream),
-    Tried(TransactionResult),
+    Statement(TransactionResult),
     Queued(QueuedWrite),
-    TriedBatch(Vec<TransactionResult>),
+    Statements(Vec<TransactionResult>),
     Again(bool),
     Locked(quorumlite::Lock),
     Holder(Option<quorumlite::LockHolder>),
@@ -48,9 +48,9 @@ pub(crate) enum Success {
     Recovered(Recovery),
 }
 
-/// Why a call gave nothing.
+/// Why a call failed.
 pub(crate) enum Failure {
-    /// The core said no.
+    /// The core returned an error.
     Core(Error),
     /// The core panicked: a bug, which must not take the process down.
     Panic,
@@ -66,21 +66,21 @@ impl From<Error> for Failure {
 pub(crate) enum Ending {
     Success(Box<Success>),
     Failure(Failure),
-    /// Nobody waits any longer; it goes on by itself.
+    /// The caller stopped waiting.
     Cancelled,
 }
 
-/// An ending, with what decides how integers are shown.
+/// An [`Ending`] and the integer conversion to use for it.
 pub(crate) struct Outcome {
     pub(crate) ending: Ending,
     /// Every INTEGER becomes a BigInt, also one that a number could hold.
     pub(crate) bigint: bool,
 }
 
-/// A value that becomes JavaScript's.
-pub(crate) struct Shown<'a>(pub(crate) &'a Value, pub(crate) bool);
+/// Converts a value to JavaScript. The flag selects BigInt for all integers.
+pub(crate) struct JsSqlValue<'a>(pub(crate) &'a Value, pub(crate) bool);
 
-impl ToNapiValue for Shown<'_> {
+impl ToNapiValue for JsSqlValue<'_> {
     unsafe fn to_napi_value(env: sys::napi_env, v: Self) -> Result<sys::napi_value> {
         // SAFETY: `env` is the one that this function was called with, in all of these.
         unsafe {
@@ -112,7 +112,7 @@ unsafe fn integer(env: sys::napi_env, i: i64, bigint: bool) -> Result<sys::napi_
     }
 }
 
-/// An integer that becomes JavaScript's.
+/// Converts an integer to JavaScript. The flag selects BigInt.
 pub struct Integer(pub(crate) i64, pub(crate) bool);
 
 impl ToNapiValue for Integer {
@@ -214,8 +214,8 @@ fn success<'e>(env: &'e Env, s: Success, bigint: bool) -> Result<Object<'e>> {
         Success::Rows(r) => o.set(value, rows(env, r, bigint)?)?,
         Success::Stream(rows) => o.set(value, NativeStream::new(rows, bigint))?,
         Success::Queued(write) => o.set(value, NativeQueuedWrite::new(write, bigint))?,
-        Success::Tried(r) => o.set(value, NativeTransactionResult::new(r, bigint))?,
-        Success::TriedBatch(results) => {
+        Success::Statement(r) => o.set(value, NativeTransactionResult::new(r, bigint))?,
+        Success::Statements(results) => {
             let mut array = env.create_array(0)?;
             for r in results {
                 array.insert(NativeTransactionResult::new(r, bigint))?;

@@ -8,7 +8,7 @@ use quorumlite::QueuedWrite;
 use crate::operation::{Cancel, OnCancel, start};
 use crate::outcome::Success;
 
-/// The native half of a write that was enqueued. It is carried out whether this is kept or not.
+/// A queued write. It runs even if this object is dropped.
 #[napi]
 pub struct NativeQueuedWrite {
     write: QueuedWrite,
@@ -24,7 +24,7 @@ impl NativeQueuedWrite {
 
 #[napi]
 impl NativeQueuedWrite {
-    /// Who does not wait any more ends nothing else.
+    /// Cancelling the wait does not cancel the write.
     #[napi]
     pub fn wait<'e>(&self, env: &'e Env, cancel: Cancel<'_>) -> Result<Object<'e>> {
         let write = self.write.clone();

@@ -1,4 +1,4 @@
-//! Rows on their way to JavaScript. Those of a large result go piece by piece, so that the event loop can turn in between.
+//! Converts rows to JavaScript. Large results go in chunks, so the event loop can run in between.
 
 use std::cell::RefCell;
 use std::{ptr, vec};
@@ -8,44 +8,46 @@ use napi::{Env, JsValue, Result, check_status, sys};
 use napi_derive::napi;
 use quorumlite::{Rows, Value};
 
-use crate::outcome::Shown;
+use crate::outcome::JsSqlValue;
 
-/// So many rows share the handles of one scope.
-const ROWS_OF_A_SCOPE: usize = 64;
-/// The values of a piece: about a millisecond.
-const PIECE: usize = 8192;
-/// So many bytes of a TEXT or BLOB take as long as one more value.
-const BYTES_OF_A_VALUE: usize = 128;
+/// The number of rows per handle scope.
+const ROWS_PER_SCOPE: usize = 64;
+/// The number of values per chunk: about a millisecond of work.
+const CHUNK_VALUES: usize = 8192;
+/// This many bytes of TEXT or BLOB cost as much as one value.
+const BYTES_PER_VALUE: usize = 128;
 
-/// How many of `rows` make the next piece: one at least.
-fn piece(rows: &[Vec<Value>]) -> usize {
+/// The number of rows in the next chunk: at least one.
+fn chunk(rows: &[Vec<Value>]) -> usize {
     let weight = |value: &Value| match value {
-        Value::Text(text) => 1 + text.len() / BYTES_OF_A_VALUE,
-        Value::Blob(bytes) => 1 + bytes.len() / BYTES_OF_A_VALUE,
+        Value::Text(text) => 1 + text.len() / BYTES_PER_VALUE,
+        Value::Blob(bytes) => 1 + bytes.len() / BYTES_PER_VALUE,
         _ => 1,
     };
     let mut sum = 0;
     let last = rows.iter().position(|row| {
         sum += row.iter().map(weight).sum::<usize>();
-        sum >= PIECE
+        sum >= CHUNK_VALUES
     });
     last.map_or(rows.len(), |last| last + 1)
 }
 
-/// `{ columns, declaredTypes, rows }`, a row being an array of values. Where they are many, all of them are in `pieces`.
+/// `{ columns, declaredTypes, rows }`, with each row an array. A large result is in `chunks`
+/// instead.
 pub(crate) fn rows(env: &Env, rows: Rows, bigint: bool) -> Result<Object<'_>> {
     let mut o = Object::new(env)?;
     o.set("columns", rows.columns().to_vec())?;
     o.set("declaredTypes", rows.declared_types().collect::<Vec<_>>())?;
     let mut array = env.create_array(0)?;
-    if piece(rows.values()) < rows.len() {
+    if chunk(rows.values()) < rows.len() {
         o.set(
-            "pieces",
-            NativePieces { rest: RefCell::new(rows.into_values().into_iter()), bigint },
+            "chunks",
+            NativeChunks { rest: RefCell::new(rows.into_values().into_iter()), bigint },
         )?;
     } else {
         for (i, values) in (0..u32::MAX).zip(rows.values()) {
-            array.set(i, values.iter().map(|value| Shown(value, bigint)).collect::<Vec<_>>())?;
+            array
+                .set(i, values.iter().map(|value| JsSqlValue(value, bigint)).collect::<Vec<_>>())?;
         }
     }
     o.set("rows", array)?;
@@ -54,18 +56,18 @@ pub(crate) fn rows(env: &Env, rows: Rows, bigint: bool) -> Result<Object<'_>> {
 
 /// The rows of a large result that were not taken yet.
 #[napi]
-pub struct NativePieces {
+pub struct NativeChunks {
     rest: RefCell<vec::IntoIter<Vec<Value>>>,
     bigint: bool,
 }
 
 #[napi]
-impl NativePieces {
-    /// Calls `add` on `into` with the values of each row of the next piece; tells whether there are more.
+impl NativeChunks {
+    /// Calls `add` on `into` with the values of each row of the next chunk; returns whether there are more.
     #[napi]
     pub fn take(&self, env: &Env, add: Unknown<'_>, into: Unknown<'_>) -> Result<bool> {
         let mut rest = self.rest.take();
-        let count = piece(rest.as_slice());
+        let count = chunk(rest.as_slice());
         let next: Vec<_> = rest.by_ref().take(count).collect();
         add_rows(env, &add, &into, &next, self.bigint)?;
         let more = rest.len() > 0;
@@ -88,10 +90,10 @@ pub(crate) fn add_rows(
     let mut add_all = |rows: &[Vec<Value>]| {
         rows.iter().try_for_each(|row| call(env, add, into, row, bigint, &mut arguments))
     };
-    if rows.len() <= ROWS_OF_A_SCOPE {
+    if rows.len() <= ROWS_PER_SCOPE {
         return add_all(rows);
     }
-    rows.chunks(ROWS_OF_A_SCOPE).try_for_each(|some| env.run_in_scope(|| add_all(some)))
+    rows.chunks(ROWS_PER_SCOPE).try_for_each(|some| env.run_in_scope(|| add_all(some)))
 }
 
 fn call(
@@ -105,7 +107,7 @@ fn call(
     arguments.clear();
     for value in row {
         // SAFETY: `env` is the current environment.
-        arguments.push(unsafe { Shown::to_napi_value(env.raw(), Shown(value, bigint))? });
+        arguments.push(unsafe { JsSqlValue::to_napi_value(env.raw(), JsSqlValue(value, bigint))? });
     }
     let (count, first, mut result) = (arguments.len(), arguments.as_ptr(), ptr::null_mut());
     // SAFETY: all are live values of this environment, and `first` points to `count` of them. What is no function is an error.

@@ -1,5 +1,5 @@
-//! What the binding owns once per process: the runtime, and the list of open nodes, from which an
-//! ending environment (the main thread's or a worker's) closes its own.
+//! Per-process state: the runtime and the open nodes. Each environment (the main thread or a
+//! worker) closes its own nodes when it exits.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -58,7 +58,7 @@ pub(crate) fn remember(env: Env, node: Node) -> napi::Result<u64> {
         watched
     };
     if !watched {
-        // Reached where a worker is terminated, too, when no JavaScript runs any more.
+        // This also runs when a worker is terminated, and JavaScript can no longer run.
         env.add_env_cleanup_hook(id, |id| {
             close_all(id);
             OPEN.lock().watched.retain(|watched| *watched != id);
@@ -67,7 +67,7 @@ pub(crate) fn remember(env: Env, node: Node) -> napi::Result<u64> {
     Ok(key)
 }
 
-/// Takes a node off the list; none where it was taken before.
+/// Takes a node off the list; none if it was taken before.
 pub(crate) fn forget(key: u64) -> Option<Node> {
     OPEN.lock().nodes.remove(&key).map(|(_, node)| node)
 }
@@ -79,7 +79,7 @@ fn close_all(id: EnvId) {
         let own = open.nodes.iter().filter(|(_, (env, _))| *env == id);
         own.map(|(key, (_, node))| (*key, node.clone())).collect()
     };
-    // Where nothing was opened no runtime is to be started for the end.
+    // Do not start a runtime just to shut down.
     let Some(runtime) = RUNTIME.get().filter(|_| !nodes.is_empty()) else { return };
     let (running, all_done) = mpsc::channel::<()>();
     for (key, node) in nodes {

@@ -38,7 +38,7 @@ impl TryFrom<SessionOptions> for quorumlite::SessionOptions {
     }
 }
 
-/// The native half of a session. Collected, it rolls back.
+/// The native side of a session. When garbage collected, it rolls back.
 #[napi]
 pub struct NativeSession {
     session: Session,
@@ -51,7 +51,7 @@ impl NativeSession {
         NativeSession { session, bigint }
     }
 
-    /// Starts a statement. Who does not wait for its end gives the transaction up that it belongs to.
+    /// Starts a statement. Cancelling it abandons its transaction.
     fn run<'e, F>(&self, env: &'e Env, cancel: Cancel<'_>, work: F) -> Result<Object<'e>>
     where
         F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
@@ -62,22 +62,22 @@ impl NativeSession {
 
 #[napi]
 impl NativeSession {
-    /// See `Session.execute` in `ts/session.ts`, and so for all that follow.
+    /// See `Session.execute` in `ts/session.ts`; likewise for the methods below.
     #[napi]
     pub fn execute<'e>(
         &self,
         env: &'e Env,
         sql: String,
         params: Parameters,
-        at_once: bool,
+        inline: bool,
         cancel: Cancel<'_>,
     ) -> Result<Object<'e>> {
         let (session, statement) = (self.session.clone(), statement(sql, params));
-        if at_once && let Ok(Some(result)) = guarded(|| session.query_at_once(&statement)) {
-            return outcome(env, self.bigint, Ok(Success::Tried(result)));
+        if inline && let Ok(Some(result)) = guarded(|| session.query_at_once(&statement)) {
+            return outcome(env, self.bigint, Ok(Success::Statement(result)));
         }
         self.run(env, cancel, async move {
-            session.execute(statement.sql, statement.params).await.map(Success::Tried)
+            session.execute(statement.sql, statement.params).await.map(Success::Statement)
         })
     }
 
@@ -94,7 +94,7 @@ impl NativeSession {
         let statements: Vec<_> =
             sqls.into_iter().zip(params).map(|(s, p)| statement(s, p)).collect();
         self.run(env, cancel, async move {
-            session.execute_batch(statements).await.map(Success::TriedBatch)
+            session.execute_batch(statements).await.map(Success::Statements)
         })
     }
 
@@ -128,7 +128,7 @@ impl NativeSession {
         self.session.has_temporary()
     }
 
-    /// Each look at a number may count as having seen it.
+    /// Reading a counter before COMMIT can cause a conflict.
     #[napi]
     pub fn last_insert_rowid(&self) -> Integer {
         Integer(self.session.last_insert_rowid(), self.bigint)

@@ -10,7 +10,7 @@ use quorumlite::RowStream;
 use crate::operation::{Cancel, OnCancel, start};
 use crate::outcome::Success;
 
-/// The native half of a stream of rows. Collected, it ends the read.
+/// The native side of a stream of rows. When garbage collected, it ends the read.
 #[napi]
 pub struct NativeStream {
     pub(crate) rows: Arc<RowStream>,
@@ -32,16 +32,21 @@ impl NativeStream {
         self.rows.columns().to_vec()
     }
 
-    /// The next rows, at most `most`, or null at the end.
+    /// The next rows, at most `limit`, or null at the end.
     #[napi]
-    pub fn next_rows<'e>(&self, env: &'e Env, most: u32, cancel: Cancel<'_>) -> Result<Object<'e>> {
+    pub fn next_rows<'e>(
+        &self,
+        env: &'e Env,
+        limit: u32,
+        cancel: Cancel<'_>,
+    ) -> Result<Object<'e>> {
         let rows = self.rows.clone();
         start(env, self.bigint, cancel, OnCancel::Abandon, async move {
-            rows.next_rows(most as usize).await.map(Success::Next)
+            rows.next_rows(limit as usize).await.map(Success::Next)
         })
     }
 
-    /// Ends the read. Closing again is harmless.
+    /// Ends the read. Further calls do nothing.
     #[napi]
     pub fn close(&self) {
         self.rows.close();

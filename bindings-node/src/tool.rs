@@ -2,11 +2,11 @@
 
 use napi_derive::napi;
 
-/// Runs the tool with these arguments on this thread, and gives its exit status. The process is the tool's from now on.
+/// Runs the tool with these arguments on this thread, and returns its exit status. The process is the tool's from now on.
 #[napi]
 pub fn run_tool(arguments: Vec<String>) -> i32 {
-    // As in a program of its own: the handlers of Node.js would end it in the middle of closing its node. On
-    // Windows the handler that came last is asked first.
+    // Restore the default handlers: Node.js's would exit while the tool is closing its node. On
+    // Windows the newest handler already runs first.
     #[cfg(unix)]
     for signal in [libc::SIGINT, libc::SIGTERM, libc::SIGUSR1, libc::SIGXFSZ] {
         // SAFETY: no function is installed.

@@ -46,7 +46,7 @@ impl TryFrom<TransactionOptions> for quorumlite::TransactionOptions {
     }
 }
 
-/// The native half of what runs a transaction again.
+/// Tracks the retries of a transaction.
 #[napi]
 pub struct NativeAttempts {
     attempts: Arc<Attempts>,
@@ -71,7 +71,7 @@ impl NativeAttempts {
         }
     }
 
-    /// Whether to run it again after that transaction, which was the last.
+    /// Whether to retry after the transaction `last`.
     #[napi]
     pub fn again<'e>(
         &self,
@@ -86,7 +86,7 @@ impl NativeAttempts {
     }
 }
 
-/// The native half of a transaction. Collected, it is rolled back.
+/// The native side of a transaction. When garbage collected, it is rolled back.
 #[napi]
 pub struct NativeTransaction {
     pub(crate) tx: Transaction,
@@ -94,7 +94,7 @@ pub struct NativeTransaction {
 }
 
 impl NativeTransaction {
-    /// Starts a statement. Who does not wait for its end gives the transaction up.
+    /// Starts a statement. Cancelling it abandons the transaction.
     fn run<'e, F>(&self, env: &'e Env, cancel: Cancel<'_>, work: F) -> Result<Object<'e>>
     where
         F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
@@ -105,7 +105,7 @@ impl NativeTransaction {
 
 #[napi]
 impl NativeTransaction {
-    /// See `Transaction.query` in `ts/transaction.ts`, and so for all that follow.
+    /// See `Transaction.query` in `ts/transaction.ts`; likewise for the methods below.
     #[napi]
     pub fn query<'e>(
         &self,
@@ -146,7 +146,7 @@ impl NativeTransaction {
     ) -> Result<Object<'e>> {
         let (tx, statement) = (self.tx.clone(), statement(sql, params));
         self.run(env, cancel, async move {
-            tx.execute(statement.sql, statement.params).await.map(Success::Tried)
+            tx.execute(statement.sql, statement.params).await.map(Success::Statement)
         })
     }
 
@@ -165,11 +165,11 @@ impl NativeTransaction {
         self.run(
             env,
             cancel,
-            async move { tx.execute_batch(statements).await.map(Success::TriedBatch) },
+            async move { tx.execute_batch(statements).await.map(Success::Statements) },
         )
     }
 
-    /// Gives the number for `endSavepoint`.
+    /// Returns the number for `endSavepoint`.
     #[napi]
     pub fn begin_savepoint<'e>(&self, env: &'e Env, cancel: Cancel<'_>) -> Result<Object<'e>> {
         let tx = self.tx.clone();
@@ -190,7 +190,7 @@ impl NativeTransaction {
         })
     }
 
-    /// Cancelled, it goes on by itself.
+    /// A cancelled commit continues in the background.
     #[napi]
     pub fn commit<'e>(&self, env: &'e Env, cancel: Cancel<'_>) -> Result<Object<'e>> {
         let tx = self.tx.clone();
@@ -214,7 +214,7 @@ impl NativeTransaction {
     }
 }
 
-/// What one write of a transaction did. What is read of it has to be the same when the transaction commits.
+/// The result of a write in a transaction. Counters read before the commit are verified at commit.
 #[napi]
 pub struct NativeTransactionResult {
     result: TransactionResult,
@@ -236,13 +236,14 @@ impl NativeTransactionResult {
         self.result.rows_affected() as f64
     }
 
-    /// The rowid of the last row that the statement inserted; 0 where it inserted none.
+    /// The rowid of the last row that the statement inserted; 0 if it inserted none.
     #[napi]
     pub fn last_insert_rowid(&self) -> Integer {
         Integer(self.result.last_insert_rowid(), self.bigint)
     }
 
-    /// The rows of a RETURNING clause, once: the collector does not know how much memory they would keep here.
+    /// Takes the RETURNING rows. They are not kept, because the garbage collector cannot see their
+    /// size.
     #[napi]
     pub fn rows<'e>(&mut self, env: &'e Env) -> Result<Object<'e>> {
         rows(env, self.result.take_rows(), self.bigint)

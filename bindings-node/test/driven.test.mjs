@@ -51,7 +51,7 @@ async function counter(t, driver) {
 
 describe("transactions", { concurrency: true }, () => {
   for (const [name, driver] of Object.entries(DRIVERS)) {
-    test(`${name}: a burst on one row goes through, though it takes longer than the wait for a turn`, async (t) => {
+    test(`${name}: a burst on one row goes through, though it takes longer than the wait for a reservation`, async (t) => {
       const { all, transaction } = await counter(t, driver);
       const raise = async (run) => {
         const [n] = await run("SELECT n FROM t");

@@ -21,7 +21,7 @@ test("events are an async iterable that ends with its node", async (t) => {
   assert.throws(() => node.events(), { code: "CLOSED" });
 });
 
-test("who waits for events does not keep the process alive", async (t) => {
+test("waiting for events does not keep the process alive", async (t) => {
   const source = `
     import { open } from "quorumlite";
     const node = await open(process.argv[1]);
@@ -31,7 +31,7 @@ test("who waits for events does not keep the process alive", async (t) => {
   assert.deepEqual([status, stdout, stderr], [0, "leader_changed\n", ""]);
 });
 
-test("status and figures say what an operator needs", async (t) => {
+test("status and metrics say what an operator needs", async (t) => {
   const node = await standalone(t);
   await node.execute("CREATE TABLE t(a)");
   const status = node.status();

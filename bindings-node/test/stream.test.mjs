@@ -121,7 +121,7 @@ test("a stream feeds a pipe", async (t) => {
   await within(CLOSING, "closing", node.close());
 });
 
-test("an aborted read ends, and gives its place up", async (t) => {
+test("an aborted read ends, and releases its permit", async (t) => {
   const node = await standalone(t);
   const controller = new AbortController();
   const { signal } = controller;

@@ -74,7 +74,7 @@ test("a rowid beyond the safe integers is a bigint", async (t) => {
   assert.equal(lastInsertRowid, MAX - 1n);
 });
 
-test("what cannot be stored is a TypeError or RangeError that names the place", async (t) => {
+test("what cannot be stored is a TypeError or RangeError that names the argument", async (t) => {
   const node = await standalone(t);
   const revoked = Proxy.revocable({}, {});
   revoked.revoke();

@@ -1,6 +1,6 @@
 /**
- * Checks arguments and brings them into the shape that the native half expects. What is wrong is a
- * TypeError or RangeError that names the place; nothing is guessed.
+ * Validates arguments and converts them for the native addon. An invalid one throws a TypeError or
+ * RangeError that names it; nothing is coerced.
  */
 
 import { types } from "node:util";
@@ -38,7 +38,7 @@ export function real(value: number): { readonly value: number } {
   return new RealNumber(value);
 }
 
-/** What a value is, for messages. */
+/** Describes a value for an error message. */
 export function describe(v: unknown): string {
   if (v === null || v === undefined) return String(v);
   if (typeof v !== "object") return `a ${typeof v}`;
@@ -52,30 +52,30 @@ export function describe(v: unknown): string {
 }
 
 /** A well-formed string: UTF-8 cannot hold a lone surrogate. */
-export function text(v: unknown, place: string): string {
+export function text(v: unknown, location: string): string {
   if (typeof v !== "string") {
-    throw new TypeError(`${place} must be a string, not ${describe(v)}`);
+    throw new TypeError(`${location} must be a string, not ${describe(v)}`);
   }
   if (!v.isWellFormed()) {
     throw new TypeError(
-      `${place}: the text contains a lone surrogate, which UTF-8 cannot hold; clean it, for ` +
+      `${location}: the text contains a lone surrogate, which UTF-8 cannot hold; clean it, for ` +
         "example with text.toWellFormed()",
     );
   }
   return v;
 }
 
-function value(v: unknown, dates: Dates | undefined, place: string): NativeParams[1][number] {
+function value(v: unknown, dates: Dates | undefined, location: string): NativeParams[1][number] {
   switch (typeof v) {
     case "number":
     case "boolean":
       return v;
     case "string":
-      return text(v, place);
+      return text(v, location);
     case "bigint":
       if (BigInt.asIntN(64, v) !== v) {
         throw new RangeError(
-          `${place}: the bigint does not fit in 64 bits (-2n ** 63n to 2n ** 63n - 1n); pass ` +
+          `${location}: the bigint does not fit in 64 bits (-2n ** 63n to 2n ** 63n - 1n); pass ` +
             "String(value) to store it as text",
         );
       }
@@ -84,22 +84,22 @@ function value(v: unknown, dates: Dates | undefined, place: string): NativeParam
       if (v === null || types.isUint8Array(v)) return v;
       if (RealNumber.is(v)) return Float64Array.of(v.value);
   }
-  const date = storedDate(v, dates, place);
+  const date = storedDate(v, dates, location);
   if (date !== undefined) return date;
   throw new TypeError(
-    `${place}: a value of this kind cannot be stored: ${describe(v)}; convert it to null, a ` +
+    `${location}: a value of this kind cannot be stored: ${describe(v)}; convert it to null, a ` +
       "number, bigint, string or Uint8Array first (for example " +
       "JSON.stringify(object), or null for undefined)",
   );
 }
 
-/** Parameters of one statement; `place` is empty or names the statement. */
-export function params(v: unknown, dates: Dates | undefined, place = ""): NativeParams {
+/** Parameters of one statement; `location` is empty or names the statement. */
+export function params(v: unknown, dates: Dates | undefined, location = ""): NativeParams {
   if (v === undefined || v === null) return [null, []];
   if (Array.isArray(v)) {
     const values: NativeParams[1] = [];
     for (let i = 0; i < v.length; i++) {
-      values.push(value(v[i], dates, `${place}parameter ${i + 1}`));
+      values.push(value(v[i], dates, `${location}parameter ${i + 1}`));
     }
     return [null, values];
   }
@@ -115,20 +115,20 @@ export function params(v: unknown, dates: Dates | undefined, place = ""): Native
     !RealNumber.is(v);
   if (!isPlain) {
     throw new TypeError(
-      `${place}params must be an array or an object, not ${describe(v)}; put a single value in ` +
+      `${location}params must be an array or an object, not ${describe(v)}; put a single value in ` +
         "an array: [value]",
     );
   }
   const names: string[] = [];
   const values: NativeParams[1] = [];
   for (const [name, member] of Object.entries(v as object)) {
-    names.push(text(name, `${place}the name of a parameter`));
-    values.push(value(member, dates, `${place}parameter '${name}'`));
+    names.push(text(name, `${location}the name of a parameter`));
+    values.push(value(member, dates, `${location}parameter '${name}'`));
   }
   return [names, values];
 }
 
-/** Whether it has the shape `{ sql, params }`, as what the tag `sql` gives. */
+/** Whether it has the shape `{ sql, params }`, as what the tag `sql` returns. */
 function isWhole(v: unknown): v is { sql: unknown; params?: unknown } {
   if (typeof v !== "object" || v === null || !Object.hasOwn(v, "sql")) return false;
   return Object.keys(v).every((name) => name === "sql" || name === "params");
@@ -163,16 +163,16 @@ export function statements(
   let i = -1;
   for (const item of list as Iterable<unknown>) {
     i += 1;
-    const place = `statement ${i + 1}`;
+    const location = `statement ${i + 1}`;
     if (typeof item === "string") {
-      result.sqls.push(text(item, `${place}: sql`));
+      result.sqls.push(text(item, `${location}: sql`));
       result.params.push([null, []]);
     } else if (Array.isArray(item) && (item.length === 1 || item.length === 2)) {
-      result.sqls.push(text(item[0], `${place}: sql`));
-      result.params.push(params(item[1], dates, `${place}, `));
+      result.sqls.push(text(item[0], `${location}: sql`));
+      result.params.push(params(item[1], dates, `${location}, `));
     } else if (isWhole(item)) {
-      result.sqls.push(text(item.sql, `${place}: sql`));
-      result.params.push(params(item.params, dates, `${place}, `));
+      result.sqls.push(text(item.sql, `${location}: sql`));
+      result.params.push(params(item.params, dates, `${location}, `));
     } else {
       throw new TypeError(`${shape}; item ${i + 1} is ${describe(item)}`);
     }
@@ -180,7 +180,7 @@ export function statements(
   return result;
 }
 
-/** From milliseconds to the seconds of the native half; undefined and null stay undefined. */
+/** From milliseconds to the seconds of the native addon; undefined and null stay undefined. */
 export function duration(v: unknown, name: string): number | undefined {
   if (v === undefined || v === null) return undefined;
   if (typeof v !== "number") {
@@ -195,7 +195,7 @@ export function duration(v: unknown, name: string): number | undefined {
   return v / 1000;
 }
 
-/** What `check` makes of a value; undefined and null become undefined. */
+/** Applies `check`, unless the value is undefined or null. */
 export function optional<T>(
   v: unknown,
   name: string,
@@ -242,7 +242,7 @@ function bytes(v: unknown, name: string): number {
   return v;
 }
 
-/** A number of things. */
+/** A count. */
 export function count(v: unknown, name: string): number {
   if (typeof v !== "number") {
     throw new TypeError(`${name} must be a number, not ${describe(v)}`);
@@ -264,7 +264,7 @@ export function logIndex(v: unknown, name: string): number {
   return v;
 }
 
-/** An object of options without any that is not in `allowed`; undefined and null are empty. */
+/** An options object with only the keys in `allowed`. Undefined and null count as empty. */
 export function options<K extends string>(
   v: unknown,
   call: string,

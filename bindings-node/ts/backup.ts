@@ -1,4 +1,4 @@
-/** Between the steps of a backup or a load, and the streams of the application. */
+/** Connects backups and loads to the application's streams. */
 
 import * as check from "./arguments.js";
 import { AbortError } from "./errors.js";
@@ -16,7 +16,7 @@ const OPTIONS = [
   "signal",
 ] as const;
 
-/** Carries out `Node.backup`. */
+/** Implements `Node.backup`. */
 export async function backup(
   node: NativeNode,
   to: string | URL | BackupTarget,
@@ -44,10 +44,10 @@ export async function backup(
   try {
     sink = isStream ? sinkOf(to) : undefined;
     for (;;) {
-      const { piece, progress, done } = await call(signal, (cancel) => steps.next(cancel));
+      const { chunk, progress, done } = await call(signal, (cancel) => steps.next(cancel));
       if (done) return done;
       if (progress) tell?.(progress);
-      if (piece && sink) await unless(signal, sink.write(piece));
+      if (chunk && sink) await unless(signal, sink.write(chunk));
     }
   } finally {
     steps.close();
@@ -56,30 +56,30 @@ export async function backup(
 }
 
 interface Sink {
-  write(piece: Uint8Array): Promise<void>;
+  write(chunk: Uint8Array): Promise<void>;
   release(): void;
 }
 
 function sinkOf(to: BackupTarget): Sink {
   if ("getWriter" in to) {
     const writer = to.getWriter();
-    return { write: (piece) => writer.write(piece), release: () => writer.releaseLock() };
+    return { write: (chunk) => writer.write(chunk), release: () => writer.releaseLock() };
   }
-  // An error that nobody listens for would end the process. A stream that has failed may tell so later yet.
+  // An unhandled `error` event would end the process, and a failed stream may emit it late.
   let failure: Error | undefined;
   const failed = (error: Error) => (failure ??= error);
   to.on("error", failed);
   return {
-    write: (piece) =>
+    write: (chunk) =>
       new Promise((resolve, reject) => {
         if (failure) return reject(failure);
-        to.write(piece, (error) => (error ? reject(failed(error)) : resolve()));
+        to.write(chunk, (error) => (error ? reject(failed(error)) : resolve()));
       }),
     release: () => failure ?? to.off("error", failed),
   };
 }
 
-/** Carries out `Node.load` for what is no path. */
+/** Implements `Node.load` for a stream. */
 export async function upload(
   node: NativeNode,
   from: AsyncIterable<Uint8Array>,
@@ -87,11 +87,11 @@ export async function upload(
 ): Promise<BackupSummary> {
   const received = node.upload();
   const receive = async () => {
-    for await (const piece of from) {
-      if (!ArrayBuffer.isView(piece)) {
-        throw new TypeError(`the stream must give bytes, not ${check.describe(piece)}`);
+    for await (const chunk of from) {
+      if (!ArrayBuffer.isView(chunk)) {
+        throw new TypeError(`the stream must give bytes, not ${check.describe(chunk)}`);
       }
-      const bytes = new Uint8Array(piece.buffer, piece.byteOffset, piece.byteLength);
+      const bytes = new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.byteLength);
       if (bytes.length > 0) await call(signal, (cancel) => received.write(bytes, cancel));
     }
   };

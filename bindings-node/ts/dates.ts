@@ -10,7 +10,7 @@ export function datesOption(v: unknown): Dates | undefined {
   throw new TypeError('the option dates must be "iso", "ms" or "seconds"');
 }
 
-/** What is stored for `v`; undefined where it is no `Date`. A number is a bigint, which every driver binds as an INTEGER. */
+/** What is stored for `v`; undefined if it is no `Date`. A number is a bigint, which every driver binds as an INTEGER. */
 export function storedDate(
   v: unknown,
   dates: Dates | undefined,

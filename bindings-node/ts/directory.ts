@@ -1,4 +1,4 @@
-/** What is done to a data directory that no node has open. */
+/** Offline operations on a data directory. */
 
 import { directory } from "./arguments.js";
 import { native } from "./native.js";
@@ -6,22 +6,24 @@ import { unwrap } from "./outcome.js";
 import type { CheckReport, Recovery } from "./types.js";
 
 /**
- * Checks the data directory `dir`, which no node may have open: the checksums of the log, every page
- * of the database, whether the two belong together, and the directory's identity. Reads all of it
- * once, and changes nothing but what SQLite itself mends after a crash. What is wrong with the data
- * is no error but a finding; a directory that is in use, or holds no node, is one.
+ * Verifies a closed data directory: log checksums, every database page, their consistency with each
+ * other, and the directory's identity. Nothing changes apart from SQLite's own crash recovery.
+ * Damage is reported as findings.
+ *
+ * @throws {QuorumliteError} `Config` if the directory is in use or holds no node.
  */
 export async function check(dir: string | URL): Promise<CheckReport> {
   return unwrap(await native.check(directory(dir)));
 }
 
 /**
- * Makes the data directory `dir` the start of a new cluster, of which its node is the only member,
- * with all the data that it has. For a cluster that lost its majority for good, and for nothing else:
- * **what only the lost nodes had is lost**. No node may have the directory open; take the copy that
- * knows most (see `CheckReport`), and keep a copy of the directory. Afterwards open the node and let
- * empty directories join it. Members of the old cluster are refused. After a crash in the middle,
- * call this again.
+ * Turns a closed data directory into a new one-member cluster with the same data. Use it only after
+ * a majority is permanently lost: **writes that only the lost nodes had are lost**. Choose the most
+ * up-to-date directory (see `CheckReport`) and keep a copy of it. Then open the node and join empty
+ * directories to it; old members are refused. If the process crashes midway, call this again.
+ *
+ * @throws {QuorumliteError} `Config` if the directory is in use or holds no member; `Corruption` if
+ * it is damaged.
  */
 export async function recoverLostQuorum(dir: string | URL): Promise<Recovery> {
   return unwrap(await native.recoverLostQuorum(directory(dir)));

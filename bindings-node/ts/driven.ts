@@ -1,4 +1,4 @@
-/** What the transactions of Kysely, Drizzle and Prisma have in common: nobody runs them again after a conflict. */
+/** Transaction support for Kysely, Drizzle and Prisma, none of which retries after a conflict. */
 
 import { QuorumliteError } from "./errors.js";
 import type { Node } from "./node.js";
@@ -27,7 +27,7 @@ export async function waitInLine(node: Node): Promise<() => void> {
   };
 }
 
-/** Some errors take the transaction along. If one of them is caught, what follows must not be written by itself. */
+/** Some errors end the transaction. If the application catches one, later statements must not autocommit. */
 export function checkInTransaction(session: Session): void {
   if (session.inTransaction) return;
   throw new QuorumliteError({

@@ -1,4 +1,4 @@
-/** What a call may reject with. */
+/** The error classes. */
 
 import { OPTIONS } from "./generated/options.js";
 
@@ -16,7 +16,7 @@ export type ErrorKind =
   | "Forbidden"
   | "Internal";
 
-/** An error as the native half describes it. */
+/** An error as the native addon describes it. */
 export interface Failure {
   kind: ErrorKind;
   code: string;
@@ -42,10 +42,10 @@ registerNames(OPTIONS.Config.map(([name]) => name));
 registerNames(["recoverLostQuorum", "readOnly", "maxStalenessMs", "idleTimeoutMs"]);
 registerNames(["totalTimeoutMs", "replaceAfterMs", "removeAfterMs"]);
 
-/** These tell of tables, columns and parameters, which may have such names too. */
+/** These messages name the user's tables, columns and parameters, which must not be renamed. */
 const ABOUT_USERS_NAMES = /^(SQLITE_|SQL_PARAMETERS$)/;
 
-function inOurWords(message: string): string {
+function withJavaScriptNames(message: string): string {
   return message.replace(SNAKE_CASE, (word) => NAMES.get(word) ?? word);
 }
 
@@ -57,13 +57,15 @@ export class QuorumliteError extends Error {
   readonly code: string;
   /** Whether the same call may succeed later without any change. */
   readonly retryable: boolean;
-  /** The id of the node that leads, where that is known. */
+  /** The id of the leader, if known. */
   readonly leader: string | null;
   /** SQLite's extended result code, where SQLite failed. */
   readonly sqliteCode: number | null;
 
   constructor(failure: Failure) {
-    super(ABOUT_USERS_NAMES.test(failure.code) ? failure.message : inOurWords(failure.message));
+    super(
+      ABOUT_USERS_NAMES.test(failure.code) ? failure.message : withJavaScriptNames(failure.message),
+    );
     this.kind = failure.kind;
     this.code = failure.code;
     this.retryable = failure.retryable;
@@ -76,7 +78,7 @@ export class QuorumliteError extends Error {
   }
 }
 
-/** The call's `AbortSignal` was aborted; `cause` is its reason. It may still be written. */
+/** The call's `AbortSignal` fired; `cause` is its reason. A write may still be applied. */
 export class AbortError extends Error {
   readonly code = "ABORT_ERR";
 

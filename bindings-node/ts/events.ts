@@ -10,11 +10,11 @@ const MADE_BY_EVENTS = Symbol("made by events");
 export let toEvents: (from: NativeEvents) => EventStream;
 
 /**
- * The events of `node.events`, for `for await`. It ends when the loop is left, when it is closed, and with its
- * node. Waiting for an event does not keep the process alive.
+ * The events of `node.events`, for `for await`. The stream ends when the loop exits, or it or its
+ * node closes. Waiting does not keep the process alive.
  *
- * It keeps 256 events for who does not come for them; of more it loses the oldest, and says how many, with an
- * event of the kind `missed`.
+ * It buffers 256 events. Beyond that it drops the oldest and reports their number in a `missed`
+ * event.
  */
 export class EventStream implements AsyncIterableIterator<Event, undefined, undefined> {
   readonly #native: NativeEvents;
@@ -40,12 +40,12 @@ export class EventStream implements AsyncIterableIterator<Event, undefined, unde
     }
   }
 
-  /** Ends the stream; `next` is done then. Closing again is harmless. */
+  /** Ends the stream; `next` is done then. Further calls do nothing. */
   close(): void {
     this.#native.close();
   }
 
-  /** Closes: what a `for await` does that is left early. */
+  /** Closes the stream when a `for await` loop exits early. */
   return(): Promise<IteratorResult<Event, undefined>> {
     this.close();
     return Promise.resolve({ done: true, value: undefined });

@@ -6,9 +6,9 @@ import { type NativeLock, type NativeNode, native } from "./native.js";
 import { call } from "./outcome.js";
 import type { SignalOptions } from "./types.js";
 
-/** How a lock is taken. A `signal` ends the waiting, and nothing is held then. */
+/** Options for acquiring a lock. An aborted call holds nothing. */
 export interface LockOptions extends SignalOptions {
-  /** For how long it stays taken after its holder was last heard of: 100 ms to a day, 15 s by default. */
+  /** Milliseconds after the last renewal at which the lock expires: 100 ms to a day, 15 s by default. */
   ttlMs?: number | undefined;
   /** How long to wait for it; by default the node's timeout. */
   timeoutMs?: number | undefined;
@@ -27,8 +27,9 @@ const MADE_BY_NODE = Symbol("made by lock");
 let make: (name: string, from: NativeLock, node: NativeNode) => Lock;
 
 /**
- * A lock that was taken by `node.lock`. It is renewed by threads of the node, also while the event loop is blocked,
- * until it is released, its node is closed, or it is collected as garbage. It does not keep the process alive.
+ * A lock acquired with `node.lock`. The node's threads renew it, even while the event loop is
+ * blocked, until it is released or garbage collected, or its node closes. It does not keep the
+ * process alive.
  */
 export class Lock {
   /** Its name. */
@@ -36,11 +37,11 @@ export class Lock {
   /** The fencing token: greater than that of every earlier holder. */
   readonly token: number;
   /**
-   * A statement that fails (`LOCK_LOST`) once the lock is released or somebody else has taken it. A batch or a
-   * transaction that has it is applied only while that is not so.
+   * A SQL statement that fails with `LOCK_LOST` once the lock is released or taken over. Add it to
+   * a batch or transaction to make the write conditional on the lock.
    */
   readonly guard: string;
-  // With its node, which closes when it is collected.
+  // Also keeps the node alive: garbage collection would close it.
   readonly #native: { lock: NativeLock; node: NativeNode };
   #signal: AbortSignal | undefined;
 
@@ -56,19 +57,20 @@ export class Lock {
     this.#native = { lock, node };
   }
 
-  /** Whether it is held for certain; once it is not, it never is again. Asks nobody. */
+  /** Whether the lock is certainly held. This is a local check; once false, it stays false. */
   get held(): boolean {
     return this.#native.lock.held;
   }
 
-  /** Is aborted when it is held no longer: lost, released, or closed with its node. */
+  /** Aborts when the lock is lost or released, or its node closes. */
   get signal(): AbortSignal {
     return (this.#signal ??= signalOf(this.#native.lock, this.name));
   }
 
   /**
-   * Releases it. Doing so again is harmless. Rejects with `LOCK_LOST` where it had been lost before, so that somebody
-   * else may have had it meanwhile.
+   * Releases the lock. Further calls do nothing.
+   *
+   * @throws {QuorumliteError} `LOCK_LOST` if it had expired, so another holder may have had it.
    */
   async release(): Promise<void> {
     await call(undefined, () => this.#native.lock.release());
@@ -88,7 +90,7 @@ function signalOf(lock: NativeLock, name: string): AbortSignal {
   return controller.signal;
 }
 
-/** Takes a lock; null where somebody else has it and it is not to `wait`. */
+/** Acquires a lock; returns null if it is held and `wait` is false. */
 export async function takeLock(
   node: NativeNode,
   name: string,
@@ -127,7 +129,7 @@ export function lockHolder(node: NativeNode, name: string, signal: AbortSignal |
   return call(signal, (cancel) => native.lockHolder(node, check.text(name, "name"), cancel));
 }
 
-/** That, and then each change. */
+/** Yields the current holder, then each change. */
 export async function* watchLock(node: NativeNode, name: string, signal: AbortSignal | undefined) {
   let holder = await lockHolder(node, name, signal);
   for (;;) {

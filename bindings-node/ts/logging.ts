@@ -1,4 +1,4 @@
-/** What nodes log, for the application's own log. */
+/** Forwards log records to the application. */
 
 import { text } from "./arguments.js";
 import { native } from "./native.js";
@@ -6,9 +6,9 @@ import { unwrap } from "./outcome.js";
 import type { LogLevel, LogRecord } from "./types.js";
 
 /**
- * Has `callback` called with what nodes log at `level` and above. Nothing is logged before; `"off"` ends it.
- * Called again, it changes both. Call it before nodes are opened. No node waits for the callback: where it is
- * slow, records are lost, and one says how many. It does not keep the process alive.
+ * Calls `callback` with log records at `level` and above; `"off"` stops logging. Call it before
+ * opening nodes; a later call replaces both arguments. Nodes never wait for the callback: if it is
+ * slow, records are dropped and their number is logged. It does not keep the process alive.
  */
 export function startLogging(
   level: LogLevel,

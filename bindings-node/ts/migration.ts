@@ -1,4 +1,4 @@
-/** What `node.migrate` takes and gives, and the loop that calls the functions of migrations. */
+/** The types and implementation of `node.migrate`. */
 
 import * as check from "./arguments.js";
 import { QuorumliteError } from "./errors.js";
@@ -11,9 +11,9 @@ type Run = (tx: Transaction) => unknown;
 
 /** One numbered change of the database: a text of SQL statements, or a function that may be called more than once. */
 export type Migration = {
-  /** Its place among the others: a whole number from 0 on. */
+  /** A non-negative integer that orders the migrations. */
   version: number;
-  /** For people. It is recorded, and must not change. */
+  /** A descriptive name. It is recorded and must not change. */
   name: string;
   /** Foreign keys are off while it runs, and checked at its end: for rebuilding a table. */
   foreignKeysOff?: boolean | undefined;
@@ -23,19 +23,19 @@ export type Migration = {
 export interface MigrateOptions extends SignalOptions {
   /** Runs all that are pending in one transaction on this node, and rolls it back. */
   dryRun?: boolean | undefined;
-  /** How long to wait for others who migrate, and how long each migration may take; 10 minutes by default. */
+  /** Milliseconds to wait for other callers, and for each migration; 10 minutes by default. */
   timeoutMs?: number | undefined;
 }
 
-/** What `node.migrate` has found and done: versions, in rising order. */
+/** The result of `node.migrate`: lists of versions in ascending order. */
 export interface MigrationReport {
-  /** Those that this call has applied. */
+  /** Applied by this call. */
   applied: number[];
-  /** Those that a dry run has tried and rolled back. */
+  /** Run and rolled back by a dry run. */
   pending: number[];
-  /** Those that were applied before, or by somebody else meanwhile. */
+  /** Applied earlier, or by a concurrent caller. */
   present: number[];
-  /** Those of the database that come after all of this program. */
+  /** In the database, and newer than all of this program's migrations. */
   newer: number[];
 }
 
@@ -55,7 +55,7 @@ function checked(migration: unknown, functions: Map<number, Run>): NativeMigrati
   return { version, name: check.text(m.name, "name"), sql, foreignKeysOff };
 }
 
-/** Does what `node.migrate` says. */
+/** Implements `node.migrate`. */
 export async function migrate(
   node: NativeNode,
   dates: Dates | undefined,

@@ -1,4 +1,4 @@
-/** Finds and loads the native half: from this package's own build, or a prebuilt package. */
+/** Finds and loads the native addon: from this package's own build, or a prebuilt package. */
 
 import { existsSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -21,7 +21,7 @@ import type {
   Value,
 } from "./types.js";
 
-/** What a native call resolves to; empty where it was cancelled. */
+/** What a native call resolves to; empty if it was cancelled. */
 export interface Outcome<T> {
   value?: T;
   failure?: Failure;
@@ -40,8 +40,8 @@ export interface NativeRows {
   columns: string[];
   declaredTypes: (string | null)[];
   rows: Value[][];
-  /** Where they are many: `take` adds the next ones, and tells whether there are more. */
-  pieces?: { take(add: AddRow, into: unknown[]): boolean };
+  /** Set for a large result. `take` appends the next chunk and returns whether more remain. */
+  chunks?: { take(add: AddRow, into: unknown[]): boolean };
 }
 
 export interface NativeResult {
@@ -65,11 +65,11 @@ export interface NativeReadOptions {
 
 export interface NativeStream {
   readonly columns: string[];
-  nextRows(most: number, cancel: Cancel): Pending<NativeRows | null>;
+  nextRows(limit: number, cancel: Cancel): Pending<NativeRows | null>;
   close(): void;
 }
 
-/** To call for a number is to have looked at it. The rows are given once. */
+/** Reading a counter before COMMIT can cause a conflict. `rows` can be called only once. */
 export interface NativeTransactionResult {
   rowsAffected(): number;
   lastInsertRowid(): number | bigint;
@@ -139,7 +139,7 @@ export interface NativeSession {
   execute(
     sql: string,
     params: NativeParams,
-    atOnce: boolean,
+    inline: boolean,
     cancel: Cancel,
   ): Pending<NativeTransactionResult>;
   executeBatch(
@@ -169,12 +169,12 @@ export interface NativeSessionOptions {
 export interface NativeBackup {
   next(
     cancel: Cancel,
-  ): Pending<{ piece?: Uint8Array; progress?: BackupProgress; done?: BackupSummary }>;
+  ): Pending<{ chunk?: Uint8Array; progress?: BackupProgress; done?: BackupSummary }>;
   close(): void;
 }
 
 export interface NativeUpload {
-  write(piece: Uint8Array, cancel: Cancel): Pending<null>;
+  write(chunk: Uint8Array, cancel: Cancel): Pending<null>;
   finish(cancel: Cancel): Pending<BackupSummary>;
   close(): void;
 }
@@ -226,7 +226,7 @@ export interface NativeNode {
     sql: string,
     params: NativeParams,
     options: NativeReadOptions | undefined,
-    atOnce: boolean,
+    inline: boolean,
     cancel: Cancel,
   ): Pending<NativeRows>;
   queryNow(
@@ -274,7 +274,7 @@ export interface NativeNode {
 /** A value as the synchronous drivers bind it: every number is a REAL. */
 export type Plain = null | number | bigint | string | Uint8Array;
 
-/** The call of a function: its number, what is wanted, for which group of rows, and the arguments. */
+/** One invocation of a user-defined function. */
 export type NativeCall = [
   number: number,
   method: "call" | "start" | "step" | "inverse" | "value" | "finalize",
@@ -298,7 +298,7 @@ export type NativePrepared = [
   tail: string,
 ];
 
-/** How far a statement has come; null where it has succeeded. */
+/** The state of a running statement; null on success. */
 export type Step = null | { failure?: Failure; call?: NativeCall };
 
 /** Adds a row to an array. */
@@ -307,13 +307,13 @@ export type AddRow = (this: unknown[], ...values: Value[]) => void;
 /** Described in `src/connection.rs`. */
 export interface NativeConnection {
   start(sql: string, names: string[] | null, values: Plain[], writes: boolean): Step;
-  keep(place: number, sql: string, names: string[] | null, expected: string): void;
+  keep(index: number, sql: string, names: string[] | null, expected: string): void;
   read(
-    place: number,
+    index: number,
     values: Plain | Plain[],
     add: AddRow,
     into: unknown[],
-    most: number,
+    limit: number,
     bigint: boolean,
   ): boolean;
   answer(value: Plain, failed: boolean): Step;
@@ -321,7 +321,7 @@ export interface NativeConnection {
     expected: string,
     add: AddRow,
     into: unknown[],
-    most: number,
+    limit: number,
     bigint: boolean,
   ): number | string[];
   stream(sql: string, names: string[] | null, values: Plain[]): Outcome<NativeStream | null>;
@@ -331,8 +331,8 @@ export interface NativeConnection {
   define(definitions: NativeDefinition[], bigints: boolean[]): void;
   inTransaction(): boolean;
   written(): number;
-  changes(place: number): number;
-  rowid(place: number): number | bigint;
+  changes(index: number): number;
+  rowid(index: number): number | bigint;
   numbers(): BigInt64Array;
   close(): Outcome<null>;
 }
@@ -393,10 +393,10 @@ function platform(): string {
   return parts.join("-");
 }
 
-/** A bundler has put this code into a file of its own, beside which the library is not. */
+/** Whether a bundler has moved this code away from the native library. */
 function isBundled(): boolean {
   if (typeof __filename !== "string") return true;
-  // Some put the name that the file had in its place, below a root that is not there.
+  // Some bundlers substitute the original file name under a nonexistent root.
   return !__filename.endsWith(join("dist", "native.js")) || !existsSync(__filename);
 }
 
@@ -460,5 +460,5 @@ function load(): Native {
 export const native = load();
 
 // An environment that ends closes its nodes. Where no JavaScript runs any more (a worker that is
-// terminated), the native half does it by itself.
+// terminated), the native addon does it by itself.
 process.on("exit", () => native.shutdown());

@@ -2,7 +2,7 @@
 
 import { type InspectOptions, inspect } from "node:util";
 import * as check from "./arguments.js";
-import { perhapsAtOnce } from "./at-once.js";
+import { maybeInline } from "./inline.js";
 import { backup, upload } from "./backup.js";
 import { registerNames } from "./errors.js";
 import { type EventStream, toEvents } from "./events.js";
@@ -48,7 +48,7 @@ import type {
 const MADE_BY_OPEN = Symbol("made by open");
 let make: (opened: NativeNode, dates: Dates | undefined) => Node;
 
-/** The native half, for the synchronous drivers. */
+/** The native addon, for the synchronous drivers. */
 export let nativeOf: (node: Node) => NativeNode;
 
 function callOptions(options: unknown, name: string) {
@@ -101,14 +101,17 @@ function signalOption(options: unknown, name: string) {
 }
 
 /**
- * Opens a node in the data directory `dir`, which is created if it does not exist. Without `listen`
- * it is standalone: a replicated log of one, and no network at all. Opening a directory that is open
- * in this process already gives another handle on the same node.
+ * Opens a node in the data directory `dir`, creating it if needed. Without `listen`, the node is
+ * standalone and uses no network. Opening a directory again in the same process returns another
+ * handle on the same node.
  *
- * While the node is open, another SQLite (`node:sqlite`, `better-sqlite3`) finds the database file inside
- * the directory locked and leaves it alone: read through the node.
+ * The database file is locked against another SQLite (`node:sqlite`, `better-sqlite3`): read
+ * through the node.
  *
- * An open node does not keep the process alive; a call that is waited for does, until its timeout.
+ * An open node does not keep the process alive; a pending call does, until its timeout.
+ *
+ * @throws {QuorumliteError} `Config` for invalid options or a directory in use; `Unavailable` or
+ * `Timeout` if the node cannot join.
  */
 export async function open(dir: string | URL, options?: OpenOptions): Promise<Node> {
   const { native: checked, dates, signal } = check.openOptions(dir, options);
@@ -121,10 +124,11 @@ export async function open(dir: string | URL, options?: OpenOptions): Promise<No
 }
 
 /**
- * A member of a cluster, or a standalone database, inside this process; made by `open`.
+ * A cluster member or standalone database in this process, created by `open`.
  *
- * A call that is aborted, or that times out, is abandoned, not undone: **aborted does not mean not
- * written**.
+ * A write that is aborted or times out **may still be applied**. Any call that needs the cluster
+ * may reject with a `QuorumliteError` of kind `Unavailable` or `Timeout`, and with `Closed` after
+ * `close`.
  */
 export class Node {
   readonly #native: NativeNode;
@@ -146,8 +150,11 @@ export class Node {
   }
 
   /**
-   * Runs one write on the cluster, from whichever node, and waits until it is committed. It is
-   * retried through a change of leader within the timeout, and never applied twice.
+   * Runs one write on the cluster and waits until it is committed. Any node accepts writes. A write
+   * is retried across leader changes and applied at most once.
+   *
+   * @throws {QuorumliteError} `Sql` for invalid SQL; `Constraint`; `Timeout`, whose `code` says
+   * whether the write may still be applied.
    */
   async execute<R = Row, P extends object = object>(
     sql: string | Sql,
@@ -161,7 +168,11 @@ export class Node {
     );
   }
 
-  /** Runs several statements as one write, all or nothing, with a result for each. */
+  /**
+   * Runs several statements as one atomic write, with one result each.
+   *
+   * @throws {QuorumliteError} As for `execute`.
+   */
   async executeBatch(
     statements: Iterable<Statement> & object,
     options?: WriteOptions,
@@ -175,13 +186,15 @@ export class Node {
   }
 
   /**
-   * Takes a write into a queue, and resolves at once; `wait()` of what it gives has the result. Queued writes
-   * go together, hundreds at a time, yet each for itself: one that fails takes no other with it. Each is
-   * applied exactly once, in the order of the calls, and tried until it is. A failure that nobody waits for is
-   * only logged.
+   * Queues a write without waiting for its commit. Queued writes are sent in groups but succeed or
+   * fail independently. Each is retried until it is applied, exactly once and in call order. Use
+   * `wait()` on the returned object for the result; otherwise a failure is only logged.
    *
-   * The queue is in memory: what was not sent is lost with the process; `close` writes what is in it, within 5
-   * seconds. With 16,384 writes or 16 MiB in it this waits until there is room, for `timeoutMs` at most (`Busy`).
+   * The queue is in memory, so unsent writes are lost if the process dies. `close` drains it for up
+   * to 5 seconds.
+   *
+   * @throws {QuorumliteError} `Busy` if the queue (16,384 writes or 16 MiB) stays full for
+   * `timeoutMs`.
    */
   async enqueue<P extends object = object>(
     sql: string | Sql,
@@ -195,15 +208,18 @@ export class Node {
     );
   }
 
-  /** Waits until all writes that were enqueued before have their results, whatever these are. */
+  /** Waits until every write queued so far has succeeded or failed. */
   async flush(options?: CallOptions): Promise<void> {
     const { timeout, signal } = callOptions(options, "flush");
     await call(signal, (cancel) => this.#native.flush(timeout, cancel));
   }
 
   /**
-   * Reads. Aborted, the read ends at once, here or on the leader. One that takes microseconds is answered on this thread,
-   * and the rows of a large result are made piece by piece: neither holds the event loop up for long.
+   * Runs a query and returns all its rows. Aborting stops it, also on the leader. Very short reads
+   * run inline and large results are converted in chunks, so the event loop stays responsive.
+   *
+   * @throws {QuorumliteError} `Sql` for invalid SQL; `Busy` if the result is too large: use
+   * `queryStream`.
    */
   async query<R = Row, P extends object = object>(
     sql: string | Sql,
@@ -214,7 +230,7 @@ export class Node {
     const o = check.options(options, "query", READ_OPTIONS);
     const given = options ? readOptions(o) : undefined;
     const rows = await call(check.signal(o.signal), (cancel) =>
-      perhapsAtOnce((may) =>
+      maybeInline((may) =>
         this.#native.query(statement, bound, given, may && !this.closed, cancel),
       ),
     );
@@ -222,8 +238,10 @@ export class Node {
   }
 
   /**
-   * Reads, and gives the rows themselves: the event loop stands still until then. That is microseconds for a small read of
-   * this node's copy, and up to `timeoutMs` for one that takes long or has to wait for other nodes.
+   * Runs a query synchronously. It blocks the event loop for microseconds for a small local read,
+   * and up to `timeoutMs` otherwise.
+   *
+   * @throws {QuorumliteError} As for `query`.
    */
   queryNow<R = Row, P extends object = object>(
     sql: string | Sql,
@@ -238,8 +256,8 @@ export class Node {
   }
 
   /**
-   * Reads a result of any size, row by row, all from one state of the database, in bounded memory:
-   * `for await (const row of await node.queryStream(sql))`. `timeoutMs` is for each look for more rows.
+   * Streams a result of any size from one snapshot, in bounded memory: `for await (const row of
+   * await node.queryStream(sql))`. `timeoutMs` applies to each fetch.
    */
   async queryStream<R = Row, P extends object = object>(
     sql: string | Sql,
@@ -262,7 +280,7 @@ export class Node {
   }
 
   /**
-   * Runs `work` in a transaction that reads, decides and writes, commits it, and gives what `work` gave:
+   * Runs `work` in a transaction, commits, and returns its result:
    *
    *     const left = await node.transaction(async (tx) => {
    *       const [{ balance }] = await tx.query("SELECT balance FROM account WHERE id = 1");
@@ -270,9 +288,10 @@ export class Node {
    *       return balance - 30;
    *     });
    *
-   * **`work` may run more than once**: where others came first with something that it should have seen,
-   * all of it runs again. So it should do nothing outside of the transaction that must not be repeated.
-   * What it throws rolls back, and is thrown on.
+   * **`work` may run more than once**: it is retried if another write changed what it read, so its
+   * other side effects must be safe to repeat. An exception rolls back and is rethrown.
+   *
+   * @throws {QuorumliteError} `Conflict` if the last attempt also conflicted.
    */
   async transaction<T>(
     work: (tx: Transaction) => T | PromiseLike<T>,
@@ -301,8 +320,8 @@ export class Node {
   }
 
   /**
-   * Opens a session, in which BEGIN, COMMIT and their like are statements, for tools that were written for
-   * SQLite. There may be any number of them. In an application, `transaction` is simpler.
+   * Opens a SQLite-style connection that accepts BEGIN and COMMIT as SQL. For application code,
+   * `transaction` is simpler.
    */
   session(options?: SessionOptions): Session {
     const names = [
@@ -326,9 +345,11 @@ export class Node {
   }
 
   /**
-   * Runs many statements in one text, such as what `.dump` of the `sqlite3` shell writes. Without a BEGIN and COMMIT
-   * of its own it is one transaction, all or nothing. One of more than 16 MB or 100,000 statements goes in pieces,
-   * each all or nothing. An error names the line. `timeoutMs` is for each write, 60 seconds by default.
+   * Runs a SQL script, such as the output of `.dump`. A script without BEGIN and COMMIT is one
+   * transaction. A transaction over 16 MB or 100,000 statements is split into atomic chunks.
+   * `timeoutMs` applies to each write, 60 seconds by default.
+   *
+   * @throws {QuorumliteError} As for `execute`; the message names the line.
    */
   async executeScript(script: string, options?: CallOptions): Promise<ScriptSummary> {
     const text = check.text(script, "script");
@@ -336,7 +357,11 @@ export class Node {
     return call(signal, (cancel) => this.#native.executeScript(text, timeout, cancel));
   }
 
-  /** Runs a script from a file of any size; `SCRIPT_READ` where it cannot be read. */
+  /**
+   * Runs a script from a file of any size.
+   *
+   * @throws {QuorumliteError} `SCRIPT_READ` if the file cannot be read.
+   */
   async executeScriptFile(path: string | URL, options?: CallOptions): Promise<ScriptSummary> {
     const file = check.path(path, "path");
     const { timeout, signal } = callOptions(options, "executeScriptFile");
@@ -344,20 +369,22 @@ export class Node {
   }
 
   /**
-   * Writes the database of this node into a file that everything opens that knows SQLite, while everything goes on. It
-   * is of one state, with all that was written and read here before. Under its name it is there complete and checked,
-   * or not at all.
+   * Writes an online backup: one snapshot that includes everything this handle has written or read.
+   * The file appears only once it is complete and verified.
    *
-   * A stream gets its first byte when all are checked, and is not ended; the data directory needs room for the backup then.
+   * For a stream, the backup is first staged and verified in the data directory. The stream is not
+   * ended.
+   *
+   * @throws {QuorumliteError} `CONFIG_BACKUP_EXISTS`; `BACKUP_FAILED` if the disk is full or fails.
    */
   async backup(path: string | URL | BackupTarget, options?: BackupOptions): Promise<BackupSummary> {
     return backup(this.#native, path, options);
   }
 
   /**
-   * Replaces the whole content of the database, on all nodes, by that of an SQLite file: a backup, or a database that was
-   * never replicated. Everybody reads and writes the old content until then; what the file has that cannot be replicated
-   * is refused before anything changes. It may be compressed with gzip. A stream is read to its end first.
+   * Replaces the database on all nodes with a SQLite file, optionally gzipped. The old contents
+   * stay readable and writable until the switch. A file that cannot be replicated is refused before
+   * anything changes. A stream is read to its end first.
    */
   async load(
     path: string | URL | AsyncIterable<Uint8Array>,
@@ -371,34 +398,40 @@ export class Node {
     return call(signal, (cancel) => this.#native.load(file, cancel));
   }
 
-  /** Tells what this node knows about itself and its cluster; never waits. */
+  /** Returns this node's view of itself and its cluster, without waiting. */
   status(): Status {
     return unwrap(this.#native.status());
   }
 
   /**
-   * Follows who leads, who joins and leaves, who does not answer, and what is wrong:
-   * `for await (const event of node.events())`. It begins with who leads, if somebody does, and with what is
-   * wrong now, and ends when the node is closed.
+   * Subscribes to changes of leader, membership, reachability and health: `for await (const event
+   * of node.events())`. The stream starts with the current leader and problems, and ends when the
+   * node closes.
    */
   events(): EventStream {
     return toEvents(unwrap(this.#native.events()));
   }
 
   /**
-   * Takes the lock `name`, of which there is one in the whole cluster, and waits while somebody else has it
-   * (`TIMEOUT_LOCK`): `await using lock = await node.lock("report")`. It is not reentrant.
+   * Acquires a cluster-wide lock: `await using lock = await node.lock("report")`. Locks are not
+   * reentrant.
+   *
+   * @throws {QuorumliteError} `TIMEOUT_LOCK` if the lock does not become free in time.
    */
   async lock(name: string, options?: LockOptions): Promise<Lock> {
     return (await locks.takeLock(this.#native, name, options, true)) as Lock;
   }
 
-  /** As `lock`, but gives null where somebody else has it. */
+  /** Like `lock`, but returns null if the lock is already held. */
   async tryLock(name: string, options?: LockOptions): Promise<Lock | null> {
     return locks.takeLock(this.#native, name, options, false);
   }
 
-  /** Takes a lock, hands it to `work`, and releases it however that ends; `LOCK_LOST` where it was lost before. */
+  /**
+   * Runs `work` while holding a lock, then releases it.
+   *
+   * @throws {QuorumliteError} `LOCK_LOST` if the lock expired first.
+   */
   async withLock<T>(
     name: string,
     work: (lock: Lock) => T | PromiseLike<T>,
@@ -410,20 +443,23 @@ export class Node {
     return locks.whileHeld(await this.lock(name, options), work);
   }
 
-  /** Tells who holds a lock, as fresh as a read; null where nobody does. */
+  /** Returns a lock's holder at the node's consistency level, or null if it is free. */
   async lockHolder(name: string, options?: SignalOptions): Promise<LockHolder | null> {
     return locks.lockHolder(this.#native, name, signalOption(options, "lockHolder"));
   }
 
-  /** Gives that, and then each change, until the node is closed. One who comes and goes quickly may be left out. */
+  /** Yields a lock's holder, then each change until the node closes. A brief holder may be skipped. */
   watchLock(name: string, options?: SignalOptions): AsyncGenerator<LockHolder | null, void> {
     return locks.watchLock(this.#native, name, signalOption(options, "watchLock"));
   }
 
   /**
-   * Applies those of `migrations` (a list, or a folder with files like `0001_people.sql`) that the database has not
-   * been through, each all or nothing and once in the whole cluster, however many call this at the same time. When it
-   * resolves, this node reads the new schema.
+   * Applies pending migrations from a list, or from a folder of files such as `0001_people.sql`.
+   * Each is atomic and is applied once per cluster, even with concurrent callers. Afterwards this
+   * node reads the new schema.
+   *
+   * @throws {QuorumliteError} `Config` if an applied migration is changed or missing, or a new one
+   * precedes it.
    */
   async migrate(
     migrations: string | URL | readonly Migration[],
@@ -432,24 +468,29 @@ export class Node {
     return migrate(this.#native, this.#dates, migrations, options);
   }
 
-  /** Gives the figures of this node in Prometheus's text format; never waits. */
+  /** Returns this node's metrics in the Prometheus text format, without waiting. */
   metricsText(): string {
     return unwrap(this.#native.metricsText());
   }
 
-  /** Lists the members of the cluster, each asked whether it answers. */
+  /** Lists the members of the cluster, and checks whether each is reachable. */
   async members(options?: SignalOptions): Promise<Member[]> {
     const signal = signalOption(options, "members");
     return call(signal, (cancel) => this.#native.members(cancel));
   }
 
-  /** Waits until some node leads, and returns its id. */
+  /** Waits for a leader and returns its node ID. */
   async waitForLeader(options?: CallOptions): Promise<string> {
     const { timeout, signal } = callOptions(options, "waitForLeader");
     return call(signal, (cancel) => this.#native.waitForLeader(timeout, cancel));
   }
 
-  /** Hands leadership to another voter, and returns when it leads. */
+  /**
+   * Makes another voter the leader.
+   *
+   * @throws {QuorumliteError} `Config` if it is not a reachable, up-to-date voter;
+   * `TRANSFER_FAILED` if it did not take over.
+   */
   async transferLeadership(nodeId: string, options?: CallOptions): Promise<void> {
     check.text(nodeId, "nodeId");
     await this.#admin("transfer_leadership", {
@@ -458,7 +499,12 @@ export class Node {
     });
   }
 
-  /** Gives a learner a vote, once it has caught up. */
+  /**
+   * Makes a learner a voter once it has caught up.
+   *
+   * @throws {QuorumliteError} `Config` if it is not a reachable member, or the count of
+   * `keepVoters` is reached.
+   */
   async promote(nodeId: string, options?: CallOptions): Promise<void> {
     check.text(nodeId, "nodeId");
     await this.#admin("promote", { nodeId, ...callOptions(options, "promote") });
@@ -471,8 +517,11 @@ export class Node {
   }
 
   /**
-   * Removes a member from the cluster. It keeps its data and says `NOT_A_MEMBER` from then on: close it.
-   * Opened with `join` it joins again.
+   * Removes a member. That node keeps its data and reports `NOT_A_MEMBER`. Close it; it can rejoin
+   * if it is opened with `join`.
+   *
+   * @throws {QuorumliteError} `Config` if it is not a member, is the last voter, or is needed for a
+   * quorum.
    */
   async removeMember(nodeId: string, options?: MemberOptions): Promise<void> {
     check.text(nodeId, "nodeId");
@@ -485,9 +534,11 @@ export class Node {
   }
 
   /**
-   * Has the cluster keep so many voters by itself (3, 5, 7 or 9), or with `null` no longer: a setting of
-   * the cluster, the same on all nodes. Members beyond that number are learners; one of them votes in
-   * place of a voter that is away, until that is back.
+   * Sets the number of voters (3, 5, 7 or 9) that the cluster maintains automatically; `null` turns
+   * this off. Additional members are learners; one of them replaces an unreachable voter until that
+   * voter returns.
+   *
+   * @throws {QuorumliteError} `CONFIG_VOTERS` for invalid values.
    */
   async keepVoters(voters: number | null, options?: VoterOptions): Promise<void> {
     const count = check.optional(voters, "voters", check.count);
@@ -502,21 +553,20 @@ export class Node {
   }
 
   /**
-   * Takes back, on all nodes, the commands at the log index of `status().halted`, which no node could
-   * apply. `force` leaves out what the other members say that they have applied. Returns when this
-   * node has gone on beyond it.
+   * Makes all nodes skip the log entry in `status().halted`, which none could apply, and waits
+   * until this node has.
    */
   async voidCommand(index: number, options?: VoidOptions): Promise<void> {
     const at = check.logIndex(index, "index");
     await this.#admin("void_command", { index: at, ...memberOptions(options, "voidCommand") });
   }
 
-  /** Tries the command before which this node has halted once more, on this node alone. */
+  /** Retries, on this node only, the command that halted it. */
   async retryApply(options?: CallOptions): Promise<void> {
     await this.#admin("retry_apply", callOptions(options, "retryApply"));
   }
 
-  /** Lets `CURRENT_TIMESTAMP` go back to the leader's clock, which it was ahead of. */
+  /** Moves `CURRENT_TIMESTAMP` back to the leader's clock. */
   async resetClock(options?: CallOptions): Promise<void> {
     await this.#admin("reset_clock", callOptions(options, "resetClock"));
   }
@@ -532,9 +582,11 @@ export class Node {
   }
 
   /**
-   * Stops the node and releases its directory. Closing again is harmless, and waits for the same
-   * end. Another handle on the same directory, from another `open`, goes on working. Rejects with
-   * `QUEUE_NOT_WRITTEN` where it is closed, but enqueued writes could not be written in time.
+   * Stops the node and releases its directory. Further calls wait for the same shutdown. Handles
+   * from other calls to `open` keep working.
+   *
+   * @throws {QuorumliteError} `QUEUE_NOT_WRITTEN` if the node closed before its queued writes
+   * finished.
    */
   close(): Promise<void> {
     this.#closing ??= (async () => void unwrap(await this.#native.close()))();

@@ -1,9 +1,9 @@
-/** One call after the other. */
+/** Runs asynchronous calls sequentially. */
 
 /** Begins a call when those before it have ended. */
 export type InOrder = <T>(start: () => Promise<T>) => Promise<T>;
 
-/** An order of its own. */
+/** Creates an independent queue. */
 export function inOrder(): InOrder {
   let last: Promise<unknown> = Promise.resolve();
   return (start) => {

@@ -1,4 +1,4 @@
-/** Takes the outcomes of native calls apart: values, errors, and calls that were aborted. */
+/** Unpacks the outcomes of native calls: values, errors and cancellations. */
 
 import { AbortError, QuorumliteError } from "./errors.js";
 import { type Cancellation, type Outcome, type Pending, native } from "./native.js";
@@ -44,8 +44,8 @@ export function onAbort(signal: AbortSignal, action: () => void): () => void {
 }
 
 /**
- * Starts a call and waits for it, or until `signal` is aborted. What the call gives after all, since it
- * had ended just before, goes to `abandoned`.
+ * Starts a call and waits until it ends or `signal` aborts. A result that arrives despite the abort
+ * goes to `abandoned`.
  */
 export async function call<T>(
   signal: AbortSignal | undefined,

@@ -12,7 +12,7 @@ const MADE_BY_NODE = Symbol("made by enqueue");
 /** Makes the public form of a queued write. */
 export let toQueuedWrite: (from: NativeQueuedWrite) => QueuedWrite;
 
-/** A write that `node.enqueue` has taken. It is carried out whether this is kept or not. */
+/** A write accepted by `node.enqueue`. It runs even if this object is discarded. */
 export class QueuedWrite {
   readonly #native: NativeQueuedWrite;
 
@@ -27,7 +27,7 @@ export class QueuedWrite {
     this.#native = from;
   }
 
-  /** Waits until it is written, and gives what it did; rejects with why it was not written. */
+  /** Waits for the write, then returns its result or rejects with its error. */
   async wait<R = Row>(options?: SignalOptions): Promise<ExecuteResult<R>> {
     const signal = check.signal(check.options(options, "wait", ["signal"]).signal);
     return toResult<R>(await call(signal, (cancel) => this.#native.wait(cancel)));

@@ -1,4 +1,4 @@
-/** From native rows, which are arrays, to objects. Those of a large result are made piece by piece. */
+/** Converts native rows (arrays) to objects, in chunks for a large result. */
 
 import { setImmediate as turn } from "node:timers/promises";
 import type { NativeResult, NativeRows, NativeTransactionResult } from "./native.js";
@@ -28,9 +28,9 @@ function addArray(this: unknown[], ...values: Value[]): void {
   this.push(values);
 }
 
-/** Makes `objects` of the next piece; tells whether there are more. */
-function takePiece({ columns, rows, pieces }: NativeRows, objects: Row[]): boolean {
-  const more = pieces?.take(addArray, rows) ?? false;
+/** Makes `objects` of the next chunk; returns whether there are more. */
+function takeChunk({ columns, rows, chunks }: NativeRows, objects: Row[]): boolean {
+  const more = chunks?.take(addArray, rows) ?? false;
   for (let i = objects.length; i < rows.length; i++) {
     objects.push(toObject(columns, rows[i] as Value[]));
   }
@@ -48,18 +48,18 @@ function finished<R>(from: NativeRows, objects: Row[]): Rows<R> {
 /** The public form of rows, made in one go. */
 export function toRowsNow<R>(from: NativeRows): Rows<R> {
   const objects: Row[] = [];
-  while (takePiece(from, objects));
+  while (takeChunk(from, objects));
   return finished(from, objects);
 }
 
-/** The same; between two pieces the event loop turns. */
+/** Like `toRowsNow`, but yields to the event loop between chunks. */
 export function toRows<R>(from: NativeRows): Rows<R> | Promise<Rows<R>> {
-  return from.pieces === undefined ? toRowsNow(from) : inPieces(from);
+  return from.chunks === undefined ? toRowsNow(from) : inChunks(from);
 }
 
-async function inPieces<R>(from: NativeRows): Promise<Rows<R>> {
+async function inChunks<R>(from: NativeRows): Promise<Rows<R>> {
   const objects: Row[] = [];
-  while (takePiece(from, objects)) await turn();
+  while (takeChunk(from, objects)) await turn();
   return finished(from, objects);
 }
 
@@ -68,7 +68,7 @@ export async function toResult<R>(from: NativeResult): Promise<ExecuteResult<R>>
   return { ...from, rows: await toRows<R>(from.rows) };
 }
 
-/** The public form of the result of a write in a transaction: neither of its numbers is looked at before it is read. */
+/** The public result of a write in a transaction. Its counters are fetched only when read. */
 export async function toTransactionResult<R>(
   from: NativeTransactionResult,
 ): Promise<TransactionResult<R>> {

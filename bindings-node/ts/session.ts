@@ -1,7 +1,7 @@
-/** `Session`: what a tool that was written for SQLite takes for its connection. */
+/** `Session`: a SQLite-style connection. */
 
 import * as check from "./arguments.js";
-import { perhapsAtOnce } from "./at-once.js";
+import { maybeInline } from "./inline.js";
 import type { NativeSession } from "./native.js";
 import { inOrder } from "./order.js";
 import { call, unwrap } from "./outcome.js";
@@ -28,14 +28,14 @@ function signalOption(options: unknown, name: string) {
 }
 
 /**
- * A connection as SQLite has them; made by `node.session`.
+ * A SQLite-style connection, created by `node.session`.
  *
- * Statements come as text, BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE among them; outside of a
- * transaction each is carried out at once. An open transaction blocks nobody, and its COMMIT may fail with
- * a `Conflict`: then run it again from BEGIN on.
+ * It accepts BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE as SQL. Outside a transaction, each
+ * statement commits by itself. Transactions use optimistic concurrency: COMMIT may fail with
+ * `Conflict`; retry from BEGIN.
  *
- * `last_insert_rowid()`, `changes()` and `total_changes()` are those of this session, in SQL too. Statements run
- * one at a time, in the order of the calls; one of an open transaction that is aborted rolls that back.
+ * `last_insert_rowid()`, `changes()` and `total_changes()` are per session. Statements run in call
+ * order. Aborting one rolls the open transaction back.
  */
 export class Session {
   readonly #native: NativeSession;
@@ -56,8 +56,10 @@ export class Session {
   }
 
   /**
-   * Carries out one statement, whatever it is; what it reads is in `rows`. An error of a statement leaves the
-   * transaction open, unless `inTransaction` says otherwise.
+   * Runs one statement of any kind. A query's result is in `rows`. Most errors leave the
+   * transaction open; check `inTransaction`.
+   *
+   * @throws {QuorumliteError} `Sql`, `Constraint`, or `Conflict` for a COMMIT.
    */
   async execute<R = Row, P extends object = object>(
     sql: string | Sql,
@@ -68,13 +70,13 @@ export class Session {
     const signal = signalOption(options, "execute");
     const result = await this.#inOrder(() =>
       call(signal, (cancel) =>
-        perhapsAtOnce((may) => this.#native.execute(statement, bound, may, cancel)),
+        maybeInline((may) => this.#native.execute(statement, bound, may, cancel)),
       ),
     );
     return toTransactionResult<R>(result);
   }
 
-  /** Writes with several statements, all or none of them, with a result for each. */
+  /** Runs several writes atomically, with one result each. */
   async executeBatch(
     statements: Iterable<Statement> & object,
     options?: SignalOptions,
@@ -87,7 +89,7 @@ export class Session {
     return Promise.all(results.map((result) => toTransactionResult<Row>(result)));
   }
 
-  /** Tells what a statement takes and gives, without running it. */
+  /** Returns a statement's parameters and result columns without running it. */
   async describe(sql: string, options?: SignalOptions): Promise<StatementInfo> {
     const statement = check.text(sql, "sql");
     const signal = signalOption(options, "describe");
@@ -105,8 +107,8 @@ export class Session {
   }
 
   /**
-   * The rowid of the last row that this session inserted; 0 before that. Within a transaction, to read it is to
-   * rely on it: if it is another one when the transaction commits, that is a conflict.
+   * The rowid of the last row that this session inserted, or 0. Reading this before COMMIT can
+   * cause a conflict.
    */
   get lastInsertRowid(): number | bigint {
     return this.#native.lastInsertRowid();
@@ -117,20 +119,20 @@ export class Session {
     return this.#native.changes();
   }
 
-  /** The rows that all of them changed. */
+  /** The number of rows changed since the session was opened. */
   get totalChanges(): number {
     return this.#native.totalChanges();
   }
 
   /**
-   * A log index that covers all that was written and read through the node. A session on any node that was
-   * opened with it as `after` sees at least that.
+   * A log index that covers everything written and read through the node. Pass it as `after` to a
+   * session on any node to read data at least as recent.
    */
   get index(): number {
     return this.#native.index;
   }
 
-  /** Rolls back what is open, after the statements that were called before. Closing again is harmless. */
+  /** Rolls back any open transaction, after the statements that were called before. Further calls do nothing. */
   close(): Promise<void> {
     this.#closing ??= this.#inOrder(async () => void unwrap(await this.#native.close()));
     return this.#closing;

@@ -3,7 +3,7 @@
 import { describe, text } from "./arguments.js";
 import type { Param, Sql } from "./types.js";
 
-/** What the tag gives. Only one of these is taken for text where it stands in another: no object from outside is. */
+/** The result of the tag. Only instances of this class are spliced in as SQL; other objects never are. */
 class Fragment implements Sql {
   readonly sql: string;
   readonly params: readonly Param[];
@@ -19,7 +19,7 @@ class Fragment implements Sql {
   }
 }
 
-/** The values, each with the text that `after` gives for its place. */
+/** The values, each with the text that `after` returns for its place. */
 function joined(
   first: string,
   values: readonly (Param | Fragment)[],
@@ -33,8 +33,8 @@ function joined(
 }
 
 /**
- * Makes a statement for `execute`, `query` and their like: ``node.query(sql`SELECT * FROM t WHERE id = ${id}`)``. What it
- * gives may stand in another one.
+ * Builds a parameterized statement: ``node.query(sql`SELECT * FROM t WHERE id = ${id}`)``.
+ * Fragments can be nested.
  */
 export function sql(strings: TemplateStringsArray, ...values: (Param | Fragment)[]): Fragment {
   if (!Array.isArray(strings?.raw)) {
@@ -51,6 +51,9 @@ sql.join = (values: readonly (Param | Fragment)[]): Fragment => {
   return joined("", values, (i) => (i + 1 < values.length ? ", " : ""));
 };
 
-/** The name of a table or a column, quoted: in backticks, as in double quotes an unknown one could be taken for a text. */
+/**
+ * Quotes a table or column name. It uses backticks, because SQLite may read an unknown
+ * double-quoted name as a string.
+ */
 sql.identifier = (name: string): Fragment =>
   new Fragment(`\`${text(name, "an identifier").replaceAll("`", "``")}\``, []);

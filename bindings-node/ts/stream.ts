@@ -5,7 +5,7 @@ import { call, onAbort } from "./outcome.js";
 import { toRowsNow } from "./rows.js";
 import type { Row } from "./types.js";
 
-/** As many rows as are fetched together. */
+/** The number of rows per fetch. */
 const BATCH = 500;
 
 // Only this package can make a RowStream.
@@ -27,7 +27,7 @@ export class RowStream<R = Row> implements AsyncIterableIterator<R, undefined, u
   #ended = false;
   /** Stops listening to the signal. */
   #forget: () => void = () => {};
-  /** The look for more rows that goes on, if one does. */
+  /** The fetch in progress, if any. */
   #fetching: Promise<void> | undefined;
 
   static {
@@ -41,10 +41,10 @@ export class RowStream<R = Row> implements AsyncIterableIterator<R, undefined, u
     this.#native = from;
     this.#signal = signal;
     if (signal !== undefined) {
-      // A signal that lives longer must not keep a stream that nobody has any more.
+      // A long-lived signal must not keep a discarded stream alive.
       const stream = new WeakRef(from);
       this.#forget = onAbort(signal, () => stream.deref()?.close());
-      // It may have been aborted since the stream was there: then it says no more.
+      // If the signal has already aborted, its event will not fire again.
       if (signal.aborted) from.close();
     }
   }
@@ -79,7 +79,7 @@ export class RowStream<R = Row> implements AsyncIterableIterator<R, undefined, u
         this.#rows = toRowsNow<R>(rows);
       }
     } catch (e) {
-      // Whoever closed it has no more use for it, and no error.
+      // A closed stream reports no errors.
       if (this.#ended) return;
       this.close();
       throw e;
@@ -88,7 +88,7 @@ export class RowStream<R = Row> implements AsyncIterableIterator<R, undefined, u
     }
   }
 
-  /** Ends the read; `next` is done then. Closing again is harmless. */
+  /** Ends the read; `next` is done then. Further calls do nothing. */
   close(): void {
     this.#ended = true;
     this.#rows = [];
@@ -97,7 +97,7 @@ export class RowStream<R = Row> implements AsyncIterableIterator<R, undefined, u
     this.#native.close();
   }
 
-  /** Closes: what a `for await` does that is left early. */
+  /** Closes the stream when a `for await` loop exits early. */
   return(): Promise<IteratorResult<R, undefined>> {
     this.close();
     return Promise.resolve({ done: true, value: undefined });

@@ -1,4 +1,4 @@
-/** `Transaction`, and what runs a callback until its transaction goes through. */
+/** `Transaction` and its retry loop. */
 
 import * as check from "./arguments.js";
 import { QuorumliteError } from "./errors.js";
@@ -19,11 +19,10 @@ let make: (
 ) => Transaction;
 
 /**
- * A transaction that reads, decides and writes: what the callback of `node.transaction` is given.
+ * An interactive transaction, passed to the callback of `node.transaction`.
  *
- * It runs on this node alone, on the state that the database had at its first statement, and sees its
- * own writes; nobody else does, and nobody waits for it. Its statements run one at a time, in the order
- * of the calls. An error of a statement leaves the transaction as it was before.
+ * It runs on a local snapshot taken at its first statement, sees its own writes, and blocks no
+ * other writer. Statements run in call order. A failed statement leaves the transaction unchanged.
  */
 export class Transaction {
   readonly #native: NativeTransaction;
@@ -54,7 +53,7 @@ export class Transaction {
     this.#signal = signal;
   }
 
-  /** Reads, with what this transaction has written. */
+  /** Runs a query that sees this transaction's writes. */
   async query<R = Row, P extends object = object>(
     sql: string | Sql,
     params?: Bindable<P> | null,
@@ -67,8 +66,8 @@ export class Transaction {
   }
 
   /**
-   * Reads a result of any size, row by row, in a transaction that is `readOnly`. All its streams and other reads
-   * are of one state. A stream ends with its transaction.
+   * Streams a result of any size from the snapshot of a `readOnly` transaction. The stream ends
+   * with the transaction.
    */
   async queryStream<R = Row, P extends object = object>(
     sql: string | Sql,
@@ -85,7 +84,7 @@ export class Transaction {
     return toStream<R>(opened, this.#signal);
   }
 
-  /** Writes. */
+  /** Runs one write. */
   async execute<R = Row, P extends object = object>(
     sql: string | Sql,
     params?: Bindable<P> | null,
@@ -97,7 +96,7 @@ export class Transaction {
     return toTransactionResult<R>(result);
   }
 
-  /** Writes with several statements, all or none of them, with a result for each. */
+  /** Runs several writes atomically, with one result each. */
   async executeBatch(statements: Iterable<Statement> & object): Promise<TransactionResult[]> {
     const { sqls, params } = check.statements(statements, this.#dates);
     const results = await this.#inOrder(() =>
@@ -107,9 +106,8 @@ export class Transaction {
   }
 
   /**
-   * Runs `work` between a savepoint and its release, and gives what `work` gave. What it throws takes back all
-   * that was written since, and is thrown on; caught, the transaction goes on without it. Savepoints nest: one
-   * has to end before the next begins beside it.
+   * Runs `work` in a savepoint and returns its result. An exception rolls back to the savepoint and
+   * is rethrown; the transaction continues if it is caught. Savepoints must nest, not overlap.
    */
   async savepoint<T>(work: (tx: Transaction) => T | PromiseLike<T>): Promise<T> {
     if (typeof work !== "function") {
@@ -140,7 +138,7 @@ export class Transaction {
   }
 }
 
-/** Runs `work` in a transaction that somebody else ends, and waits for the statements that it has left running. */
+/** Runs `work` in a transaction that the caller ends, and waits for its pending statements. */
 export async function lend(
   native: NativeTransaction,
   work: (tx: Transaction) => unknown,

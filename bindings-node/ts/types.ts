@@ -1,4 +1,4 @@
-/** What goes in and what comes out: no code. */
+/** Public argument and result types. */
 
 /// <reference lib="esnext.disposable" preserve="true" />
 
@@ -33,7 +33,7 @@ export type Param = null | boolean | number | bigint | string | Uint8Array | Rea
 /** How a `Date` is stored: as the text of `toISOString()`, or as an INTEGER of milliseconds or seconds since 1970. */
 export type Dates = "iso" | "ms" | "seconds";
 
-/** A number that binds as REAL even if it is an integer; made by `real()`. */
+/** A number that binds as REAL even if it is an integer; created by `real()`. */
 export interface Real {
   readonly value: number;
 }
@@ -51,7 +51,7 @@ export interface Sql {
 }
 
 /**
- * A statement of a batch: `"sql"`, `["sql", params]`, `{ sql, params }`. The pairs that `map` gives are arrays to
+ * A statement of a batch: `"sql"`, `["sql", params]`, `{ sql, params }`. The pairs that `map` returns are arrays to
  * TypeScript, so their shape and their values are checked when the batch is run.
  */
 export type Statement = string | Sql | readonly (string | object | null | undefined)[];
@@ -59,21 +59,21 @@ export type Statement = string | Sql | readonly (string | object | null | undefi
 /** One row: its columns by name. Of two columns with one name the last wins; see `Rows.arrays`. */
 export type Row = { [column: string]: Value };
 
-/** The rows of an answer: an array of objects, with the columns beside it. */
+/** The rows of a result: an array of objects, with the columns beside it. */
 export type Rows<R = Row> = R[] & {
   /** The names of the columns, in order. */
   readonly columns: readonly string[];
-  /** The type of each column as CREATE TABLE has it; null for an expression, and where it is not known. */
+  /** The type of each column as written in CREATE TABLE; null for an expression, and where it is not known. */
   readonly declaredTypes: readonly (string | null)[];
   /** The rows once more, each an array of values in the order of the columns. */
   readonly arrays: readonly (readonly Value[])[];
 };
 
-/** What one write did. */
+/** The result of a write. */
 export interface ExecuteResult<R = Row> {
   /** Rows that the statement itself inserted, updated or deleted. */
   rowsAffected: number;
-  /** The rowid of the last row that this statement inserted; 0 where it inserted none. */
+  /** The rowid of the last row that this statement inserted; 0 if it inserted none. */
   lastInsertRowid: number | bigint;
   /** The log index at which the write was applied. */
   index: number;
@@ -82,15 +82,15 @@ export interface ExecuteResult<R = Row> {
 }
 
 /**
- * What one write of a transaction did, as the transaction sees it. **What you read of it** has to be the
- * same when the transaction commits, or that is a conflict. So any number of transactions may insert into
- * one table at once, as long as they do not ask which rowids they got.
+ * The result of a write in a transaction. **Counters read before the commit** must be unchanged at
+ * commit, or it conflicts. Concurrent inserts into one table do not conflict unless they read their
+ * rowids.
  */
 export interface TransactionResult<R = Row> {
   /** Rows that the statement itself inserted, updated or deleted. */
   readonly rowsAffected: number;
   /**
-   * The rowid of the last row that this statement inserted; 0 where it inserted none. Inside SQL,
+   * The rowid of the last row that this statement inserted; 0 if it inserted none. Inside SQL,
    * `last_insert_rowid()` says the same, and is no reason for a conflict.
    */
   readonly lastInsertRowid: number | bigint;
@@ -98,24 +98,24 @@ export interface TransactionResult<R = Row> {
   readonly rows: Rows<R>;
 }
 
-/** What a statement takes and gives; made by `Session.describe`. */
+/** The parameters and result columns of a statement, from `Session.describe`. */
 export interface StatementInfo {
   /** One for each parameter: its name with its prefix, or `null` where it has none. */
   parameters: (string | null)[];
-  /** Those of the rows that it gives; empty where it gives no rows. */
+  /** The result columns; empty if the statement returns no rows. */
   columns: ColumnInfo[];
-  /** Whether it leaves the database as it is. */
+  /** Whether the statement leaves the database unchanged. */
   readOnly: boolean;
-  /** What comes after the first statement of the text, and was not looked at. */
+  /** The text after the first statement. It was not compiled. */
   tail: string;
 }
 
 /** A column of the rows that a statement gives; an expression has only a name. */
 export interface ColumnInfo {
   name: string;
-  /** The type as CREATE TABLE has it. */
+  /** The type as written in CREATE TABLE. */
   declaredType: string | null;
-  /** Its name in the table that it comes from. */
+  /** The column's name in its source table. */
   origin: string | null;
   table: string | null;
   database: string | null;
@@ -129,32 +129,32 @@ export interface ScriptSummary {
   rowsAffected: number;
   /** The log index of the last write. */
   index: number;
-  /** In how many writes it went: one for each transaction, unless that was too large. */
+  /** The number of replicated writes: one per transaction, unless a transaction was split. */
   commands: number;
 }
 
-/** How `backup` makes one. */
+/** Options of `backup`. */
 export interface BackupOptions extends SignalOptions {
   /**
    * `sqlite`, the default: a database file. `sql`: a text of statements, for the `sqlite3` shell and for
    * `executeScriptFile`.
    */
   format?: "sqlite" | "sql";
-  /** Whether a file that has the name already is replaced; otherwise it is an error (`CONFIG_BACKUP_EXISTS`). */
+  /** Replaces an existing file instead of failing with `CONFIG_BACKUP_EXISTS`. */
   overwrite?: boolean;
-  /** Whether free pages are left out, for which it is written once more. */
+  /** Leaves out free pages, at the cost of a second copy. */
   vacuum?: boolean;
   /** Whether it is compressed with gzip; `load`, `boot` and `executeScriptFile` take it as it is. */
   compress?: boolean;
-  /** It has at least all up to this log index, such as that of a write on another node. */
+  /** A log index that the backup must include, such as that of another node's write. */
   after?: number;
-  /** Is told now and then how far it is. What it throws ends the backup. */
+  /** Called periodically. An exception aborts the backup. */
   progress?: (progress: BackupProgress) => void;
 }
 
-/** How far a backup is. */
+/** The progress of a backup. */
 export interface BackupProgress {
-  /** What is being done; in this order, as far as they are wanted. */
+  /** The current stage. The requested stages run in this order. */
   stage: "copy" | "vacuum" | "check" | "dump" | "compress";
   /** Bytes of this stage that are done. */
   done: number;
@@ -162,27 +162,27 @@ export interface BackupProgress {
   total: number;
 }
 
-/** What takes the bytes of a backup: a `Writable` of Node.js, or a `WritableStream` of the web. */
+/** A destination stream: a Node.js `Writable` or a web `WritableStream`. */
 export type BackupTarget =
   | {
-      write(piece: Uint8Array, written: (error?: Error | null) => void): unknown;
+      write(chunk: Uint8Array, written: (error?: Error | null) => void): unknown;
       on(event: "error", listener: (error: Error) => void): unknown;
       off(event: "error", listener: (error: Error) => void): unknown;
     }
-  | { getWriter(): { write(piece: Uint8Array): Promise<void>; releaseLock(): void } };
+  | { getWriter(): { write(chunk: Uint8Array): Promise<void>; releaseLock(): void } };
 
-/** What a file has in it that was written or loaded. */
+/** The result of `backup` or `load`. */
 export interface BackupSummary {
-  /** The log index at which that is the content: all that was written up to there, and nothing later. */
+  /** The log index that the file's contents correspond to. */
   index: number;
-  /** Its size. */
+  /** The file size. */
   bytes: number;
 }
 
 /** How much is logged. */
 export type LogLevel = "error" | "warning" | "info" | "debug" | "off";
 
-/** Something that was logged. */
+/** A log record. */
 export interface LogRecord {
   level: Exclude<LogLevel, "off">;
   message: string;
@@ -198,9 +198,9 @@ export interface LogRecord {
 export interface OpenOptions extends NodeOptions {
   /** Give every INTEGER as a `bigint`, also one that a `number` could hold. */
   bigint?: boolean | undefined;
-  /** Take a `Date` as a parameter, and store it so. It comes back as what is stored. */
+  /** Accepts `Date` parameters and stores them in this format. They are not converted back. */
   dates?: Dates | undefined;
-  /** Gives up opening; what was begun is closed again. */
+  /** Aborts opening and releases the directory. */
   signal?: AbortSignal | undefined;
 }
 
@@ -215,17 +215,17 @@ export interface CallOptions {
 /** Options of writes. */
 export interface WriteOptions extends CallOptions {
   /**
-   * An idempotency key: a text that you choose for this write and no other one. Asked for again with it,
-   * within a day, from whichever process, a write that was applied is not applied again, and gives what it
-   * gave first. One that failed leaves its key free.
+   * An idempotency key, unique to this write. If any process repeats an applied write with the same
+   * key within a day, it gets the first result and nothing is written. A failed write does not use
+   * up its key.
    */
   key?: string | undefined;
 }
 
 /**
- * What a transaction does about others who write at the same time. `optimistic`: nobody waits, and its
- * commit fails where others came first with something that it should have seen. `immediate`: it waits at
- * its first statement for its turn, in which nobody else's writes are applied for up to 250 ms.
+ * How a transaction handles concurrent writers. `optimistic`: nothing waits, and the commit fails
+ * if another write changed what it read. `immediate`: the first statement waits for a write
+ * reservation, which holds other writers back for up to 250 ms.
  */
 export type TransactionMode = "optimistic" | "immediate";
 
@@ -233,15 +233,15 @@ export type TransactionMode = "optimistic" | "immediate";
 export interface TransactionOptions extends CallOptions {
   /** How often the callback runs again after conflicts, at most; 10 by default. */
   retries?: number | undefined;
-  /** It only reads, all of one state of the database. */
+  /** Allows only reads, all from one snapshot. */
   readOnly?: boolean | undefined;
   /** `"optimistic"` by default. After two conflicts it is `"immediate"` by itself. */
   mode?: TransactionMode | undefined;
   /** How fresh the state is that it reads; by default the node's level. */
   consistency?: Consistency | undefined;
-  /** After so many milliseconds without a statement the state is given up; 5,000 by default. */
+  /** Milliseconds without a statement before the snapshot is released; 5,000 by default. */
   idleTimeoutMs?: number | undefined;
-  /** The same after so many milliseconds in all; 60,000 by default. */
+  /** Milliseconds in total before the snapshot is released; 60,000 by default. */
   totalTimeoutMs?: number | undefined;
   /**
    * An idempotency key, as that of a write. A transaction whose key has committed before is not run again: it
@@ -256,37 +256,33 @@ export interface SessionOptions {
   consistency?: Consistency | undefined;
   /** Milliseconds for each statement; by default the node's. */
   timeoutMs?: number | undefined;
-  /** After so many milliseconds without a statement the state of a transaction is given up; 60,000 by default. */
+  /** Milliseconds that a transaction may pause between statements; 60,000 by default. */
   idleTimeoutMs?: number | undefined;
-  /** The same after so many milliseconds in all; 300,000 by default. */
+  /** Milliseconds that a transaction may last; 300,000 by default. */
   totalTimeoutMs?: number | undefined;
   /** It sees at least this log index: the `index` of another session, on any node. */
   after?: number | undefined;
-  /** A TEXT that is not UTF-8 comes with U+FFFD in it, and not as an error: in reads outside of a transaction. */
+  /** Outside a transaction, replaces invalid UTF-8 in TEXT with U+FFFD instead of failing. */
   lossyText?: boolean | undefined;
 }
 
 /** Options of `removeMember`, `demote` and `leave`. */
 export interface MemberOptions extends CallOptions {
-  /**
-   * Also where too few of the voters that are left answer: writes then wait until a majority is there.
-   */
+  /** Proceeds even if the remaining reachable voters are not a majority. Writes then wait until one is back. */
   force?: boolean | undefined;
 }
 
 /** Options of `keepVoters`. */
 export interface VoterOptions extends CallOptions {
-  /** Milliseconds that a voter has to be away before it is replaced, and then to be back; 30,000 by default. */
+  /** Milliseconds that a voter must be down to lose its vote, and up to regain it; 30,000 by default. */
   replaceAfterMs?: number | undefined;
-  /**
-   * Milliseconds after which a member that is away, and does not vote, is removed; never by default.
-   */
+  /** Milliseconds after which an unreachable learner is removed; never by default. */
   removeAfterMs?: number | undefined;
 }
 
 /** Options of `voidCommand`. */
 export interface VoidOptions extends CallOptions {
-  /** Whatever the other members say that they have applied. */
+  /** Ignores what the other members report as applied. */
   force?: boolean | undefined;
 }
 
@@ -295,10 +291,7 @@ export type SignalOptions = Pick<CallOptions, "signal">;
 
 /** Options of `queryStream`. */
 export interface StreamOptions extends QueryOptions {
-  /**
-   * After so many milliseconds without a request for rows the stream ends (`Busy`): while it is open, the
-   * database's log cannot be cut.
-   */
+  /** Milliseconds without a fetch before the stream fails with `Busy`. An open stream delays checkpoints. */
   idleTimeoutMs?: number | undefined;
 }
 
@@ -306,6 +299,6 @@ export interface StreamOptions extends QueryOptions {
 export interface QueryOptions extends CallOptions {
   /** How fresh the answer must be; by default the node's level. */
   consistency?: Consistency | undefined;
-  /** No answer (`Unavailable`) if the data of this node is older than so many milliseconds. */
+  /** The maximum age of this node's data in milliseconds. Older data fails with `Unavailable`. */
   maxStalenessMs?: number | undefined;
 }

@@ -11,13 +11,13 @@ use arrow_array::{
 use arrow_schema::{Field, Schema};
 use quorumlite::{Rows, Value};
 
-/// Integers beyond this need not be numbers of a column of floating-point numbers.
+/// Larger integers may lose precision in a floating-point column.
 const EXACT: u64 = 1 << f64::MANTISSA_DIGITS;
 
-/// The rows as a stream of one piece.
+/// The rows as a stream of one record batch.
 ///
 /// # Errors
-/// What the caller is to be told: a column holds values that no one type takes.
+/// A message for the caller if a column's values have no common type.
 pub(crate) fn stream(rows: &Rows) -> Result<FFI_ArrowArrayStream, String> {
     let (mut fields, mut columns) = (Vec::new(), Vec::new());
     for (i, name) in rows.columns().iter().enumerate() {
@@ -37,8 +37,8 @@ pub(crate) fn stream(rows: &Rows) -> Result<FFI_ArrowArrayStream, String> {
     Ok(FFI_ArrowArrayStream::new(Box::new(RecordBatchIterator::new([Ok(batch)], schema))))
 }
 
-/// SQLite's types are those of values: the column has the one that all of them have, where integers may stand among
-/// floating-point numbers.
+/// SQLite types values, not columns. The column gets their common type; integers may mix with
+/// floats.
 fn column(rows: &[Vec<Value>], i: usize) -> Result<ArrayRef, String> {
     let values = || rows.iter().map(|row| row.get(i).unwrap_or(&Value::Null));
     let has = |kind: fn(&Value) -> bool| values().any(kind);

@@ -11,7 +11,7 @@ use crate::errors::Failure;
 use crate::operation::{Operation, Success};
 use crate::process::Process;
 
-/// Something of the core that belongs to one process.
+/// A core object that belongs to one process.
 struct Held<T> {
     process: &'static Process,
     inner: Arc<T>,
@@ -36,13 +36,13 @@ impl<T> Held<T> {
 impl<T> Drop for Held<T> {
     fn drop(&mut self) {
         if self.process.forked() {
-            // As with a node: what belongs to threads of another process is left alone.
+            // After a fork, leak it: it belongs to the parent's threads.
             std::mem::forget(self.inner.clone());
         }
     }
 }
 
-/// A backup under way.
+/// A backup in progress.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
 pub(crate) struct NativeBackup(Held<Backup>);
 
@@ -59,7 +59,7 @@ impl NativeBackup {
         self.0.start(py, |backup| async move { backup.next().await.map(Success::BackupStep) })
     }
 
-    /// Ends it, unless it has ended.
+    /// Aborts the backup if it is still running.
     fn close(&self) {
         if !self.0.process.forked() {
             self.0.inner.close();
@@ -77,7 +77,7 @@ pub(crate) fn step_to_py(py: Python<'_>, step: BackupStep) -> PyResult<Py<PyAny>
     Ok(step.unbind())
 }
 
-/// A file that is handed over piece by piece.
+/// A file that is uploaded in chunks.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
 pub(crate) struct NativeUpload(Held<Upload>);
 
@@ -89,9 +89,9 @@ impl NativeUpload {
 
 #[pymethods]
 impl NativeUpload {
-    fn write(&self, py: Python<'_>, piece: &[u8]) -> PyResult<Operation> {
-        let piece = piece.to_vec();
-        self.0.start(py, |upload| async move { upload.write(piece).await.map(|()| Success::Done) })
+    fn write(&self, py: Python<'_>, chunk: &[u8]) -> PyResult<Operation> {
+        let chunk = chunk.to_vec();
+        self.0.start(py, |upload| async move { upload.write(chunk).await.map(|()| Success::Done) })
     }
 
     fn finish(&self, py: Python<'_>) -> PyResult<Operation> {
@@ -102,7 +102,7 @@ impl NativeUpload {
         Ok(self.0.start(py, finish)?.ending_with(move || cancel.cancel()))
     }
 
-    /// Throws away what has come.
+    /// Discards the uploaded data.
     fn close(&self) {
         if !self.0.process.forked() {
             self.0.inner.close();

@@ -1,4 +1,4 @@
-//! The rows of `executemany`, where they are plain ones: the loops that would take longer in Python than SQLite takes to store them.
+//! The per-row loops of `executemany`, which would take longer in Python than the inserts.
 
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;

@@ -1,15 +1,14 @@
-//! [`Calls`]: which threads are inside of native code, so that the interpreter's exit can wait for
-//! them.
+//! [`Calls`]: tracks the threads in native code, so that interpreter exit can wait for them.
 //!
-//! Once it finalizes, CPython before 3.14 ends every other thread that asks for the GIL, by unwinding
-//! its stack; frames of Rust on it abort the process, or free Python's objects without the GIL. A
-//! thread asks for the GIL when it comes back from waiting, and now and then in any Python code. So:
+//! During finalization, CPython before 3.14 unwinds any other thread that requests the GIL. Rust
+//! frames on that stack would abort the process, or free Python objects without the GIL. A thread
+//! requests the GIL after waiting, and periodically in any Python code. Therefore:
 //!
-//! - What may run Python code is a [`Call`], and exit waits until no thread is inside of one. Later ones
-//!   are refused, and neither that nor the making of an error (`errors.rs`) runs Python code.
-//! - A thread for which exit could not wait parks for ever instead of coming back.
-//! - Conversions, which any thread may do at any time, keep the garbage collector off
-//!   ([`converting`]): it runs finalizers, which are Python code.
+//! - Anything that may run Python code is a [`Call`], and exit waits for all of them. Later calls
+//!   are refused, and creating that error (`errors.rs`) runs no Python code.
+//! - A thread that exit could not wait for parks forever instead of returning.
+//! - Conversions may happen at any time, so they disable the garbage collector ([`converting`]),
+//!   which would run Python finalizers.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Condvar, Mutex, PoisonError};
@@ -25,13 +24,13 @@ use crate::process::Process;
 
 #[derive(Default)]
 struct State {
-    /// Calls under way.
+    /// Calls in progress.
     inside: usize,
     /// Threads that ask for the GIL at this moment.
     returning: usize,
-    /// The thread that runs the interpreter's exit. No call begins any more but on it.
+    /// The thread that runs interpreter exit. Only it may begin further calls.
     exiting: Option<ThreadId>,
-    /// No thread asks for the GIL any more but that one.
+    /// Only the exiting thread may still request the GIL.
     abandoned: bool,
 }
 
@@ -46,12 +45,13 @@ impl State {
 #[derive(Default)]
 pub(crate) struct Calls {
     state: Mutex<State>,
-    /// A count has become 0 during the exit. (To tell nobody is a system call, too.)
+    /// Signalled when a count reaches 0, but only during exit: even an unheard signal is a system
+    /// call.
     none: Condvar,
 }
 
 impl Calls {
-    /// Refuses new calls, waits for those under way until `deadline`, and then lets no thread come
+    /// Refuses new calls, waits for those in progress until `deadline`, and then lets no thread come
     /// back. To be called without the GIL.
     pub(crate) fn end(&self, deadline: Instant) {
         let mut state = lock(&self.state);
@@ -64,7 +64,7 @@ impl Calls {
             state = self.none.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0;
         }
         state.abandoned = true;
-        // Unbounded, as is this thread's own way back: each only waits for its turn.
+        // No timeout is needed: these threads wait only for the GIL.
         while state.returning > 0 {
             state = self.none.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
@@ -99,7 +99,7 @@ impl Calls {
     }
 }
 
-/// A call under way. It lasts until its result is a Python object.
+/// A call in progress. It lasts until its result is a Python object.
 pub(crate) struct Call(&'static Process);
 
 impl Call {

@@ -1,5 +1,5 @@
-//! From Python's objects to the core's: values, parameters, statements, options. Nothing is
-//! guessed: what is not one of SQLite's five types is a `TypeError` that names the place.
+//! Converts Python values, parameters, statements and options. Nothing is coerced: a value outside
+//! SQLite's five types raises a `TypeError` that names the argument.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -19,9 +19,9 @@ const MAX_SECONDS: f64 = 86_400.0;
 
 type Any<'a, 'py> = &'a Bound<'py, PyAny>;
 
-/// Where a value stands, for messages.
+/// The location of a value, for error messages.
 #[derive(Clone, Copy)]
-struct Place<'a> {
+struct Location<'a> {
     /// Which statement of a batch, from 0.
     statement: Option<usize>,
     parameter: Parameter<'a>,
@@ -32,11 +32,11 @@ enum Parameter<'a> {
     /// From 0; shown from 1, as SQLite counts.
     Position(usize),
     Name(&'a str),
-    /// None, but what a callback gave.
+    /// The result of a callback.
     Result,
 }
 
-impl fmt::Display for Place<'_> {
+impl fmt::Display for Location<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(i) = self.statement {
             write!(f, "statement {}, ", i + 1)?;
@@ -56,13 +56,13 @@ fn type_name(v: Any<'_, '_>) -> String {
     qualified.unwrap_or_else(|_| "object".into())
 }
 
-/// The UTF-8 of a string. `place` says where it stands.
-fn text(s: &Bound<'_, PyString>, place: impl fmt::Display) -> PyResult<String> {
+/// The UTF-8 of a string. `location` says where it stands.
+fn text(s: &Bound<'_, PyString>, location: impl fmt::Display) -> PyResult<String> {
     match s.to_str() {
         Ok(s) => Ok(s.to_owned()),
         Err(cause) => {
             let e = PyValueError::new_err(format!(
-                "{place}: the text contains a lone surrogate ({cause}), which UTF-8 cannot hold; \
+                "{location}: the text contains a lone surrogate ({cause}), which UTF-8 cannot hold; \
                  clean it, for example with text.encode('utf-8', 'replace').decode()"
             ));
             e.set_cause(s.py(), Some(cause));
@@ -77,18 +77,18 @@ fn memory(v: Any<'_, '_>) -> PyResult<Vec<u8>> {
     Ok(bytes.cast::<PyBytes>()?.as_bytes().to_vec())
 }
 
-fn value(v: Any<'_, '_>, place: Place<'_>) -> PyResult<Value> {
+fn value(v: Any<'_, '_>, location: Location<'_>) -> PyResult<Value> {
     if v.is_none() {
         return Ok(Value::Null);
     }
     if let Ok(s) = v.cast::<PyString>() {
-        return Ok(Value::Text(text(s, place)?));
+        return Ok(Value::Text(text(s, location)?));
     }
     // A bool is an int.
     if let Ok(i) = v.cast::<PyInt>() {
         return i.extract::<i64>().map(Value::Integer).map_err(|_| {
             PyOverflowError::new_err(format!(
-                "{place}: the integer does not fit in 64 bits (-2**63 to 2**63 - 1); pass \
+                "{location}: the integer does not fit in 64 bits (-2**63 to 2**63 - 1); pass \
                  str(value) to store it as text, or float(value) to store it rounded"
             ))
         });
@@ -106,7 +106,7 @@ fn value(v: Any<'_, '_>, place: Place<'_>) -> PyResult<Value> {
         return Ok(Value::Blob(memory(v)?));
     }
     Err(PyTypeError::new_err(format!(
-        "{place}: a value of type {} cannot be stored; convert it to None, int, float, str or \
+        "{location}: a value of type {} cannot be stored; convert it to None, int, float, str or \
          bytes first (for example value.isoformat() for a date, str(value) for a Decimal or UUID)",
         type_name(v)
     )))
@@ -120,7 +120,7 @@ fn params(p: Any<'_, '_>, statement: Option<usize>) -> PyResult<Params> {
     let positional = |items: &mut dyn Iterator<Item = PyResult<Bound<'_, PyAny>>>, n: usize| {
         let mut values = Vec::with_capacity(n);
         for (i, item) in items.enumerate() {
-            values.push(value(&item?, Place { statement, parameter: Parameter::Position(i) })?);
+            values.push(value(&item?, Location { statement, parameter: Parameter::Position(i) })?);
         }
         Ok(Params::Positional(values))
     };
@@ -149,7 +149,7 @@ fn params(p: Any<'_, '_>, statement: Option<usize>) -> PyResult<Params> {
             return positional(&mut p.try_iter()?, 0);
         }
     }
-    let place = statement.map_or(String::new(), |i| format!("statement {}, ", i + 1));
+    let location = statement.map_or(String::new(), |i| format!("statement {}, ", i + 1));
     let advice = if is_bytes_like {
         "put a single value in a list: [value]"
     } else {
@@ -157,18 +157,18 @@ fn params(p: Any<'_, '_>, statement: Option<usize>) -> PyResult<Params> {
          of an iterator, a set or an array)"
     };
     Err(PyTypeError::new_err(format!(
-        "{place}params must be a sequence or a mapping, not {}; {advice}",
+        "{location}params must be a sequence or a mapping, not {}; {advice}",
         type_name(p)
     )))
 }
 
-/// What a callback gave.
+/// Converts the result of a callback.
 pub(crate) fn result(v: Any<'_, '_>) -> PyResult<Value> {
-    let place = Place { statement: None, parameter: Parameter::Result };
-    value(v, place).map_err(|e| e.cause(v.py()).unwrap_or(e))
+    let location = Location { statement: None, parameter: Parameter::Result };
+    value(v, location).map_err(|e| e.cause(v.py()).unwrap_or(e))
 }
 
-/// The values of a tuple or a list, where none is of a type of which PEP 249 has more to say: not even of a subclass.
+/// The values of a tuple or list, if all have exact built-in types that need no adapter.
 pub(crate) fn plain_values(p: Any<'_, '_>) -> Option<Vec<Value>> {
     let plain = |v: Bound<'_, PyAny>| {
         let is_plain = v.is_exact_instance_of::<PyInt>()
@@ -189,9 +189,9 @@ pub(crate) fn values(row: &Bound<'_, PyTuple>) -> PyResult<Vec<Value>> {
     row.iter().enumerate().map(|(i, v)| parameter(&v, i)).collect()
 }
 
-/// The value at a place in a row, from 0.
-pub(crate) fn parameter(v: Any<'_, '_>, place: usize) -> PyResult<Value> {
-    value(v, Place { statement: None, parameter: Parameter::Position(place) })
+/// The value at a location in a row, from 0.
+pub(crate) fn parameter(v: Any<'_, '_>, location: usize) -> PyResult<Value> {
+    value(v, Location { statement: None, parameter: Parameter::Position(location) })
 }
 
 fn named(items: &Bound<'_, PyList>, statement: Option<usize>) -> PyResult<Params> {
@@ -206,18 +206,18 @@ fn named(items: &Bound<'_, PyList>, statement: Option<usize>) -> PyResult<Params
             ))
         })?;
         let name = text(key, "the name of a parameter")?;
-        let converted = value(&v, Place { statement, parameter: Parameter::Name(&name) })?;
+        let converted = value(&v, Location { statement, parameter: Parameter::Name(&name) })?;
         values.push((name, converted));
     }
     Ok(Params::Named(values))
 }
 
 fn sql(s: Any<'_, '_>, statement: Option<usize>) -> PyResult<String> {
-    let place = || statement.map_or("sql".into(), |i| format!("statement {}: sql", i + 1));
+    let location = || statement.map_or("sql".into(), |i| format!("statement {}: sql", i + 1));
     match s.cast::<PyString>() {
-        Ok(s) => s.to_str().map(String::from).or_else(|_| text(s, place())),
+        Ok(s) => s.to_str().map(String::from).or_else(|_| text(s, location())),
         Err(_) => {
-            Err(PyTypeError::new_err(format!("{} must be str, not {}", place(), type_name(s))))
+            Err(PyTypeError::new_err(format!("{} must be str, not {}", location(), type_name(s))))
         }
     }
 }
@@ -353,7 +353,7 @@ pub(crate) fn addresses(name: &str, v: Any<'_, '_>) -> PyResult<Vec<String>> {
     items.iter().map(|a| required_text(&format!("each address in {name}"), &a)).collect()
 }
 
-/// `True` or `False` and nothing that only passes for it.
+/// Accepts only `True` or `False`.
 pub(crate) fn boolean(name: &str, v: Any<'_, '_>) -> PyResult<bool> {
     match v.cast::<PyBool>() {
         Ok(b) => Ok(b.is_true()),
@@ -363,7 +363,7 @@ pub(crate) fn boolean(name: &str, v: Any<'_, '_>) -> PyResult<bool> {
     }
 }
 
-/// A small number of things; `None` stays none.
+/// A count, or `None`.
 pub(crate) fn count(name: &str, v: Any<'_, '_>) -> PyResult<Option<u32>> {
     if v.is_none() {
         return Ok(None);

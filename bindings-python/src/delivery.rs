@@ -31,8 +31,8 @@ struct Parcel {
 }
 
 impl Parcel {
-    /// Leaves Python's objects as they are. To let go of them is to run their destructors, which are
-    /// Python code, on the next thread that enters native code.
+    /// Leaks the Python objects. Dropping them would run their destructors on the next thread that
+    /// enters native code.
     fn forget(self) {
         std::mem::forget(self.target);
     }
@@ -53,8 +53,7 @@ impl Delivery {
         Delivery(Mutex::new(State::Idle))
     }
 
-    /// Starts the thread. Called before an operation is given a target, so that trouble shows
-    /// there and not where nobody listens.
+    /// Starts the thread. Call it before setting a target, so that the caller sees any failure.
     pub(crate) fn start(&self, process: &'static Process) -> Result<(), Failure> {
         let mut state = lock(&self.0);
         match *state {
@@ -89,7 +88,7 @@ impl Delivery {
 
 fn run(process: &'static Process, incoming: &Receiver<Parcel>) {
     while let Ok(first) = incoming.recv() {
-        // Everything that is ready goes with one turn of the GIL.
+        // Deliver everything that is ready with one acquisition of the GIL.
         let batch: Vec<Parcel> = std::iter::once(first).chain(incoming.try_iter()).collect();
         match Call::begin(process) {
             Ok(_call) => process.calls.with_gil(|py| deliver(py, batch)),
@@ -114,7 +113,7 @@ fn deliver(py: Python<'_>, batch: Vec<Parcel>) {
     }
     for (event_loop, results) in by_loop {
         if let Err(e) = wake(py, event_loop.bind(py), results) {
-            // A loop that was closed meanwhile has nobody who waits.
+            // A closed loop has no waiting tasks.
             if !e.is_instance_of::<PyRuntimeError>(py) {
                 e.write_unraisable(py, Some(event_loop.bind(py)));
             }

@@ -1,4 +1,4 @@
-//! What is done to a data directory that no node has open: `check` and `recover_lost_quorum`.
+//! Offline operations on a data directory: `check` and `recover_lost_quorum`.
 
 use pyo3::prelude::*;
 use pyo3::types::PyDict;

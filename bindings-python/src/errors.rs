@@ -11,13 +11,13 @@ use crate::lock::lock;
 
 /// Why an operation gave no result.
 pub(crate) enum Failure {
-    /// The core said no.
+    /// The core returned an error.
     Core(quorumlite::Error),
     /// The core panicked: a bug, which must not take the interpreter down.
     Panic,
     /// The call was made in a child of the process that opened the node.
     Forked,
-    /// Nothing goes on: the runtime's descriptors were closed.
+    /// The runtime cannot make progress, because its file descriptors were closed.
     Lost,
 }
 

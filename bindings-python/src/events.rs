@@ -14,7 +14,7 @@ use crate::generated::Event;
 use crate::operation::{Operation, Success};
 use crate::process::Process;
 
-/// The native part of a stream of events.
+/// The native side of a stream of events.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
 pub(crate) struct NativeEvents {
     process: &'static Process,
@@ -39,7 +39,7 @@ impl NativeEvents {
 impl Drop for NativeEvents {
     fn drop(&mut self) {
         if self.process.forked() {
-            // As with a node: what belongs to threads of another process is left alone.
+            // After a fork, leak it: it belongs to the parent's threads.
             let _ = ManuallyDrop::new(self.events.take());
         }
     }
@@ -47,7 +47,7 @@ impl Drop for NativeEvents {
 
 #[pymethods]
 impl NativeEvents {
-    /// Waits until `take` gives something. Who stops waiting has taken nothing.
+    /// Waits until `take` has a result. Cancelling the wait loses no event.
     fn ready(&self, py: Python<'_>) -> PyResult<Operation> {
         let _call = Call::begin(self.process).map_err(|f| f.into_py(py))?;
         let events = self.events(py)?.clone();
@@ -69,7 +69,7 @@ impl NativeEvents {
         }
     }
 
-    /// Ends the stream. Closing again is harmless, also in a child of the process.
+    /// Ends the stream. Further calls do nothing, also in a child of the process.
     fn close(&self) {
         if !self.process.forked()
             && let Some(events) = &self.events

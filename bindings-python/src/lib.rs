@@ -32,7 +32,7 @@ mod tuples;
 
 use pyo3::prelude::*;
 
-/// The native part of `quorumlite`. Private: use the package.
+/// The native side of `quorumlite`. Private: use the package.
 #[pymodule(gil_used = false)]
 mod _quorumlite {
     #[pymodule_export]

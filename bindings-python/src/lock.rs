@@ -1,7 +1,7 @@
-//! Locks of the standard library, after a panic too.
+//! Locks a standard mutex, ignoring poisoning.
 //!
-//! Not those of parking_lot: it lists waiting threads in a table of the process, and a forked child finds
-//! threads in it that do not exist, at addresses that have become something else.
+//! parking_lot is not fork-safe: its global table of waiters would refer to threads that do not
+//! exist in the child.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

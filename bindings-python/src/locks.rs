@@ -6,11 +6,11 @@ use quorumlite::{Lock, LockOptions};
 use crate::convert;
 use crate::node::NativeNode;
 use crate::operation::{Operation, Success};
-use crate::transaction::Own;
+use crate::transaction::ProcessLocal;
 
 type Any<'a, 'py> = &'a Bound<'py, PyAny>;
 
-/// Gives a `NativeLock`; or None, where it is not to `wait`.
+/// Returns a `NativeLock`, or None if the lock is held and `wait` is false.
 #[pyfunction]
 pub(crate) fn take_lock(
     py: Python<'_>,
@@ -33,7 +33,7 @@ pub(crate) fn take_lock(
     })
 }
 
-/// Gives the fields of a `quorumlite.LockHolder`, or None.
+/// Returns the fields of a `quorumlite.LockHolder`, or None.
 #[pyfunction]
 pub(crate) fn lock_holder(
     py: Python<'_>,
@@ -46,7 +46,7 @@ pub(crate) fn lock_holder(
     Operation::start_here(py, &call, work)
 }
 
-/// The same, once that is another than the one with the token `known`.
+/// Resolves once the holder's token differs from `known`.
 #[pyfunction]
 pub(crate) fn next_lock_holder(
     py: Python<'_>,
@@ -59,10 +59,10 @@ pub(crate) fn next_lock_holder(
     Operation::start_here(py, &call, work)
 }
 
-/// The native part of a lock. Dropped, it is released.
+/// The native side of a lock. When dropped, it is released.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
 pub(crate) struct NativeLock {
-    lock: Own<Lock>,
+    lock: ProcessLocal<Lock>,
     #[pyo3(get)]
     name: String,
     #[pyo3(get)]
@@ -75,7 +75,7 @@ impl NativeLock {
     /// A lock of this process.
     pub(crate) fn new(lock: Lock) -> Self {
         let (name, token, guard) = (lock.name().to_owned(), lock.token(), lock.guard());
-        NativeLock { lock: Own::new(lock), name, token, guard }
+        NativeLock { lock: ProcessLocal::new(lock), name, token, guard }
     }
 }
 
@@ -93,7 +93,7 @@ impl NativeLock {
         self.lock.process().forked()
     }
 
-    /// Gives whether it is held no longer, within `timeout`.
+    /// Returns whether it is held no longer, within `timeout`.
     fn lost(&self, py: Python<'_>, timeout: Any<'_, '_>) -> PyResult<Operation> {
         let (_call, lock) = self.lock.begin(py)?;
         let timeout = convert::seconds("timeout", timeout)?.unwrap_or(std::time::Duration::MAX);

@@ -1,7 +1,7 @@
-//! What the core logs, on its way to Python's `logging`.
+//! Forwards the core's log records to Python's `logging`.
 //!
-//! The core's own thread for that asks for the GIL, under the same rules as everybody (`calls.rs`): whoever logs
-//! waits neither for it nor for Python code.
+//! Only the core's logging thread takes the GIL, under the rules in `calls.rs`. Threads that log
+//! never wait for it.
 
 use std::mem::ManuallyDrop;
 
@@ -25,7 +25,7 @@ pub(crate) fn start_logging(
     let process = Process::current();
     let call = Call::begin(process).map_err(|f| f.into_py(py))?;
     let level = convert::required_text("level", level)?;
-    // A function of the package; its thread may end where nobody may touch Python's objects.
+    // Leak it: the logging thread may end when Python objects can no longer be touched.
     let emit = ManuallyDrop::new(emit);
     let sink = move |records: Vec<LogRecord>| {
         // After the interpreter's exit has begun nobody reads them.

@@ -7,14 +7,14 @@ use quorumlite::{MigrateOptions, Migration, MigrationStep, Migrations, Migrator}
 use crate::convert;
 use crate::node::NativeNode;
 use crate::operation::{Operation, Success};
-use crate::transaction::{NativeTransaction, Own};
+use crate::transaction::{NativeTransaction, ProcessLocal};
 
 type Any<'a, 'py> = &'a Bound<'py, PyAny>;
 
 /// Version, name, the text unless it is a function, and whether foreign keys are off.
 type Fields = (u64, String, Option<String>, bool);
 
-/// For those of `folder`, or else of `listed`.
+/// Reads migrations from `folder`, or else from `listed`.
 #[pyfunction]
 pub(crate) fn migrator(
     py: Python<'_>,
@@ -35,16 +35,16 @@ pub(crate) fn migrator(
     };
     let dry_run = convert::boolean("dry_run", dry_run)?;
     let options = MigrateOptions { dry_run, timeout: convert::seconds("timeout", timeout)? };
-    Ok(NativeMigrator(Own::new(node.migrator(migrations, options))))
+    Ok(NativeMigrator(ProcessLocal::new(node.migrator(migrations, options))))
 }
 
-/// The native part of what applies migrations. Dropped, it is closed.
+/// Applies migrations step by step. Dropping it closes it.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
-pub(crate) struct NativeMigrator(Own<Migrator>);
+pub(crate) struct NativeMigrator(ProcessLocal<Migrator>);
 
 #[pymethods]
 impl NativeMigrator {
-    /// Gives what [`step_to_py`] makes.
+    /// Returns what [`step_to_py`] makes.
     fn next(&self, py: Python<'_>) -> PyResult<Operation> {
         let (_call, migrator) = self.0.begin(py)?;
         self.0.run(py, async move { migrator.next().await.map(Success::Step) })
@@ -55,7 +55,7 @@ impl NativeMigrator {
         self.0.run(py, async move { Ok(Success::Again(migrator.again().await)) })
     }
 
-    /// Goes on where nobody waits for it.
+    /// Continues even if the caller stops waiting.
     fn close(&self, py: Python<'_>) -> PyResult<Operation> {
         let (_call, migrator) = self.0.begin(py)?;
         let work = async move {

@@ -56,7 +56,7 @@ impl Handle {
         lock(&self.node).clone().ok_or_else(Failure::closed)
     }
 
-    /// Closes, or waits until that has ended where it has begun already; none where it has ended.
+    /// Starts closing, or joins a close in progress. `None` if the node has already closed.
     fn closing(&self) -> Option<impl Future<Output = Outcome> + Send + use<>> {
         let _closed = lock(&self.node).take();
         let (process, key) = (self.process, self.key);
@@ -72,7 +72,7 @@ impl Handle {
 impl Drop for Handle {
     fn drop(&mut self) {
         if self.process.forked() {
-            // Copies of another process's threads and files: freeing them could wait for ever.
+            // Copies of another process's threads and files: freeing them could wait forever.
             let _ = ManuallyDrop::new(
                 self.node.get_mut().unwrap_or_else(PoisonError::into_inner).take(),
             );
@@ -91,7 +91,7 @@ pub(crate) fn open(py: Python<'_>, options: Any<'_, '_>) -> PyResult<Operation> 
     let _call = Call::begin(process).map_err(|f| f.into_py(py))?;
     let config = generated::config(options)?;
     config.validate().map_err(|e| to_py(py, e))?;
-    // Given up, it lets go of directory and port.
+    // If cancelled, this releases the directory and the port.
     Operation::start_abandonable(process, async move {
         let node = Node::open(config).await?;
         Ok(Success::Opened(Handle::new(process, node)))
@@ -139,7 +139,7 @@ pub(crate) fn detached<T: Send>(
     }
 }
 
-/// The native part of a node.
+/// The native side of a node.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
 pub(crate) struct NativeNode {
     handle: Handle,
@@ -165,7 +165,7 @@ impl NativeNode {
             .map_err(|f| f.into_py(py))
     }
 
-    /// Starts what ends when nobody waits for it any more.
+    /// Starts a read, which stops if it is cancelled.
     fn start_read<F>(
         &self,
         py: Python<'_>,
@@ -264,8 +264,7 @@ impl NativeNode {
         })
     }
 
-    /// Like `query`, but answered on the calling thread where nothing has to be waited for, and
-    /// waited for otherwise.
+    /// A blocking `query`. It runs on the calling thread if it needs no waiting.
     fn query_wait(
         &self,
         py: Python<'_>,
@@ -424,7 +423,7 @@ impl NativeNode {
         Ok(self.start(py, work)?.ending_with(move || cancel.cancel()))
     }
 
-    /// What begins transactions, again after conflicts.
+    /// Creates the retry state of a transaction.
     #[expect(clippy::too_many_arguments, reason = "one for each option, named by the Python front")]
     fn attempts(
         &self,

@@ -1,6 +1,5 @@
-//! [`Operation`]: one call on the core, running on the runtime, to be waited for by a thread or
-//! delivered to an event loop. Whoever stops waiting leaves it running to its end, unless it only
-//! reads, or opens a node: then it ends.
+//! [`Operation`]: one call on the core, which a thread waits for or an event loop receives.
+//! Cancellation stops reads and `open`; other operations run to completion.
 
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -27,10 +26,10 @@ use crate::rows::{Result as PyExecuteResult, Rows as PyRows};
 use crate::stream::NativeStream;
 use crate::transaction::TransactionResult;
 
-/// How long a waiting thread lets a signal (Ctrl-C) wait.
+/// How often a waiting thread checks for signals (Ctrl-C).
 const SIGNAL_SLICE: Duration = Duration::from_millis(100);
 
-/// What an operation gave, before it becomes Python objects.
+/// An operation's result before conversion to Python.
 pub(crate) enum Success {
     Done,
     Opened(Handle),
@@ -43,10 +42,10 @@ pub(crate) enum Success {
     Hash(ContentHash),
     Stream(Box<quorumlite::RowStream>),
     Next(Option<quorumlite::Rows>),
-    Tried(quorumlite::TransactionResult),
-    TriedBatch(Vec<quorumlite::TransactionResult>),
+    Statement(quorumlite::TransactionResult),
+    Statements(Vec<quorumlite::TransactionResult>),
     Queued(quorumlite::QueuedWrite),
-    /// A place in the log, or a savepoint's number.
+    /// A log index or a savepoint number.
     Index(u64),
     Again(bool),
     Locked(quorumlite::Lock),
@@ -75,8 +74,8 @@ impl Success {
                 }
                 list.into_any().unbind()
             }
-            Success::Tried(r) => Py::new(py, TransactionResult::new(r))?.into_any(),
-            Success::TriedBatch(results) => {
+            Success::Statement(r) => Py::new(py, TransactionResult::new(r))?.into_any(),
+            Success::Statements(results) => {
                 let list = PyList::empty(py);
                 for r in results {
                     list.append(Py::new(py, TransactionResult::new(r))?)?;
@@ -126,7 +125,7 @@ struct Slot {
     process: &'static Process,
     state: Mutex<State>,
     ended: Condvar,
-    /// Tells a thread that waits for more than this.
+    /// Wakes a thread that also waits for callbacks.
     tell: Mutex<Option<Box<dyn FnOnce() + Send>>>,
 }
 
@@ -160,7 +159,7 @@ impl Slot {
         }
     }
 
-    /// Waits until there is an outcome, or for so long; whether there is one.
+    /// Waits up to the given time, and returns whether there is an outcome.
     fn wait(&self, most: Duration) -> bool {
         let mut state = lock(&self.state);
         if matches!(*state, State::Running) {
@@ -170,7 +169,7 @@ impl Slot {
         !matches!(*state, State::Running)
     }
 
-    /// The outcome, if there is one yet; an error where it was taken already.
+    /// The outcome, if there is one yet; an error if it was taken already.
     fn take(&self) -> Result<Option<Outcome>, ()> {
         let mut state = lock(&self.state);
         match std::mem::replace(&mut *state, State::Taken) {
@@ -210,7 +209,7 @@ impl Drop for Completer {
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
 pub(crate) struct Operation {
     slot: Arc<Slot>,
-    /// Ends it before its time; none where it goes on to its end.
+    /// Cancels the operation; `None` if it always runs to completion.
     end: Option<Box<dyn Fn() + Send + Sync>>,
 }
 
@@ -223,7 +222,7 @@ impl Operation {
         Self::spawn(process, work).map(|(operation, _)| operation)
     }
 
-    /// The same, but `work` is dropped when nobody waits for it any more.
+    /// Like [`Operation::start`], but cancellation drops `work`.
     pub(crate) fn start_abandonable<F>(process: &'static Process, work: F) -> Result<Self, Failure>
     where
         F: Future<Output = Outcome> + Send + 'static,
@@ -232,8 +231,8 @@ impl Operation {
         Ok(operation.ending_with(move || task.abort()))
     }
 
-    /// As [`Operation::start_abandonable`], but `work` begins on the calling thread, and is handed to the runtime only once it has to
-    /// wait: what the core answers at once wakes nobody.
+    /// Like [`Operation::start_abandonable`], but polls `work` on the calling thread first, so an
+    /// immediate result wakes no other thread.
     pub(crate) fn start_here<F>(py: Python<'_>, call: &Call, work: F) -> PyResult<Self>
     where
         F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
@@ -269,7 +268,7 @@ impl Operation {
         Ok((Operation { slot, end: None }, task.abort_handle()))
     }
 
-    /// Has `end` called when nobody waits for it any more.
+    /// Sets the function that cancellation calls.
     pub(crate) fn ending_with(self, end: impl Fn() + Send + Sync + 'static) -> Self {
         Operation { end: Some(Box::new(end)), ..self }
     }
@@ -328,7 +327,7 @@ impl Operation {
         self.slot.process.forked() || !matches!(*lock(&self.slot.state), State::Running)
     }
 
-    /// Ends what only reads, or opens a node. Anything else goes on.
+    /// Stops a read or `open`. Other operations continue.
     fn cancel(&self) {
         if !self.slot.process.forked()
             && let Some(end) = &self.end

@@ -1,5 +1,5 @@
-//! [`Process`]: what the binding owns once per process: the runtime, the open nodes, the way back
-//! to event loops; and how all of it ends at exit or is left alone after a fork.
+//! [`Process`]: per-process state (the runtime, open nodes and result delivery), and its handling
+//! at exit and after a fork.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -36,9 +36,9 @@ pub(crate) struct Process {
     stopping: AtomicBool,
     /// Which threads are inside of native code.
     pub(crate) calls: Calls,
-    /// The way back to event loops.
+    /// Delivers results to event loops.
     pub(crate) delivery: Delivery,
-    // A child's threads, locks and nodes are copies that nobody serves: it gets a state of its own.
+    // A forked child cannot use the parent's threads, locks or nodes, so it gets its own state.
     child: OnceLock<Box<Process>>,
 }
 

@@ -8,16 +8,16 @@ use quorumlite::{Node, QueuedWrite, Statement, WriteOptions};
 use crate::errors::Failure;
 use crate::operation::{Operation, Success};
 use crate::process::Process;
-use crate::transaction::Own;
+use crate::transaction::ProcessLocal;
 
-/// Takes a write into the queue of `node`. Where there is room the operation has ended already.
+/// Queues a write. If the queue has space, the returned operation is already complete.
 pub(crate) fn enqueue(
     process: &'static Process,
     node: &Node,
     statement: Statement,
     options: WriteOptions,
 ) -> Result<Operation, Failure> {
-    // It has its place from here on, whichever thread waits for it.
+    // This fixes the write's position in the queue.
     let mut taken = Box::pin(node.enqueue_with(statement, options));
     let runtime = process.runtime()?;
     let first = {
@@ -31,20 +31,20 @@ pub(crate) fn enqueue(
     }
 }
 
-/// The native part of a write that was enqueued.
+/// The native side of a write that was enqueued.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
-pub(crate) struct NativeQueuedWrite(Own<QueuedWrite>);
+pub(crate) struct NativeQueuedWrite(ProcessLocal<QueuedWrite>);
 
 impl NativeQueuedWrite {
     /// A write of this process.
     pub(crate) fn new(write: QueuedWrite) -> Self {
-        NativeQueuedWrite(Own::new(write))
+        NativeQueuedWrite(ProcessLocal::new(write))
     }
 }
 
 #[pymethods]
 impl NativeQueuedWrite {
-    /// Waits for its result. Who does not wait any more ends nothing else.
+    /// Waits for the result. Cancelling the wait does not cancel the write.
     fn wait(&self, py: Python<'_>) -> PyResult<Operation> {
         let (_call, write) = self.0.begin(py)?;
         let process = self.0.process;

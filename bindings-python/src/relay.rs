@@ -10,14 +10,14 @@ use quorumlite::driver::CallbackRelay;
 use crate::convert;
 use crate::operation::Operation;
 use crate::rows::tuple_of;
-use crate::transaction::Own;
+use crate::transaction::ProcessLocal;
 
 /// Callback index, method, group and arguments.
 type Invocation<'py> = (u32, &'static str, u32, Bound<'py, PyTuple>);
 
 /// Delivers callback invocations to the thread that waits for their statement.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
-pub(crate) struct Relay(pub(crate) Own<CallbackRelay>);
+pub(crate) struct Relay(pub(crate) ProcessLocal<CallbackRelay>);
 
 #[pymethods]
 impl Relay {

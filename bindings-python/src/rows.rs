@@ -1,5 +1,5 @@
-//! [`Rows`], [`Row`] and [`Result`]: answers. The values stay the core's until a row is looked at,
-//! so a large answer neither holds the GIL at once nor exists twice.
+//! [`Rows`], [`Row`] and [`Result`]. Values are converted only when accessed, so a large result
+//! neither holds the GIL for long nor exists twice in memory.
 
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
@@ -20,11 +20,11 @@ use crate::process::Process;
 /// Above this many columns a name is looked up in a map instead of one by one.
 const FEW_COLUMNS: usize = 16;
 
-/// So many rows does a `repr` show, and so much of each.
+/// The number of rows that `repr` shows, and the length of each.
 const SHOWN_ROWS: usize = 5;
 const SHOWN_CHARACTERS: usize = 200;
 
-/// The columns of an answer, shared by all of its rows.
+/// The columns of a result, shared by all of its rows.
 struct Columns {
     names: Arc<[String]>,
     positions: OnceLock<HashMap<String, usize>>,
@@ -81,7 +81,7 @@ pub(crate) fn tuple_of<'py>(py: Python<'py>, values: &[Value]) -> PyResult<Bound
 }
 
 /// A Python index (an `int` or what has `__index__`) as a position, counting negative ones from
-/// the end; none where it is out of range. `Err` where it is no index at all.
+/// the end; none if it is out of range. `Err` where it is no index at all.
 fn position(index: &Bound<'_, PyAny>, len: usize) -> PyResult<Option<usize>> {
     let i = match index.extract::<isize>() {
         Ok(i) => i,
@@ -92,7 +92,7 @@ fn position(index: &Bound<'_, PyAny>, len: usize) -> PyResult<Option<usize>> {
     Ok(usize::try_from(i).ok().filter(|i| *i < len))
 }
 
-/// Begins to compare with objects of others, which may do it in Python code.
+/// Begins a comparison, which may run Python code.
 fn comparing(py: Python<'_>) -> PyResult<Call> {
     Call::begin(Process::current()).map_err(|f| f.into_py(py))
 }
@@ -143,7 +143,7 @@ impl Rows {
         self.columns.tuple(py)
     }
 
-    /// The type of each column as CREATE TABLE has it; None for an expression, and where it is not known.
+    /// The type of each column as written in CREATE TABLE; None for an expression, and where it is not known.
     #[getter]
     fn declared_types<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyTuple>> {
         let types: Vec<_> = self.rows.declared_types().collect();
@@ -237,7 +237,7 @@ impl Rows {
         py: Python<'py>,
         requested_schema: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyCapsule>> {
-        // A wish, which need not be granted.
+        // The protocol allows ignoring the requested schema.
         let _ = requested_schema;
         let stream = py.detach(|| arrow::stream(&self.rows)).map_err(PyValueError::new_err)?;
         PyCapsule::new_with_value(py, stream, c"arrow_array_stream")
@@ -307,7 +307,7 @@ impl Rows {
     }
 }
 
-/// Goes through the rows of an answer.
+/// An iterator over rows.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
 pub(crate) struct RowsIterator {
     rows: Arc<quorumlite::Rows>,
@@ -346,7 +346,8 @@ impl Row {
         self.columns.tuple(py)
     }
 
-    /// A column whose name is that of no method. Response models of FastAPI and others of pydantic take rows so.
+    /// Returns a column as an attribute, unless a method has its name. pydantic and FastAPI read
+    /// rows this way.
     fn __getattr__<'py>(&self, py: Python<'py>, name: &str) -> PyResult<Bound<'py, PyAny>> {
         match self.columns.position(name) {
             Some(i) => self.values.bind(py).get_item(i),
@@ -485,7 +486,7 @@ impl Row {
     }
 }
 
-/// What one write did.
+/// The result of a write.
 #[pyclass(frozen, module = "quorumlite")]
 pub(crate) struct Result {
     rows_affected: u64,
@@ -514,7 +515,7 @@ impl Result {
         self.rows_affected
     }
 
-    /// The rowid of the last row that this statement inserted; 0 where it inserted none.
+    /// The rowid of the last row that this statement inserted; 0 if it inserted none.
     #[getter]
     fn last_insert_rowid(&self) -> i64 {
         self.last_insert_rowid
@@ -556,7 +557,7 @@ impl Result {
     }
 }
 
-/// What pickle keeps of an answer: the function that makes it again, and its arguments.
+/// What pickle keeps of a result: the function that makes it again, and its arguments.
 fn reduced<'py>(
     py: Python<'py>,
     make: &str,

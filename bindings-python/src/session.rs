@@ -17,15 +17,15 @@ use crate::node::detached;
 use crate::operation::{Operation, Success};
 use crate::relay::Relay;
 use crate::signals;
-use crate::transaction::Own;
+use crate::transaction::ProcessLocal;
 use crate::tuples::Tuples;
 
 type Any<'a, 'py> = &'a Bound<'py, PyAny>;
 
-/// The native part of a session. Dropped, it rolls back.
+/// The native side of a session. When dropped, it rolls back.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
 pub(crate) struct NativeSession {
-    own: Own<Session>,
+    own: ProcessLocal<Session>,
     /// The key of its node.
     node: u64,
     /// How often reads on calling threads were interrupted.
@@ -35,7 +35,7 @@ pub(crate) struct NativeSession {
 impl NativeSession {
     /// A session of this process, on the node `node`.
     pub(crate) fn new(session: Session, node: u64) -> Self {
-        NativeSession { own: Own::new(session), node, interrupts: Arc::default() }
+        NativeSession { own: ProcessLocal::new(session), node, interrupts: Arc::default() }
     }
 
     fn query_now(
@@ -70,12 +70,11 @@ impl NativeSession {
         let (_call, session) = self.own.begin(py)?;
         let statement = convert::statement(sql, params)?;
         self.own.run(py, async move {
-            session.execute(statement.sql, statement.params).await.map(Success::Tried)
+            session.execute(statement.sql, statement.params).await.map(Success::Statement)
         })
     }
 
-    /// Like `execute`, but a read for which nothing has to be waited for is carried out on the calling thread, and has
-    /// ended when this returns.
+    /// Like `execute`, but a read that needs no waiting completes on the calling thread.
     fn execute_here(
         &self,
         py: Python<'_>,
@@ -85,14 +84,14 @@ impl NativeSession {
         let (call, session) = self.own.begin(py)?;
         let statement = convert::statement(sql, params)?;
         if let Some(result) = self.query_now(py, &call, &session, &statement)? {
-            return Ok(Operation::ended(call.process(), Ok(Success::Tried(result))));
+            return Ok(Operation::ended(call.process(), Ok(Success::Statement(result))));
         }
         Operation::start_here(py, &call, async move {
-            session.execute(statement.sql, statement.params).await.map(Success::Tried)
+            session.execute(statement.sql, statement.params).await.map(Success::Statement)
         })
     }
 
-    /// The rows of such a read, where its parameters are plain ones, by their places. None: ask `execute_here`.
+    /// The fast path for such a read with plain positional parameters. On None, use `execute_here`.
     fn read_plain(
         &self,
         py: Python<'_>,
@@ -105,7 +104,7 @@ impl NativeSession {
         Ok(result.map(|result| Tuples::new(Arc::new(result))))
     }
 
-    /// Puts these in the place of all callbacks; their calls come through what is returned.
+    /// Replaces all callbacks, and returns the relay that delivers their calls.
     fn set_callbacks(
         &self,
         py: Python<'_>,
@@ -114,7 +113,7 @@ impl NativeSession {
         let (_call, session) = self.own.begin(py)?;
         let (relay, callbacks) = CallbackRelay::new(definitions).map_err(|e| to_py(py, e))?;
         session.set_callbacks(callbacks);
-        Ok(Relay(Own::new(relay)))
+        Ok(Relay(ProcessLocal::new(relay)))
     }
 
     /// Ends what `execute_here` reads on other threads.
@@ -127,7 +126,7 @@ impl NativeSession {
         let statements = convert::statements(statements)?;
         self.own.run(
             py,
-            async move { session.execute_batch(statements).await.map(Success::TriedBatch) },
+            async move { session.execute_batch(statements).await.map(Success::Statements) },
         )
     }
 
@@ -142,7 +141,7 @@ impl NativeSession {
         let statements = bulk::statements(sql, rows)?;
         self.own.run(
             py,
-            async move { session.execute_batch(statements).await.map(Success::TriedBatch) },
+            async move { session.execute_batch(statements).await.map(Success::Statements) },
         )
     }
 

@@ -1,4 +1,4 @@
-//! The handlers of signals, run in the middle of a read that SQLite carries out on the calling thread.
+//! Runs Python's signal handlers while SQLite executes a read on the calling thread.
 
 use std::cell::RefCell;
 use std::sync::{Arc, Mutex};
@@ -14,8 +14,8 @@ thread_local! {
     static READING: RefCell<Vec<u64>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Cancels a read of the node `key` on the calling thread where a signal's handler raises something, which
-/// it leaves in `raised`, and where `goes_on` says no.
+/// Cancels this thread's read of the node `key` if `goes_on` returns false, or if a signal handler
+/// raises. The exception is stored in `raised`.
 pub(crate) fn asking(
     process: &'static Process,
     key: u64,
@@ -52,7 +52,7 @@ fn check(py: Python<'_>, key: u64) -> PyResult<()> {
 }
 
 /// Whether the caller is such a handler, on top of a read of the node `key`. Closing that node waits for its
-/// reads, but this one goes on only when the handler has returned.
+/// reads, but this one continues only when the handler has returned.
 pub(crate) fn handled_in_read_of(key: u64) -> bool {
     READING.with_borrow(|nodes| nodes.contains(&key))
 }

@@ -12,7 +12,7 @@ use crate::errors::Failure;
 use crate::operation::{Operation, Success};
 use crate::process::Process;
 
-/// The native part of a stream of rows. Dropped, it ends the read.
+/// The native side of a stream of rows. When dropped, it ends the read.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
 pub(crate) struct NativeStream {
     process: &'static Process,
@@ -37,7 +37,7 @@ impl NativeStream {
 impl Drop for NativeStream {
     fn drop(&mut self) {
         if self.process.forked() {
-            // As with a node: what belongs to threads of another process is left alone.
+            // After a fork, leak it: it belongs to the parent's threads.
             let _ = ManuallyDrop::new(self.rows.take());
         }
     }
@@ -55,7 +55,7 @@ impl NativeStream {
     fn next_rows(&self, py: Python<'_>, most: usize) -> PyResult<Operation> {
         let _call = Call::begin(self.process).map_err(|f| f.into_py(py))?;
         let rows = self.rows(py)?.clone();
-        // Who stops waiting gives the stream up: nobody could have the rows that were on the way.
+        // Cancellation closes the stream, because the rows in flight are lost.
         let abandoned = rows.clone();
         let work =
             async move { rows.next_rows(most).await.map(Success::Next).map_err(Failure::from) };
@@ -63,7 +63,7 @@ impl NativeStream {
         Ok(operation.ending_with(move || abandoned.close()))
     }
 
-    /// Ends the read. Closing again is harmless, also in a child of the process.
+    /// Ends the read. Further calls do nothing, also in a child of the process.
     fn close(&self) {
         if !self.process.forked()
             && let Some(rows) = &self.rows

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 use pyo3::prelude::*;
 
-/// Runs the tool with these arguments, and gives its exit status.
+/// Runs the tool with these arguments, and returns its exit status.
 #[pyfunction]
 pub(crate) fn run_tool(py: Python<'_>, arguments: Vec<OsString>) -> i32 {
     py.detach(|| quorumlite_cli::main(arguments))

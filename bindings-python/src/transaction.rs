@@ -18,16 +18,16 @@ use crate::tuples::Tuples;
 
 type Any<'a, 'py> = &'a Bound<'py, PyAny>;
 
-/// Something of the core's that a child of the process leaves alone: it belongs to threads that are not there.
-pub(crate) struct Own<T> {
+/// A core object that a forked child must not use or drop: its threads exist only in the parent.
+pub(crate) struct ProcessLocal<T> {
     pub(crate) process: &'static Process,
     /// None only while it is dropped.
     value: Option<Arc<T>>,
 }
 
-impl<T> Own<T> {
+impl<T> ProcessLocal<T> {
     pub(crate) fn new(value: T) -> Self {
-        Own { process: Process::current(), value: Some(Arc::new(value)) }
+        ProcessLocal { process: Process::current(), value: Some(Arc::new(value)) }
     }
 
     /// Begins a call.
@@ -37,7 +37,7 @@ impl<T> Own<T> {
         Ok((call, value))
     }
 
-    /// Starts a statement. Who does not wait for its end gives the transaction up that it belongs to.
+    /// Starts a statement. Cancelling it abandons its transaction.
     pub(crate) fn run<F>(&self, py: Python<'_>, work: F) -> PyResult<Operation>
     where
         F: Future<Output = quorumlite::Result<Success>> + Send + 'static,
@@ -51,7 +51,7 @@ impl<T> Own<T> {
     }
 }
 
-impl<T> Drop for Own<T> {
+impl<T> Drop for ProcessLocal<T> {
     fn drop(&mut self) {
         if self.process.forked() {
             let _ = ManuallyDrop::new(self.value.take());
@@ -59,14 +59,14 @@ impl<T> Drop for Own<T> {
     }
 }
 
-/// The native part of a transaction. Dropped, it is rolled back.
+/// The native side of a transaction. When dropped, it is rolled back.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
-pub(crate) struct NativeTransaction(Own<Transaction>);
+pub(crate) struct NativeTransaction(ProcessLocal<Transaction>);
 
 impl NativeTransaction {
     /// A transaction of this process.
     pub(crate) fn new(transaction: Transaction) -> Self {
-        NativeTransaction(Own::new(transaction))
+        NativeTransaction(ProcessLocal::new(transaction))
     }
 }
 
@@ -104,17 +104,17 @@ impl NativeTransaction {
         let (call, tx) = self.0.begin(py)?;
         let statement = convert::statement(sql, params)?;
         Operation::start_here(py, &call, async move {
-            tx.execute(statement.sql, statement.params).await.map(Success::Tried)
+            tx.execute(statement.sql, statement.params).await.map(Success::Statement)
         })
     }
 
     fn execute_batch(&self, py: Python<'_>, statements: Any<'_, '_>) -> PyResult<Operation> {
         let (_call, tx) = self.0.begin(py)?;
         let statements = convert::statements(statements)?;
-        self.0.run(py, async move { tx.execute_batch(statements).await.map(Success::TriedBatch) })
+        self.0.run(py, async move { tx.execute_batch(statements).await.map(Success::Statements) })
     }
 
-    /// Gives the number for `end_savepoint`.
+    /// Returns the number for `end_savepoint`.
     fn begin_savepoint(&self, py: Python<'_>) -> PyResult<Operation> {
         let (_call, tx) = self.0.begin(py)?;
         self.0.run(py, async move { tx.begin_savepoint().await.map(Success::Index) })
@@ -147,14 +147,14 @@ impl NativeTransaction {
     }
 }
 
-/// The native part of what runs a transaction again.
+/// Tracks the retries of a transaction.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
-pub(crate) struct NativeAttempts(Own<Attempts>);
+pub(crate) struct NativeAttempts(ProcessLocal<Attempts>);
 
 impl NativeAttempts {
     /// Those of a node of this process.
     pub(crate) fn new(attempts: Attempts) -> Self {
-        NativeAttempts(Own::new(attempts))
+        NativeAttempts(ProcessLocal::new(attempts))
     }
 }
 
@@ -174,8 +174,8 @@ impl NativeAttempts {
     }
 }
 
-/// What one write of a transaction did. Numbers that are read before the commit have to be the same when the
-/// transaction commits; read after it, they are those that were committed.
+/// The result of a write in a transaction. Reading a counter before the commit can cause a
+/// conflict; after it, the counters hold the committed values.
 #[pyclass(frozen, module = "quorumlite")]
 pub(crate) struct TransactionResult(Arc<quorumlite::TransactionResult>);
 
@@ -194,13 +194,13 @@ impl TransactionResult {
         self.0.rows_affected()
     }
 
-    /// The rowid of the last row that this statement inserted; 0 where it inserted none.
+    /// The rowid of the last row that this statement inserted; 0 if it inserted none.
     #[getter]
     fn last_insert_rowid(&self) -> i64 {
         self.0.last_insert_rowid()
     }
 
-    /// Its rows for `dbapi2`; none where the statement has no columns.
+    /// Its rows for `dbapi2`; none if the statement has no columns.
     fn _tuples(&self) -> Option<Tuples> {
         (!self.0.rows().columns().is_empty()).then(|| Tuples::new(self.0.clone()))
     }

@@ -1,4 +1,4 @@
-//! [`Tuples`]: the rows of a session's answer as PEP 249 has them.
+//! [`Tuples`]: a session's result rows in the form of PEP 249.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,7 +10,7 @@ use quorumlite::TransactionResult;
 use crate::calls::converting;
 use crate::rows::tuple_of;
 
-/// Goes through the rows of an answer, each a plain tuple.
+/// An iterator over rows as plain tuples.
 #[pyclass(frozen, module = "quorumlite._quorumlite")]
 pub(crate) struct Tuples {
     result: Arc<TransactionResult>,

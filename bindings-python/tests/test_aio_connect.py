@@ -94,7 +94,7 @@ def test_a_request_is_a_coroutine(tmp_path: Path) -> None:
     asyncio.run(main())
 
 
-def test_async_for_fetches_in_pieces(tmp_path: Path) -> None:
+def test_async_for_fetches_in_chunks(tmp_path: Path) -> None:
     async def main() -> None:
         async with aio.connect(tmp_path / "n", iter_chunk_size=2) as db:
             cursor = await db.execute("VALUES (1), (2), (3), (4), (5)")
@@ -154,7 +154,7 @@ def test_cancelling_leaves_a_transaction_as_it_was(tmp_path: Path) -> None:
     asyncio.run(main())
 
 
-def test_who_is_cancelled_while_it_opens_leaves_nothing_open(tmp_path: Path) -> None:
+def test_a_cancelled_connect_leaves_nothing_open(tmp_path: Path) -> None:
     opened: list[dbapi2.Connection] = []
     begun, go_on = threading.Event(), threading.Event()
 

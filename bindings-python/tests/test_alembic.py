@@ -155,7 +155,7 @@ def test_after_an_error_nothing_is_migrated(connect: Callable[[], Any]) -> None:
         assert connection.exec_driver_sql("PRAGMA foreign_keys").scalar() == 1
 
 
-def test_of_two_who_migrate_at_once_one_does(connect: Callable[[], Any]) -> None:
+def test_concurrent_runs_migrate_once(connect: Callable[[], Any]) -> None:
     def add(operations: Operations) -> None:
         operations.execute("UPDATE person SET name = name || '!'")
 

@@ -87,7 +87,7 @@ def test_they_run_on_the_thread_that_asks(db: dbapi2.Connection) -> None:
     assert db.execute("SELECT thread()").fetchone() == (threading.get_ident(),)
 
 
-def test_nobody_else_has_them(db: dbapi2.Connection, node: quorumlite.Node) -> None:
+def test_callbacks_are_per_connection(db: dbapi2.Connection, node: quorumlite.Node) -> None:
     for sql in ("SELECT * FROM doubled", "SELECT 'a' < 'b' COLLATE shorter"):
         db.execute(sql)
         with pytest.raises(quorumlite.ProgrammingError, match="no such"):
@@ -259,7 +259,7 @@ def test_executemany_is_interrupted_too(db: dbapi2.Connection) -> None:
     assert db.execute("SELECT * FROM other").fetchall() == []
 
 
-def test_callbacks_leave_room_for_the_reads_that_they_wait_for(node: quorumlite.Node) -> None:
+def test_callbacks_leave_permits_for_their_own_reads(node: quorumlite.Node) -> None:
     def look_up() -> int:
         time.sleep(0.05)  # the others come meanwhile
         return len(node.query("SELECT 1", timeout=5))

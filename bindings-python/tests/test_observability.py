@@ -25,7 +25,7 @@ def test_status_says_what_waits_and_what_runs(node: quorumlite.Node) -> None:
     assert (member.round_trip_us, member.clock_offset_us, member.snapshot) == (None, None, None)
 
 
-def test_figures_for_prometheus(node: quorumlite.Node) -> None:
+def test_prometheus_metrics(node: quorumlite.Node) -> None:
     node.query("SELECT * FROM t")
     text = node.metrics_text()
     assert f'quorumlite_writes_total{{node="{node.status().node_id}"}} 1\n' in text
@@ -53,9 +53,7 @@ def test_events_end_with_their_node(node: quorumlite.Node) -> None:
         node.events()
 
 
-def test_who_stops_waiting_for_an_event_loses_none(
-    tmp_path: Path, free_port: Callable[[], int]
-) -> None:
+def test_a_cancelled_wait_loses_no_event(tmp_path: Path, free_port: Callable[[], int]) -> None:
     async def main() -> None:
         first, second = (f"127.0.0.1:{free_port()}" for _ in range(2))
         async with await aio.open(tmp_path / "a", node_id="a", listen=first, secret="s") as a:

@@ -93,7 +93,7 @@ def test_status_and_members(node: quorumlite.Node) -> None:
         status.term = 5  # type: ignore[misc]
 
 
-def test_status_says_who_was_turned_away(tmp_path: Path, free_port: Callable[[], int]) -> None:
+def test_status_reports_refused_peers(tmp_path: Path, free_port: Callable[[], int]) -> None:
     address = f"127.0.0.1:{free_port()}"
     with quorumlite.open(tmp_path / "a", node_id="a", listen=address, secret="right") as a:
         with pytest.raises(quorumlite.ForbiddenError, match="secret") as refused:

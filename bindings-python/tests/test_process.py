@@ -137,7 +137,7 @@ def test_nobody_waits_for_a_node_whose_descriptors_were_closed(run_python: RunPy
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="asks /proc")
-def test_a_statement_without_room_for_its_stack_fails_alone(run_python: RunPython) -> None:
+def test_a_statement_without_stack_space_fails_alone(run_python: RunPython) -> None:
     said = check(
         run_python(
             """

@@ -257,7 +257,7 @@ def test_a_signal_may_use_and_close_the_session_in_the_middle_of_its_read() -> N
     assert e.value.code in ("CANCELLED", "CLOSED")
 
 
-def test_reads_that_are_cancelled_give_their_places_up(tmp_path: Path) -> None:
+def test_cancelled_reads_release_their_permits(tmp_path: Path) -> None:
     async def main() -> None:
         async with await aio.open(tmp_path / "n") as node:
             for _ in range(3):

@@ -63,7 +63,7 @@ def test_a_users_program(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_mistakes_are_seen(tmp_path: Path) -> None:
+def test_type_errors_are_reported(tmp_path: Path) -> None:
     (tmp_path / "user.py").write_text(
         textwrap.dedent(
             """

@@ -6,8 +6,8 @@ import type { QuorumliteError } from "../errors.js";
 export type ResultCode = readonly [name: string, number: number];
 
 /**
- * What may be tried again, a conflict too, is `SQLITE_BUSY`: that is what programs try again. So a write that may have
- * been applied is not, and neither is what is too large.
+ * Retryable errors, including conflicts, map to `SQLITE_BUSY`, which programs retry. A write that
+ * may have been applied, or is too large, must not.
  */
 export function resultCode(error: QuorumliteError): ResultCode {
   if (error.sqliteCode !== null && error.code.startsWith("SQLITE_")) {

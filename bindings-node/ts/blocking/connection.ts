@@ -1,6 +1,6 @@
 /**
- * `Connection`: a session whose calls block. `compat/` and `sqlite/` give it the shapes of better-sqlite3 and
- * node:sqlite; nothing in this folder knows either of them.
+ * `Connection`: a blocking session. `compat/` and `sqlite/` build the APIs of better-sqlite3 and
+ * node:sqlite on it; this folder depends on neither.
  */
 
 import { statSync } from "node:fs";
@@ -17,39 +17,39 @@ import {
 import { type Node, nativeOf } from "../node.js";
 import type { StatementInfo } from "../types.js";
 import { Functions, type UserFunction } from "./functions.js";
-import { Ledger, type RunResult } from "./ledger.js";
-import { Places } from "./places.js";
+import { WriteCounters, type RunResult } from "./write-counters.js";
+import { QueryCache } from "./query-cache.js";
 
 /** Makes the error that the users of a driver expect. */
 export type Translate = (error: QuorumliteError) => Error;
 
 const SQLITE_CANTOPEN = 14;
 
-/** An error that SQLite would give, found without it. */
+/** An error in SQLite's form, raised by the driver itself. */
 export function sqliteError(code: string, sqliteCode: number, message: string): QuorumliteError {
   const rest = { retryable: false, leader: null };
   return new QuorumliteError({ kind: "Config", code, message, sqliteCode, ...rest });
 }
 
-/** There is no database where one has to be, or something else is. */
+/** The path is missing or is not a database. */
 export function cannotOpen(why: string): QuorumliteError {
   return sqliteError("SQLITE_CANTOPEN", SQLITE_CANTOPEN, `unable to open database file: ${why}`);
 }
 
-/** See the module's documentation. */
+/** A blocking session. */
 export class Connection {
   readonly node: NativeNode;
   readonly native: NativeConnection;
-  readonly places: Places;
+  readonly queries: QueryCache;
   readonly translate: Translate;
   isOpen = true;
-  /** Code of the application runs on behalf of a statement: nothing else may be started. */
+  /** True while a user-defined function runs; no other statement may start. */
   isBusy = false;
   readonly #ownsNode: boolean;
   readonly #functions = new Functions();
-  #ledger: Ledger | undefined;
+  #counters: WriteCounters | undefined;
 
-  /** On a node that is open, which stays so; or on one of its own in a directory, with the options of `open`. */
+  /** Borrows an open node, or opens and owns one in a directory, with the options of `open`. */
   constructor(source: string | Node, options: unknown, translate: Translate) {
     this.translate = translate;
     this.#ownsNode = typeof source === "string";
@@ -58,7 +58,7 @@ export class Connection {
     }
     this.node = typeof source === "string" ? this.#open(source, options) : nativeOf(source);
     this.native = this.unwrap(native.connect(this.node, { lossyText: true }));
-    this.places = new Places(this.native);
+    this.queries = new QueryCache(this.native);
   }
 
   #open(dir: string, options: unknown): NativeNode {
@@ -97,10 +97,10 @@ export class Connection {
     return this.unwrap(this.native.describe(sql));
   }
 
-  /** Carries out a statement, whose rows the native half holds then. */
+  /** Runs a statement. Its rows stay in the native connection. */
   execute(sql: string, names: string[] | null = null, values: Plain[] = [], writes = false): void {
     const step = this.native.start(sql, names, values, writes);
-    if (step === null && this.#ledger === undefined) return;
+    if (step === null && this.#counters === undefined) return;
     let failure: Failure | undefined;
     try {
       failure = this.#follow(step);
@@ -110,7 +110,7 @@ export class Connection {
     if (failure !== undefined) throw this.#error(failure);
   }
 
-  /** Answers the calls of functions until the statement ends. What one of them throws is what that ends with. */
+  /** Runs user-defined functions until the statement ends, then rethrows their first exception. */
   #follow(step: Step): Failure | undefined {
     let thrown: { error: unknown } | undefined;
     while (step?.call !== undefined) {
@@ -130,24 +130,24 @@ export class Connection {
   }
 
   #settle(): void {
-    if (this.#ledger === undefined || this.native.inTransaction()) return;
-    this.#ledger.settle();
-    this.#ledger = undefined;
+    if (this.#counters === undefined || this.native.inTransaction()) return;
+    this.#counters.settle();
+    this.#counters = undefined;
   }
 
-  /** The numbers of the statement that was just executed as one that writes. */
+  /** The counters of the write that just ran. */
   result(changes: Count, rowid: Count): RunResult {
-    const place = this.native.written() - 1;
+    const index = this.native.written() - 1;
     if (this.native.inTransaction()) {
-      return (this.#ledger ??= new Ledger(this.native)).result(place, changes, rowid);
+      return (this.#counters ??= new WriteCounters(this.native)).result(index, changes, rowid);
     }
     return {
-      changes: changes(this.native.changes(place)),
-      lastInsertRowid: rowid(this.native.rowid(place)),
+      changes: changes(this.native.changes(index)),
+      lastInsertRowid: rowid(this.native.rowid(index)),
     };
   }
 
-  /** Carries out one statement after the other, up to the first that fails. `before` is told of each. */
+  /** Runs statements in order until one fails, calling `before` with each. */
   script(text: string, before?: (sql: string) => void): void {
     for (const sql of native.splitScript(text)) {
       before?.(sql);
@@ -156,12 +156,12 @@ export class Connection {
     }
   }
 
-  /** Adds a function for reads, in the place of one with that name and number of arguments. */
+  /** Defines a function, replacing any with the same name and arity. */
   define(added: UserFunction): void {
     this.native.define(...this.#functions.add(added));
   }
 
-  /** Rolls back what is open. Closing again is harmless. */
+  /** Rolls back any open transaction. Further calls do nothing. */
   close(): void {
     if (!this.isOpen) return;
     this.isOpen = false;
@@ -171,5 +171,5 @@ export class Connection {
   }
 }
 
-/** Shows an integer as a driver does: `Number` or `BigInt`. */
+/** Converts an integer: `Number` or `BigInt`. */
 export type Count = (integer: number | bigint) => number | bigint;

@@ -1,4 +1,4 @@
-/** `Functions`: those that the application has defined on one connection, and the groups of rows that they work on. */
+/** `Functions`: a connection's user-defined functions and the state of its running aggregates. */
 
 import type { NativeCall, NativeDefinition, Plain } from "../native.js";
 import type { Value } from "../types.js";
@@ -11,11 +11,11 @@ interface Defined {
   /** Undefined: any number of arguments. */
   arity: number | undefined;
   deterministic: boolean;
-  /** Every argument that is an INTEGER comes as a BigInt; otherwise those that no number holds. */
+  /** Every INTEGER argument becomes a BigInt. Otherwise only unsafe integers do. */
   bigint: boolean;
-  /** From what comes to what the application is given. */
+  /** Converts an argument for the application. */
   shown(value: Value): unknown;
-  /** From what the application returns to what SQLite is given; throws where that is no value. */
+  /** Converts a result for SQLite; throws if it cannot be stored. */
   stored(value: unknown): Plain;
 }
 
@@ -29,15 +29,15 @@ export interface Fold {
 
 export type UserFunction = Defined & ({ call: Callable } | { fold: Fold });
 
-/** See the module's documentation. */
+/** The user-defined functions of one connection. */
 export class Functions {
   readonly #all: UserFunction[] = [];
   /** The state of each group of the running statement. */
   readonly #groups = new Map<number, unknown>();
-  /** Those that were asked for their value so far: SQLite finalizes them only to free them. */
+  /** Groups used as windows. SQLite finalizes them only to free them. */
   readonly #windows = new Set<number>();
 
-  /** Gives all that there are then. */
+  /** Adds a function and returns the definitions of all functions. */
   add(added: UserFunction): [definitions: NativeDefinition[], bigints: boolean[]] {
     const name = added.name.toLowerCase();
     const old = this.#all.findIndex(

@@ -1,4 +1,4 @@
-/** The database as a file of SQLite, or as the bytes of one. What an open transaction has written is not in it. */
+/** Copies the committed database to and from SQLite files and their bytes. */
 
 import { closeSync, mkdtempSync, openSync, readFileSync, readSync } from "node:fs";
 import { rmSync, statSync, writeFileSync } from "node:fs";
@@ -10,7 +10,7 @@ import { type Connection, sqliteError } from "./connection.js";
 
 const SQLITE_NOTADB = 26;
 const HEADER = Buffer.from("SQLite format 3\0");
-/** That of every node. */
+/** The page size of every node. */
 const PAGE_BYTES = 4096;
 
 function inTemporaryFile<T>(work: (path: string) => T): T {
@@ -29,7 +29,7 @@ export function serialize(connection: Connection): Bytes {
   });
 }
 
-/** Replaces the whole content. No bytes are an empty database, as in SQLite: meant for one that is new. */
+/** Replaces the contents of a new database. As in SQLite, an empty buffer is an empty database. */
 export function deserialize(connection: Connection, image: Uint8Array): void {
   if (image.length === 0) return;
   inTemporaryFile((path) => {
@@ -53,8 +53,8 @@ function isOtherFile(path: string): boolean {
 }
 
 /**
- * Writes the file, off the event loop, and gives the number of its pages. It is copied in one step, so `progress` is told
- * once, before it, of about how many these are. What that throws leaves everything as it was.
+ * Writes the file off the event loop and returns its page count. `progress` is called once
+ * beforehand with an estimate; if it throws, nothing is written.
  */
 export async function backup(
   connection: Connection,

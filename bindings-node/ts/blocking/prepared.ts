@@ -1,55 +1,55 @@
-/** `Prepared`: a statement of a connection. The compiled one is the core's; this knows its parameters and columns. */
+/** `Prepared`: a statement's parameters and columns. The core owns the compiled statement. */
 
 import { QuorumliteError } from "../errors.js";
 import { type AddRow, type NativeStream, type Plain, native } from "../native.js";
 import type { StatementInfo } from "../types.js";
 import type { Connection, Count } from "./connection.js";
-import type { Column, Form } from "./forms.js";
-import type { RunResult } from "./ledger.js";
-import type { Kept } from "./places.js";
+import type { Column, RowFormat } from "./row-format.js";
+import type { RunResult } from "./write-counters.js";
+import type { CachedQuery } from "./query-cache.js";
 import { literal, withParameters } from "./text.js";
 
 const ALL = 0xffff_ffff;
 /**
- * A node has places for 16 streams or more. With so many reads under way an iterator takes none: it might wait for one
- * that only this thread could give back, or only the collector.
+ * A node has at least 16 stream permits. With this many reads running, an iterator takes none: it
+ * could wait for a permit that only this thread or the garbage collector can release.
  */
-const CROWDED = 8;
+const MAX_RUNNING_READS = 8;
 
 /** A column as both drivers describe it; an expression has only a name. */
 export interface ColumnDefinition {
   name: string;
-  /** Its name in the table that it comes from. */
+  /** The column's name in its source table. */
   column: string | null;
   table: string | null;
   database: string | null;
-  /** As CREATE TABLE has it. */
+  /** The type as written in CREATE TABLE. */
   type: string | null;
 }
 
-/** Rows that come as they are asked for. */
+/** Rows that are fetched on demand. */
 export interface Cursor {
   /** The next one; undefined at the end. */
   next(): unknown;
   close(): void;
 }
 
-/** See the module's documentation. */
+/** A prepared statement. */
 export class Prepared {
   readonly info: Omit<StatementInfo, "columns"> & { returnsRows: boolean };
   /** Up to the end of its first statement. */
   readonly sql: string;
   readonly #connection: Connection;
-  /** What is sent. The core takes values by place or by name: where both are in one text, each gets its number. */
+  /** The SQL sent to the core. Mixed named and positional parameters are rewritten as `?N`. */
   readonly #text: string;
   readonly #names: string[] | null = null;
-  /** The names of the columns that the last rows had, as the native half compares them. */
+  /** The names of the columns that the last rows had, as the native addon compares them. */
   #expected: string;
   #columns: Column[];
-  #adder: { form: Form; add: AddRow } | undefined;
-  /** What is sent where only the first row is wanted. */
-  #first: Kept | undefined;
-  #whole: Kept | undefined;
+  #adder: { form: RowFormat; add: AddRow } | undefined;
+  /** The variant that reads only the first row. */
+  #first: CachedQuery | undefined;
+  #whole: CachedQuery | undefined;
 
   constructor(connection: Connection, source: string) {
     this.#connection = connection;
@@ -59,7 +59,7 @@ export class Prepared {
     this.#text = this.sql = source.slice(0, source.length - tail.length);
     const named = parameters.filter((name): name is string => name !== null && name[0] !== "?");
     if (named.length > 0 && named.length < parameters.length) {
-      this.#text = withParameters(this.sql, (place) => `?${place + 1} `);
+      this.#text = withParameters(this.sql, (index) => `?${index + 1} `);
     } else if (named.length > 0) {
       this.#names = named;
     }
@@ -68,7 +68,7 @@ export class Prepared {
     this.#columns = names.map((name, i) => [name, origins[i] as string]);
   }
 
-  /** By the schema as it is now. */
+  /** The columns according to the current schema. */
   columns(): ColumnDefinition[] {
     return this.#connection.describe(this.sql).columns.map((c) => ({
       name: c.name,
@@ -79,9 +79,9 @@ export class Prepared {
     }));
   }
 
-  /** The text with these values in it, for people. */
-  expanded(values: readonly Plain[], most?: number): string {
-    return withParameters(this.sql, (i) => literal(values[i] ?? null, most));
+  /** The SQL with these values as literals, for display. */
+  expanded(values: readonly Plain[], limit?: number): string {
+    return withParameters(this.sql, (i) => literal(values[i] ?? null, limit));
   }
 
   run(values: Plain[], changes: Count, rowid: Count): RunResult {
@@ -89,8 +89,8 @@ export class Prepared {
     return this.#connection.result(changes, rowid);
   }
 
-  /** The first row; undefined where there is none. */
-  first(values: Plain[], form: Form): unknown {
+  /** The first row; undefined if there is none. */
+  first(values: Plain[], form: RowFormat): unknown {
     this.#first ??= this.#kept(native.firstRowOnly(this.#text) ?? this.#text);
     const rows: unknown[] = [];
     const cursor = this.#read(this.#first, values, form, rows, 1);
@@ -102,7 +102,7 @@ export class Prepared {
     }
   }
 
-  all(values: Plain[], form: Form): unknown[] {
+  all(values: Plain[], form: RowFormat): unknown[] {
     const rows: unknown[] = [];
     const cursor = this.#read((this.#whole ??= this.#kept(this.#text)), values, form, rows, ALL);
     if (cursor === undefined) return rows;
@@ -115,28 +115,28 @@ export class Prepared {
   }
 
   /** In bounded memory, where the session streams; otherwise all rows are read now. */
-  cursor(values: Plain[], form: Form): Cursor {
+  cursor(values: Plain[], form: RowFormat): Cursor {
     const running = this.#connection.node.status().value?.runningReads ?? 0;
-    const stream = running < CROWDED ? this.#stream(values) : null;
+    const stream = running < MAX_RUNNING_READS ? this.#stream(values) : null;
     if (stream !== null) return this.#streamed(stream, form);
     const rows = this.all(values, form).values();
     return { next: () => rows.next().value, close() {} };
   }
 
-  /** Adds `most` of the rows; gives a cursor instead where they are too many for one result. */
+  /** Appends up to `limit` rows, or returns a cursor if the result is too large. */
   #read(
-    read: Kept,
+    read: CachedQuery,
     values: Plain[],
-    form: Form,
+    form: RowFormat,
     into: unknown[],
-    most: number,
+    limit: number,
   ): Cursor | undefined {
     const connection = this.#connection;
     const { readOnly } = this.info;
-    if (readOnly && connection.places.keep(read)) {
+    if (readOnly && connection.queries.keep(read)) {
       const given =
         values.length === 1 && typeof values[0] !== "object" ? (values[0] as Plain) : values;
-      if (connection.native.read(read.place, given, this.#add(form), into, most, form.bigint))
+      if (connection.native.read(read.slot, given, this.#add(form), into, limit, form.bigint))
         return undefined;
     }
     try {
@@ -148,7 +148,7 @@ export class Prepared {
       if (stream === null) throw e;
       return this.#streamed(stream, form);
     }
-    this.#take(form, into, most);
+    this.#take(form, into, limit);
     return undefined;
   }
 
@@ -156,7 +156,7 @@ export class Prepared {
     return this.#connection.unwrap(this.#connection.native.stream(this.#text, this.#names, values));
   }
 
-  #streamed(stream: NativeStream, form: Form): Cursor {
+  #streamed(stream: NativeStream, form: RowFormat): Cursor {
     const connection = this.#connection;
     let rows: unknown[] = [];
     let at = 0;
@@ -171,23 +171,23 @@ export class Prepared {
     return { next, close: () => stream.close() };
   }
 
-  #kept(text: string): Kept {
-    return { text, names: this.#names, expected: this.#expected, place: 0 };
+  #kept(text: string): CachedQuery {
+    return { text, names: this.#names, expected: this.#expected, slot: 0 };
   }
 
-  #add(form: Form): AddRow {
+  #add(form: RowFormat): AddRow {
     if (this.#adder?.form !== form) this.#adder = { form, add: form.adder(this.#columns) };
     return this.#adder.add;
   }
 
-  /** Adds `most` of the rows that the native half holds. */
-  #take(form: Form, into: unknown[], most: number): void {
+  /** Appends up to `limit` pending rows. */
+  #take(form: RowFormat, into: unknown[], limit: number): void {
     for (;;) {
       const taken = this.#connection.native.rows(
         this.#expected,
         this.#add(form),
         into,
-        most,
+        limit,
         form.bigint,
       );
       if (typeof taken === "number") return;

@@ -8,8 +8,8 @@ export function withParameters(sql: string, render: (index: number) => string): 
   return segments.map((part) => (typeof part === "number" ? render(part) : part)).join("");
 }
 
-/** A value as SQL, for people to read; of a text or BLOB `most` bytes. */
-export function literal(value: Plain, most = Infinity): string {
+/** A value as a SQL literal for display. TEXT and BLOB are cut after `limit` bytes. */
+export function literal(value: Plain, limit = Infinity): string {
   if (value === null || Number.isNaN(value)) return "NULL";
   if (typeof value === "bigint") return String(value);
   if (typeof value === "number") {
@@ -17,7 +17,7 @@ export function literal(value: Plain, most = Infinity): string {
     return String(value).replace(/^(-?\d+)(e|$)/, "$1.0$2");
   }
   const bytes = Buffer.from(value);
-  let end = Math.min(most, bytes.length);
+  let end = Math.min(limit, bytes.length);
   // Not within a character.
   while (typeof value === "string" && ((bytes[end] ?? 0) & 0xc0) === 0x80) end += 1;
   const shown =

@@ -1,4 +1,4 @@
-/** `Database`, in the shape of better-sqlite3's. */
+/** `Database`, compatible with better-sqlite3. */
 
 import { existsSync } from "node:fs";
 import { dirname } from "node:path";
@@ -52,13 +52,13 @@ function checkMain(o: Record<string, unknown>): void {
 }
 
 /**
- * A connection to a node, whose calls block: a read for microseconds, a write until a majority has it on disk. Several
- * on one directory, also in workers, share its node.
+ * A blocking connection to a node. A read takes microseconds; a write waits until a majority has it
+ * on disk. Connections to one directory share a node, also across workers.
  */
 export class Database {
   /** The directory as it was given; empty for a node that was open. */
   readonly name: string;
-  /** Whether it is gone when it is closed. */
+  /** Whether the database is in memory. */
   readonly memory: boolean;
   readonly readonly: boolean;
   readonly #state: State;
@@ -119,8 +119,8 @@ export class Database {
   }
 
   /**
-   * Makes a function that runs `work` in a transaction: committed when it returns, rolled back when it throws. `work` runs
-   * once; where others have changed what it read, the commit throws `SQLITE_BUSY`, and nothing of it is applied.
+   * Wraps `work` in a transaction that commits on return and rolls back on an exception. It is not
+   * retried: on a conflict the commit throws `SQLITE_BUSY` and nothing is applied.
    */
   transaction<F extends (...args: any[]) => unknown>(work: F): Transaction<F> {
     if (typeof work !== "function") {
@@ -130,7 +130,7 @@ export class Database {
     return transaction(this, this.#state, work) as Transaction<F>;
   }
 
-  /** Runs the statements of a text in turn, up to the first that fails. Without a BEGIN each is a write of its own. */
+  /** Runs a script's statements in order until one fails. Outside a transaction, each commits separately. */
   exec(sql: string): this {
     check.string(sql, "sql");
     this.#state.checkMayWrite();
@@ -152,7 +152,7 @@ export class Database {
     return prepare(this, this.#state, `EXPLAIN ${check.string(sql, "sql")}`, true).all();
   }
 
-  /** Defines a function for the reads of this connection. A name that SQL has keeps its meaning. */
+  /** Registers a user-defined function on this connection. Built-in functions cannot be overridden. */
   function(name: string, compute: (...values: any[]) => unknown): this;
   function(
     name: string,
@@ -174,19 +174,19 @@ export class Database {
     return this;
   }
 
-  /** Not there: throws. */
+  /** Not supported: throws. */
   table(_name: string, _definition: unknown): never {
     throw new TypeError(
       "Quorumlite has no virtual tables of the application: pass the rows as JSON, to json_each(?)",
     );
   }
 
-  /** Not there: throws. */
+  /** Not supported: throws. */
   loadExtension(_path: string): never {
     throw new TypeError("Quorumlite loads no extensions: every node has to compute the same");
   }
 
-  /** Writes what is committed into a plain SQLite file, while everything goes on. */
+  /** Writes an online backup of the committed data to a standard SQLite file. */
   async backup(destination: string, options?: BackupOptions): Promise<BackupMetadata> {
     const path = check.string(destination, "the destination").trim();
     if (isMemory(path)) throw new TypeError("the destination of a backup must be a file");
@@ -208,14 +208,14 @@ export class Database {
     return { totalPages, remainingPages: 0 };
   }
 
-  /** What is committed, as the bytes of a plain SQLite file. */
+  /** Returns the committed data as the bytes of a standard SQLite file. */
   serialize(options?: { attached?: string }): Bytes {
     checkMain(check.options(options, "serialize"));
     this.#checkAlone();
     return serialize(this.#state.connection);
   }
 
-  /** Integers come as `bigint` from the statements and functions that are made from now on. */
+  /** Integers are returned as `bigint` from the statements and functions that are made from now on. */
   defaultSafeIntegers(...on: [on?: boolean]): this {
     this.#state.safeIntegers = check.toggle(on);
     return this;
@@ -227,7 +227,7 @@ export class Database {
     return this;
   }
 
-  /** Rolls back what is open, and closes the node if this was its last handle. Closing again is harmless. */
+  /** Rolls back any open transaction, and closes the node if this was its last handle. Further calls do nothing. */
   close(): this {
     if (this.open) this.#checkAlone();
     this.#state.connection.close();

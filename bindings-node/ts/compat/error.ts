@@ -1,9 +1,9 @@
-/** `SqliteError`, and what else better-sqlite3 throws where a node says no. */
+/** `SqliteError` and the other errors of better-sqlite3. */
 
 import { resultCode } from "../blocking/codes.js";
 import type { QuorumliteError } from "../errors.js";
 
-/** What the database said no to. `cause` is the `QuorumliteError`, with the finer code and with `retryable`. */
+/** A database error. `cause` is the `QuorumliteError`, which has a more specific code and `retryable`. */
 export class SqliteError extends Error {
   /** The name of SQLite's extended result code, such as `SQLITE_CONSTRAINT_UNIQUE`. */
   code: string;
@@ -20,7 +20,7 @@ export class SqliteError extends Error {
   }
 }
 
-// These three in the words of better-sqlite3, which programs compare with.
+// These three match better-sqlite3's messages, because programs compare them.
 export const NOT_OPEN = "The database connection is not open";
 export const BUSY = "This database connection is busy executing a query";
 export const STATEMENT_BUSY = "This statement is busy executing a query";

@@ -1,10 +1,10 @@
-/** From the arguments of `database.function` and `database.aggregate` to a function of the connection. */
+/** Converts the arguments of `database.function` and `database.aggregate`. */
 
 import { describe } from "../arguments.js";
 import type { Callable, UserFunction } from "../blocking/functions.js";
 import { exact, flag, options, plain, rounded, string } from "./values.js";
 
-const MOST_ARGUMENTS = 100;
+const MAX_ARGUMENTS = 100;
 
 function callable(value: unknown, name: string): Callable {
   if (typeof value === "function") return value as Callable;
@@ -22,14 +22,14 @@ function arity(functions: (Callable | undefined)[], own: number): number {
     throw new TypeError("the length of the function must be a whole number");
   }
   const count = Math.max(own, ...lengths) - own;
-  if (count <= MOST_ARGUMENTS) return count;
-  throw new RangeError(`a function takes ${MOST_ARGUMENTS} arguments at most, not ${count}`);
+  if (count <= MAX_ARGUMENTS) return count;
+  throw new RangeError(`a function takes ${MAX_ARGUMENTS} arguments at most, not ${count}`);
 }
 
 function common(given: unknown, o: Record<string, unknown>, safeIntegers: boolean) {
   const name = string(given, "the name of a function");
   if (name === "") throw new TypeError("the name of a function must not be empty");
-  // It holds anyway: no trigger or index can call a function that only this connection has.
+  // The option is validated but has no effect.
   flag(o, "directOnly");
   const bigint = flag(o, "safeIntegers", safeIntegers);
   const what = `the result of ${name}()`;
@@ -54,7 +54,7 @@ export function scalar(name: unknown, rest: unknown[], safeIntegers: boolean): U
   };
 }
 
-/** A step that returns nothing has changed the state in its place. */
+/** A step that returns nothing has mutated the state. */
 function keeping(step: Callable): Callable {
   return (state: unknown, ...args: unknown[]) => {
     const next = step(state, ...args);

@@ -1,4 +1,4 @@
-// For `import`: the same constructor that `require` gives.
+// For `import`: the same constructor that `require` returns.
 import Database from "./index.js";
 
 export default Database;

@@ -1,10 +1,10 @@
-/** `State`: what a database and its statements share, and the calls that better-sqlite3 refuses at the wrong time. */
+/** `State`: shared by a database and its statements. It rejects calls whenever better-sqlite3 would. */
 
 import type { Connection } from "../blocking/connection.js";
 import { BUSY, NOT_OPEN } from "./error.js";
 import type { Mapped } from "./values.js";
 
-/** See the module's documentation. */
+/** The state of one database. */
 export class State {
   readonly connection: Connection;
   readonly mapped: Mapped;
@@ -37,7 +37,7 @@ export class State {
     if (!this.connection.isOpen) throw new TypeError(NOT_OPEN);
   }
 
-  /** Not from within a function that a statement has called. */
+  /** Throws inside a user-defined function. */
   checkNotBusy(): void {
     if (this.connection.isBusy) throw new TypeError(BUSY);
   }

@@ -1,15 +1,15 @@
-/** `Statement`, in the shape of better-sqlite3's. */
+/** `Statement`, compatible with better-sqlite3. */
 
-import type { Form } from "../blocking/forms.js";
+import type { RowFormat } from "../blocking/row-format.js";
 import { type ColumnDefinition, type Cursor, Prepared } from "../blocking/prepared.js";
 import { type Plain, native } from "../native.js";
 import type { Database } from "./database.js";
 import { STATEMENT_BUSY } from "./error.js";
 import type { State } from "./state.js";
 import type { RunResult } from "./types.js";
-import { FORMS, bound, copied, toggle } from "./values.js";
+import { FORMATS, bound, copied, toggle } from "./values.js";
 
-/** Of a text or a BLOB, so many bytes are shown. */
+/** The number of bytes of a TEXT or BLOB to display. */
 const SHOWN_BYTES = 32;
 
 /** SQLite counts these as writes. */
@@ -21,19 +21,19 @@ const MADE_BY_PREPARE = Symbol("made by prepare");
 /** Compiles one. `lax`: it may be asked for rows though it has no columns, and needs no parameters. */
 export let prepare: (database: Database, state: State, sql: string, lax?: boolean) => Statement;
 
-/** A statement that can be run any number of times; made by `database.prepare`. */
+/** A statement that can be run any number of times; created by `database.prepare`. */
 export class Statement<Parameters extends unknown[] = unknown[], Result = unknown> {
   readonly database: Database;
-  /** The text that it was made of. */
+  /** The original SQL. */
   readonly source: string;
-  /** Whether it gives rows. */
+  /** Whether it returns rows. */
   readonly reader: boolean;
-  /** Whether it leaves the database as it is. */
+  /** Whether the statement leaves the database unchanged. */
   readonly readonly: boolean;
   readonly #state: State;
   readonly #prepared: Prepared;
   #bound: Plain[] | undefined;
-  #mode: keyof typeof FORMS = "object";
+  #mode: keyof typeof FORMATS = "object";
   #safeIntegers: boolean;
   #isIterating = false;
 
@@ -68,8 +68,8 @@ export class Statement<Parameters extends unknown[] = unknown[], Result = unknow
   }
 
   /**
-   * Runs it, and tells what it did. Within a transaction, a number that is read before the commit has to be the same at the
-   * commit: who reads `lastInsertRowid` there conflicts with others who insert into that table.
+   * Runs the statement and returns its counters. Reading `lastInsertRowid` before COMMIT conflicts
+   * with concurrent inserts into the same table.
    */
   run(...params: Parameters): RunResult {
     const values = this.#values(params);
@@ -93,7 +93,7 @@ export class Statement<Parameters extends unknown[] = unknown[], Result = unknow
     return this.#prepared.all(values, this.#form()) as Result[];
   }
 
-  /** The rows one by one, all of one state. Until the last one, or `return()`, the database takes no writes. */
+  /** Iterates over one snapshot. The connection refuses writes until the last row or `return()`. */
   iterate(...params: Parameters): IterableIterator<Result> {
     this.#checkReader("iterate");
     const values = copied(this.#values(params));
@@ -134,7 +134,7 @@ export class Statement<Parameters extends unknown[] = unknown[], Result = unknow
     return iterator;
   }
 
-  /** Rows come as their first value. */
+  /** Rows are returned as their first value. */
   pluck(...on: [on?: boolean]): this {
     return this.#switch("pluck", on);
   }
@@ -144,19 +144,19 @@ export class Statement<Parameters extends unknown[] = unknown[], Result = unknow
     return this.#switch("expand", on);
   }
 
-  /** Rows come as arrays. */
+  /** Rows are returned as arrays. */
   raw(...on: [on?: boolean]): this {
     return this.#switch("raw", on);
   }
 
-  /** Integers come as `bigint`. Otherwise those beyond 53 bits are rounded. */
+  /** Integers are returned as `bigint`. Otherwise those beyond 53 bits are rounded. */
   safeIntegers(...on: [on?: boolean]): this {
     this.#checkIdle();
     this.#safeIntegers = toggle(on);
     return this;
   }
 
-  /** Gives it its parameters for good. */
+  /** Binds the parameters permanently. */
   bind(...params: Parameters): this {
     if (this.#bound !== undefined) throw new TypeError("bind() can be called only once");
     this.#state.checkOpen();
@@ -165,7 +165,7 @@ export class Statement<Parameters extends unknown[] = unknown[], Result = unknow
     return this;
   }
 
-  /** The columns of its rows, by the schema as it is now. */
+  /** The result columns according to the current schema. */
   columns(): ColumnDefinition[] {
     this.#checkReader("columns");
     this.#state.checkMayRead();
@@ -178,7 +178,7 @@ export class Statement<Parameters extends unknown[] = unknown[], Result = unknow
     return this.#prepared.expanded(this.#bound, SHOWN_BYTES);
   }
 
-  #switch(mode: keyof typeof FORMS, args: unknown[]): this {
+  #switch(mode: keyof typeof FORMATS, args: unknown[]): this {
     this.#checkReader(mode);
     this.#checkIdle();
     if (toggle(args)) this.#mode = mode;
@@ -186,8 +186,8 @@ export class Statement<Parameters extends unknown[] = unknown[], Result = unknow
     return this;
   }
 
-  #form(): Form {
-    return FORMS[this.#mode][this.#safeIntegers ? 1 : 0];
+  #form(): RowFormat {
+    return FORMATS[this.#mode][this.#safeIntegers ? 1 : 0];
   }
 
   #checkReader(call: string): void {
@@ -200,7 +200,7 @@ export class Statement<Parameters extends unknown[] = unknown[], Result = unknow
     if (this.#isIterating) throw new TypeError(STATEMENT_BUSY);
   }
 
-  /** For one run, which may begin. */
+  /** Checks that the statement may run, and returns its values. */
   #values(params: unknown[]): Plain[] {
     if (this.readonly) this.#state.checkOpen();
     else this.#state.checkMayWrite();

@@ -1,4 +1,4 @@
-/** What `database.transaction(work)` gives. */
+/** Implements `database.transaction(work)`. */
 
 import type { Callable } from "../blocking/functions.js";
 import type { Database } from "./database.js";
@@ -32,7 +32,7 @@ function wrapped(state: State, begin: string, work: Callable): Callable {
       send(isNested ? `RELEASE ${SAVEPOINT}` : "COMMIT");
       return result;
     } catch (e) {
-      // Some errors have taken the transaction along.
+      // Some errors have already ended the transaction.
       if (connection.inTransaction) {
         send(isNested ? `ROLLBACK TO ${SAVEPOINT}` : "ROLLBACK");
         if (isNested) send(`RELEASE ${SAVEPOINT}`);

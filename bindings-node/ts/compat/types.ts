@@ -1,4 +1,4 @@
-/** The options and results of `quorumlite/compat`: no code. */
+/** The options and results of `quorumlite/compat`. */
 
 import type { Dates, NodeOptions } from "../types.js";
 
@@ -8,17 +8,17 @@ export interface Options {
   readonly?: boolean;
   /** The directory must exist. */
   fileMustExist?: boolean;
-  /** The milliseconds that `BEGIN IMMEDIATE` waits for its turn (`PRAGMA busy_timeout`). */
+  /** Milliseconds that `BEGIN IMMEDIATE` waits for its write reservation (`PRAGMA busy_timeout`). */
   timeout?: number;
-  /** Is told of each statement before it runs. */
+  /** Called with each statement before it runs. */
   verbose?: ((sql: string) => unknown) | null | undefined;
   /** Take `true` and `false` as parameters, for 1 and 0. */
   booleans?: boolean;
-  /** Take a `Date` as a parameter, and store it so. */
+  /** Accepts `Date` parameters and stores them in this format. */
   dates?: Dates;
   /** Has no effect. */
   nativeBinding?: unknown;
-  /** The options of `open`: what makes the database a member of a cluster. */
+  /** The options of `open`, such as those for joining a cluster. */
   node?: NodeOptions;
 }
 
@@ -35,7 +35,7 @@ export interface Transaction<F extends (...args: any[]) => unknown = (...args: a
   (...args: Parameters<F>): ReturnType<F>;
   default(...args: Parameters<F>): ReturnType<F>;
   deferred(...args: Parameters<F>): ReturnType<F>;
-  /** Waits for a turn, in which other writers wait: conflicts are rare then. */
+  /** Takes a write reservation, which holds other writers back and makes conflicts rare. */
   immediate(...args: Parameters<F>): ReturnType<F>;
   /** The same as `immediate`. */
   exclusive(...args: Parameters<F>): ReturnType<F>;
@@ -43,11 +43,11 @@ export interface Transaction<F extends (...args: any[]) => unknown = (...args: a
 
 /** The options of `database.function`. */
 export interface RegistrationOptions {
-  /** It takes any number of arguments, not as many as its `length` says. */
+  /** Accepts any number of arguments, regardless of the function's `length`. */
   varargs?: boolean;
   /** SQLite may use a result more than once. */
   deterministic?: boolean;
-  /** Integers come as `bigint`. */
+  /** Integers are returned as `bigint`. */
   safeIntegers?: boolean;
   /** Has no effect: only a read can call it. */
   directOnly?: boolean;
@@ -55,17 +55,17 @@ export interface RegistrationOptions {
 
 /** The options of `database.aggregate`. */
 export interface AggregateOptions<T = unknown> extends RegistrationOptions {
-  /** The state before the first row, or what makes it; null by default. */
+  /** The initial state, or a function that creates it; null by default. */
   start?: T | (() => T);
-  /** Adds a row; gives the next state, or nothing where it has changed this one. */
+  /** Adds a row. Returns the next state, or nothing after mutating it. */
   step: (state: T, ...values: any[]) => T | void;
-  /** Takes the oldest row out; with it, this is a window function. */
+  /** Removes the oldest row. Providing it makes this a window function. */
   inverse?: (state: T, ...values: any[]) => T | void;
   /** From the state to the result; the state itself by default. */
   result?: (state: T) => unknown;
 }
 
-/** How far a backup is. */
+/** The progress of a backup. */
 export interface BackupMetadata {
   totalPages: number;
   remainingPages: number;
@@ -75,6 +75,6 @@ export interface BackupMetadata {
 export interface BackupOptions {
   /** There is only `main`. */
   attached?: string;
-  /** Is called once, before the copy is made in one step; what it throws ends the backup. */
+  /** Called once, before the copy. An exception aborts the backup. */
   progress?: (info: BackupMetadata) => number | void;
 }

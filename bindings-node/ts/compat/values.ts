@@ -1,20 +1,20 @@
-/** Values, parameters and options as better-sqlite3 takes and gives them. */
+/** Values, parameters and options as better-sqlite3 takes and returns them. */
 
 import { describe } from "../arguments.js";
-import { Form, type Layout } from "../blocking/forms.js";
+import { RowFormat, type Layout } from "../blocking/row-format.js";
 import { storedDate } from "../dates.js";
 import type { Plain } from "../native.js";
 import type { Dates, Value } from "../types.js";
 
-/** Without `safeIntegers`: an integer that no number holds comes as the nearest one. */
+/** Without `safeIntegers`, an unsafe integer is rounded. */
 export const rounded = (value: Value): Value => (typeof value === "bigint" ? Number(value) : value);
 export const exact = (value: Value) => value;
 
-function forms(layout: Layout): readonly [rounded: Form, exact: Form] {
-  return [new Form(layout, false, rounded), new Form(layout, true, exact)];
+function forms(layout: Layout): readonly [rounded: RowFormat, exact: RowFormat] {
+  return [new RowFormat(layout, false, rounded), new RowFormat(layout, true, exact)];
 }
 
-export const FORMS = {
+export const FORMATS = {
   object: forms("object"),
   pluck: forms("first"),
   expand: forms("tables"),
@@ -35,7 +35,7 @@ export function plain(value: unknown, what = "a parameter"): Plain {
     case "object":
       if (value === null) return null;
       if (ArrayBuffer.isView(value)) {
-        // Also one whose buffer was transferred, of which no view can be made.
+        // This includes detached buffers, which cannot be viewed.
         if (value.byteLength === 0) return new Uint8Array();
         return value instanceof Uint8Array
           ? value
@@ -47,7 +47,7 @@ export function plain(value: unknown, what = "a parameter"): Plain {
   );
 }
 
-/** What is taken as a parameter though better-sqlite3 refuses it. */
+/** Optional parameter types that better-sqlite3 refuses. */
 export interface Mapped {
   booleans: boolean;
   dates: Dates | undefined;
@@ -71,8 +71,8 @@ function isPlainObject(value: object): value is Record<string, unknown> {
 const isUnnamed = (name: string | null) => name === null;
 
 /**
- * One value for each of the parameters `names`. Those without a name take the arguments in turn, and the items of arrays
- * among them; the others take the members of one object.
+ * Returns one value per parameter. Unnamed parameters take the arguments in order, with arrays
+ * flattened; named ones take the properties of one object.
  */
 export function bound(
   names: readonly (string | null)[],
@@ -113,7 +113,7 @@ export function bound(
   return values;
 }
 
-/** The same values, which later changes of a buffer do not reach. */
+/** Copies the buffers, so that later changes do not affect the values. */
 export function copied(values: readonly Plain[]): Plain[] {
   return values.map((v) => (typeof v === "object" && v !== null ? new Uint8Array(v) : v));
 }
@@ -123,7 +123,7 @@ export function string(value: unknown, name: string): string {
   throw new TypeError(`${name} must be a string, not ${describe(value)}`);
 }
 
-/** The options of a call; undefined and null are none. As in better-sqlite3, unknown ones are passed over. */
+/** The options of a call; undefined and null are none. As in better-sqlite3, unknown ones are ignored. */
 export function options(value: unknown, call: string): Record<string, unknown> {
   if (value === undefined || value === null) return {};
   if (typeof value === "object") return value as Record<string, unknown>;

@@ -1,4 +1,7 @@
-/** `Connection`: where the statements of Drizzle go. Outside of a transaction each has a session, so none waits for another. */
+/**
+ * `Connection`: runs Drizzle's statements. Outside a transaction each has its own session, so they
+ * run concurrently.
+ */
 
 import { checkInTransaction, refuseTemporary, waitInLine } from "../driven.js";
 import type { Node } from "../node.js";
@@ -8,11 +11,11 @@ import type { Param, SessionOptions, Sql, TransactionResult } from "../types.js"
 
 export type Executed = TransactionResult;
 
-/** See the module's documentation. */
+/** Runs statements, inside or outside a transaction. */
 export class Connection {
   readonly #node: Node;
   readonly #options: SessionOptions;
-  /** That of its transaction. */
+  /** The transaction's session. */
   readonly #session: Session | undefined;
   readonly #inOrder = inOrder();
 
@@ -37,7 +40,7 @@ export class Connection {
     });
   }
 
-  /** Commits when `work` has ended, unless it throws. `waits`: for a turn. */
+  /** Commits unless `work` throws. With `waits`, it takes a write reservation. */
   async transaction<T>(waits: boolean, work: (connection: Connection) => Promise<T>): Promise<T> {
     const session = this.#node.session(this.#options);
     const inside = new Connection(this.#node, this.#options, session);
@@ -52,7 +55,7 @@ export class Connection {
     }
   }
 
-  /** Takes back what `work` has written, where it throws. */
+  /** Rolls back the writes of `work` if it throws. */
   async savepoint<T>(name: string, work: () => Promise<T>): Promise<T> {
     await this.execute(`savepoint ${name}`);
     try {
@@ -60,7 +63,7 @@ export class Connection {
       await this.execute(`release ${name}`);
       return result;
     } catch (e) {
-      // Some errors have taken the transaction along.
+      // Some errors have already ended the transaction.
       if (this.#session?.inTransaction) {
         await this.execute(`rollback to ${name}`);
         await this.execute(`release ${name}`);

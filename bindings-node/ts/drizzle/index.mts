@@ -24,7 +24,7 @@ export interface QuorumliteDrizzleConfig<S extends Schema> extends DrizzleConfig
   session?: SessionOptions;
 }
 
-/** What `drizzle` gives. */
+/** What `drizzle` returns. */
 export class QuorumliteDatabase<
   S extends Schema = Record<string, never>,
 > extends BaseSQLiteDatabase<"async", RunResult, S> {
@@ -72,7 +72,7 @@ export class QuorumliteDatabase<
   }
 }
 
-/** `drizzle(await open("data"), { schema })`. What the node says no to is the `cause` of Drizzle's error. */
+/** `drizzle(await open("data"), { schema })`. The node's error is the `cause` of Drizzle's error. */
 export function drizzle<S extends Schema = Record<string, never>>(
   node: Node,
   config?: QuorumliteDrizzleConfig<S>,

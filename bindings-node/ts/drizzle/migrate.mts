@@ -6,10 +6,10 @@ import type { Node } from "../node.js";
 import type { Session } from "../session.js";
 import { sql } from "../sql.js";
 
-/** What goes beyond it is a process that hangs, or a migration that is better not run at the start. */
+/** A longer wait means a hung process, or a migration too slow to run at startup. */
 const WAIT_MS = 600_000;
 
-/** Of each table the number of rows that refer to nothing. */
+/** Counts each table's foreign key violations. */
 async function dangling(session: Session): Promise<Map<string, number>> {
   const { rows } = await session.execute("PRAGMA foreign_key_check");
   const counts = new Map<string, number>();
@@ -18,10 +18,10 @@ async function dangling(session: Session): Promise<Map<string, number>> {
 }
 
 /**
- * Applies those that are newer than the last one that was, all in one transaction; every process may call it when it starts.
+ * Applies pending migrations in one transaction. Every process may call it at startup.
  *
- * Foreign keys are off meanwhile, as the migrations that rebuild a table say in vain: with them on, the rows that refer to it
- * would be deleted. They are checked at the end instead.
+ * Foreign keys are turned off first and checked at the end. A migration's own PRAGMA has no effect
+ * inside a transaction, so rebuilding a table would otherwise delete the rows that refer to it.
  */
 export async function migrate(db: { $client: Node }, config: MigrationConfig): Promise<void> {
   const node = db.$client;

@@ -1,4 +1,4 @@
-/** `Query`: one of Drizzle's, and what it makes of a result, which comes alone or in a batch. */
+/** `Query`: a Drizzle query and the mapping of its result. */
 
 import * as orm from "drizzle-orm";
 import { type PreparedQueryConfig, SQLitePreparedQuery } from "drizzle-orm/sqlite-core";
@@ -7,15 +7,18 @@ import type { Cache } from "drizzle-orm/cache/core";
 import type { Param, Row, Rows } from "../types.js";
 import type { Connection, Executed } from "./connection.mjs";
 
-/** What a query without `returning()` gives, in the shape that Drizzle's users know from libSQL. */
+/** What a query without `returning()` returns, in the shape that Drizzle's users know from libSQL. */
 export interface RunResult {
   readonly columns: readonly string[];
   /** As CREATE TABLE has them; empty for an expression. */
   readonly columnTypes: readonly string[];
   readonly rows: Row[];
-  /** To read it within a transaction is to rely on it: if it is another number at the commit, that is a conflict. */
+  /** Reading this before COMMIT can cause a conflict. */
   readonly rowsAffected: number;
-  /** That of the last row which was inserted by the statement, or before it in its batch; 0 without one. Likewise. */
+  /**
+   * The last rowid inserted by this statement or earlier in its batch, or 0. Reading it before
+   * COMMIT can cause a conflict.
+   */
   readonly lastInsertRowid: bigint;
 }
 
@@ -23,7 +26,7 @@ export interface RunResult {
 export type Recipe = Parameters<SQLiteSession<"async", RunResult, {}, {}>["prepareQuery"]>;
 
 /** What all queries of a database share. */
-export interface Habits {
+export interface Settings {
   logger: orm.Logger | undefined;
   cache: Cache | undefined;
 }
@@ -56,7 +59,7 @@ export function runResult(executed: Executed): RunResult {
   };
 }
 
-/** See the module's documentation. */
+/** A prepared Drizzle query. */
 export class Query extends SQLitePreparedQuery<PreparedQueryConfig & { type: "async" }> {
   static override readonly [orm.entityKind]: string = "QuorumliteQuery";
   readonly #connection: Connection;
@@ -65,7 +68,7 @@ export class Query extends SQLitePreparedQuery<PreparedQueryConfig & { type: "as
   readonly #isInArrayMode: boolean;
   readonly #mapper: Recipe[4];
 
-  constructor(connection: Connection, { logger, cache }: Habits, recipe: Recipe) {
+  constructor(connection: Connection, { logger, cache }: Settings, recipe: Recipe) {
     const [query, fields, method, isInArrayMode, mapper, metadata, cacheConfig] = recipe;
     super("async", method, query, cache, metadata, cacheConfig);
     this.#connection = connection;
@@ -107,7 +110,7 @@ export class Query extends SQLitePreparedQuery<PreparedQueryConfig & { type: "as
     return this.#isInArrayMode;
   }
 
-  /** What `kept` gives may come from the application's cache the next time. */
+  /** What `kept` returns may come from the application's cache the next time. */
   async #execute<T>(values: Record<string, unknown> = {}, kept: (from: Executed) => T): Promise<T> {
     const { sql } = this.query;
     const params = orm.fillPlaceholders(this.query.params, values);

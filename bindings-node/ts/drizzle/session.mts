@@ -6,12 +6,12 @@ import { type SQLiteAsyncDialect, SQLiteSession, SQLiteTransaction } from "drizz
 import type { SQLiteTransactionConfig } from "drizzle-orm/sqlite-core";
 import { inOrder } from "../order.js";
 import type { Connection, Executed } from "./connection.mjs";
-import { type Habits, Query, type Recipe, type RunResult, runResult } from "./query.mjs";
+import { type Settings, Query, type Recipe, type RunResult, runResult } from "./query.mjs";
 
 type Schema = Record<string, unknown>;
 
 /** What all sessions of a database share. */
-export interface Setting<T extends TablesRelationalConfig> extends Habits {
+export interface Setting<T extends TablesRelationalConfig> extends Settings {
   dialect: SQLiteAsyncDialect;
   schema: RelationalSchemaConfig<T> | undefined;
 }
@@ -24,7 +24,7 @@ interface Preparable {
   };
 }
 
-/** See the module's documentation. */
+/** Drizzle's session on a node. */
 export class QuorumliteSession<
   S extends Schema,
   T extends TablesRelationalConfig,
@@ -43,7 +43,7 @@ export class QuorumliteSession<
     return new Query(this.#connection, this.#setting, recipe);
   }
 
-  /** Drizzle does not run a transaction again: so it waits for a turn, unless `behavior` is `deferred`. */
+  /** Drizzle does not retry, so this takes a write reservation unless `behavior` is `deferred`. */
   transaction<R>(
     work: (tx: QuorumliteTransaction<S, T>) => Promise<R>,
     config?: SQLiteTransactionConfig,
@@ -100,7 +100,7 @@ export class QuorumliteTransaction<
     this.#setting = setting;
   }
 
-  /** Between a savepoint and its release. Those that are begun side by side run one after the other. */
+  /** Runs `work` in a savepoint. Concurrent calls run sequentially. */
   override transaction<R>(work: (tx: QuorumliteTransaction<S, T>) => Promise<R>): Promise<R> {
     const inner = new QuorumliteTransaction<S, T>(
       this.#connection,

@@ -1,9 +1,10 @@
 /**
- * `QuorumliteAdapter`: SQLite's, with many connections and a real lock for migrations, as all processes of a cluster migrate
- * when they start.
+ * `QuorumliteAdapter`: Kysely's SQLite adapter with multiple connections and a real migration lock,
+ * because every process in a cluster migrates at startup.
  *
- * The lock is a lease, so that a process that dies does not keep it. `is_locked` in Kysely's own table has the second, by the
- * clock of the log, at which it ends; who takes it over writes a later one, so its holder can tell that it is still its own.
+ * The lock is a lease, so a dead process loses it. `is_locked` in Kysely's table holds the expiry
+ * in seconds of the log's clock. A new holder writes a later expiry, which lets the old holder
+ * detect the takeover.
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
@@ -20,12 +21,12 @@ interface Lock {
   lockRowId: string;
 }
 
-/** Its statements go to the node, past the connection of the migration and the transactions there. */
+/** Runs its statements directly on the node, outside the migration's transactions. */
 class Lease {
   readonly #node: Node;
   readonly #lock: Lock;
   readonly #released = new AbortController();
-  /** Undefined where it is not held. */
+  /** Undefined if it is not held. */
   #end: number | undefined;
   #renewing: Promise<void> | undefined;
 
@@ -61,7 +62,7 @@ class Lease {
     );
   }
 
-  /** Gives what was written; undefined where the condition did not hold. */
+  /** Returns what was written; undefined if the condition did not hold. */
   async #set(value: string, condition: string): Promise<number | undefined> {
     const { rows } = await this.#node.execute(
       `UPDATE ${quoted(this.#lock.lockTable)} SET is_locked = ${value} ` +
@@ -72,7 +73,7 @@ class Lease {
   }
 }
 
-/** See the module's documentation. */
+/** The adapter of `QuorumliteDialect`. */
 export class QuorumliteAdapter extends SqliteAdapter {
   readonly #node: () => Node;
   /** By the `db` of each migrator, which is bound to its connection. */

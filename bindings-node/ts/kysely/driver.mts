@@ -13,18 +13,21 @@ import type { Node } from "../node.js";
 import type { Session } from "../session.js";
 import type { Params, SessionOptions, SignalOptions, TransactionMode } from "../types.js";
 
-/** What `QuorumliteDialect` is made of. */
+/** The options of `QuorumliteDialect`. */
 export interface QuorumliteDialectConfig {
-  /** A node that is open, and stays so; or what opens one at the first query, which `db.destroy()` closes. */
+  /**
+   * An open node to borrow, or a function that opens one at the first query. `db.destroy()` closes
+   * only the latter.
+   */
   node: Node | (() => Promise<Node>);
   /** The options of each session. */
   session?: SessionOptions;
   /**
-   * Kysely does not run a transaction again after a `Conflict`. So by default, `"immediate"`, one that is not `read only`
-   * waits for a turn, in which other writers wait for a quarter of a second at most.
+   * Kysely does not retry after a `Conflict`, so the default is `"immediate"`: a transaction that
+   * is not `read only` takes a write reservation, which holds other writers back for up to 250 ms.
    */
   transactionMode?: TransactionMode;
-  /** Is called with each new connection, for its PRAGMAs. */
+  /** Called with each new connection, for its PRAGMAs. */
   onCreateConnection?: (connection: DatabaseConnection) => Promise<void>;
 }
 
@@ -34,7 +37,7 @@ export function quoted(name: string): string {
 
 class Connection implements DatabaseConnection {
   readonly session: Session;
-  /** While Kysely takes it to be in a transaction: what ends that for those who wait. */
+  /** Set while Kysely has a transaction open. Calling it admits the next transaction. */
   #leave: (() => void) | undefined;
   readonly #node: Node;
   readonly #options: SessionOptions | undefined;
@@ -69,7 +72,7 @@ class Connection implements DatabaseConnection {
       if (this.#leave !== undefined) checkInTransaction(this.session);
       result = await this.session.execute<R>(query.sql, query.parameters as Params, { signal });
     } catch (e) {
-      // From here the chain of awaits leads to the application; from within the session's queue it does not.
+      // Only here does the async stack trace reach the application.
       if (e instanceof QuorumliteError) Error.captureStackTrace(e);
       throw e;
     }
@@ -77,7 +80,7 @@ class Connection implements DatabaseConnection {
     return {
       rows: [],
       numAffectedRows: BigInt(result.rowsAffected),
-      // As in SQLite, an INSERT that was ignored tells the one before.
+      // As in SQLite, an ignored INSERT reports the previous rowid.
       insertId: BigInt(this.session.lastInsertRowid),
     };
   }
@@ -124,8 +127,8 @@ export class QuorumliteDriver implements Driver {
   readonly #idle: Connection[] = [];
   #node: Node | undefined;
   /**
-   * The one with temporary tables. While there is one, all statements take turns on it: on another connection, what is meant
-   * for such a table would reach a replicated one of that name.
+   * The connection that has temporary tables. While it exists, all statements use it: elsewhere, a
+   * temporary table's name could resolve to a replicated table.
    */
   #only: Connection | undefined;
   readonly #waiting: (() => void)[] = [];

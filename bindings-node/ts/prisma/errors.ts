@@ -1,4 +1,4 @@
-/** From the errors of a node to those that Prisma gives its codes, such as P2002. */
+/** Maps the node's errors to Prisma's, such as P2002. */
 
 import { resultCode } from "../blocking/codes.js";
 import { QuorumliteError } from "../errors.js";

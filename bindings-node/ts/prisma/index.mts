@@ -1,2 +1,2 @@
-// For `import`: the same module that `require` gives, so that there is one of each class.
+// For `import`: the same module that `require` returns, so that there is one of each class.
 export { PrismaQuorumlite, type PrismaQuorumliteConfig } from "./index.js";

@@ -38,7 +38,7 @@ function queryable(within: Within, timesAsNumbers: boolean): Queryable {
 
 async function transaction(node: Node, timesAsNumbers: boolean): Promise<AdapterTransaction> {
   const session = node.session();
-  // Prisma makes one of every nested write.
+  // Prisma opens a transaction for every nested write.
   const leave = await waitInLine(node);
   const close = () => session.close().finally(leave);
   await session.execute("BEGIN IMMEDIATE").catch(async (e: unknown) => {
@@ -114,7 +114,7 @@ export class PrismaQuorumlite {
     this.#timesAsNumbers = format === "unixepoch-ms";
   }
 
-  /** Opens the node, which `dispose()` of what it gives closes. */
+  /** Opens the node, which `dispose()` of what it returns closes. */
   async connect(): Promise<Adapter> {
     const node = await open(this.#dir, { ...this.#options, bigint: true });
     return adapter(node, this.#timesAsNumbers);

@@ -1,4 +1,4 @@
-/** What Prisma 7 asks of a driver adapter, and our options: no code. Written out, so that no package of Prisma's is needed. */
+/** Our options and Prisma 7's driver adapter types, declared here to avoid a dependency. */
 
 import type { NodeOptions } from "../types.js";
 
@@ -6,7 +6,7 @@ import type { NodeOptions } from "../types.js";
 export interface PrismaQuorumliteConfig {
   /** The data directory, or `":memory:"`. */
   dir: string | URL;
-  /** The options of `open`: what makes the database a member of a cluster. */
+  /** The options of `open`, such as those for joining a cluster. */
   node?: NodeOptions;
   /** How a `DateTime` is stored: as text by default, as Prisma's adapters do; as milliseconds, as its engine did before. */
   timestampFormat?: "iso8601" | "unixepoch-ms";

@@ -56,7 +56,7 @@ export function resultSet({ columns, declaredTypes, arrays }: Rows): SqlResultSe
   return { columnNames: [...columns], columnTypes, rows };
 }
 
-/** Prisma sends as text what JSON could not hold. What is no value is left for the session to refuse. */
+/** Prisma sends values that JSON cannot hold as text. The session rejects invalid values. */
 export function parameters({ args, argTypes }: SqlQuery, timesAsNumbers: boolean): Param[] {
   const time = (date: Date) =>
     timesAsNumbers ? date.getTime() : date.toISOString().replace(/Z$/, "+00:00");

@@ -1,4 +1,4 @@
-/** `DatabaseSync` and `backup`, in the shape of node:sqlite's. */
+/** `DatabaseSync` and `backup`, compatible with node:sqlite. */
 
 import { existsSync } from "node:fs";
 import { dirname, resolve } from "node:path";
@@ -45,16 +45,16 @@ function checkMain(name: unknown = "main"): void {
 }
 
 /**
- * A connection to a node, whose calls block: a read for microseconds, a write until a majority has it on disk. Several
- * on one directory, also in workers, share its node.
+ * A blocking connection to a node. A read takes microseconds; a write waits until a majority has it
+ * on disk. Connections to one directory share a node, also across workers.
  */
 export class DatabaseSync {
   readonly #source: string | Node;
   readonly #node: unknown;
   readonly #readOnly: boolean;
-  /** What each connection is told first. */
+  /** The PRAGMAs to run on each new connection. */
   readonly #pragmas: string;
-  readonly #habits: check.Habits;
+  readonly #settings: check.Settings;
   #connection: Connection | undefined;
 
   static {
@@ -73,7 +73,7 @@ export class DatabaseSync {
     this.#pragmas =
       `PRAGMA busy_timeout = ${Math.max(0, Number(timeout))}; ` +
       `PRAGMA foreign_keys = ${Number(keys)}; PRAGMA query_only = ${Number(this.#readOnly)}`;
-    this.#habits = check.habits(o, check.HABITS);
+    this.#settings = check.settings(o, check.DEFAULT_SETTINGS);
     if (check.flag(o, "open", true)) this.open();
   }
 
@@ -102,7 +102,7 @@ export class DatabaseSync {
     this.#connection = connection;
   }
 
-  /** Rolls back what is open, and closes the node if this was its last handle. */
+  /** Rolls back any open transaction, and closes the node if this was its last handle. */
   close(): void {
     const connection = this.#idle();
     this.#connection = undefined;
@@ -114,7 +114,7 @@ export class DatabaseSync {
     if (this.isOpen) this.close();
   }
 
-  /** Runs the statements of a text in turn, up to the first that fails. Without a BEGIN each is a write of its own. */
+  /** Runs a script's statements in order until one fails. Outside a transaction, each commits separately. */
   exec(sql: string): void {
     this.#idle().script(check.string(sql, "sql"));
   }
@@ -122,8 +122,8 @@ export class DatabaseSync {
   /** Compiles the first statement of a text. */
   prepare(sql: string, options?: PrepareOptions): StatementSync {
     const connection = this.#idle();
-    const habits = check.habits(check.options(options), this.#habits);
-    return prepare(connection, check.string(sql, "sql"), habits);
+    const settings = check.settings(check.options(options), this.#settings);
+    return prepare(connection, check.string(sql, "sql"), settings);
   }
 
   /** For statements as tagged templates, of which it keeps `maxSize`. */
@@ -133,7 +133,7 @@ export class DatabaseSync {
     return new SQLTagStore(this, maxSize);
   }
 
-  /** Defines a function for the reads of this connection. A name that SQL has keeps its meaning. */
+  /** Registers a user-defined function on this connection. Built-in functions cannot be overridden. */
   function(name: string, compute: Compute): void;
   function(name: string, options: FunctionOptions, compute: Compute): void;
   function(name: string, ...rest: unknown[]): void {
@@ -151,7 +151,7 @@ export class DatabaseSync {
     return check.string(name, "dbName") === "main" ? this.#directory() : null;
   }
 
-  /** What is committed, as the bytes of a plain SQLite file. */
+  /** Returns the committed data as the bytes of a standard SQLite file. */
   serialize(name?: string): Uint8Array {
     checkMain(name);
     return check.exact(image.serialize(this.#idle())) as Uint8Array;
@@ -162,7 +162,8 @@ export class DatabaseSync {
     const connection = this.#idle();
     if (!(bytes instanceof Uint8Array)) throw invalidType("buffer", "a Uint8Array", bytes);
     checkMain(check.options(options).dbName);
-    // SQLite leaves the file as it is, and goes on in memory: here the content of all nodes would be gone.
+    // SQLite would detach from the file and continue in memory. Here it would overwrite the data on
+    // all nodes.
     if (this.#source !== ":memory:") {
       throw unsupported("deserialize() but into :memory:", "node.load(file) replaces the content");
     }
@@ -171,12 +172,12 @@ export class DatabaseSync {
     image.deserialize(connection, bytes);
   }
 
-  /** Has no effect: it always is. */
+  /** Has no effect: defensive mode is always on. */
   enableDefensive(on: boolean): void {
     check.boolean(on, "active");
   }
 
-  /** Not there: throws, and so do all that follow. */
+  /** Not supported: this and the following methods throw. */
   loadExtension(_path: string): never {
     throw unsupported("extensions", "every node has to compute the same");
   }
@@ -214,7 +215,7 @@ export class DatabaseSync {
   }
 }
 
-/** Writes what is committed into a plain SQLite file, while everything goes on; gives the number of its pages. */
+/** Writes an online backup of the committed data to a standard SQLite file, and returns its page count. */
 export function backup(source: DatabaseSync, to: Path, options?: BackupOptions): Promise<number> {
   if (!(source instanceof DatabaseSync)) throw invalidType("sourceDb", "a DatabaseSync", source);
   const { progress, ...o } = check.options(options);

@@ -50,7 +50,7 @@ export function translate(cause: QuorumliteError): Error {
   return sqlError(resultCode(cause)[1], cause);
 }
 
-/** For a part of node:sqlite that is not there. */
+/** The error for an unsupported part of node:sqlite. */
 export function unsupported(what: string, advice: string): Error {
   const error = new Error(`Quorumlite has no ${what}: ${advice}`);
   return coded(error, "ERR_FEATURE_UNAVAILABLE_ON_PLATFORM");

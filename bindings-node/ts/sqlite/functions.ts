@@ -1,4 +1,4 @@
-/** From the arguments of `database.function` and `database.aggregate` to a function of the connection. */
+/** Converts the arguments of `database.function` and `database.aggregate`. */
 
 import { describe } from "../arguments.js";
 import type { Callable, UserFunction } from "../blocking/functions.js";
@@ -7,7 +7,7 @@ import { coded, invalidType } from "./errors.js";
 import { checked, exact, flag, options, plain, string } from "./values.js";
 
 /** As many as the core lets a function have. */
-const MOST_ARGUMENTS = 127;
+const MAX_ARGUMENTS = 127;
 
 function callable(value: unknown, name: string): Callable {
   if (typeof value === "function") return value as Callable;
@@ -22,12 +22,12 @@ function stored(value: unknown): Plain {
 }
 
 function common(name: unknown, o: Record<string, unknown>, count: number) {
-  // It holds anyway: no trigger or index can call a function that only this connection has.
+  // The option is validated but has no effect.
   flag(o, "directOnly");
   const bigint = flag(o, "useBigIntArguments");
   const arity = flag(o, "varargs") ? undefined : count;
-  if (arity !== undefined && !(Number.isInteger(arity) && arity >= 0 && arity <= MOST_ARGUMENTS)) {
-    const message = `a function takes ${MOST_ARGUMENTS} arguments at most, not ${arity}`;
+  if (arity !== undefined && !(Number.isInteger(arity) && arity >= 0 && arity <= MAX_ARGUMENTS)) {
+    const message = `a function takes ${MAX_ARGUMENTS} arguments at most, not ${arity}`;
     throw coded(new RangeError(message), "ERR_OUT_OF_RANGE");
   }
   const deterministic = flag(o, "deterministic");

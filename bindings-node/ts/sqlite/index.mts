@@ -1,3 +1,3 @@
-// For `import`: the same module that `require` gives, so that there is one of each class.
+// For `import`: the same module that `require` returns, so that there is one of each class.
 export { DatabaseSync, StatementSync, backup, default } from "./index.js";
 export type * from "./index.js";

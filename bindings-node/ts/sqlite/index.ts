@@ -1,4 +1,4 @@
-/** `quorumlite/sqlite`: in the shape of node:sqlite, on every Node.js that this package runs on. */
+/** `quorumlite/sqlite`: the API of node:sqlite, on every supported Node.js version. */
 
 export type { ColumnDefinition as StatementColumnMetadata } from "../blocking/prepared.js";
 export { DatabaseSync, backup } from "./database.js";

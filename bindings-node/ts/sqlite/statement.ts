@@ -1,11 +1,11 @@
-/** `StatementSync`, in the shape of node:sqlite's. */
+/** `StatementSync`, compatible with node:sqlite. */
 
 import type { Connection } from "../blocking/connection.js";
 import { type ColumnDefinition, type Cursor, Prepared } from "../blocking/prepared.js";
 import { type Plain, native } from "../native.js";
 import { coded, invalidState } from "./errors.js";
 import type { SQLOutputValue, SQLParameters, StatementResultingChanges } from "./types.js";
-import { type Habits, boolean, bound, form } from "./values.js";
+import { type Settings, boolean, bound, form } from "./values.js";
 
 type Row = Record<string, SQLOutputValue>;
 
@@ -16,31 +16,31 @@ const ITERATOR: object = Object.getPrototypeOf(Object.getPrototypeOf([].values()
 const MADE_BY_PREPARE = Symbol("made by prepare");
 
 /** Compiles the first statement of `sql`. */
-export let prepare: (connection: Connection, sql: string, habits: Habits) => StatementSync;
+export let prepare: (connection: Connection, sql: string, settings: Settings) => StatementSync;
 
-/** A session carries out one statement at a time. */
+/** A session runs one statement at a time. */
 export function checkNotBusy(connection: Connection): void {
   if (!connection.isBusy) return;
   throw invalidState("a function cannot use the database whose statement has called it");
 }
 
-/** A statement that can be run any number of times; made by `database.prepare`. */
+/** A statement that can be run any number of times; created by `database.prepare`. */
 export class StatementSync {
   readonly #connection: Connection;
   readonly #prepared: Prepared;
-  readonly #habits: Habits;
-  /** Those of the last run. */
+  readonly #settings: Settings;
+  /** The values of the last run. */
   #values: Plain[] = [];
   /** Ends the iterator of the last run, as the next one does. */
   #end: (() => void) | undefined;
   #isClosed = false;
 
   static {
-    prepare = (connection, sql, habits) =>
-      new StatementSync(MADE_BY_PREPARE, connection, sql, habits);
+    prepare = (connection, sql, settings) =>
+      new StatementSync(MADE_BY_PREPARE, connection, sql, settings);
   }
 
-  private constructor(token: symbol, connection: Connection, sql: string, habits: Habits) {
+  private constructor(token: symbol, connection: Connection, sql: string, settings: Settings) {
     if (token !== MADE_BY_PREPARE) {
       const message = "Illegal constructor: a StatementSync is made by database.prepare(sql)";
       throw coded(new TypeError(message), "ERR_ILLEGAL_CONSTRUCTOR");
@@ -50,10 +50,10 @@ export class StatementSync {
     }
     this.#connection = connection;
     this.#prepared = new Prepared(connection, sql);
-    this.#habits = habits;
+    this.#settings = settings;
   }
 
-  /** The text that it was made of. */
+  /** The original SQL. */
   get sourceSQL(): string {
     this.#check();
     return this.#prepared.sql;
@@ -66,25 +66,25 @@ export class StatementSync {
   }
 
   /**
-   * Runs it. Within a transaction, a number that is read before the commit has to be the same at the commit: who reads
-   * `lastInsertRowid` there conflicts with others who insert into that table.
+   * Runs the statement and returns its counters. Reading `lastInsertRowid` before COMMIT conflicts
+   * with concurrent inserts into the same table.
    */
   run(...params: SQLParameters): StatementResultingChanges {
-    const count = this.#habits.readBigInts ? BigInt : Number;
+    const count = this.#settings.readBigInts ? BigInt : Number;
     return this.#prepared.run(this.#begin(params), count, count);
   }
 
   /** The first row, or undefined. A SELECT ends there, unless it has a LIMIT of its own. */
   get(...params: SQLParameters): Row | undefined {
-    return this.#prepared.first(this.#begin(params), form(this.#habits)) as Row | undefined;
+    return this.#prepared.first(this.#begin(params), form(this.#settings)) as Row | undefined;
   }
 
   /** All rows. */
   all(...params: SQLParameters): Row[] {
-    return this.#prepared.all(this.#begin(params), form(this.#habits)) as Row[];
+    return this.#prepared.all(this.#begin(params), form(this.#settings)) as Row[];
   }
 
-  /** The rows one by one, all of one state: it does not see what is written meanwhile. */
+  /** Iterates over one snapshot, which does not include later writes. */
   iterate(...params: SQLParameters): IterableIterator<Row> {
     const values = this.#begin(params);
     let cursor: Cursor | undefined;
@@ -101,7 +101,7 @@ export class StatementSync {
       }
       if (state === "done") return end("done");
       try {
-        cursor ??= this.#prepared.cursor(values, form(this.#habits));
+        cursor ??= this.#prepared.cursor(values, form(this.#settings));
         const value = cursor.next();
         return value === undefined ? end("done") : { __proto__: null, done: false, value };
       } catch (e) {
@@ -113,18 +113,18 @@ export class StatementSync {
     return Object.assign(Object.create(ITERATOR), { next, return: () => end("done") });
   }
 
-  /** The columns of its rows, by the schema as it is now. */
+  /** The result columns according to the current schema. */
   columns(): ColumnDefinition[] {
     this.#check();
     return this.#prepared.columns().map((column) => Object.setPrototypeOf(column, null));
   }
 
-  /** Integers come as `bigint`. */
+  /** Integers are returned as `bigint`. */
   setReadBigInts(on: boolean): void {
     this.#set("readBigInts", on);
   }
 
-  /** Rows come as arrays. */
+  /** Rows are returned as arrays. */
   setReturnArrays(on: boolean): void {
     this.#set("returnArrays", on);
   }
@@ -134,7 +134,7 @@ export class StatementSync {
     this.#set("allowBareNamedParameters", on);
   }
 
-  /** Names that it does not have are passed over. */
+  /** Names that it does not have are ignored. */
   setAllowUnknownNamedParameters(on: boolean): void {
     this.#set("allowUnknownNamedParameters", on);
   }
@@ -151,9 +151,9 @@ export class StatementSync {
     this.#isClosed = true;
   }
 
-  #set(name: keyof Habits, on: unknown): void {
+  #set(name: keyof Settings, on: unknown): void {
     this.#check();
-    this.#habits[name] = boolean(on, name);
+    this.#settings[name] = boolean(on, name);
   }
 
   #check(): void {
@@ -163,11 +163,11 @@ export class StatementSync {
     checkNotBusy(this.#connection);
   }
 
-  /** The values for a run, which may begin. */
+  /** Checks that the statement may run, and returns its values. */
   #begin(params: unknown[]): Plain[] {
     this.#check();
     this.#end?.();
     this.#end = undefined;
-    return (this.#values = bound(this.#prepared.info.parameters, params, this.#habits));
+    return (this.#values = bound(this.#prepared.info.parameters, params, this.#settings));
   }
 }

@@ -7,12 +7,12 @@ import type { SQLInputValue } from "./types.js";
 
 type Template = [strings: TemplateStringsArray, ...values: SQLInputValue[]];
 
-/** Keeps the statements that were used last; made by `database.createTagStore`. */
+/** Keeps the statements that were used last; created by `database.createTagStore`. */
 export class SQLTagStore {
   readonly db: DatabaseSync;
   /** How many statements it keeps at most. */
   readonly capacity: number;
-  /** The one that was used last comes last. */
+  /** In least recently used order. */
   readonly #statements = new Map<string, StatementSync>();
 
   constructor(db: DatabaseSync, capacity: number) {
@@ -25,7 +25,7 @@ export class SQLTagStore {
     return this.#statements.size;
   }
 
-  /** As `statement.run`, and so for all that follow. */
+  /** As `statement.run`; likewise for the methods below. */
   run(...[strings, ...values]: Template): ReturnType<StatementSync["run"]> {
     return this.#statement(strings).run({}, ...values);
   }

@@ -1,4 +1,4 @@
-/** The options and results of `quorumlite/sqlite`: no code. */
+/** The options and results of `quorumlite/sqlite`. */
 
 import type { NodeOptions } from "../types.js";
 
@@ -6,7 +6,7 @@ import type { NodeOptions } from "../types.js";
 export type SQLInputValue =
   null | boolean | number | bigint | string | ArrayBufferView | ArrayBufferLike;
 
-/** What comes out. */
+/** A value in a result. */
 export type SQLOutputValue = null | number | bigint | string | Uint8Array;
 
 /** The parameters of a run: those with names in an object that comes first. */
@@ -15,13 +15,13 @@ export type SQLParameters =
 
 /** The options of `prepare`; those of the database by default. */
 export interface PrepareOptions {
-  /** Integers come as `bigint`. Otherwise one beyond 53 bits is an error. */
+  /** Integers are returned as `bigint`. Otherwise one beyond 53 bits is an error. */
   readBigInts?: boolean | undefined;
-  /** Rows come as arrays. */
+  /** Rows are returned as arrays. */
   returnArrays?: boolean | undefined;
   /** Names of parameters may be given without their prefix; true by default. */
   allowBareNamedParameters?: boolean | undefined;
-  /** Names that the statement does not have are passed over. */
+  /** Names that the statement does not have are ignored. */
   allowUnknownNamedParameters?: boolean | undefined;
 }
 
@@ -33,15 +33,15 @@ export interface DatabaseSyncOptions extends PrepareOptions {
   readOnly?: boolean | undefined;
   /** `PRAGMA foreign_keys` of this connection; true by default. */
   enableForeignKeyConstraints?: boolean | undefined;
-  /** The milliseconds that `BEGIN IMMEDIATE` waits for its turn (`PRAGMA busy_timeout`). */
+  /** Milliseconds that `BEGIN IMMEDIATE` waits for its write reservation (`PRAGMA busy_timeout`). */
   timeout?: number | undefined;
   /** Has no effect: that is a setting of the database, the same on all nodes. */
   enableDoubleQuotedStringLiterals?: boolean | undefined;
   /** Has no effect: there are no extensions. */
   allowExtension?: boolean | undefined;
-  /** Has no effect: it always is. */
+  /** Has no effect: defensive mode is always on. */
   defensive?: boolean | undefined;
-  /** The options of `open`: what makes the database a member of a cluster. */
+  /** The options of `open`, such as those for joining a cluster. */
   node?: NodeOptions | undefined;
 }
 
@@ -55,11 +55,11 @@ export interface StatementResultingChanges {
 
 /** The options of `database.function`. */
 export interface FunctionOptions {
-  /** It takes any number of arguments, not as many as its `length` says. */
+  /** Accepts any number of arguments, regardless of the function's `length`. */
   varargs?: boolean | undefined;
   /** SQLite may use a result more than once. */
   deterministic?: boolean | undefined;
-  /** Integers come as `bigint`. */
+  /** Integers are returned as `bigint`. */
   useBigIntArguments?: boolean | undefined;
   /** Has no effect: only a read can call it. */
   directOnly?: boolean | undefined;
@@ -67,11 +67,11 @@ export interface FunctionOptions {
 
 /** The options of `database.aggregate`. */
 export interface AggregateOptions<T> extends FunctionOptions {
-  /** The state before the first row, or what makes it. */
+  /** The initial state, or a function that creates it. */
   start: T | (() => T);
-  /** Adds a row, and gives the next state. */
+  /** Adds a row, and returns the next state. */
   step: (state: T, ...values: any[]) => T;
-  /** Takes the oldest row out; with it, this is a window function. */
+  /** Removes the oldest row. Providing it makes this a window function. */
   inverse?: ((state: T, ...values: any[]) => T) | undefined;
   /** From the state to the result; the state itself by default. */
   result?: ((state: T) => SQLInputValue) | undefined;
@@ -85,6 +85,6 @@ export interface BackupOptions {
   target?: string | undefined;
   /** Has no effect: the copy is made in one step. */
   rate?: number | undefined;
-  /** Is called once, before that step. */
+  /** Called once, before that step. */
   progress?: ((info: { totalPages: number; remainingPages: number }) => void) | undefined;
 }

@@ -1,7 +1,7 @@
-/** Values, parameters and options as node:sqlite takes and gives them. */
+/** Values, parameters and options as node:sqlite takes and returns them. */
 
 import { types } from "node:util";
-import { Form } from "../blocking/forms.js";
+import { RowFormat } from "../blocking/row-format.js";
 import type { Plain } from "../native.js";
 import type { Value } from "../types.js";
 import { coded, invalidState, invalidType, sqlError } from "./errors.js";
@@ -14,42 +14,48 @@ export function exact(value: Value): unknown {
   return new Uint8Array(value.buffer, value.byteOffset, value.length);
 }
 
-/** Without: an integer that no number holds is an error. */
+/** Without `readBigInts`, an unsafe integer is an error. */
 export function checked(value: Value): unknown {
   if (typeof value !== "bigint") return exact(value);
   const message = `Value is too large to be represented as a JavaScript number: ${value}`;
   throw coded(new RangeError(message), "ERR_OUT_OF_RANGE");
 }
 
-const OBJECTS = [new Form("bare", false, checked), new Form("bare", true, exact)] as const;
-const ARRAYS = [new Form("array", false, checked), new Form("array", true, exact)] as const;
+const OBJECTS = [
+  new RowFormat("bare", false, checked),
+  new RowFormat("bare", true, exact),
+] as const;
+const ARRAYS = [
+  new RowFormat("array", false, checked),
+  new RowFormat("array", true, exact),
+] as const;
 
-/** What the options of a database set for its statements, and each statement for itself. */
-export interface Habits {
+/** Statement settings. The database's options provide the defaults. */
+export interface Settings {
   readBigInts: boolean;
   returnArrays: boolean;
   allowBareNamedParameters: boolean;
   allowUnknownNamedParameters: boolean;
 }
 
-export const HABITS: Readonly<Habits> = {
+export const DEFAULT_SETTINGS: Readonly<Settings> = {
   readBigInts: false,
   returnArrays: false,
   allowBareNamedParameters: true,
   allowUnknownNamedParameters: false,
 };
 
-export function habits(o: Record<string, unknown>, otherwise: Readonly<Habits>): Habits {
+export function settings(o: Record<string, unknown>, otherwise: Readonly<Settings>): Settings {
   const all = { ...otherwise };
-  for (const name of Object.keys(all) as (keyof Habits)[]) all[name] = flag(o, name, all[name]);
+  for (const name of Object.keys(all) as (keyof Settings)[]) all[name] = flag(o, name, all[name]);
   return all;
 }
 
-export function form({ returnArrays, readBigInts }: Habits): Form {
+export function form({ returnArrays, readBigInts }: Settings): RowFormat {
   return (returnArrays ? ARRAYS : OBJECTS)[readBigInts ? 1 : 0];
 }
 
-/** A value for SQLite, or undefined where it is none. */
+/** A value for SQLite, or undefined if it is none. */
 export function plain(value: unknown): Plain | undefined {
   if (value === null || typeof value === "number" || typeof value === "string") return value;
   if (typeof value === "boolean") return BigInt(value);
@@ -81,15 +87,15 @@ function isNamedParameters(value: unknown): value is object {
   return isOrdinary || Array.isArray(value) || Object.keys(value).length > 0;
 }
 
-function parameter(value: unknown, place: number): Plain {
+function parameter(value: unknown, index: number): Plain {
   const stored = plain(value);
   if (stored !== undefined) return stored;
-  const message = `Provided value cannot be bound to SQLite parameter ${place + 1}.`;
+  const message = `Provided value cannot be bound to SQLite parameter ${index + 1}.`;
   throw coded(new TypeError(message), "ERR_INVALID_ARG_TYPE");
 }
 
-/** The place of the parameter that a member of the object of parameters means; -1 for none. */
-function placeOf(key: string, names: readonly (string | null)[], bare: boolean): number {
+/** The index of the parameter that `key` names, or -1. */
+function indexOf(key: string, names: readonly (string | null)[], bare: boolean): number {
   const full = names.indexOf(key);
   if (full >= 0 || !bare) return full;
   const [found, other] = names.filter((name) => name?.slice(1) === key);
@@ -99,22 +105,22 @@ function placeOf(key: string, names: readonly (string | null)[], bare: boolean):
   );
 }
 
-/** One value for each of the parameters `names`: from an object that comes first, then in turn. The rest is NULL. */
-export function bound(names: readonly (string | null)[], args: unknown[], how: Habits): Plain[] {
+/** One value per parameter: named ones from a leading object, then positional ones. The rest are NULL. */
+export function bound(names: readonly (string | null)[], args: unknown[], how: Settings): Plain[] {
   const values = names.map((): Plain => null);
   const [first] = args;
   const isNamed = isNamedParameters(first);
   for (const [key, value] of isNamed ? Object.entries(first) : []) {
-    const place = placeOf(key, names, how.allowBareNamedParameters);
-    if (place >= 0) values[place] = parameter(value, place);
+    const index = indexOf(key, names, how.allowBareNamedParameters);
+    if (index >= 0) values[index] = parameter(value, index);
     else if (!how.allowUnknownNamedParameters)
       throw invalidState(`Unknown named parameter '${key}'`);
   }
-  let place = 0;
-  for (let i = isNamed ? 1 : 0; i < args.length; i++, place++) {
-    while ((names[place]?.[0] ?? "?") !== "?") place++;
-    if (place >= names.length) throw sqlError(SQLITE_RANGE);
-    values[place] = parameter(args[i], place);
+  let index = 0;
+  for (let i = isNamed ? 1 : 0; i < args.length; i++, index++) {
+    while ((names[index]?.[0] ?? "?") !== "?") index++;
+    if (index >= names.length) throw sqlError(SQLITE_RANGE);
+    values[index] = parameter(args[i], index);
   }
   return values;
 }

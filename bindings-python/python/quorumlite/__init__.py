@@ -150,7 +150,7 @@ if _TYPE_CHECKING:
 else:
 
     def __getattr__(name: str) -> _Any:
-        """Import asyncio only for those who use it: that takes longer than all the rest."""
+        """Import ``aio`` lazily: asyncio takes longer to import than the whole package."""
         if name != "aio":
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         from importlib import import_module
@@ -162,9 +162,9 @@ _Sequence.register(Row)
 
 
 class _Matched(metaclass=_ABCMeta):  # noqa: B024
-    """Has ``match`` take rows for a sequence, as it does a list.
+    """Makes ``match`` treat ``Rows`` as a sequence.
 
-    They are not registered as one: polars takes a sequence of sequences for a list of columns.
+    ``Rows`` is not registered as a ``Sequence``, because polars would read it as a list of columns.
     """
 
     __abc_tpflags__ = 1 << 5  # Py_TPFLAGS_SEQUENCE

@@ -7,7 +7,7 @@ from . import _quorumlite
 
 
 def main() -> int:
-    """Run the tool with the arguments of this process, and give its exit status."""
+    """Run the tool with the arguments of this process, and return its exit status."""
     # As in a program of its own. Python's handler would only note Ctrl-C for later.
     if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
         signal.signal(signal.SIGINT, signal.SIG_DFL)

@@ -1,6 +1,6 @@
-"""The entry point by which Alembic finds `quorumlite.alembic`.
+"""The entry point through which Alembic finds `quorumlite.alembic`.
 
-A module of its own, as that one imports Alembic, which looks for this one meanwhile.
+It is a separate module to avoid a circular import with Alembic.
 """
 
 from __future__ import annotations
@@ -12,5 +12,5 @@ if TYPE_CHECKING:
 
 
 def setup(plugin: Plugin) -> None:
-    """Have Alembic know the class."""
+    """Register the implementation with Alembic."""
     from . import alembic  # noqa: F401

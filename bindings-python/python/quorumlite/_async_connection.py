@@ -1,4 +1,4 @@
-"""``aio.connect``: ``quorumlite.dbapi2`` for asyncio and trio, in the shape of aiosqlite."""
+"""``aio.connect``: ``quorumlite.dbapi2`` for asyncio and trio, with aiosqlite's API."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Cursor:
 
     def __init__(self, connection: Connection, cursor: dbapi2.Cursor) -> None:
         self.iter_chunk_size = connection._iter_chunk_size
-        """As many rows does ``async for`` fetch at once."""
+        """The number of rows that ``async for`` fetches at a time."""
         self._conn = connection
         self._cursor = cursor
 
@@ -62,19 +62,19 @@ class Cursor:
         return self
 
     async def fetchone(self) -> Any:
-        """Give the next row, or ``None`` after the last one."""
+        """Return the next row, or ``None`` after the last one."""
         return await self._conn._call(self._cursor.fetchone)
 
     async def fetchmany(self, size: int | None = None) -> list[Any]:
-        """Give the next ``size`` rows, or ``arraysize``; fewer at the end."""
+        """Return the next ``size`` rows, or ``arraysize``; fewer at the end."""
         return await self._conn._call(lambda: self._cursor.fetchmany(size))
 
     async def fetchall(self) -> list[Any]:
-        """Give the rows that are left."""
+        """Return the remaining rows."""
         return await self._conn._call(self._cursor.fetchall)
 
     async def close(self) -> None:
-        """Forget the rows that are left."""
+        """Discard the remaining rows."""
         await self._conn._call(self._cursor.close)
 
     async def __aiter__(self) -> AsyncIterator[Any]:
@@ -105,17 +105,17 @@ class Cursor:
 
     @property
     def description(self) -> tuple[tuple[Any, ...], ...] | None:
-        """A tuple of seven for each column, of which only the name is known; none without rows."""
+        """A 7-tuple per column with only the name set, or ``None`` if there is no result set."""
         return self._cursor.description
 
     @property
     def connection(self) -> dbapi2.Connection:
-        """The one inside, which is for callbacks: its calls block the event loop."""
+        """The underlying connection, for callbacks. Its calls block the event loop."""
         return self._cursor.connection
 
     @property
     def arraysize(self) -> int:
-        """As many rows does ``fetchmany`` give."""
+        """The default number of rows for ``fetchmany``."""
         return self._cursor.arraysize
 
     @arraysize.setter
@@ -133,11 +133,10 @@ class Cursor:
 
 
 class Connection:
-    """``dbapi2.Connection`` with coroutines; made by ``connect``.
+    """An asynchronous ``dbapi2.Connection``, created by ``connect``.
 
-    Its calls are made one after the other by a thread of its own, whichever tasks and event loops
-    they come from. To cancel one ends a read outside of a transaction; everything else is carried
-    out all the same, and ``interrupt`` ends it.
+    A dedicated thread runs its calls in order, from any task or event loop. Cancellation stops only
+    a read outside a transaction; use ``interrupt`` to stop other statements.
     """
 
     _connection: dbapi2.Connection | None = None
@@ -191,12 +190,12 @@ class Connection:
             try:
                 await run(self._start, self._open, None)
             except BaseException:
-                # Who was cancelled leaves nothing open.
+                # A cancelled caller must not leak the connection.
                 self.stop()
                 raise
         return self
 
-    # These two run in the thread, which may be asked for the second in the middle of the first.
+    # Both run on the worker thread. The second may be queued while the first is running.
 
     def _open(self) -> None:
         if self._connection is None:
@@ -214,11 +213,11 @@ class Connection:
         return call
 
     async def _call(self, function: Callable[[], _T], sql: str | None = None) -> _T:
-        """Have the thread call it. Where that runs ``sql`` alone, cancelling may end it."""
+        """Call ``function`` on the worker. If it only runs ``sql``, cancellation may stop it."""
         if self._connection is None:
             raise _closed("Connection closed" if self._tx.has_ended else "no active connection")
         if self._tx.is_forked:
-            # Nobody is there to do it, and this raises the reason.
+            # The worker has stopped. This raises the reason.
             _ = self._connection.in_transaction
         only_reads = sql is not None and _only_reads(sql)
         interrupt = self._end_read if only_reads else None
@@ -234,16 +233,13 @@ class Connection:
         return Cursor(self, await self._call(function, sql))
 
     async def close(self) -> None:
-        """Do what was asked for before, roll back what is open, and release the node.
-
-        Closing again is harmless.
-        """
+        """Finish pending calls, roll back and release the node. Further calls do nothing."""
         # In a child of this process there is nothing to close.
         if not self._tx.is_forked:
             await self.stop()
 
     def stop(self) -> Awaitable[None]:
-        """Do the same as ``close`` without waiting, from anywhere; what it gives can be awaited."""
+        """Start ``close`` from any thread, and return an awaitable for its end."""
         return self._tx.end(self._close)
 
     # Statements.
@@ -265,7 +261,7 @@ class Connection:
         return Request(self._run(lambda: self._conn.executescript(sql_script)))
 
     def execute_insert(self, sql: str, parameters: Parameters | None = None) -> Request[Any]:
-        """Run an INSERT, and give a row with the rowid of what it has inserted."""
+        """Run an INSERT, and return a row with the rowid of what it has inserted."""
 
         def insert() -> Any:
             cursor = self._conn.execute(sql, _given(parameters))
@@ -276,7 +272,7 @@ class Connection:
     def execute_fetchall(
         self, sql: str, parameters: Parameters | None = None
     ) -> Request[list[Any]]:
-        """Run one statement and give all rows: the fastest way to read."""
+        """Run one statement and return all rows: the fastest way to read."""
         return Request(
             self._call(lambda: self._conn.execute(sql, _given(parameters)).fetchall(), sql)
         )
@@ -285,26 +281,25 @@ class Connection:
         """Commit the open transaction, if there is one.
 
         Raises:
-            ConflictError: Somebody else has changed what it read. Nothing of it is written: run
-                all of it again.
+            ConflictError: Another write changed what it read. Nothing was applied: retry.
         """
         await self._call(self._conn.commit)
 
     async def rollback(self) -> None:
-        """Take the open transaction back, if there is one."""
+        """Roll back the open transaction, if there is one."""
         await self._call(self._conn.rollback)
 
     async def interrupt(self) -> None:
-        """End the statement that runs now. What it writes may still be there."""
+        """Interrupt the running statement. A write may still be applied."""
         self._tx.interrupt(self._conn.interrupt)
 
     async def iterdump(self) -> AsyncIterator[str]:
-        """Give the statements that make the database anew."""
+        """Yield SQL statements that recreate the database."""
         connection = self._conn
         for statement in await self._call(lambda: list(connection.iterdump())):
             yield statement
 
-    # Properties: none of them waits for a statement that runs, but where it says so.
+    # Properties do not wait for a running statement, unless stated.
 
     @property
     def in_transaction(self) -> bool:
@@ -339,7 +334,7 @@ class Connection:
 
     @property
     def text_factory(self) -> Callable[..., Any]:
-        """Makes a value of the bytes of a text."""
+        """Converts the bytes of a TEXT value."""
         return self._conn.text_factory
 
     @text_factory.setter
@@ -382,13 +377,13 @@ def connect(database: Database, *, iter_chunk_size: int = 64, **options: Any) ->
 
     Args:
         database: As for ``dbapi2.connect``.
-        iter_chunk_size: As many rows does ``async for`` fetch at once.
+        iter_chunk_size: The number of rows that ``async for`` fetches at a time.
         options: The others of ``dbapi2.connect``, and those of ``quorumlite.open``.
     """
-    # A path may be any object that says it as text.
+    # Accept any object whose string form is a path.
     known = isinstance(database, (str, bytes, os.PathLike, *NODES))
     place: Any = database if known else str(database)
-    # Properties are read where the tasks are.
+    # Tasks read properties from their own threads.
     options["check_same_thread"] = False
     return Connection(partial(dbapi2.connect, place, **options), iter_chunk_size)
 

@@ -1,4 +1,4 @@
-"""What is done to a data directory that no node has open."""
+"""Offline operations on a data directory."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ if TYPE_CHECKING:
 
 
 def check(dir: Path) -> CheckReport:
-    """Check the data directory ``dir``, which no node may have open.
+    """Verify a data directory that no node has open.
 
-    Looks at the checksums of the log, every page of the database, whether the two belong together,
-    and the directory's identity; reads all of it once, and changes nothing but what SQLite itself
-    mends after a crash. What is wrong with the data is no exception but a ``Finding``.
+    This checks log checksums, every database page, their consistency with each other, and the
+    directory's identity. Nothing changes apart from SQLite's own crash recovery. Damage is reported
+    as a ``Finding``.
 
     Raises:
         ConfigError: The directory is in use (``CONFIG_IN_USE``) or holds no node.
@@ -25,13 +25,12 @@ def check(dir: Path) -> CheckReport:
 
 
 def recover_lost_quorum(dir: Path) -> Recovery:
-    """Make the data directory ``dir`` the start of a new cluster, with all the data that it has.
+    """Turn a closed data directory into a new one-member cluster with the same data.
 
-    For a cluster that lost its majority for good, and for nothing else: **what only the lost nodes
-    had is lost**. No node may have the directory open; take the copy that knows most (see
-    ``CheckReport``), and keep a copy of the directory. Afterwards open the node and let empty
-    directories join it. Members of the old cluster are refused. After a crash in the middle, call
-    this again.
+    Use it only after a majority is permanently lost: **writes that only the lost nodes had are
+    lost**. Choose the most up-to-date directory (see ``CheckReport``) and keep a copy of it. Then
+    open the node and join empty directories to it; old members are refused. If the process crashes
+    midway, call this again.
 
     Raises:
         ConfigError: The directory is in use or holds no member of a cluster.

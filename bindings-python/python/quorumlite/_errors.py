@@ -6,10 +6,10 @@ import builtins
 
 
 class Error(Exception):
-    """The root of all exceptions of quorumlite.
+    """The base class of all quorumlite exceptions.
 
-    ``str(error)`` says what happened and how to mend it; it is for people and may change.
-    Programs look at the class and at the attributes.
+    ``str(error)`` explains the problem and its fix, and may change between versions. Programs
+    should use the class and the attributes.
     """
 
     kind: str
@@ -24,16 +24,16 @@ class Error(Exception):
     """Whether the same call may succeed later without any change."""
 
     leader: str | None
-    """The id of the node that leads, where that is known."""
+    """The id of the leader, if known."""
 
     sqlite_code: int | None
     """SQLite's extended result code, where SQLite failed."""
 
     sqlite_errorcode: int
-    """The same, only of exceptions from ``quorumlite.dbapi2``: it has one for other errors too."""
+    """Set only by ``quorumlite.dbapi2``, which also maps other errors to SQLite codes."""
 
     sqlite_errorname: str
-    """Its name."""
+    """The name of ``sqlite_errorcode``."""
 
     def __init__(
         self,
@@ -54,7 +54,7 @@ class Error(Exception):
 
 
 class InterfaceError(Error):
-    """The way of calling is wrong: a node used in a child process after ``os.fork()``, say."""
+    """The API was misused, for example by using a node after ``os.fork()``."""
 
 
 class ClosedError(InterfaceError):
@@ -62,15 +62,15 @@ class ClosedError(InterfaceError):
 
 
 class DatabaseError(Error):
-    """Something about the database or its cluster."""
+    """An error of the database or its cluster."""
 
 
 class OperationalError(DatabaseError):
-    """The database cannot do it now: not the programmer's fault."""
+    """The operation failed for reasons outside the program's control."""
 
 
 class ConflictError(OperationalError):
-    """Somebody else wrote meanwhile: run the transaction again."""
+    """A concurrent write conflicted with the transaction: retry it."""
 
 
 class UnavailableError(OperationalError):
@@ -102,7 +102,7 @@ class DataError(DatabaseError):
 
 
 class InternalError(DatabaseError):
-    """Something that should not happen did."""
+    """An unexpected internal failure."""
 
 
 class CorruptionError(InternalError):
@@ -110,7 +110,7 @@ class CorruptionError(InternalError):
 
 
 class NotSupportedError(DatabaseError):
-    """The database does not do this."""
+    """The operation is not supported."""
 
 
 class ForbiddenError(NotSupportedError):

@@ -1,6 +1,6 @@
-"""Closes the nodes of a process that ends, in the children of ``multiprocessing`` too.
+"""Closes open nodes at process exit, also in ``multiprocessing`` children.
 
-Those that are forked end by ``os._exit``: without ``atexit``, but after the finalizers of
+Forked children exit through ``os._exit``, which skips ``atexit`` but follows the finalizers of
 ``multiprocessing``.
 """
 
@@ -15,12 +15,12 @@ from . import _quorumlite
 # After all others: queues and managers have priorities from -5 on.
 _LAST = -100
 
-# Where it is registered: a child of that process has to do it again.
+# The process that registered the handler. A child must register again.
 _registered: int | None = None
 
 
 def prepare() -> None:
-    """Have the nodes closed that this process will open. Imports nothing."""
+    """Arrange for this process's nodes to close at exit. Imports nothing."""
     global _registered
     if _registered == os.getpid():
         return

@@ -1,4 +1,4 @@
-"""What FastAPI is told of our types."""
+"""Registers our types with FastAPI."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ import sys
 from ._quorumlite import Rows
 
 
-def introduce_rows() -> None:
-    """Have FastAPI, where it is loaded, answer with ``Rows`` as with a list of dicts.
+def register_rows() -> None:
+    """Make FastAPI, if it is loaded, serialize ``Rows`` as a list of dicts.
 
-    It would take two columns for names and values otherwise.
+    It would otherwise read a two-column result as keys and values.
     """
     encoders = sys.modules.get("fastapi.encoders")
     if encoders is not None:

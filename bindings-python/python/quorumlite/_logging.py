@@ -1,4 +1,4 @@
-"""What nodes log, for Python's ``logging``."""
+"""Forwards log records to Python's ``logging``."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Literal
 
 from . import _quorumlite
 
-# Those of ``logging``, which takes longer to import than all that is here.
+# The levels of ``logging``, which is slow to import.
 _LEVELS = {"error": 40, "warning": 30, "info": 20, "debug": 10}
 
 
@@ -17,17 +17,15 @@ def start_logging(
     | Literal["debug"]
     | Literal["off"] = "info",
 ) -> None:
-    """Hand what nodes log at ``level`` and above to the logger ``quorumlite``.
+    """Send log records at ``level`` and above to the logger ``quorumlite``.
 
-    Nothing is logged before; ``"off"`` ends it. Call it before nodes are opened. Records have the
-    attributes ``node_id``, ``index`` (of the log entry) and ``target`` (the part that logs), where
-    these are known. Handlers run on a thread of their own, and no node waits for them: where they
-    are slow, records are lost, and one says how many.
-
-    A child made by ``os.fork()`` calls it again.
+    Call it before opening nodes, and again after ``os.fork()``; ``"off"`` stops logging. Records
+    have the attributes ``node_id``, ``index`` (of the log entry) and ``target`` (the module), if
+    known. Handlers run on a dedicated thread. If they are slow, records are dropped and their
+    number is logged.
 
     Raises:
-        ConfigError: There is no such level.
+        ConfigError: The level is unknown.
     """
     from logging import getLogger
 

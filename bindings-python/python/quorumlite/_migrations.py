@@ -1,4 +1,4 @@
-"""Migrations: what ``Node.migrate`` takes and gives, and the loop that calls their functions."""
+"""The argument and result types of ``Node.migrate``."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ if TYPE_CHECKING:
 
 @final
 class Migration(Record):
-    """One numbered change of the database.
+    """One numbered change to the database.
 
-    ``work`` is a text of SQL statements, or a function that takes a transaction and may be called
-    more than once; on an ``AsyncNode`` an ``async`` one. With ``foreign_keys_off`` they are off
-    while it runs, and checked at its end: for rebuilding a table.
+    ``work`` is a SQL script, or a function that takes a transaction and may run more than once. On
+    an ``AsyncNode`` the function must be ``async``. ``foreign_keys_off`` disables foreign keys
+    during the migration and checks them at its end; use it to rebuild a table.
     """
 
     version: int
@@ -46,13 +46,13 @@ class Migration(Record):
 
 @final
 class MigrationReport(Record):
-    """What ``Node.migrate`` has found and done: versions, in rising order.
+    """The result of ``Node.migrate``: versions in ascending order.
 
     Attributes:
-        applied: Those that this call has applied.
-        pending: Those that a dry run has tried and rolled back.
-        present: Those that were applied before, or by somebody else meanwhile.
-        newer: Those of the database that come after all of this program.
+        applied: Applied by this call.
+        pending: Run and rolled back by a dry run.
+        present: Applied earlier, or by a concurrent caller.
+        newer: In the database, and newer than all of this program's migrations.
     """
 
     applied: tuple[int, ...]

@@ -1,4 +1,4 @@
-"""`Ready`: what calls give that never wait, and are plain ones in both APIs."""
+"""`Ready`: results of calls that never wait, and so are synchronous in both APIs."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 class Ready:
-    """To await it is no mistake, among so many calls that have to be: it gives itself."""
+    """A value that may optionally be awaited, which returns the value itself."""
 
     __slots__ = ()
 
@@ -21,6 +21,6 @@ class Ready:
 
 
 class AwaitableStr(str, Ready):
-    """A text that is there."""
+    """A string that may optionally be awaited."""
 
     __slots__ = ()

@@ -1,8 +1,7 @@
-"""`Record`: a frozen data class that costs next to nothing to define.
+"""`Record`: a frozen data class that is cheap to define.
 
-To import `dataclasses` and have it make ours would take longer than all the rest of
-``import quorumlite``. It is asked only when somebody looks at one of them as at a data class, as
-``dataclasses.asdict`` and FastAPI do.
+Using `dataclasses` would more than double the time of ``import quorumlite``, so it is imported only
+when a record is inspected as a data class, as ``dataclasses.asdict`` and FastAPI do.
 """
 
 from __future__ import annotations

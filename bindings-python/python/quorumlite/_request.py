@@ -11,10 +11,7 @@ _T = TypeVar("_T")
 
 @final
 class Request(Coroutine[Any, Any, _T]):
-    """Something that is done when it is awaited, or at the beginning of ``async with``.
-
-    The latter closes at its end what came of it, where that can be closed.
-    """
+    """A coroutine that can be awaited, or used with ``async with`` to close its result."""
 
     __slots__ = ("_coroutine", "_result")
 
@@ -22,15 +19,15 @@ class Request(Coroutine[Any, Any, _T]):
         self._coroutine = coroutine
 
     def send(self, value: Any, /) -> Any:
-        """Go on, as any coroutine."""
+        """Resume the coroutine."""
         return self._coroutine.send(value)
 
     def throw(self, *exception: Any) -> Any:
-        """Go on with an exception."""
+        """Raise an exception in the coroutine."""
         return self._coroutine.throw(*exception)
 
     def close(self) -> None:
-        """End it before its time."""
+        """Close the coroutine."""
         self._coroutine.close()
 
     def __await__(self) -> Generator[Any, Any, _T]:

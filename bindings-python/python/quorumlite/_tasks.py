@@ -1,6 +1,6 @@
-"""How a task waits for an operation of native code: in asyncio, or in trio.
+"""Awaits native operations in asyncio or trio.
 
-Native code hands outcomes to ``resolve`` by ``call_soon_threadsafe`` of the loop that it was given.
+Native code delivers outcomes by scheduling ``resolve`` with the loop's ``call_soon_threadsafe``.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class Future(Protocol):
     """What ``resolve`` uses of a future."""
 
     def done(self) -> bool:
-        """Whether nobody waits any more."""
+        """Whether the future is finished or cancelled."""
 
     def set_result(self, result: Any, /) -> object:
         """Wake the task that waits."""
@@ -61,8 +61,8 @@ def resolve(items: list[tuple[Future, Any, BaseException | None]]) -> None:
 
 
 def _in_trio() -> bool:
-    # Who runs trio has imported it, and with it sniffio, which knows whose task this is where one
-    # library runs on top of the other. Another thread may be in the middle of importing them.
+    # trio imports sniffio, which identifies the current task's library even if one runs on top of
+    # the other. Another thread may be midway through importing them.
     sniffio = sys.modules.get("sniffio") if sys.modules.get("trio") else None
     whose = getattr(sniffio, "current_async_library", None)
     if whose is None:
@@ -104,12 +104,12 @@ def run(
         return _after_others(operation)
     future: asyncio.Future[_T] = loop.create_future()
     operation.deliver(loop, future)
-    # Ends a read that nobody awaits any more; a write goes on.
+    # Cancellation stops a read; a write continues.
     future.add_done_callback(lambda done: operation.cancel() if done.cancelled() else None)
     return future
 
 
 async def _after_others(done: Operation[_T]) -> _T:
-    # A task that does nothing but ask must not keep the loop to itself.
+    # Yield, so that a loop of inline reads does not starve other tasks.
     await asyncio.sleep(0)
     return done.wait()

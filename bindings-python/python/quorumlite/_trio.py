@@ -1,4 +1,4 @@
-"""What ``_tasks`` needs of trio. Imported only where trio runs."""
+"""The trio support of ``_tasks``, imported only under trio."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ async def run(
         if shielded:
             return trio.lowlevel.Abort.FAILED
         waiting.abandon()
-        # Ends a read; a write goes on.
+        # Ends a read; a write continues.
         operation.cancel()
         return trio.lowlevel.Abort.SUCCEEDED
 

@@ -1,4 +1,4 @@
-"""What goes into a call and what comes out of it."""
+"""Public argument and result types."""
 
 from __future__ import annotations
 
@@ -19,17 +19,17 @@ Statement: TypeAlias = str | tuple[str] | tuple[str, Params] | list[Any]
 
 # Unions of Literals and not Literals of many: stubtest wants the same at run time as in types.
 TransactionMode: TypeAlias = Literal["optimistic"] | Literal["immediate"]
-"""What a transaction does about others who write at the same time."""
+"""How a transaction handles concurrent writers."""
 
 BackupFormat: TypeAlias = Literal["sqlite"] | Literal["sql"]
-"""What a backup is: a database file, or a text of statements."""
+"""The format of a backup: a database file or a SQL script."""
 
 Path: TypeAlias = str | os.PathLike[str]
 """The path of a file or a directory."""
 
 
 class BackupProgress(Record):
-    """How far a backup is; given to ``progress`` of ``Node.backup``."""
+    """The progress of a backup, passed to the ``progress`` callback of ``Node.backup``."""
 
     stage: str
     """``copy``, ``vacuum``, ``check``, ``dump`` or ``compress``, in this order."""
@@ -40,9 +40,9 @@ class BackupProgress(Record):
 
 
 class BackupSummary(Record):
-    """What a file has in it; given by ``Node.backup`` and ``Node.load``."""
+    """The result of ``Node.backup`` or ``Node.load``."""
 
     index: int
-    """The log index at which that is the content: all that was written up to there."""
+    """The log index that the file's contents correspond to."""
     bytes: int
-    """Its size."""
+    """The file size."""

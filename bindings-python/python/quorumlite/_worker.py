@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 _T = TypeVar("_T")
 
-# Signals that a thread causes itself: blocked, they would end the process without a word.
+# Synchronous signals. If blocked, they would kill the process silently.
 _OWN = {
     getattr(signal, name, None)
     for name in ("SIGSEGV", "SIGBUS", "SIGFPE", "SIGILL", "SIGTRAP", "SIGSYS", "SIGABRT")
@@ -73,14 +73,14 @@ class Call(Generic[_T]):
                 return
             error = outcome.exception()
             item = (future, None if error else outcome.result(), error)
-            # Where the loop has ended nobody waits.
+            # A closed loop has no waiting tasks.
             with suppress(RuntimeError):
                 event_loop.call_soon_threadsafe(resolve, [item])
 
         self._outcome.add_done_callback(tell)
 
     def cancel(self) -> None:
-        """End it, if it can be interrupted; else it is made all the same."""
+        """Interrupt the call if possible; otherwise it still runs."""
         if self._interrupt is not None and not self._outcome.cancel():
             self._interrupt()
 
@@ -98,8 +98,7 @@ class Worker:
         self._items: SimpleQueue[_Item] = SimpleQueue()
         self._end: Call[None] | None = None
         self._running: Outcome[Any] | None = None
-        # Nothing may come behind the end, as nobody would do it; and what is interrupted must not
-        # be the next call already.
+        # Prevents queueing a call after the last one, and interrupting the wrong call.
         self._lock = Lock()
         self._thread: Thread | None = None
 
@@ -114,21 +113,21 @@ class Worker:
         return not (self.has_ended or self._thread is None or self._thread.is_alive())
 
     def empty(self) -> bool:
-        """Whether no call waits for its turn."""
+        """Whether the queue is empty."""
         return self._items.empty()
 
     def call(
         self, function: Callable[[], _T], interrupt: Callable[[], None] | None = None
     ) -> Call[_T] | None:
-        """Have it called after all others; ``None`` after the end.
+        """Queue a call, or return ``None`` if the worker has ended.
 
-        ``interrupt`` is called if the task that waits is cancelled while it runs.
+        ``interrupt`` is called if the waiting task is cancelled while the call runs.
         """
         with self._lock:
             return None if self._end else self._put(function, interrupt)
 
     def end(self, function: Callable[[], None]) -> Call[None]:
-        """Have it called after all others, and end then. Another time it is the first end."""
+        """Queue the last call and then stop. Further calls return the same outcome."""
         with self._lock:
             if self._end is None and self._thread is None:
                 # Nothing was ever done, and there may be no thread for it now.
@@ -141,7 +140,7 @@ class Worker:
             return self._end
 
     def interrupt(self, interrupt: Callable[[], None]) -> None:
-        """End the call that runs now, if there is one, by a function that does it."""
+        """Apply ``interrupt`` to the running call, if there is one."""
         running = self._running
         if running is not None:
             self._interrupt(running, interrupt)
@@ -166,7 +165,7 @@ class Worker:
             if self._running is not outcome:
                 return
             interrupt()
-        # It may have been about to begin with what can be interrupted, and have noticed nothing.
+        # Repeat it: the call may not have reached its interruptible part yet.
         again = Timer(_AGAIN, self._interrupt, (outcome, interrupt))
         again.daemon = True
         _start(again)
@@ -175,7 +174,7 @@ class Worker:
         is_last = False
         while not is_last:
             outcome, function, is_last = self._items.get()
-            # First, as who cannot cancel it any more wants to interrupt it.
+            # Set this first: a caller that is too late to cancel will try to interrupt.
             self._running = outcome
             error = result = None
             is_wanted = outcome.set_running_or_notify_cancel()
@@ -186,7 +185,7 @@ class Worker:
                     error = raised
             with self._lock:
                 self._running = None
-            # Before anybody hears of it: who drops a connection then drops the last that knows it.
+            # Release it before reporting the result, so the caller holds the last reference.
             del function
             if error is not None:
                 outcome.set_exception(error)

@@ -1,10 +1,10 @@
-"""The same API for asyncio and trio: ``await aio.open(...)`` gives an ``AsyncNode``.
+"""The API for asyncio and trio: ``await aio.open(...)`` returns an ``AsyncNode``.
 
-**Cancelled does not mean not written.** Cancelling an ``await`` (by ``task.cancel()``,
-``asyncio.timeout``, a cancel scope and the like) abandons the call; it never cuts a write in half,
-and the write may still be applied. A read ends at once, here or on the leader.
+**Cancelled does not mean not written.** Cancellation (``task.cancel()``, ``asyncio.timeout``, a
+cancel scope) only stops the wait for a write, which may still be applied in full. A read stops
+immediately, also on the leader.
 
-``connect`` and what belongs to it has the shape of aiosqlite: see docs/python.md.
+``connect`` and its classes follow aiosqlite's API: see docs/python.md.
 """
 
 from __future__ import annotations
@@ -46,10 +46,10 @@ if TYPE_CHECKING:
 else:
 
     def __getattr__(name: str) -> Any:
-        """Import what has the shape of aiosqlite when it is asked for: few programs do."""
+        """Import the aiosqlite-style API lazily, because few programs use it."""
         if name in ("Connection", "Cursor", "connect"):
             from . import _async_connection as module
-        elif name in _OF_DBAPI2:
+        elif name in _DBAPI2_NAMES:
             from . import dbapi2 as module
         else:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
@@ -70,7 +70,7 @@ __all__ = [
     "open",
 ]
 
-_OF_DBAPI2 = frozenset(
+_DBAPI2_NAMES = frozenset(
     (
         "DatabaseError",
         "IntegrityError",

@@ -1,10 +1,10 @@
-"""What Alembic does differently on our dialects.
+"""Alembic support for our dialects.
 
-To change a column it makes the table anew and drops the old one, which deletes the rows that refer
-to it where foreign keys are enforced. So they are off while migrations run, and checked at the end.
-All migrations of a run are one transaction, as DDL can be taken back.
+Alembic changes a column by rebuilding the table, which would delete referring rows if foreign keys
+were enforced. They are therefore off during migrations and checked at the end. DDL is
+transactional, so all migrations of a run share one transaction.
 
-Alembic loads it by itself; before its version 1.18 an ``env.py`` has to import it.
+Alembic 1.18 and later load this module automatically; before that, ``env.py`` must import it.
 """
 
 from __future__ import annotations
@@ -35,13 +35,13 @@ class QuorumliteImpl(SQLiteImpl):
     _changes = False
 
     def __new__(cls, dialect: Dialect, *arguments: Any, **options: Any) -> Any:
-        """Make what Alembic had before for other drivers."""
+        """Use Alembic's previous implementation for other drivers."""
         if dialect.driver.startswith("quorumlite"):
             return super().__new__(cls)
         return _of_others(dialect, *arguments, **options)
 
     def start_migrations(self) -> None:
-        """Begin before the version is read: two who migrate at once do not do the same twice."""
+        """Begin before the version is read, so concurrent runs cannot apply a migration twice."""
         self._begin()
 
     def prep_table_for_batch(self, batch_impl: ApplyBatchImpl, table: Table) -> None:

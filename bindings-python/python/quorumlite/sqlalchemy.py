@@ -19,8 +19,8 @@ from ._errors import ConfigError
 from ._quorumlite import parse_url
 from .dbapi2._database import OPTIONS
 
-# What `connect` takes besides.
-_OF_SQLITE3 = frozenset(
+# The other arguments of `connect`.
+_SQLITE3_OPTIONS = frozenset(
     (
         "autocommit",
         "cached_statements",
@@ -41,14 +41,14 @@ class Dialect(SQLiteDialect_pysqlite):
 
     @classmethod
     def import_dbapi(cls) -> Any:
-        """Give the module that connects."""
+        """Return the module that connects."""
         from . import dbapi2
 
         return dbapi2
 
     @classmethod
     def get_async_dialect_cls(cls, url: URL) -> type[Dialect]:
-        """Give what ``create_async_engine`` takes for the same URL."""
+        """Return what ``create_async_engine`` takes for the same URL."""
         from .sqlalchemy_aio import AsyncDialect
 
         return AsyncDialect
@@ -62,7 +62,7 @@ class Dialect(SQLiteDialect_pysqlite):
             )
         ours = {name: value for name, value in url.query.items() if name in OPTIONS}
         rest = url.difference_update_query(ours).query
-        unknown = sorted(set(rest) - _OF_SQLITE3)
+        unknown = sorted(set(rest) - _SQLITE3_OPTIONS)
         if unknown:
             raise ConfigError(f"the URL has an option that is not known: {', '.join(unknown)}")
         plain = URL.create(url.drivername, database=url.database, query=rest)

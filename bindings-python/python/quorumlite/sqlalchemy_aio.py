@@ -45,11 +45,11 @@ class _Cursor(dbapi2.Cursor):
         return self
 
     async def _async_soft_close(self) -> None:
-        """Do nothing: SQLAlchemy asks for it before it gives the rows to a task."""
+        """Do nothing: SQLAlchemy asks for it before it returns the rows to a task."""
 
 
 class _Connection(AdaptedConnection):
-    """What SQLAlchemy takes for a connection of PEP 249."""
+    """A PEP 249 connection for SQLAlchemy."""
 
     __slots__ = ()
 
@@ -74,7 +74,7 @@ class _Connection(AdaptedConnection):
         _wait(self._connection.close())
 
     def terminate(self) -> None:
-        """Close it where nobody can wait: it was forgotten, or its task was cancelled."""
+        """Close without waiting, after garbage collection or cancellation."""
         inner = self._connection._connection
         if inner is not None:
             self._connection._tx.interrupt(inner.interrupt)
@@ -129,7 +129,7 @@ class AsyncDialect(Dialect):
 
     @classmethod
     def import_dbapi(cls) -> Any:
-        """Give what connects."""
+        """Return what connects."""
         return _Module()
 
     @classmethod
@@ -146,5 +146,5 @@ class AsyncDialect(Dialect):
         dbapi_connection.terminate()
 
     def get_driver_connection(self, connection: Any) -> Any:
-        """Give the ``aio.Connection``."""
+        """Return the ``aio.Connection``."""
         return connection.driver_connection

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from .. import _quorumlite
 from .._errors import ClosedError, ConflictError
-from .._fastapi import introduce_rows
+from .._fastapi import register_rows
 from .._generated import Consistency
 from .._migrations import MigrationReport, Migrations, start_migrator
 from .._quorumlite import NativeNode, Result, Rows
@@ -62,7 +62,7 @@ class AsyncNode(AsyncClusterMethods):
     def _of(cls, native: NativeNode, dir: str) -> Self:
         node = cls._wrap(native)
         node._dir = dir
-        introduce_rows()
+        register_rows()
         return node
 
     async def execute(

@@ -1,4 +1,4 @@
-"""`quorumlite` in the shape of the standard library's `sqlite3`, and of PEP 249.
+"""`quorumlite` with the API of the standard library's `sqlite3`, and of PEP 249.
 
     from quorumlite import dbapi2 as sqlite3
 
@@ -69,7 +69,7 @@ threadsafety = 3
 """Threads may share connections; pass ``check_same_thread=False``."""
 sqlite_version_info = tuple(map(int, sqlite_version.split(".")))
 version = "2.6.0"
-"""That of the module `sqlite3` whose shape this has."""
+"""The version of the `sqlite3` module that this one mirrors."""
 version_info = (2, 6, 0)
 
 # `from sqlite3 import dbapi2` is how some import it.
@@ -126,7 +126,7 @@ def connect(
 
 
 if not _TYPE_CHECKING and _sys.version_info < (3, 12):
-    # What `sqlite3` had until then, and old programs name.
+    # Names that `sqlite3` removed in Python 3.12.
 
     def enable_shared_cache(enable: bool) -> None:
         """Do nothing: all connections to a directory share its node."""

@@ -25,9 +25,9 @@ def _failed(message: str, number: int, name: str) -> OperationalError:
 
 @final
 class Blob:
-    """A BLOB, as a file and as a sequence of bytes; made by ``connection.blobopen``.
+    """A BLOB with a file and sequence interface, created by ``connection.blobopen``.
 
-    Its length stays. When somebody else has changed it, it can be used no more.
+    Its length is fixed. It becomes unusable if another writer changes the value.
     """
 
     __slots__ = ("_at", "_closed", "_connection", "_place", "_readonly", "_row", "_value")
@@ -95,14 +95,14 @@ class Blob:
         self._value[at : at + len(data)] = data
 
     def read(self, length: int = -1, /) -> bytes:
-        """Read so many bytes, or what is left."""
+        """Read up to ``length`` bytes; all remaining bytes by default."""
         end = len(self._value) if length < 0 else self._at + length
         data = bytes(self._current()[self._at : end])
         self._at += len(data)
         return data
 
     def write(self, data: Any, /) -> None:
-        """Write over what is there."""
+        """Overwrite bytes at the current position."""
         data = memoryview(data).tobytes()
         self._check()
         if self._at + len(data) > len(self._value):
@@ -111,7 +111,7 @@ class Blob:
         self._at += len(data)
 
     def tell(self) -> int:
-        """Give the position."""
+        """Return the position."""
         self._check()
         return self._at
 
@@ -129,7 +129,7 @@ class Blob:
         self._at = at
 
     def close(self) -> None:
-        """End its use. Closing again is harmless."""
+        """Close the BLOB. Further calls do nothing."""
         self._connection._check()
         self._closed = True
 

@@ -1,4 +1,4 @@
-"""An INSERT of one row, run for many: as few statements as possible."""
+"""Groups the parameters of ``executemany`` into batches."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ from typing import Any
 from .._quorumlite import are_plain
 from ._types import plain_types
 
-# As many rows go in one write.
+# The number of rows per write.
 _BATCH = 4096
 
 
 def batches(items: Iterable[Any], bound: Callable[[Any], Any]) -> Iterator[list[Any]]:
-    """Give what is bound for the items. Those before an error come first, as in SQLite."""
+    """Yield batches of bound values. As in SQLite, the items before an error still run."""
     plain, left = plain_types(), iter(items)
     fixed = plain - {bytearray}
     while True:
         batch: list[Any] = []
         some: Iterable[Any] = islice(left, _BATCH)
-        # A generator may give one list again and again, with other values.
+        # A generator may yield the same list repeatedly with different values.
         if type(items) in (list, tuple):
             some = list(some)
             if are_plain(some, tuple(plain)):
@@ -28,7 +28,7 @@ def batches(items: Iterable[Any], bound: Callable[[Any], Any]) -> Iterator[list[
         try:
             for item in some:
                 is_fixed = type(item) in (tuple, list) and fixed.issuperset(map(type, item))
-                batch.append(tuple(item) if is_fixed else _as_of_now(bound(item)))
+                batch.append(tuple(item) if is_fixed else _copy_buffers(bound(item)))
         except Exception:
             if batch:
                 yield batch
@@ -38,9 +38,9 @@ def batches(items: Iterable[Any], bound: Callable[[Any], Any]) -> Iterator[list[
         yield batch
 
 
-def _as_of_now(values: Any) -> Any:
+def _copy_buffers(values: Any) -> Any:
     """Copy the buffers among them, which a generator may fill again."""
-    for place in values.keys() if type(values) is dict else range(len(values)):
-        if isinstance(values[place], (bytearray, memoryview)):
-            values[place] = bytes(values[place])
+    for position in values.keys() if type(values) is dict else range(len(values)):
+        if isinstance(values[position], (bytearray, memoryview)):
+            values[position] = bytes(values[position])
     return values

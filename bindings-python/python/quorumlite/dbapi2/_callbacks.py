@@ -1,4 +1,4 @@
-"""`Callbacks`: what the SQL of one connection may call, and how `sqlite3` reports its failures."""
+"""`Callbacks`: a connection's user-defined functions, with errors as `sqlite3` reports them."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ if TYPE_CHECKING:
 _T = TypeVar("_T")
 
 # SQLite's limits.
-_LONGEST_NAME = 255
-_MOST_ARGUMENTS = 127
+_MAX_NAME_BYTES = 255
+_MAX_ARGUMENTS = 127
 
 _shows_tracebacks = False
-# The functions that SQL has: the same in all nodes of a process.
+# The built-in SQL functions, which are the same on all nodes of a process.
 _built_in: set[bytes] = set()
 
 
@@ -42,12 +42,12 @@ class _Callback(NamedTuple):
     kind: str
     name: str
     number: int
-    """Of its arguments, or of the instructions between its calls."""
+    """The argument count, or the number of instructions between calls."""
     call: Callable[..., Any]
 
 
 class Callbacks:
-    """They run on the thread that waits for the statement, as those of `sqlite3` do."""
+    """Runs callbacks on the thread that waits for the statement, as `sqlite3` does."""
 
     def __init__(self, node: NativeNode, session: NativeSession) -> None:
         self._node, self._session = node, session
@@ -62,12 +62,12 @@ class Callbacks:
         folded = str.encode(name).lower()
         if b"\0" in folded:
             raise ValueError("embedded null character")
-        if len(folded) > _LONGEST_NAME or not -1 <= operator.index(arity) <= _MOST_ARGUMENTS:
+        if len(folded) > _MAX_NAME_BYTES or not -1 <= operator.index(arity) <= _MAX_ARGUMENTS:
             raise (ProgrammingError if kind == "window" else OperationalError)(
-                f"Error creating {name}: a name has up to {_LONGEST_NAME} bytes, and a function "
-                f"up to {_MOST_ARGUMENTS} arguments, or -1 for any number"
+                f"Error creating {name}: a name has up to {_MAX_NAME_BYTES} bytes, and a function "
+                f"up to {_MAX_ARGUMENTS} arguments, or -1 for any number"
             )
-        # Tools define again what SQL has here: it would never be called.
+        # Libraries redefine built-in functions. Their versions would never be called.
         if kind == "collation" or not self._is_built_in(folded):
             self.put((kind == "collation", folded, arity), kind, name, arity, call)
 
@@ -82,7 +82,7 @@ class Callbacks:
     def put(
         self, key: object, kind: str, name: str, number: int, call: Callable[..., Any] | None
     ) -> None:
-        """Put a callback in the place of the one with this key; none only removes that."""
+        """Replace the callback with this key; ``None`` removes it."""
         if call is not None and not callable(call):
             raise TypeError("parameter must be callable")
         self.check_outside()
@@ -99,7 +99,7 @@ class Callbacks:
         return "authorizer" in self._by_key
 
     def check_outside(self) -> None:
-        """Refuse a callback what would wait for its own statement."""
+        """Refuse use from inside a callback, which would deadlock on its own statement."""
         if self._serving is not None and self._serving == get_ident():
             raise ProgrammingError(
                 "a callback cannot use the connection whose statement has called it: use another "
@@ -107,7 +107,7 @@ class Callbacks:
             )
 
     def wait(self, operation: Operation[_T]) -> _T:
-        """Wait for a statement, and carry out its calls meanwhile."""
+        """Wait for a statement, and run its calls meanwhile."""
         relay = self._relay
         if relay is None or operation.done:
             return operation.wait()
@@ -131,7 +131,7 @@ class Callbacks:
 
 
 class _Calls:
-    """Those of one statement."""
+    """The callback invocations of one statement."""
 
     def __init__(self, relay: Relay, callbacks: list[_Callback]) -> None:
         self._relay, self._callbacks = relay, callbacks
@@ -167,7 +167,7 @@ class _Calls:
                 self._relay.fail(message.format(method))
 
     def reported(self, error: Error) -> Exception:
-        """Give what `sqlite3` raises where the statement has failed so."""
+        """Return the exception that `sqlite3` raises for this failure."""
         if isinstance(self.failure, MemoryError):
             return MemoryError()
         if isinstance(self.failure, OverflowError):

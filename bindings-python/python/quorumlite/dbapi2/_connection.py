@@ -1,4 +1,4 @@
-"""`Connection`: a session on a node, in the shape of `sqlite3.Connection`."""
+"""`Connection`: a session with the API of `sqlite3.Connection`."""
 
 from __future__ import annotations
 
@@ -42,21 +42,21 @@ LEGACY_TRANSACTION_CONTROL = -1
 """For ``autocommit``: ``isolation_level`` says when a transaction begins."""
 
 _LEVELS = ("", "DEFERRED", "IMMEDIATE", "EXCLUSIVE")
-# So many texts of queries are remembered.
+# The number of query texts remembered for the fast path.
 _QUERIES = 256
 
 _ENDED = ("COMMAND_VOIDED", "SQLITE_INTERRUPT")
-# A batch that has failed is tried again in so many parts.
-_FEW = 16
-# A batch may be, where each of its statements is not.
+# A failed batch is retried in this many parts.
+_RETRY_PARTS = 16
+# A batch can be too large even if none of its statements is.
 _TOO_LARGE = ("BUSY_COMMAND_TOO_LARGE", "MESSAGE_TOO_LARGE")
 
 
 class Connection:
-    """A connection in the shape of ``sqlite3.Connection``; made by ``connect``.
+    """A connection with the API of ``sqlite3.Connection``, created by ``connect``.
 
-    A transaction blocks nobody. In exchange its ``commit`` may raise ``ConflictError``, an
-    ``OperationalError``: then run all of it again.
+    Transactions use optimistic concurrency and block no other writer. ``commit`` may raise
+    ``ConflictError``, an ``OperationalError``: retry the whole transaction.
     """
 
     Warning = _Warning
@@ -73,7 +73,7 @@ class Connection:
     row_factory: Callable[[Any, tuple[Any, ...]], Any] | None = None
     """Makes a row of a cursor and a tuple, such as ``Row``; new cursors take it over."""
     text_factory: Callable[..., Any] = str
-    """Makes a value of the bytes of a text."""
+    """Converts the bytes of a TEXT value."""
 
     _initialized = False
     _session: Session | None = None
@@ -102,12 +102,12 @@ class Connection:
         self._detect_types = detect_types
         self._thread = get_ident() if check_same_thread else None
         self._cached = lru_cache(max(cached_statements, 0))(Statement._of)
-        # From the look at whether a transaction is open to the end of what follows from that.
+        # Makes checking for an open transaction and acting on the result atomic.
         self._lock = RLock()
-        # Why the open transaction is gone, until somebody rolls it back.
+        # The error that ended the transaction, until the application rolls back.
         self._lost: errors.Error | None = None
         self._trace: Callable[[str], object] | None = None
-        # Texts that have read rows, and may take the short way.
+        # Known queries, which may use the fast path.
         self._queries: set[str] = set()
         self._running: set[Operation[Any]] = set()
         self._interrupts = 0
@@ -130,7 +130,7 @@ class Connection:
             self._session.execute("BEGIN")
 
     def _check(self) -> Session:
-        """Give the session, if this thread may use it."""
+        """Return the session, if this thread may use it."""
         session = self._session
         if session is None:
             raise self._no_session()
@@ -147,7 +147,7 @@ class Connection:
             return closed()
         return errors.ProgrammingError("Base Connection.__init__ not called.")
 
-    # What cursors ask for.
+    # Used by cursors.
 
     def _statement(self, sql: str) -> Statement:
         return self._cached(sql) if isinstance(sql, str) else Statement._of(sql)
@@ -167,7 +167,7 @@ class Connection:
             self._queries.add(sql)
 
     def _read_plain(self, sql: str, parameters: Parameters) -> Tuples | None:
-        """Read the short way, where no setting and no transaction has a say; none where one has."""
+        """Try the fast path. Return ``None`` if a setting or transaction rules it out."""
         session = self._session
         if (
             session is None
@@ -189,8 +189,8 @@ class Connection:
             raise self._translated(error, interrupts) from None
 
     def _translated(self, error: errors.Error, interrupts: int) -> errors.Error:
-        """Give what is raised for a call before which there were so many `interrupts`."""
-        # The second is that of a call that did not come to its end.
+        """Translate an error. `interrupts` is the interrupt count from before the call."""
+        # An aborted operation reports the second code.
         if interrupts != self._interrupts and error.code in ("CANCELLED", "INTERNAL_PANIC"):
             error = errors.OperationalError(
                 "interrupted", kind="Timeout", code="CANCELLED", retryable=True
@@ -226,7 +226,7 @@ class Connection:
         return self._send(lambda: native.execute_here(sql, values), commits=sql == "COMMIT")
 
     def _send(self, start: Callable[[], Operation[_T]], *, commits: bool = False) -> _T:
-        """Wait for it, and notice where it ends the transaction."""
+        """Run an operation, and record whether its failure ended the transaction."""
         session = self._check()
         self._callbacks.check_outside()
         was_open = session.in_transaction
@@ -234,8 +234,8 @@ class Connection:
             with self._lock:
                 return self._wait(start)
         except errors.Error as error:
-            # OR ROLLBACK ends a transaction in SQLite, too. In all other cases that would keep it
-            # open, and what comes next must not be taken for all that it was to be.
+            # OR ROLLBACK also ends a transaction in SQLite. After other errors SQLite keeps it
+            # open, so the remaining statements must not be committed on their own.
             expected = error.kind in ("Sql", "Constraint") and not commits
             if was_open and not expected and not session.in_transaction:
                 self._lost = error
@@ -278,7 +278,7 @@ class Connection:
         except errors.ProgrammingError as error:
             if error.code != "SQL_PARAMETERS" or isinstance(values, dict):
                 raise
-            named = statement.by_place(values, self._describe)
+            named = statement.by_position(values, self._describe)
             if named is None:
                 raise
         return self._run(statement.sql, named)
@@ -294,13 +294,13 @@ class Connection:
                 # A value that cannot be stored: nothing was sent.
                 pass
             except (errors.IntegrityError, errors.OperationalError, errors.ProgrammingError) as e:
-                # Nothing of it is written if a statement has failed, or all are too large. One that
-                # held up the cluster must not be sent again.
+                # Nothing was written if a statement failed or the batch was too large. A batch that
+                # stalled the cluster must not be sent again.
                 alone = e.kind in ("Sql", "Constraint") or e.code in _TOO_LARGE
                 if not alone or e.code in _ENDED or in_transaction != self.in_transaction:
                     raise
-            if len(batch) > _FEW:
-                size = len(batch) // _FEW
+            if len(batch) > _RETRY_PARTS:
+                size = len(batch) // _RETRY_PARTS
                 parts = (batch[i : i + size] for i in range(0, len(batch), size))
                 return [done for part in parts for done in self._execute_batch(statement, part)]
         return [self._execute(statement, values) for values in batch]
@@ -317,7 +317,7 @@ class Connection:
             self._control(f"BEGIN {self._isolation_level}")
 
     def _begin_alone(self) -> None:
-        """Begin what no ``isolation_level`` speaks of."""
+        """Begin a transaction if ``autocommit`` requires one, ignoring ``isolation_level``."""
         self._check_lost()
         if self._autocommit is False and not self.in_transaction:
             self._control("BEGIN")
@@ -340,7 +340,7 @@ class Connection:
         """Make a cursor; ``factory`` is called with the connection."""
         self._check()
         cursor = factory(self)
-        # Not isinstance: that believes what an object says of itself.
+        # Not isinstance, which an object can deceive through __class__.
         if not issubclass(type(cursor), Cursor):
             raise TypeError(f"factory must return a cursor, not {type(cursor).__name__}")
         if self.row_factory is not None:
@@ -397,7 +397,7 @@ class Connection:
 
     @property
     def autocommit(self) -> bool | int:
-        """``False``: a transaction is always open, as PEP 249 has it. ``True``: none by itself."""
+        """``False`` keeps a transaction open, as in PEP 249. ``True`` never begins one."""
         self._check()
         return self._autocommit
 
@@ -416,13 +416,13 @@ class Connection:
         """Commit the open transaction, if there is one.
 
         Raises:
-            ConflictError: Somebody else has changed what it read. Nothing of it is written: call
-                ``rollback()``, then run all of it again.
+            ConflictError: Another write changed what it read. Nothing was applied: call
+                ``rollback()`` and retry.
         """
         self._end("COMMIT")
 
     def rollback(self) -> None:
-        """Take the open transaction back, if there is one."""
+        """Roll back the open transaction, if there is one."""
         self._end("ROLLBACK")
 
     def _end(self, how: str) -> None:
@@ -469,7 +469,7 @@ class Connection:
     # The rest.
 
     def close(self) -> None:
-        """Roll back what is open, and release the node. Closing again is harmless."""
+        """Roll back any open transaction, and release the node. Further calls do nothing."""
         if self._session is None and self._initialized:
             return
         session = self._check()
@@ -487,7 +487,7 @@ class Connection:
                 owned.close()
 
     def interrupt(self) -> None:
-        """End the statements that run now, from any thread. What they write may still be there."""
+        """Interrupt running statements, from any thread. A write may still be applied."""
         session = self._session
         if session is None:
             raise self._no_session()
@@ -497,9 +497,9 @@ class Connection:
             operation.cancel()
 
     def iterdump(self, *, filter: str | None = None) -> Iterator[str]:  # noqa: A002
-        """Give the statements that make the database anew; ``filter`` is a LIKE of names.
+        """Yield SQL that recreates the database. ``filter`` is a LIKE pattern for object names.
 
-        ``Node.execute_script`` takes them, and so does SQLite's own shell.
+        ``Node.execute_script`` and the ``sqlite3`` shell can run the output.
         """
         self._check()
         return dump(self, filter)
@@ -536,10 +536,10 @@ class Connection:
         *,
         deterministic: bool = False,
     ) -> None:
-        """Define a function of ``narg`` arguments, or of any number (-1); ``None`` removes it.
+        """Register a user-defined function of ``narg`` arguments (-1: any); ``None`` removes it.
 
-        Writes, triggers and indexes may call it if it is ``deterministic``: what it answers here is
-        sent to the other nodes. A name that SQL has already keeps its meaning.
+        Writes, triggers and indexes may call it if it is ``deterministic``; its results are
+        replicated. Built-in functions cannot be overridden.
         """
         self._name("deterministic" if deterministic else "function", name, narg, func)
 
@@ -552,17 +552,17 @@ class Connection:
         self._name("window", name, num_params, aggregate_class)
 
     def create_collation(self, name: str, callback: Callable[..., Any] | None, /) -> None:
-        """Define an order of texts for reads: below 0 where the first of two comes first."""
+        """Register a collation for reads. It returns a negative number if ``a`` precedes ``b``."""
         self._name("collation", name, 2, callback)
 
     def set_authorizer(self, authorizer_callback: Callable[..., Any] | None) -> None:
-        """Ask it about all that a statement would do. ``SQLITE_IGNORE`` is for reads."""
+        """Set a callback that authorizes each action. ``SQLITE_IGNORE`` works only in reads."""
         self._check()
         with self._lock:
             self._callbacks.put("authorizer", "authorizer", "", 5, authorizer_callback)
 
     def set_progress_handler(self, progress_handler: Callable[..., Any] | None, n: int) -> None:
-        """Call it after about ``n`` instructions, some hundred at least; true interrupts."""
+        """Call the handler about every ``n`` instructions (hundreds at least); true aborts."""
         self._check()
         every = min(operator.index(n), 2**31)
         with self._lock:
@@ -592,14 +592,14 @@ class Connection:
         raise self._unsupported("setlimit", "limits are the same on all nodes, and stay so")
 
     def serialize(self, *, name: str = "main") -> bytes:
-        """Give the database as the bytes of a file of SQLite."""
+        """Return the database as the bytes of a SQLite file."""
         from . import _image
 
         self._check()
         return _image.serialized(self)
 
     def deserialize(self, data: Any, /, *, name: str = "main") -> None:
-        """Load the bytes of a file of SQLite into this database, which must be empty."""
+        """Load the bytes of a SQLite file into this database, which must be empty."""
         from . import _image
 
         self._check()
@@ -614,10 +614,10 @@ class Connection:
         name: str = "main",
         sleep: float = 0.25,
     ) -> None:
-        """Replace what is in ``target`` with a copy of this database, of one state.
+        """Replace the contents of ``target`` with a snapshot of this database.
 
-        The target is another connection of ours, or one of the standard library's ``sqlite3``: so
-        ``backup(sqlite3.connect("copy.db"))`` writes a file that every tool for SQLite reads.
+        The target is a connection of this module or of ``sqlite3``. For example,
+        ``backup(sqlite3.connect("copy.db"))`` writes a standard SQLite file.
         """
         from . import _image
 

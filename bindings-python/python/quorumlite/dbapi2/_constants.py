@@ -1,4 +1,4 @@
-"""SQLite's numbers, by the names that `sqlite3` has for them."""
+"""SQLite's constants, named as in `sqlite3`."""
 
 # Result codes: what `sqlite_errorcode & 0xff` is.
 SQLITE_OK = 0
@@ -141,7 +141,7 @@ SQLITE_DBCONFIG_ENABLE_VIEW = 1015
 SQLITE_DBCONFIG_LEGACY_FILE_FORMAT = 1016
 SQLITE_DBCONFIG_TRUSTED_SCHEMA = 1017
 
-# What an authorizer is asked, and says.
+# Authorizer action codes and return values.
 SQLITE_CREATE_INDEX = 1
 SQLITE_DENY = 1
 SQLITE_CREATE_TABLE = 2

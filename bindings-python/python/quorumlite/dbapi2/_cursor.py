@@ -1,4 +1,4 @@
-"""`Cursor`: runs statements of a connection and gives their rows."""
+"""`Cursor`: runs statements of a connection and returns their rows."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ if TYPE_CHECKING:
 
 
 class Cursor:
-    """Runs statements and gives their rows; made by ``connection.cursor()``."""
+    """Runs statements and returns their rows; created by ``connection.cursor()``."""
 
     arraysize: int = 1
-    """As many rows does ``fetchmany`` give."""
+    """The default number of rows for ``fetchmany``."""
     row_factory: Callable[[Any, tuple[Any, ...]], Any] | None = None
     """Makes a row of the cursor and a tuple."""
 
@@ -47,9 +47,9 @@ class Cursor:
         self._forget()
 
     def _begin(self) -> Connection:
-        """Check that it can be used, and refuse adapters and the like that use it meanwhile.
+        """Check that the cursor is usable and guard it against reentrant use.
 
-        Who calls this sets `_busy` to `False` at the end.
+        The caller must reset `_busy`.
         """
         if self._busy:
             raise _recursive()
@@ -74,17 +74,16 @@ class Cursor:
 
     @property
     def description(self) -> tuple[tuple[Any, ...], ...] | None:
-        """A tuple of seven for each column, of which only the name is known; none without rows."""
+        """A 7-tuple per column with only the name set, or ``None`` if there is no result set."""
         if self._description is None and self._rows is not None:
             self._description = described(self._rows.columns, self.connection._detect_types)
         return self._description
 
     @property
     def rowcount(self) -> int:
-        """The rows that an INSERT, UPDATE, DELETE or REPLACE changed; -1 for all else.
+        """The rows that an INSERT, UPDATE, DELETE or REPLACE changed; otherwise -1.
 
-        Within a transaction, to read it is to rely on it: if it is another number when the
-        transaction commits, that is a conflict.
+        Reading this before COMMIT can cause a conflict.
         """
         if self._counted is None:
             return -1
@@ -92,9 +91,9 @@ class Cursor:
 
     @property
     def lastrowid(self) -> int | None:
-        """The rowid of the last row that the connection had inserted after ``execute``.
+        """The connection's last inserted rowid after ``execute``.
 
-        To read it is to rely on it, as with ``rowcount``.
+        Reading this before COMMIT can cause a conflict.
         """
         if not self._has_run:
             return None
@@ -131,10 +130,10 @@ class Cursor:
         return self
 
     def executemany(self, sql: str, seq_of_parameters: ManyParameters, /) -> Self:
-        """Run a statement that writes once for each item of ``seq_of_parameters``.
+        """Run a write once for each item of ``seq_of_parameters``.
 
-        That may be a table as well: a data frame of pandas or polars, a table of pyarrow, an array
-        of NumPy. Thousands of rows are one write: much faster than as many calls of ``execute``.
+        It also accepts a pandas or polars data frame, a pyarrow table or a NumPy array. Thousands
+        of rows share one write, which is much faster than calling ``execute`` for each.
         """
         connection = self._begin()
         try:
@@ -194,7 +193,7 @@ class Cursor:
         return row if factory is None else factory(self, row)
 
     def fetchone(self) -> Any:
-        """Give the next row, or ``None`` after the last one."""
+        """Return the next row, or ``None`` after the last one."""
         connection, rows = self._connection, self._rows
         if (
             connection is None
@@ -209,13 +208,13 @@ class Cursor:
         return next(rows, None)
 
     def fetchmany(self, size: int | None = None) -> list[Any]:
-        """Give the next ``size`` rows, or ``arraysize``; fewer at the end."""
+        """Return the next ``size`` rows, or ``arraysize``; fewer at the end."""
         most = self.arraysize if size is None else size
         # As in `sqlite3`: without a bound.
         return list(self) if most <= 0 else list(islice(self, most))
 
     def fetchall(self) -> list[Any]:
-        """Give the rows that are left."""
+        """Return the remaining rows."""
         connection = self._begin()
         try:
             rows, factory, text = self._rows or (), self.row_factory, connection.text_factory
@@ -234,13 +233,13 @@ class Cursor:
         """Do nothing: PEP 249 asks for it."""
 
     def close(self) -> None:
-        """Forget the rows that are left. Closing again is harmless."""
+        """Forget the remaining rows. Further calls do nothing."""
         if not self._closed:
             self._begin()
             try:
                 counted = self._counted
                 self._forget()
-                # SQLAlchemy asks for it then.
+                # SQLAlchemy reads rowcount after closing.
                 self._counted = counted
                 self._closed = True
             finally:

@@ -1,4 +1,4 @@
-"""What `connect` takes for a database: a node, or where one is to be opened."""
+"""Resolves the `database` argument of `connect` to a node."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ OPTIONS = frozenset(open.__annotations__) - {"dir", "return", "timeout"}
 def open_database(
     database: Database, uri: bool, options: dict[str, Any]
 ) -> tuple[Node | AsyncNode, Node | None, bool]:
-    """Give the node, the same if it is to be closed with the connection, and "only to read"."""
+    """Return the node, the node again if the connection owns it, and whether it is read-only."""
     if isinstance(database, NODES):
         if options:
             raise TypeError(f"the node is open: it does not take {', '.join(options)}")
@@ -50,7 +50,7 @@ def _is_memory(uri: str) -> bool:
 
 
 def _file(uri: str) -> tuple[str, bool]:
-    """Take a ``file:`` URI of SQLite's apart."""
+    """Parse a SQLite ``file:`` URI."""
     parts = urlsplit(uri)
     name = os.fsdecode(unquote_to_bytes(os.fsencode(parts.path)))
     mode = dict(parse_qsl(parts.query)).get("mode")

@@ -1,4 +1,8 @@
-"""The statements that make a database anew, as SQLite's shell writes them."""
+"""``iterdump``, in the exact format of Python's `sqlite3`.
+
+The core's SQL backup cannot replace it: that reads a copy of the committed file, whereas this must
+see the open transaction and obey the authorizer.
+"""
 
 from __future__ import annotations
 
@@ -16,11 +20,11 @@ if TYPE_CHECKING:
     from ._connection import Connection
 
 Read: TypeAlias = Callable[[str, list[Any]], Any]
-"""Gives the rows of a query."""
+"""Returns the rows of a query."""
 
-# As many rows are read at once, or fewer where they are large.
+# Rows per query; fewer if they are large.
 _PAGE = 10_000
-# Seconds: how long the state is kept that is read, while nobody asks for more, and in all.
+# The snapshot's idle and total timeouts, in seconds.
 _IDLE = 300.0
 _TOTAL = 86_400.0
 _WITHOUT_ROWID = re.compile(r"\bWITHOUT\s+ROWID\b", re.IGNORECASE)
@@ -37,8 +41,8 @@ def _text(value: str) -> str:
 
 @contextmanager
 def _reading(connection: Connection) -> Iterator[Read]:
-    """Read what the open transaction sees; without one, all of one state of the database."""
-    # Or as in `sqlite3`, statement by statement, where an authorizer has a say in them.
+    """Read through the open transaction, or else from one snapshot."""
+    # An authorizer must see each statement, as in `sqlite3`.
     if connection.in_transaction or connection._callbacks.authorizes:
         yield lambda sql, values: connection._run(sql, values).rows
         return
@@ -57,7 +61,7 @@ def _reading(connection: Connection) -> Iterator[Read]:
         yield read
 
 
-def _breaks_keys(read: Read) -> bool:
+def _violates_foreign_keys(read: Read) -> bool:
     """Whether a row would come before the one that it refers to, or refers to none."""
     # Tables come by name.
     before = (
@@ -74,7 +78,7 @@ def _breaks_keys(read: Read) -> bool:
 
 
 def _rows(read: Read, name: str, sql: str) -> Iterator[tuple[str, ...]]:
-    """Give the values of a table's rows as SQL, a page at a time."""
+    """Return the values of a table's rows as SQL, a page at a time."""
     # A temporary table may have the same name.
     columns = read(f"PRAGMA main.table_info({quoted(name)})", [])
     if _WITHOUT_ROWID.search(sql, sql.rfind(")") + 1):
@@ -107,14 +111,14 @@ def _rows(read: Read, name: str, sql: str) -> Iterator[tuple[str, ...]]:
 
 
 def dump(connection: Connection, like: str | None) -> Iterator[str]:
-    """Give one statement after the other; ``like`` chooses tables, views and triggers."""
+    """Return one statement after the other; ``like`` chooses tables, views and triggers."""
     with _reading(connection) as read:
         yield from statements(read, like)
 
 
 def statements(read: Read, like: str | None = None) -> Iterator[str]:
-    """Give the statements that make anew what ``read`` finds."""
-    if _breaks_keys(read):
+    """Yield SQL that recreates the database behind ``read``."""
+    if _violates_foreign_keys(read):
         yield "PRAGMA foreign_keys=OFF;"
     yield "BEGIN TRANSACTION;"
     chosen = "" if like is None else r" AND name LIKE ? ESCAPE '\'"

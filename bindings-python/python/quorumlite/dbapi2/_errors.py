@@ -1,4 +1,4 @@
-"""From the exceptions of quorumlite to those that `sqlite3` raises in the same place."""
+"""Maps quorumlite's exceptions to those that `sqlite3` raises."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ _CLASSES: dict[int, type[Error]] = {
     codes.SQLITE_MISUSE: InterfaceError,
 }
 
-# Mistakes in the call, which sqlite3 finds itself.
+# Misuse that the sqlite3 module detects itself.
 _MISUSED = {
     "SQL_MULTIPLE_STATEMENTS": "You can only execute one statement at a time.",
     "SQL_PARAMETERS": None,
@@ -68,7 +68,7 @@ def _code_of(error: Error) -> int:
         return codes.SQLITE_CANTOPEN
     if error.kind == "Forbidden":
         return codes.SQLITE_AUTH
-    # What may be tried again is what programs try again after SQLITE_BUSY.
+    # Programs retry on SQLITE_BUSY.
     return codes.SQLITE_BUSY if error.retryable else codes.SQLITE_ERROR
 
 
@@ -78,7 +78,7 @@ def closed() -> ProgrammingError:
 
 
 def translated(error: Error) -> Error:
-    """Give the exception that `sqlite3` would raise, with all that quorumlite's own one says."""
+    """Return the exception that `sqlite3` would raise, with all that quorumlite's own one says."""
     if error.kind == "Closed":
         return closed()
     message = str(error)

@@ -1,6 +1,6 @@
-"""Tables of others as rows of parameters: data frames, Arrow tables and NumPy arrays.
+"""Reads parameter rows from data frames, Arrow tables and NumPy arrays.
 
-They are known by their methods, so that none of these packages has to be there.
+They are recognized by their methods, so none of these packages is required.
 """
 
 from __future__ import annotations
@@ -11,11 +11,11 @@ from typing import Any
 from .._errors import ProgrammingError
 
 Names = Callable[[], tuple[str | None, ...]]
-"""Gives the parameters of a statement."""
+"""Returns the parameters of a statement."""
 
 
 def rows_of(data: Any, names: Names) -> Any:
-    """Give the rows of a table, and all else as it is.
+    """Return the rows of a table, and all else as it is.
 
     Columns belong to parameters by name where these have names, and in their order otherwise.
     """
@@ -35,7 +35,7 @@ def rows_of(data: Any, names: Names) -> Any:
 
 
 def scalar(value: Any) -> Any:
-    """Give NumPy's single values as Python's: SQLite would store their bytes."""
+    """Return NumPy's single values as Python's: SQLite would store their bytes."""
     return _python_values(value) if getattr(value, "shape", None) == () else value
 
 
@@ -45,7 +45,7 @@ def _python_values(array: Any) -> Any:
 
 
 def _pandas_values(column: Any) -> list[Any]:
-    """Give Python's values, and None for what is missing."""
+    """Return Python's values, and None for what is missing."""
     missing = column.isna()
     return [
         None if gone else value.to_pydatetime() if hasattr(value, "to_pydatetime") else value

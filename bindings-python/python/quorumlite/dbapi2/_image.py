@@ -1,7 +1,6 @@
-"""The database as a file of SQLite: what `backup`, `serialize` and `deserialize` are about.
+"""Implements `backup`, `serialize` and `deserialize`.
 
-The node writes it; what an open transaction sees, and what goes into a node, are the statements of
-a dump.
+The node writes committed data as a file. Uncommitted data and imports go through a SQL dump.
 """
 
 from __future__ import annotations
@@ -53,7 +52,7 @@ def _write(connection: Connection, path: Path) -> None:
 
 
 def _ask(connection: Connection, sql: str) -> Rows:
-    """Read beside the connection: a transaction without a statement stays without."""
+    """Query the node directly, so that an unused transaction takes no snapshot."""
     return connection._node._native.query_wait(sql, None, None, None, None)
 
 
@@ -62,7 +61,7 @@ def _number(connection: Connection, name: str) -> int:
 
 
 def serialized(connection: Connection) -> bytes:
-    """Give the bytes of a file of SQLite."""
+    """Return the bytes of a SQLite file."""
     if connection.in_transaction:
         with _copied(connection) as path:
             return path.read_bytes()
@@ -73,7 +72,7 @@ def serialized(connection: Connection) -> bytes:
 
 
 def deserialize(connection: Connection, data: Any) -> None:
-    """Load the bytes of a file of SQLite into an empty database."""
+    """Load the bytes of a SQLite file into an empty database."""
     with memoryview(data) as view:
         if not view.c_contiguous:
             raise BufferError("the data must be contiguous")

@@ -1,4 +1,4 @@
-"""What a cursor makes of the rows of an answer."""
+"""Converts result rows for a cursor."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def converters_of(declared: Declared, columns: Sequence[str], detect_types: int)
 def python_row(
     values: tuple[Any, ...], text_factory: Callable[..., Any], by_column: Converters
 ) -> tuple[Any, ...]:
-    """Give the values of a row as the connection's settings have them."""
+    """Return the values of a row as the connection's settings have them."""
     if by_column is None:
         if text_factory is str:
             return values

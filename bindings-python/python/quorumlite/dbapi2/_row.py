@@ -24,7 +24,7 @@ class Row:
     _description: tuple[tuple[Any, ...], ...]
 
     def __new__(cls, cursor: Cursor, data: tuple[Any, ...], /) -> Self:
-        # Not isinstance: that believes what an object says of itself.
+        # Not isinstance, which an object can deceive through __class__.
         for value, expected in ((cursor, Cursor), (data, tuple)):
             if not issubclass(type(value), expected):
                 raise TypeError(f"Row() takes a {expected.__name__}, not {type(value).__name__}")

@@ -1,4 +1,4 @@
-"""`Statement`: what the text of a statement says, and what its parameters become."""
+"""`Statement`: classifies a statement and binds its parameters."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ ManyParameters: TypeAlias = Iterable[Parameters] | Table
 """Parameters for each of many calls."""
 
 Describe: TypeAlias = Callable[[str], StatementInfo]
-"""The connection's: a statement that knew its connection would keep it open."""
+"""Passed per call, because a statement that referred to its connection would keep it open."""
 
 _CHANGES = frozenset(("INSERT", "UPDATE", "DELETE", "REPLACE"))
 _READS = frozenset(("SELECT", "VALUES", "EXPLAIN", "PRAGMA"))
@@ -96,7 +96,7 @@ class Statement:
         return self._names
 
     def bound(self, parameters: Parameters, describe: Describe) -> list[Any] | dict[str, Any]:
-        """Give what the session takes for ``parameters``."""
+        """Return what the session takes for ``parameters``."""
         # As CPython has it: whatever can be indexed is a sequence, unless it says that it is none.
         if isinstance(parameters, Mapping):
             return self._by_name(parameters, self.names(describe))
@@ -109,7 +109,7 @@ class Statement:
         # By index, as an adapter may change the list.
         return [stored(sequence[i], i + 1) for i in range(len(sequence))]
 
-    def by_place(self, values: list[Any], describe: Describe) -> dict[str, Any] | None:
+    def by_position(self, values: list[Any], describe: Describe) -> dict[str, Any] | None:
         """Name the values of a sequence, where all parameters have names: `sqlite3` allows that."""
         names = self.names(describe)
         if len(names) != len(values):
@@ -124,11 +124,11 @@ class Statement:
         self, parameters: Mapping[str, Any], names: tuple[str | None, ...]
     ) -> dict[str, Any]:
         values = {}
-        for place, name in enumerate(names, 1):
+        for position, name in enumerate(names, 1):
             if name is None:
                 raise ProgrammingError(
-                    f"Binding {place} has no name, but you supplied a dictionary (which has only "
-                    "names)."
+                    f"Binding {position} has no name, but you supplied a dictionary (which has "
+                    "only names)."
                 )
             try:
                 value = parameters[name[1:]]

@@ -56,7 +56,7 @@ def register_converter(typename: str, converter: Converter, /) -> None:
 
 
 def adapt(obj: Any, proto: Any = PrepareProtocol, alt: Any = _MISSING, /) -> Any:
-    """Give what is stored for ``obj``."""
+    """Return what is stored for ``obj``."""
     if (adapter := adapters.get((type(obj), proto))) is not None:
         return adapter(obj)
     for owner, method, argument in ((proto, "__adapt__", obj), (obj, "__conform__", proto)):
@@ -73,12 +73,12 @@ def adapt(obj: Any, proto: Any = PrepareProtocol, alt: Any = _MISSING, /) -> Any
 
 
 def plain_types() -> frozenset[type]:
-    """Give the types whose values are stored as they are."""
+    """Return the types whose values are stored as they are."""
     return _PLAIN.difference(kind for kind, _ in adapters)
 
 
 def stored(value: Any, place: int | str) -> Any:
-    """Give what is bound for ``value``; ``place`` names the parameter, for messages."""
+    """Return what is bound for ``value``; ``place`` names the parameter, for messages."""
     kind = type(value)
     if kind not in _PLAIN or (kind, PrepareProtocol) in adapters:
         value = adapt(value, PrepareProtocol, value)
@@ -98,7 +98,7 @@ def stored(value: Any, place: int | str) -> Any:
 
 
 def contiguous(value: Any) -> memoryview:
-    """Give the bytes of a buffer, as `sqlite3` takes them."""
+    """Return the bytes of a buffer, as `sqlite3` takes them."""
     view = memoryview(value)
     if not view.c_contiguous:
         raise BufferError("the underlying buffer is not C-contiguous: pass bytes(value)")
@@ -106,17 +106,17 @@ def contiguous(value: Any) -> memoryview:
 
 
 def DateFromTicks(ticks: float) -> datetime.date:  # noqa: N802
-    """Give the local date, from seconds since 1970."""
+    """Return the local date, from seconds since 1970."""
     return Date(*time.localtime(ticks)[:3])
 
 
 def TimeFromTicks(ticks: float) -> datetime.time:  # noqa: N802
-    """Give the local time of day, from seconds since 1970."""
+    """Return the local time of day, from seconds since 1970."""
     return Time(*time.localtime(ticks)[3:6])
 
 
 def TimestampFromTicks(ticks: float) -> datetime.datetime:  # noqa: N802
-    """Give the local date and time, from seconds since 1970."""
+    """Return the local date and time, from seconds since 1970."""
     return Timestamp(*time.localtime(ticks)[:6])
 
 

@@ -11,12 +11,12 @@ from typing import Any
 from .._node import open
 from .._sync.node import Node
 
-# By process: what its parent had open is of no use to a child.
+# Keyed by process, because a child cannot use its parent's nodes.
 _open: dict[tuple[int, str], Node] = {}
 
 
 def opened(name: str, options: dict[str, Any]) -> Node:
-    """Give the node of the directory `name`. The first who asks opens it, with `options`."""
+    """Return the node of the directory `name`. The first call opens it with `options`."""
     key = os.getpid(), name
     node = _open.get(key)
     if node is not None and not node.closed:
@@ -24,7 +24,7 @@ def opened(name: str, options: dict[str, Any]) -> Node:
     new = open(name, **options)
     if node is not None:
         _open.pop(key, None)
-    # Another thread may have been as fast: both have opened the same.
+    # Another thread may have opened the same directory concurrently.
     node = _open.setdefault(key, new)
     if node is not new:
         new.close()

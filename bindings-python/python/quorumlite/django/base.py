@@ -77,11 +77,11 @@ class DatabaseWrapper(sqlite3.DatabaseWrapper):
         if "node_timeout" in options:
             ours["timeout"] = options.pop("node_timeout")
         if self.is_in_memory_db():
-            # Tests have one transaction open all the time, and whoever debugs them waits.
+            # Tests keep a transaction open throughout, also while paused in a debugger.
             options = {"idle_timeout": _DAY, "total_timeout": _DAY} | options
         is_file = database.startswith("file:") and "mode=memory" not in database
         if database == ":memory:" or is_file:
-            # One that each connection has to itself, or that is only read.
+            # A private in-memory database, or a file: URI.
             connection = Database.connect(database, **options, **ours)
         else:
             connection = Database.connect(_nodes.opened(database, ours), **options)

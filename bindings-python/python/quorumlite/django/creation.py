@@ -16,8 +16,8 @@ from .._node import open
 from ..dbapi2._database import OPTIONS
 from . import _nodes
 
-# What would make a test's node a member of the cluster that the application belongs to.
-_OF_CLUSTERS = OPTIONS - {"check_interval", "consistency", "max_log_bytes", "socket"}
+# Options that would connect a test node to the application's cluster.
+_CLUSTER_OPTIONS = OPTIONS - {"check_interval", "consistency", "max_log_bytes", "socket"}
 
 
 class DatabaseCreation(sqlite3.DatabaseCreation):
@@ -28,7 +28,7 @@ class DatabaseCreation(sqlite3.DatabaseCreation):
     def _create_test_db(self, verbosity: int, autoclobber: bool, keepdb: bool = False) -> str:
         settings = self.connection.settings_dict
         self._options = settings["OPTIONS"]
-        settings["OPTIONS"] = {k: v for k, v in self._options.items() if k not in _OF_CLUSTERS}
+        settings["OPTIONS"] = {k: v for k, v in self._options.items() if k not in _CLUSTER_OPTIONS}
         name: str = os.fspath(self._get_test_db_name())
         if not keepdb and not self.is_in_memory_db(name) and os.path.lexists(name):
             question = f"Type 'yes' to delete the test database '{name}', or 'no' to cancel: "
@@ -64,10 +64,10 @@ class DatabaseCreation(sqlite3.DatabaseCreation):
             sys.exit(2)
         shutil.rmtree(name)
 
-    # Tests that run side by side have a copy each.
+    # Each parallel test process gets its own copy.
 
     def get_test_db_clone_settings(self, suffix: str) -> dict[str, Any]:
-        """Give the settings for the copy with that suffix: a directory, also of one in memory."""
+        """Return the settings for the copy with that suffix: a directory, also of one in memory."""
         settings = self.connection.settings_dict
         if not self.is_in_memory_db(settings["NAME"]):
             cloned: dict[str, Any] = super().get_test_db_clone_settings(suffix)

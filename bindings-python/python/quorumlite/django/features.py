@@ -1,4 +1,4 @@
-"""`DatabaseFeatures`: what Django may expect."""
+"""`DatabaseFeatures`: the capabilities reported to Django."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from django.db.backends.sqlite3 import features as sqlite3  # type: ignore[impor
 
 
 class DatabaseFeatures(sqlite3.DatabaseFeatures):
-    """Those of the SQLite that is built in, whichever version Python has."""
+    """The features of the bundled SQLite, regardless of Python's version."""
 
     can_alter_table_drop_column = True
     can_return_columns_from_insert = True

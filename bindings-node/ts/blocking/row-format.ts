@@ -1,6 +1,6 @@
 /**
- * `Form`: how a driver shows rows. For each list of columns a function is compiled whose literal has them all: V8 then
- * makes each row in one step, several times faster than property by property.
+ * `RowFormat`: how a driver presents rows. It compiles one function per column list, because V8
+ * builds an object literal several times faster than it adds properties one by one.
  */
 
 import type { AddRow } from "../native.js";
@@ -15,13 +15,13 @@ export type Layout = "object" | "bare" | "array" | "first" | "tables";
 /** A column by its name and its table. */
 export type Column = readonly [name: string, table: string];
 
-/** So many compiled functions are kept for each form: tools that prepare every statement anew ask again and again. */
-const KEPT = 512;
+/** Compiled functions cached per format, for libraries that prepare every statement anew. */
+const MAX_CACHED = 512;
 
-/** See the module's documentation. */
-export class Form {
+/** A row layout and a value conversion. */
+export class RowFormat {
   readonly layout: Layout;
-  /** Every INTEGER comes as a BigInt; otherwise those that no number holds. */
+  /** Every INTEGER becomes a BigInt. Otherwise only unsafe integers do. */
   readonly bigint: boolean;
   readonly #shown: (value: Value) => unknown;
   readonly #compiled = new Map<string, AddRow>();
@@ -32,12 +32,12 @@ export class Form {
     this.#shown = shown;
   }
 
-  /** What adds rows with these columns. */
+  /** Returns a function that appends rows with these columns. */
   adder(columns: readonly Column[]): AddRow {
     const key = JSON.stringify(columns);
     let add = this.#compiled.get(key);
     if (add === undefined) {
-      if (this.#compiled.size >= KEPT) this.#compiled.clear();
+      if (this.#compiled.size >= MAX_CACHED) this.#compiled.clear();
       this.#compiled.set(key, (add = this.#compile(columns)));
     }
     return add;
@@ -70,7 +70,7 @@ function byTable(columns: readonly Column[]): [table: string, [name: string, pla
 
 /** Names get into the code as string literals only. */
 function literal(layout: Layout, columns: readonly Column[]): string {
-  // Not computed, `__proto__` would set the prototype.
+  // Unless the key is computed, `__proto__` sets the prototype.
   const key = (name: string) => (name === "__proto__" ? '["__proto__"]' : JSON.stringify(name));
   const member = (name: string, i: number) => `${key(name)}: shown(v${i})`;
   const members = () => columns.map(([name], i) => member(name, i)).join();
