@@ -63,7 +63,10 @@ for (const [name, { DatabaseSync, StatementSync, backup }] of Object.entries(mod
       const a = Uint8Array.of(1, 2);
       assert.deepEqual(echo.get(Buffer.from(a), 5n, 5), row({ a, b: 5, c: "real", d: null }));
       assert.equal(echo.expandedSQL, "SELECT x'0102' AS a, 5 AS b, typeof(5.0) AS c, NULL AS d;");
-      assert.throws(() => echo.get(1, undefined), { code: "ERR_INVALID_ARG_TYPE" });
+      // node:sqlite 26 binds undefined as NULL; 24 refuses it, as we do.
+      const isLenient = name === "node:sqlite" && parseInt(process.versions.node) > 24;
+      const invalid = isLenient ? Symbol() : undefined;
+      assert.throws(() => echo.get(1, invalid), { code: "ERR_INVALID_ARG_TYPE" });
       assert.throws(() => echo.get(1, 2, 3, 4, 5), { errcode: 25 });
       const large = db.prepare("SELECT 1, 1 << 53");
       assert.throws(() => large.all(), { name: "RangeError", code: "ERR_OUT_OF_RANGE" });
