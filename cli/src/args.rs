@@ -1,4 +1,4 @@
-//! [`Cli`]: what can be said on the command line.
+//! [`Cli`]: the command line arguments.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,15 +9,14 @@ use quorumlite::BackupFormat;
 use crate::node_options::{NodeOptions, seconds};
 use crate::shell::format::Mode;
 
-/// SQLite inside the application, with a quorum of copies: a shell for its databases, backups, checks, and nodes
-/// without an application.
+/// Replicated SQLite inside your application: a SQL shell, backups, integrity checks and a server.
 ///
-/// Where a node runs in the data directory, in whatever application, a command attaches to it. Otherwise it opens the
-/// directory for as long as it takes.
+/// If a node is running in the data directory, a command attaches to it. Otherwise the command
+/// opens the directory until it finishes.
 #[derive(Debug, Parser)]
 #[command(name = "quorumlite", version, after_help = EXIT_STATUS)]
 pub struct Cli {
-    /// Answer in JSON, errors on standard error too.
+    /// Print results and errors as JSON.
     #[arg(long, global = true)]
     pub json: bool,
     #[command(subcommand)]
@@ -25,8 +24,8 @@ pub struct Cli {
 }
 
 const EXIT_STATUS: &str = "\
-Exit status: 0 done; 1 a statement failed; 2 an argument, an option or the directory is wrong; 3 not now, try again \
-later; 4 data is damaged; 130 interrupted; 141 nobody reads the output any more.";
+Exit status: 0 done; 1 a statement failed; 2 an argument, an option or the directory is wrong; 3 unavailable, try again \
+later; 4 data is damaged; 130 interrupted; 141 the output pipe was closed.";
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -37,12 +36,12 @@ Examples:
   quorumlite shell data/app 'SELECT count(*) FROM person'
   quorumlite shell --mode csv data/app < report.sql > report.csv
 
-Options may be written as those of sqlite3 are: -header, -csv, -box and so on.")]
+sqlite3-style options also work: -header, -csv, -box and so on.")]
     #[command(args_override_self = true)]
     Shell(ShellArgs),
     /// Run a node without an application, until SIGINT or SIGTERM.
     #[command(after_help = "\
-Example, a third copy that votes:
+Example, adding a third voter:
   quorumlite serve data/n3 --listen 10.0.0.3:7001 --join 10.0.0.1:7001 --secret-file secret")]
     Serve(NodeArgs),
     /// Write the database into a plain SQLite file.
@@ -56,30 +55,31 @@ Examples:
     Dump(NodeArgs),
     /// Load an SQLite file, or run a script such as a dump.
     ///
-    /// A file takes the place of the whole content. A script adds to it: all or nothing, unless it has transactions of its
-    /// own.
+    /// A database file replaces all content. A script adds to it, atomically unless the script has its own
+    /// transactions.
     #[command(after_help = "\
 Examples:
   quorumlite load data/new old.db
   quorumlite load --replace data/app old.db
   sqlite3 old.db .dump | quorumlite load data/app -")]
     Load(LoadArgs),
-    /// Make a data directory out of automatic backups, or list them.
+    /// Create a data directory from automatic backups, or list the backups.
     ///
-    /// It is the first node of a new cluster, or a standalone database. Credentials are taken from the environment, as is
-    /// the key: QUORUMLITE_BACKUP_KEY. See docs/backups.md.
+    /// The result is a standalone database or the first node of a new cluster. Credentials and the
+    /// key (QUORUMLITE_BACKUP_KEY) come from the environment. See docs/backups.md.
     #[command(after_help = "\
 Examples:
   quorumlite restore s3://bucket/app
   quorumlite restore s3://bucket/app data/n1
   quorumlite restore s3://bucket/app data/n1 --to-time 2027-03-01T12:00:00Z")]
     Restore(crate::stores::RestoreArgs),
-    /// Say how the node is.
+    /// Show the node's status.
     #[command(after_help = "Example:\n  quorumlite status --json data/app")]
     Status(NodeArgs),
     /// List the members of the node's cluster.
     ///
-    /// A node that runs asks each of them, and so does one that is opened with --listen. Otherwise they are those that the directory names.
+    /// A running node, or one opened with --listen, contacts each member. Otherwise the list comes from the data
+    /// directory.
     #[command(after_help = "Example:\n  quorumlite members data/n1")]
     Members(NodeArgs),
     /// Remove a member from the cluster of the node.
@@ -87,16 +87,16 @@ Examples:
     Remove {
         #[command(flatten)]
         member: MemberArgs,
-        /// Also where too few of the voters that are left answer now: writes wait for them then.
+        /// Remove it even if too few remaining voters are reachable. Writes then wait for them.
         #[arg(long, help_heading = None)]
         force: bool,
     },
-    /// Have another voter lead the cluster of the node.
+    /// Transfer leadership to another voter.
     #[command(after_help = "Example:\n  quorumlite transfer data/n1 n2")]
     Transfer(MemberArgs),
     /// Measure how fast the node and its cluster read and write, without changing any data.
     ///
-    /// The writes go through the log of all members, and touch no table. The application has to share the node meanwhile.
+    /// The writes are replicated to all members but touch no table. They compete with the application's load.
     #[command(
         after_help = "Example:\n  quorumlite bench data/n1 --clients 64 --consistency linearizable"
     )]
@@ -107,29 +107,29 @@ Examples:
         /// The data directory.
         dir: PathBuf,
     },
-    /// Make a directory the start of a new cluster, where the old one has lost its majority for good.
+    /// Start a new cluster from this directory after the old one has permanently lost its majority.
     ///
-    /// What only the lost nodes had is lost. A damaged directory is refused. Read docs/operations.md first.
+    /// Writes that only the lost nodes had are lost. A damaged directory is refused. Read docs/operations.md first.
     #[command(after_help = "Example:\n  quorumlite recover data/n3")]
     Recover {
-        /// The data directory that knows most, as `quorumlite check` tells.
+        /// The most up-to-date data directory, according to `quorumlite check`.
         dir: PathBuf,
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
     },
-    /// Print a script that completes these commands in your shell.
+    /// Print a shell completion script.
     #[command(after_help = "\
 Example:
   quorumlite completions bash > ~/.local/share/bash-completion/completions/quorumlite")]
     Completions {
-        /// The shell that it is for.
+        /// The target shell.
         shell: clap_complete::Shell,
     },
     /// Print the manual page, or write it and those of all commands into a directory.
     #[command(after_help = "Example:\n  quorumlite man ~/.local/share/man/man1")]
     Man {
-        /// Where the pages are to be.
+        /// The output directory.
         dir: Option<PathBuf>,
     },
 }
@@ -146,7 +146,7 @@ pub struct NodeArgs {
 pub struct MemberArgs {
     /// The data directory of any member.
     pub dir: PathBuf,
-    /// The id of the member that is meant, as `quorumlite members` shows it.
+    /// The member's ID, as shown by `quorumlite members`.
     pub member: String,
     #[command(flatten)]
     pub node: NodeOptions,
@@ -156,16 +156,16 @@ pub struct MemberArgs {
 pub struct BenchArgs {
     /// The data directory.
     pub dir: PathBuf,
-    /// How many ask at the same time.
+    /// The number of concurrent clients.
     #[arg(long, default_value_t = 16, value_parser = value_parser!(u32).range(1..=64))]
     pub clients: u32,
-    /// How long it reads, and how long it writes.
+    /// The duration of the read phase and of the write phase.
     #[arg(long, default_value = "3", value_parser = seconds)]
     pub seconds: Duration,
-    /// How large each write is.
+    /// The size of each write.
     #[arg(long, default_value_t = 100, value_parser = value_parser!(u32).range(..=1 << 20))]
     pub bytes: u32,
-    /// What is read. A statement that would write is refused.
+    /// The query to run. It must be read-only.
     #[arg(long, value_name = "SQL", default_value = "SELECT count(*) FROM sqlite_schema")]
     pub query: String,
     #[command(flatten)]
@@ -174,27 +174,27 @@ pub struct BenchArgs {
 
 #[derive(Debug, Args)]
 pub struct ShellArgs {
-    /// The data directory; `:memory:`, or nothing, for a database that is gone at the end.
+    /// The data directory. Omit it or use `:memory:` for an in-memory database.
     #[arg(default_value = ":memory:")]
     pub dir: PathBuf,
-    /// Statements and dot-commands to run in place of what is typed or piped.
+    /// Statements and dot-commands to run instead of reading standard input.
     pub commands: Vec<String>,
-    /// How rows are shown: see `.help mode` in the shell.
+    /// The output format: see `.help mode` in the shell.
     #[arg(long)]
     pub mode: Option<Mode>,
     /// Show the names of columns.
     #[arg(long)]
     pub header: bool,
-    /// Do not show them.
+    /// Hide the names of columns.
     #[arg(long, overrides_with = "header")]
     pub noheader: bool,
-    /// What stands between values.
+    /// The column separator.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     pub separator: Option<String>,
-    /// What stands after rows.
+    /// The row separator.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     pub newline: Option<String>,
-    /// What is shown in place of NULL.
+    /// The text to show for NULL.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     pub nullvalue: Option<String>,
     /// Run the commands in this file first.
@@ -206,7 +206,7 @@ pub struct ShellArgs {
     /// Show each command before it runs.
     #[arg(long)]
     pub echo: bool,
-    /// Read a terminal as a pipe is read: no prompt, no editing.
+    /// Disable the prompt and line editing.
     #[arg(long)]
     pub batch: bool,
     /// Stop at the first error.
@@ -222,7 +222,7 @@ pub struct BackupArgs {
     pub dir: PathBuf,
     /// The file to write; `-` for standard output.
     pub file: PathBuf,
-    /// Replace the file if there is one, in one step.
+    /// Atomically replace the file if it exists.
     #[arg(long)]
     pub overwrite: bool,
     /// Leave free pages out.
@@ -231,13 +231,13 @@ pub struct BackupArgs {
     /// `sqlite` for a database file, `sql` for a text of statements.
     #[arg(long, default_value = "sqlite")]
     pub format: BackupFormat,
-    /// Compress it with gzip; `load` takes it as it is.
+    /// Compress with gzip. `load` accepts compressed files.
     #[arg(long)]
     pub compress: bool,
-    /// Wait until the node has all up to this index of the log.
+    /// Wait until the node has applied this log index.
     #[arg(long, value_name = "INDEX", default_value_t = 0, hide_default_value = true)]
     pub after: u64,
-    /// Tell on standard error how far it is.
+    /// Report progress on standard error.
     #[arg(long)]
     pub progress: bool,
     #[command(flatten)]
@@ -246,11 +246,11 @@ pub struct BackupArgs {
 
 #[derive(Debug, Args)]
 pub struct LoadArgs {
-    /// The data directory, which is made where there is none.
+    /// The data directory, created if missing.
     pub dir: PathBuf,
     /// The SQLite file, or the script, compressed with gzip or not; `-` for standard input.
     pub file: PathBuf,
-    /// Let an SQLite file take the place of what is there.
+    /// Allow an SQLite file to replace the existing content.
     #[arg(long)]
     pub replace: bool,
     #[command(flatten)]

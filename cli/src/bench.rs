@@ -1,7 +1,7 @@
-//! `quorumlite bench`: how fast a node and its cluster answer, with statements that change nothing.
+//! `quorumlite bench`: measures throughput and latency without changing data.
 //!
-//! A write is a SELECT that is sent as one: it goes to the leader, into the log of a majority and through every replica's
-//! writer as any other does. So there is no table to make, and none that a killed tool could leave behind.
+//! Each write is a SELECT submitted as a write, so it is replicated and applied like any other. No
+//! table is needed, and an interrupted run leaves nothing behind.
 
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
@@ -22,13 +22,13 @@ enum Work {
     Read,
 }
 
-/// Carries it out.
+/// Runs `quorumlite bench`.
 pub fn bench(args: BenchArgs, json: bool) -> Result<(), Failure> {
     check_there(&args.dir)?;
     let write = Statement::new("SELECT length(?)", [Value::Blob(noise(args.bytes as usize))]);
     let read = Statement::from(args.query.as_str());
     let (reads, writes) = Reached::new(&args.dir, &args.node)?.once(async |client| {
-        // First what may be refused.
+        // Reads come first, since the user's query may be rejected.
         let reads = measure(client, &args, Work::Read, &read).await?;
         Ok((reads, measure(client, &args, Work::Write, &write).await?))
     })?;
@@ -51,7 +51,7 @@ pub fn bench(args: BenchArgs, json: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Has each client ask again as soon as it has its answer, and at least once.
+/// Runs each client in a closed loop, for at least one request.
 async fn measure(
     client: &Client,
     args: &BenchArgs,
@@ -89,7 +89,7 @@ async fn measure(
     Ok(Figures { times, took })
 }
 
-/// Bytes that no compression on their way makes fewer (Marsaglia's xorshift).
+/// Incompressible bytes (Marsaglia's xorshift).
 fn noise(bytes: usize) -> Vec<u8> {
     let next = |x: &u32| {
         let x = x ^ (x << 13);
@@ -100,7 +100,7 @@ fn noise(bytes: usize) -> Vec<u8> {
 }
 
 struct Figures {
-    /// Sorted, and one at least.
+    /// Sorted and non-empty.
     times: Vec<Duration>,
     took: Duration,
 }
@@ -110,7 +110,7 @@ impl Figures {
         self.times.len() as f64 / self.took.as_secs_f64()
     }
 
-    /// What so many of a hundred took at most.
+    /// The latency at this percentile.
     fn milliseconds(&self, percent: usize) -> f64 {
         self.times[(self.times.len() * percent).div_ceil(100) - 1].as_secs_f64() * 1e3
     }

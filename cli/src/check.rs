@@ -20,7 +20,7 @@ pub fn check(dir: &Path, json: bool) -> Result<(), Failure> {
     if report.ok { Ok(()) } else { Err(Failure::Ended(DAMAGED)) }
 }
 
-/// What is wrong with the data, but for findings that are `expected`.
+/// Fails if the report has errors other than the `expected` codes.
 ///
 /// # Errors
 /// `Corruption`, with the code of the first of them.

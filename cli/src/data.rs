@@ -1,11 +1,11 @@
-//! What goes out of a database and into it: backups, dumps, scripts.
+//! The `backup`, `dump` and `load` commands.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Cursor, IsTerminal, Read, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use quorumlite::ipc::{Client, AutoDecompress};
+use quorumlite::ipc::{AutoDecompress, Client};
 use quorumlite::{BackupFormat, BackupOptions, BackupProgress, BackupSummary, Node};
 use serde_json::json;
 use tokio::runtime::Handle;
@@ -16,16 +16,16 @@ use crate::reach::Reached;
 use crate::run::{check_there, with_node};
 use crate::shell::output::Output;
 
-/// With what every SQLite file begins.
+/// The magic bytes of a SQLite file.
 const DATABASE: &[u8] = b"SQLite format 3\0";
 /// Stands for standard input, or output.
 const STANDARD: &str = "-";
-/// Between two lines about the same stage of a backup.
+/// The minimum time between progress lines for the same stage.
 const TELL_AGAIN: Duration = Duration::from_secs(1);
 
 type Content = Box<dyn Read + Send>;
 
-/// Carries out `quorumlite backup`.
+/// Runs `quorumlite backup`.
 pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
     check_there(&args.dir)?;
     let BackupArgs { overwrite, vacuum, format, compress, after, ref file, .. } = args;
@@ -47,9 +47,11 @@ pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
         return tell(file, made, json, io::stdout());
     }
     if io::stdout().is_terminal() {
-        return Err(Failure::wrong("a backup is not for a terminal: send it to a file or a pipe"));
+        return Err(Failure::wrong(
+            "cannot write a backup to a terminal: send it to a file or a pipe",
+        ));
     }
-    // On a thread that nobody waits for after Ctrl-C: whoever reads may have stopped.
+    // Write on a thread that Ctrl-C can abandon, since the reader may have stalled.
     let write = async |bytes: Vec<u8>| {
         let write = move || io::stdout().write_all(&bytes).and_then(|()| io::stdout().flush());
         Ok(tokio::task::spawn_blocking(write).await.map_err(io::Error::other)??)
@@ -59,7 +61,7 @@ pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
     tell(file, made, json, io::stderr())
 }
 
-/// Says how large `file` is, and to which index of the log it belongs.
+/// Prints the size and log index of the backup.
 fn tell(file: &Path, done: BackupSummary, json: bool, mut out: impl Write) -> Result<(), Failure> {
     let BackupSummary { index, bytes } = done;
     if json {
@@ -68,13 +70,13 @@ fn tell(file: &Path, done: BackupSummary, json: bool, mut out: impl Write) -> Re
     Ok(writeln!(out, "{}: {bytes} bytes, log index {index}", file.display())?)
 }
 
-/// Carries out `quorumlite dump`.
+/// Runs `quorumlite dump`.
 pub fn dump(args: NodeArgs, json: bool) -> Result<(), Failure> {
     check_there(&args.dir)?;
     Reached::new(&args.dir, &args.node)?.once(async |node| {
         let (dump, index) = make_dump(node, Vec::new()).await?;
         let threads = Handle::current();
-        // On a thread that nobody waits for after Ctrl-C: whoever reads may have stopped.
+        // Write on a thread that Ctrl-C can abandon, since the reader may have stalled.
         let write = move || match json {
             true => copy_as_json(dump, index, &mut Output::standard()),
             false => threads.block_on(copy(dump, &mut Output::standard())),
@@ -92,7 +94,7 @@ pub async fn write_dump(
     copy(make_dump(node, tables).await?.0, out).await
 }
 
-/// One object, whose text is never in memory as a whole.
+/// Streams the dump as one JSON object.
 fn copy_as_json(dump: File, index: u64, out: &mut Output) -> Result<(), Failure> {
     write!(out, "{{\"index\":{index},\"sql\":\"")?;
     for line in BufReader::new(dump).split(b'\n') {
@@ -103,7 +105,7 @@ fn copy_as_json(dump: File, index: u64, out: &mut Output) -> Result<(), Failure>
     Ok(out.flush()?)
 }
 
-/// Line by line, and ready to end after each.
+/// Copies line by line, so that it can be interrupted between lines.
 async fn copy(dump: File, out: &mut Output) -> Result<(), Failure> {
     let (mut dump, mut line) = (BufReader::new(dump), Vec::new());
     while dump.read_until(b'\n', &mut line).map_err(unusable)? > 0 {
@@ -123,7 +125,7 @@ fn unusable(error: io::Error) -> Failure {
     ))
 }
 
-/// The database as SQL, in a file that goes with the process, however that ends; and its index.
+/// Dumps into a temporary file that is deleted however the process exits. Also returns the log index.
 async fn make_dump(node: &Client, tables: Vec<String>) -> Result<(File, u64), Failure> {
     let folder = tempfile::tempdir().map_err(unusable)?;
     let file = folder.path().join("dump.sql");
@@ -134,7 +136,7 @@ async fn make_dump(node: &Client, tables: Vec<String>) -> Result<(File, u64), Fa
     Ok((dump, made.index))
 }
 
-/// Carries out `quorumlite load`.
+/// Runs `quorumlite load`.
 pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
     // Before the node is opened, which makes a directory.
     let (is_database, content) = open_content(&args.file)?;
@@ -146,7 +148,7 @@ pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
     if args.replace {
         let file = args.file.display();
         let message = format!(
-            "{file} is no SQLite file, which --replace is for: a script adds to what is there"
+            "{file} is not an SQLite file, which --replace requires: a script adds to the existing data"
         );
         return Err(Failure::wrong(message));
     }
@@ -167,11 +169,11 @@ pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// In the place of what is there, for which somebody has to say so. It is in `stream`, or else in the file.
+/// Loads a database from `stream` or else the file. Replacing existing content requires `--replace`.
 fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Result<(), Failure> {
     let is_new = check_there(&args.dir).is_err() && args.node.flags.listen.is_none();
     if is_new && stream.is_none() {
-        // Where that fails the directory is as new as before.
+        // If this fails, the directory stays empty.
         args.node.flags.boot = Some(args.file.clone());
         let opened = async |node: &Node| Ok(node.status()?.applied_index);
         let index = with_node(&args.dir, &args.node, opened)?;
@@ -182,8 +184,8 @@ fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Res
     if !replace && !is_new {
         let (file, dir) = (file.display(), dir.display());
         let message = format!(
-            "{file} is a database: to load it removes all that is in {dir} now, and in its cluster. Say --replace if that \
-             is meant; `sqlite3 {file} .dump | quorumlite load {dir} -` adds to what is there"
+            "{file} is a database: loading it replaces all data in {dir} and its cluster. Pass --replace if that \
+             is intended; `sqlite3 {file} .dump | quorumlite load {dir} -` adds to what is there"
         );
         return Err(Failure::wrong(message));
     }
@@ -194,7 +196,7 @@ fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Res
     tell(file, done, json, io::stdout())
 }
 
-/// Whether the file is a database, and all that it has, decompressed.
+/// Returns whether the file is a database, and its decompressed content.
 fn open_content(file: &Path) -> Result<(bool, Content), Failure> {
     let unreadable =
         |e: io::Error| Failure::wrong(format!("{} cannot be read: {e}", file.display()));

@@ -1,4 +1,4 @@
-//! [`Failure`]: why a command did not do what it was told, and the exit status for it.
+//! [`Failure`]: command errors and their exit statuses.
 
 use std::io::Write;
 use std::{fmt, io};
@@ -8,33 +8,33 @@ use serde_json::json;
 
 use crate::shell::output::Output;
 
-/// See the module's documentation.
+/// Why a command failed.
 #[derive(Debug)]
 pub enum Failure {
-    /// What the library says, or would say.
+    /// An error from the library, or in its format.
     Node(Error),
     /// The output cannot be written.
     Output(io::Error),
     /// By Ctrl-C.
     Interrupted,
-    /// With this exit status, and nothing left to say.
+    /// Exit with this status and print nothing more.
     Ended(i32),
 }
 
-/// The code of what only this tool says.
+/// The code of errors that originate in this tool.
 const COMMAND: &str = "CONFIG_COMMAND";
-/// The exit status where the same may succeed later.
+/// The exit status if a retry may succeed.
 pub const NOT_NOW: i32 = 3;
 /// The exit status where data is damaged.
 pub const DAMAGED: i32 = 4;
 
 impl Failure {
-    /// What was asked for cannot be done, as `message` says.
+    /// An error for an invalid command or argument.
     pub fn wrong(message: impl Into<String>) -> Failure {
         Error::config(COMMAND, message).into()
     }
 
-    /// As `quorumlite --help` lists them.
+    /// The exit status, as listed by `quorumlite --help`.
     pub fn status(&self) -> i32 {
         match self {
             Failure::Node(error) => match error.kind() {
@@ -53,12 +53,12 @@ impl Failure {
         }
     }
 
-    /// Says it on standard error, where there is something to say.
+    /// Prints the failure on standard error, unless it is a silent one.
     pub fn tell(&self, json: bool) {
         self.tell_at(json, None);
     }
 
-    /// As [`Failure::tell`], with the line of the script to which it belongs.
+    /// Like [`Failure::tell`], with the line of the script to which it belongs.
     pub fn tell_at(&self, json: bool, line: Option<u64>) {
         let silent = matches!(self.status(), 141) || matches!(self, Failure::Ended(_));
         if silent {
@@ -86,7 +86,7 @@ impl Failure {
     }
 }
 
-/// Writes a line to standard error. Whoever has closed that does not want to know.
+/// Writes a line to standard error, ignoring failure.
 pub fn complain(line: impl fmt::Display) {
     let mut errors = Output::errors();
     _ = writeln!(errors, "{line}").and_then(|()| errors.flush());
@@ -95,7 +95,7 @@ pub fn complain(line: impl fmt::Display) {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            // These codes say nothing.
+            // These codes add no information.
             Failure::Node(error) if matches!(error.code(), COMMAND | "SQLITE_ERROR") => {
                 error.fmt(f)
             }
@@ -113,7 +113,7 @@ impl From<Error> for Failure {
     }
 }
 
-/// All other files come with an error that names them.
+/// A bare I/O error is an output error: errors on other files are wrapped with the file's name.
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Failure {
         Failure::Output(error)

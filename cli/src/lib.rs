@@ -1,7 +1,7 @@
-//! The command line tool of Quorumlite. `quorumlite --help` says what it does, `docs/shell.md` tells more.
+//! Quorumlite's command line tool. See `quorumlite --help` and `docs/shell.md`.
 //!
-//! `args` is what can be said, `reach` how a command comes to its node, `failure` how it ends. Each command
-//! has a file of its own; the shell has a folder.
+//! `args` parses the command line, `reach` opens or attaches to the node, and `failure` maps errors
+//! to exit statuses. The other modules implement the commands.
 
 mod args;
 mod bench;
@@ -29,7 +29,7 @@ use clap::Parser;
 use args::{Cli, Command};
 use failure::Failure;
 
-/// Does what `arguments` say, which are those after the program's name, and gives the exit status.
+/// Runs the tool with `arguments` (without the program name) and returns the exit status.
 ///
 /// It takes the process for its own: call it on the main thread, with SIGPIPE ignored and no handler for SIGINT or SIGTERM,
 /// and exit afterwards.

@@ -1,4 +1,4 @@
-//! What the tool says about itself: manual pages, and scripts that complete its commands.
+//! Generates manual pages and shell completions.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -11,14 +11,14 @@ use serde_json::json;
 use crate::args::Cli;
 use crate::failure::Failure;
 
-/// Carries out `quorumlite completions`.
+/// Runs `quorumlite completions`.
 pub fn completions(shell: Shell, json: bool) -> Result<(), Failure> {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "quorumlite", &mut script);
     print(&script, json)
 }
 
-/// Carries out `quorumlite man`: prints the first page, or writes all of them into `dir`.
+/// Runs `quorumlite man`: prints the first page, or writes all of them into `dir`.
 pub fn man(dir: Option<&Path>, json: bool) -> Result<(), Failure> {
     let command = Cli::command().disable_help_subcommand(true);
     let Some(dir) = dir else {

@@ -18,7 +18,7 @@ pub fn remove(args: MemberArgs, force: bool, json: bool) -> Result<(), Failure> 
     Ok(writeln!(io::stdout(), "{said}")?)
 }
 
-/// Has another voter lead.
+/// Transfers leadership to another voter.
 pub fn transfer(args: MemberArgs, json: bool) -> Result<(), Failure> {
     let id = &args.member;
     admin("transfer_leadership", &args, false)?;

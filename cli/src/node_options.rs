@@ -1,4 +1,4 @@
-//! [`NodeOptions`]: how a command opens its node, and with what.
+//! [`NodeOptions`]: the options for opening a node.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -8,7 +8,7 @@ use quorumlite::{Config, Consistency, Error, Result, Role};
 
 use crate::generated::Flags;
 
-/// Has the secret where no option names a file.
+/// The environment variable used if `--secret-file` is absent.
 const SECRET: &str = "QUORUMLITE_SECRET";
 
 /// The options of [`Config`], under the names that they have in every language.
@@ -20,7 +20,7 @@ pub struct NodeOptions {
     /// A file with the secret that all nodes share. Otherwise it is taken from the environment: QUORUMLITE_SECRET.
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     secret_file: Option<PathBuf>,
-    /// Certificates of your own in place of a secret: that of the authority (PEM).
+    /// The certificate authority (PEM), to use certificates instead of a secret.
     #[arg(long, value_name = "FILE", requires_all = ["cert", "key"], hide_short_help = true)]
     ca: Option<PathBuf>,
     /// This node's certificate (PEM).
@@ -29,8 +29,8 @@ pub struct NodeOptions {
     /// Its private key (PEM).
     #[arg(long, value_name = "FILE", requires = "ca", hide_short_help = true)]
     key: Option<PathBuf>,
-    /// `voter`, or `learner` for a copy that never votes. Who is a member already stays what it is, and who joins is a
-    /// learner; but `quorumlite serve` opens voters.
+    /// `voter`, or `learner` for a replica that never votes. By default a member keeps its role and
+    /// a joining node is a learner, except that `quorumlite serve` defaults to voter.
     #[arg(long, value_name = "ROLE", hide_short_help = true)]
     pub role: Option<Role>,
     /// How fresh reads are: `none`, `session`, `weak`, `linearizable` or `strong`.
@@ -44,7 +44,7 @@ pub struct NodeOptions {
 }
 
 impl NodeOptions {
-    /// What the library takes.
+    /// Builds the library's configuration.
     ///
     /// # Errors
     /// `Config` for a file with a secret that cannot be read. The rest is checked when the node is opened.
@@ -58,7 +58,7 @@ impl NodeOptions {
         }
         config = match self.role {
             Some(role) => config.role(role),
-            // Its node ends with the command: as a voter it would be missed.
+            // The node exits with the command, so it must not count towards the quorum.
             None if self.flags.peers.is_none() && self.flags.join.is_some() => {
                 config.keep_role().role(Role::Learner)
             }
@@ -84,7 +84,7 @@ impl NodeOptions {
 
     fn secret(&self) -> Result<Option<String>> {
         let Some(file) = &self.secret_file else {
-            // It may stand in the environment of all commands, also of those that need none.
+            // The variable may be set globally, even for commands that need no secret.
             let wanted = self.flags.listen.is_some() && self.ca.is_none();
             return Ok(std::env::var(SECRET).ok().filter(|_| wanted));
         };
@@ -96,7 +96,7 @@ impl NodeOptions {
     }
 }
 
-/// A time as it is written on the command line.
+/// Parses a duration in seconds.
 pub fn seconds(text: &str) -> Result<Duration, String> {
     let seconds = text.parse().ok().and_then(|s| Duration::try_from_secs_f64(s).ok());
     seconds.ok_or_else(|| "a number of seconds is needed, such as 2.5".to_string())

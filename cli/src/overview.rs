@@ -13,7 +13,7 @@ use crate::reach::Reached;
 use crate::run::check_there;
 use crate::shell::output::Output;
 
-/// Carries out `quorumlite status`.
+/// Runs `quorumlite status`.
 pub fn status(args: NodeArgs, json: bool) -> Result<(), Failure> {
     check_there(&args.dir)?;
     let status =
@@ -23,7 +23,7 @@ pub fn status(args: NodeArgs, json: bool) -> Result<(), Failure> {
     Ok(out.flush()?)
 }
 
-/// Carries out `quorumlite members`.
+/// Runs `quorumlite members`.
 pub fn members(args: NodeArgs, json: bool) -> Result<(), Failure> {
     check_there(&args.dir)?;
     let ask = |reached: Reached| reached.once(async |node| Ok(node.members().await?));

@@ -1,4 +1,4 @@
-//! [`Reached`]: the node of a directory, whether it runs in another process or was opened for this command.
+//! [`Reached`]: access to a directory's node, which runs in another process or is opened for this command.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use crate::failure::Failure;
 use crate::node_options::NodeOptions;
 use crate::run::{Opened, threads, unless_interrupted};
 
-/// See the module's documentation.
+/// A client, and the node itself if this command opened it.
 pub struct Reached {
     pub client: Client,
     pub threads: &'static Runtime,
@@ -18,7 +18,7 @@ pub struct Reached {
 }
 
 impl Reached {
-    /// Opens the node in `dir`, or attaches to it where that is open already: its lock tells.
+    /// Opens the node in `dir`, or attaches to it if the directory is locked.
     pub fn new(dir: &Path, options: &NodeOptions) -> Result<Reached, Failure> {
         match Opened::new(dir, options) {
             Ok(opened) => {
@@ -40,13 +40,13 @@ impl Reached {
             failure => return Err(failure),
         };
         if options.are_for_opening() {
-            let why = "to attach to the node that runs, give no option of the node but --timeout and --consistency";
+            let why = "to attach to the running node, pass no node options except --timeout and --consistency";
             return Err(in_use.context(why).into());
         }
         let threads = threads()?;
         let attach = async { Ok(Client::attach(dir, options.timeout).await?) };
         let Some(client) = threads.block_on(unless_interrupted(attach))? else {
-            let why = "nobody lets this tool in (the node is still starting, was opened without a socket, or runs in a \
+            let why = "cannot attach (the node is still starting, was opened without a socket, or runs in a \
                        container with a network of its own: run the tool there)";
             return Err(in_use.context(why).into());
         };
@@ -63,7 +63,7 @@ impl Reached {
         self.opened.map_or(Ok(()), Opened::close)
     }
 
-    /// Has `work` done, and closes whatever comes.
+    /// Runs `work`, then closes the node even on failure.
     ///
     /// # Errors
     /// Those of the work and of closing, and Ctrl-C at any time.

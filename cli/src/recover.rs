@@ -1,4 +1,4 @@
-//! `quorumlite recover`: asks, and then makes a directory the start of a new cluster.
+//! `quorumlite recover`: starts a new cluster from one directory, after confirmation.
 
 use std::io::{self, BufRead, IsTerminal, Write};
 use std::path::Path;
@@ -12,17 +12,17 @@ use crate::generated;
 use crate::shell::output::Output;
 
 const QUESTION: &str = "\
-This directory is to begin a new cluster, alone. Writes that only other nodes had are lost, also acknowledged ones.
-Are all other nodes of the old cluster stopped and gone for good, is there a copy of this directory, and does no other
-one know more (a higher term, or in the same term a higher index, above)? Type yes to go on: ";
+This directory will become a new single-node cluster. Writes that only other nodes had are lost, even if acknowledged.
+Are all other nodes of the old cluster stopped permanently, do you have a copy of this directory, and is no other
+one more recent (a higher term, or in the same term a higher index, above)? Type yes to go on: ";
 
-/// What `check` finds and this mends.
+/// The findings of `check` that recovery fixes.
 const MENDED: [&str; 2] = ["CONFIG_RECOVERY", "CORRUPTION_HISTORY"];
 
-/// Carries it out on `dir`; `yes` stands for the answer.
+/// Recovers `dir`. `yes` skips the confirmation.
 pub fn recover(dir: &Path, yes: bool, json: bool) -> Result<(), Failure> {
     if !yes && !io::stdin().is_terminal() {
-        let message = "recover asks a question: answer it at a terminal, or say --yes";
+        let message = "recover needs confirmation: run it at a terminal, or pass --yes";
         return Err(Error::config("CONFIG_RECOVERY", message).into());
     }
     let report = quorumlite::check(dir)?;

@@ -9,10 +9,10 @@ use quorumlite::{Error, Node};
 use crate::failure::Failure;
 use crate::node_options::NodeOptions;
 
-/// The threads of this process. They end with it: one of them may wait for standard input for ever.
+/// The process's runtime. It is never shut down, because a thread may be blocked on standard input.
 ///
 /// # Errors
-/// `Unavailable` where the system gives none.
+/// `Unavailable` if threads cannot be started.
 pub fn threads() -> Result<&'static Runtime, Failure> {
     static THREADS: OnceLock<Runtime> = OnceLock::new();
     if let Some(threads) = THREADS.get() {
@@ -22,14 +22,14 @@ pub fn threads() -> Result<&'static Runtime, Failure> {
     Ok(THREADS.get_or_init(|| threads))
 }
 
-/// See the module's documentation.
+/// An open node and its runtime.
 pub struct Opened {
     pub node: Node,
     pub threads: &'static Runtime,
 }
 
 impl Opened {
-    /// Opens the node in `dir`, which is made where there is none.
+    /// Opens the node in `dir`, creating it if missing.
     pub fn new(dir: &Path, options: &NodeOptions) -> Result<Opened, Failure> {
         if dir.is_file() {
             let file = dir.display();
@@ -45,13 +45,12 @@ impl Opened {
         Ok(Opened { node, threads })
     }
 
-    /// Closes it.
     pub fn close(self) -> Result<(), Failure> {
         self.threads.block_on(unless_interrupted(async { Ok(self.node.close().await?) }))
     }
 }
 
-/// Has `work` done by the node in `dir`, and closes it whatever comes.
+/// Opens the node in `dir`, runs `work`, and closes the node even on failure.
 ///
 /// # Errors
 /// Those of opening, of the work and of closing, and Ctrl-C at any time.
@@ -68,7 +67,7 @@ pub fn with_node<T>(
 }
 
 /// # Errors
-/// `Config` where `dir` has no node: to open it would make one, for which nobody has asked.
+/// `Config` if `dir` has no database. Opening it would create one by accident.
 pub fn check_there(dir: &Path) -> Result<(), Failure> {
     if dir.join("node").is_file() {
         return Ok(());

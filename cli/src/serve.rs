@@ -14,14 +14,14 @@ use crate::run::threads;
 use crate::shell::output::Output;
 use crate::system;
 
-/// How long it waits for its cluster where nothing is said: somebody may start the others by hand.
+/// Long enough for an operator to start the other nodes by hand.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// How many lines may wait for somebody who reads them. Others are lost.
+/// The maximum number of buffered output lines. Further lines are dropped.
 const LINES: usize = 1000;
-/// How long it waits at its end until the last lines are written.
+/// How long to wait at exit for buffered lines to be written.
 const LAST_LINES: Duration = Duration::from_secs(1);
 
-/// Runs the node until it is told to end, and says what happens to it.
+/// Runs the node and prints its events until a shutdown signal arrives.
 pub fn serve(mut args: NodeArgs, json: bool) -> Result<(), Failure> {
     args.node.timeout.get_or_insert(PATIENCE);
     args.node.role.get_or_insert(Role::Voter);
@@ -45,7 +45,7 @@ pub fn serve(mut args: NodeArgs, json: bool) -> Result<(), Failure> {
     served
 }
 
-/// Lines on standard output, written by a thread of its own: nothing waits for who reads them, or has stopped to.
+/// Writes lines to standard output on a separate thread, so a stalled reader blocks nothing.
 struct Lines {
     waiting: SyncSender<String>,
     written: Receiver<()>,
@@ -59,7 +59,7 @@ impl Lines {
             let _end: SyncSender<()> = end;
             let mut out = Output::standard();
             for line in lines {
-                // That nobody reads any more is no reason to end.
+                // Keep serving even if the output is closed.
                 _ = writeln!(out, "{line}").and_then(|()| out.flush());
             }
         })?;
@@ -95,7 +95,7 @@ async fn tell_events(node: &Node, lines: &Lines, json: bool) -> Result<(), Failu
             lines.tell(&event)
         }
         if event.kind == EventKind::Stopped {
-            // Whoever supervises the process may start it again.
+            // Exit with an error, so that a supervisor can restart the process.
             return Err(Error::new(ErrorKind::Unavailable, "NODE_STOPPED", event.message).into());
         }
     }

@@ -1,4 +1,4 @@
-//! Backups in a store: the options with which a node makes them, and `quorumlite restore`.
+//! The options for automatic backups, and `quorumlite restore`.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -14,7 +14,7 @@ use crate::failure::Failure;
 use crate::node_options::{NodeOptions, seconds};
 use crate::run::{threads, with_node};
 
-/// Has the key where no option names a file.
+/// The environment variable used if `--backup-key-file` is absent.
 const KEY: &str = "QUORUMLITE_BACKUP_KEY";
 
 /// The options of [`Backups`] and [`Restore`] that every node may have.
@@ -24,19 +24,19 @@ pub struct StoreOptions {
     /// Back up to `s3://bucket/prefix`, `gs://…`, `az://…` or a folder, while this node leads.
     #[arg(long, value_name = "URL", hide_short_help = true)]
     backups: Option<String>,
-    /// From one full backup to the next [default: 3600].
+    /// The time between full backups [default: 3600].
     #[arg(long, value_name = "SECONDS", value_parser = seconds, requires = "backups", hide_short_help = true)]
     backup_interval: Option<Duration>,
-    /// How often the log is sent after it; 0 for never [default: 1].
+    /// The time between log uploads; 0 disables them [default: 1].
     #[arg(long, value_name = "SECONDS", value_parser = seconds, requires = "backups", hide_short_help = true)]
     backup_continuous: Option<Duration>,
-    /// How many full backups stay [default: 24].
+    /// The number of full backups to keep [default: 24].
     #[arg(long, value_name = "COUNT", requires = "backups", hide_short_help = true)]
     backup_keep: Option<u32>,
-    /// Make a full backup also where nothing was written.
+    /// Make a full backup even if nothing was written.
     #[arg(long, requires = "backups", hide_short_help = true)]
     backup_always: bool,
-    /// Let each full backup take the place of the one before, and send no log.
+    /// Overwrite one full backup each time, and upload no log.
     #[arg(long, requires = "backups", hide_short_help = true)]
     backup_one_name: bool,
     /// Do not compress.
@@ -46,14 +46,14 @@ pub struct StoreOptions {
     /// QUORUMLITE_BACKUP_KEY.
     #[arg(long, value_name = "FILE", hide_short_help = true)]
     backup_key_file: Option<PathBuf>,
-    /// An option of the store, such as `endpoint=http://127.0.0.1:9000`. Credentials belong into the environment: others
-    /// can see a command line.
+    /// A store option, such as `endpoint=http://127.0.0.1:9000`. Put credentials in the
+    /// environment, because other users can see command lines.
     #[arg(long, value_name = "NAME=VALUE", hide_short_help = true)]
     store_option: Vec<String>,
-    /// Let an empty directory begin with the latest of the backups there.
+    /// Initialize an empty directory from the latest backup at this URL.
     #[arg(long, value_name = "URL", hide_short_help = true)]
     restore: Option<String>,
-    /// Begin an empty database where there is no backup at all.
+    /// Start with an empty database if there is no backup.
     #[arg(long, requires = "restore", hide_short_help = true)]
     or_empty: bool,
     /// What `quorumlite restore` has asked for.
@@ -63,9 +63,9 @@ pub struct StoreOptions {
 
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
-    /// Where the backups are; or one file of them, or an SQLite file.
+    /// The backup store, a single backup file, or an SQLite file.
     url: String,
-    /// The data directory to make. Without it, what is there is listed.
+    /// The data directory to create. If omitted, the backups are listed.
     dir: Option<PathBuf>,
     /// The content at this time, such as 2027-03-01T12:00:00Z or '2027-03-01 13:00+01:00'.
     #[arg(long, value_name = "TIME", requires = "dir", conflicts_with = "to_index")]
@@ -81,12 +81,12 @@ pub struct RestoreArgs {
 }
 
 impl StoreOptions {
-    /// Whether they ask for anything.
+    /// Whether a backup or restore is requested.
     pub fn are_given(&self) -> bool {
         self.backups.is_some() || self.restore.is_some() || self.asked.is_some()
     }
 
-    /// `config` with these.
+    /// Adds these options to `config`.
     ///
     /// # Errors
     /// `Config` for a file with a key that cannot be read.
@@ -123,7 +123,7 @@ impl StoreOptions {
 
     fn key(&self) -> Result<Option<String>> {
         let Some(file) = &self.backup_key_file else {
-            // One that is no text must not be taken for none.
+            // A key that is not valid Unicode must not be treated as absent.
             return match std::env::var_os(KEY).map(|key| key.into_string()).transpose() {
                 Ok(key) => Ok(key),
                 Err(_) => Err(Error::config("CONFIG_STORE", format!("{KEY} is not UTF-8"))),
@@ -137,7 +137,7 @@ impl StoreOptions {
     }
 }
 
-/// Makes the directory, or lists what it could be made of.
+/// Restores into a directory, or lists the backups.
 pub fn restore(args: RestoreArgs, json: bool) -> Result<(), Failure> {
     let RestoreArgs { url, dir, to_time, to_index, cluster, mut node } = args;
     let to_time = to_time.map(SystemTime::try_from).transpose().map_err(|e| {
@@ -149,7 +149,7 @@ pub fn restore(args: RestoreArgs, json: bool) -> Result<(), Failure> {
         all.retain(|backup| restore.cluster.as_ref().is_none_or(|id| *id == backup.cluster_id));
         return list(&all, json);
     };
-    // The option of the library would leave it as it is, and say nothing.
+    // The library would silently skip the restore if the directory has a database.
     let is_interrupted =
         |identity: String| identity.lines().any(|line| line.starts_with("booting"));
     if std::fs::read_to_string(dir.join("node")).is_ok_and(|identity| !is_interrupted(identity)) {

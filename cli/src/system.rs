@@ -1,4 +1,4 @@
-//! Signals, the terminal and the system's shell, as Unix has them. `system_windows.rs` has the same names.
+//! Signals, terminal and system shell on Unix. `system_windows.rs` has the same interface.
 
 use std::io;
 use std::process::Command;
@@ -6,12 +6,12 @@ use std::process::Command;
 use nix::sys::termios::{FlushArg, tcflush};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Ctrl-C, from now on.
+/// Starts listening for Ctrl-C.
 pub fn interrupts() -> io::Result<Signal> {
     signal(SignalKind::interrupt())
 }
 
-/// Ready once the process is told to end, from now on.
+/// Installs the signal handlers and returns a future that completes on a shutdown signal.
 pub fn told_to_end() -> io::Result<impl Future<Output = ()>> {
     let (mut interrupt, mut terminate) = (interrupts()?, signal(SignalKind::terminate())?);
     Ok(async move {
@@ -22,18 +22,18 @@ pub fn told_to_end() -> io::Result<impl Future<Output = ()>> {
     })
 }
 
-/// Not `exit`: in the process of Node.js or Python that would take apart what their threads still use.
+/// Skips exit handlers, which in Node.js or Python would free state that other threads still use.
 pub fn end_now(status: i32) -> ! {
     // SAFETY: it has no precondition.
     unsafe { nix::libc::_exit(status) }
 }
 
-/// Leaves out what was typed and is not read yet.
+/// Discards unread terminal input.
 pub fn forget_input() {
     _ = tcflush(io::stdin(), FlushArg::TCIFLUSH);
 }
 
-/// What has the system's shell run `line`.
+/// A command that runs `line` in the system shell.
 pub fn shell(line: &str) -> Command {
     let mut shell = Command::new("sh");
     shell.args(["-c", line]);

@@ -1,4 +1,4 @@
-//! Signals, the terminal and the system's shell, as Windows has them. `system.rs` has the same names.
+//! Signals, terminal and system shell on Windows. `system.rs` has the same interface.
 
 use std::io;
 use std::os::windows::io::AsRawHandle;
@@ -9,12 +9,12 @@ use tokio::signal::windows::{CtrlC, ctrl_break, ctrl_c, ctrl_close, ctrl_shutdow
 use windows_sys::Win32::System::Console::FlushConsoleInputBuffer;
 use windows_sys::Win32::System::Threading::{GetCurrentProcess, TerminateProcess};
 
-/// Ctrl-C, from now on.
+/// Starts listening for Ctrl-C.
 pub fn interrupts() -> io::Result<CtrlC> {
     ctrl_c()
 }
 
-/// Ready once the process is told to end, from now on.
+/// Installs the signal handlers and returns a future that completes on a shutdown signal.
 pub fn told_to_end() -> io::Result<impl Future<Output = ()>> {
     let (mut interrupt, mut broken) = (ctrl_c()?, ctrl_break()?);
     let (mut closed, mut shut_down) = (ctrl_close()?, ctrl_shutdown()?);
@@ -28,20 +28,20 @@ pub fn told_to_end() -> io::Result<impl Future<Output = ()>> {
     })
 }
 
-/// Not `exit`: in the process of Node.js or Python that would take apart what their threads still use.
+/// Skips exit handlers, which in Node.js or Python would free state that other threads still use.
 pub fn end_now(status: i32) -> ! {
     // SAFETY: neither has a precondition.
     unsafe { TerminateProcess(GetCurrentProcess(), status.cast_unsigned()) };
     std::process::abort()
 }
 
-/// Leaves out what was typed and is not read yet.
+/// Discards unread terminal input.
 pub fn forget_input() {
-    // SAFETY: of a handle that is no console's it only says so.
+    // SAFETY: a handle that is not a console only causes an error.
     unsafe { FlushConsoleInputBuffer(io::stdin().as_raw_handle()) };
 }
 
-/// What has the system's shell run `line`.
+/// A command that runs `line` in the system shell.
 pub fn shell(line: &str) -> Command {
     let mut shell = Command::new("cmd");
     // With /S it takes the outer quotes away, and leaves all else as it is.

@@ -33,7 +33,7 @@ struct Seen {
     failed: Vec<String>,
 }
 
-/// Not a test of its own: see the module's documentation.
+/// The entry point of the child process, not a test.
 #[test]
 fn child_node() {
     let Ok(setup) = std::env::var(CHILD) else { return };
@@ -251,7 +251,7 @@ impl Mixed {
         }
     }
 
-    /// Replaces one process, and waits until all go on.
+    /// Replaces one process and waits until all make progress.
     fn replace(&mut self, i: usize, build: Build) {
         self.close(i);
         self.open(i, build);

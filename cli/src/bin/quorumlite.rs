@@ -1,6 +1,6 @@
 //! The program `quorumlite`.
 
 fn main() {
-    // Not by returning: a thread that still waits for standard input would be waited for.
+    // Exit explicitly, so as not to wait for a thread that is blocked on standard input.
     std::process::exit(quorumlite_cli::main(std::env::args_os().skip(1)));
 }

@@ -1,4 +1,4 @@
-//! The dot-commands: what the shell does by itself.
+//! The shell's dot-commands.
 
 use std::fs::File;
 use std::io::{BufReader, Write};
@@ -23,18 +23,18 @@ const fn command(name: &'static str, arguments: &'static str, help: &'static str
     Command { name, arguments, help }
 }
 
-/// In the order of the alphabet. Each may be cut short as long as it is clear which one is meant.
+/// In alphabetical order. Any unambiguous prefix is accepted.
 pub const COMMANDS: [Command; 33] = [
     command("backup", "[--overwrite] FILE", "Write the database into a plain SQLite file"),
-    command("bail", "on|off", "Stop at the first error of what is not typed"),
+    command("bail", "on|off", "Stop at the first error in non-interactive input"),
     command("changes", "on|off", "Show how many rows statements have changed"),
     command("consistency", "[LEVEL]", "How fresh reads are: none session weak linearizable strong"),
     command("databases", "", "Show where the database is"),
-    command("dump", "[TABLE...]", "Show the database as SQL; TABLE may be a pattern of LIKE"),
+    command("dump", "[TABLE...]", "Show the database as SQL; TABLE may be a LIKE pattern"),
     command("echo", "on|off", "Show each command before it runs"),
     command("eqp", "on|off", "Show the plan of each statement before it runs"),
     command("exit", "[STATUS]", "End this shell"),
-    command("explain", "[on|off|auto]", "Show what EXPLAIN gives in a shape of its own"),
+    command("explain", "[on|off|auto]", "Use a special format for EXPLAIN output"),
     command("headers", "on|off", "Show the names of columns"),
     command("help", "[COMMAND]", "Show this"),
     command(
@@ -42,7 +42,7 @@ pub const COMMANDS: [Command; 33] = [
         "[--csv] [--skip N] FILE TABLE",
         "Insert the rows of a file, into a new table if need be",
     ),
-    command("indexes", "[TABLE]", "List indexes; TABLE may be a pattern of LIKE"),
+    command("indexes", "[TABLE]", "List indexes; TABLE may be a LIKE pattern"),
     command("members", "", "List the members of the cluster, and ask each of them"),
     command(
         "mode",
@@ -50,29 +50,25 @@ pub const COMMANDS: [Command; 33] = [
         "box column csv html insert json line list markdown quote table tabs",
     ),
     command("nullvalue", "TEXT", "Show TEXT in place of NULL"),
-    command("once", "FILE", "Write what the next command shows into FILE"),
-    command("output", "[FILE]", "Write what follows into FILE, here again, or nowhere (off)"),
+    command("once", "FILE", "Write the next command's output to FILE"),
+    command("output", "[FILE]", "Send output to FILE, standard output, or nowhere (off)"),
     command("print", "TEXT...", "Show TEXT"),
     command("quit", "", "End this shell"),
     command("read", "FILE", "Run the commands in FILE"),
-    command(
-        "restore",
-        "[--replace] FILE",
-        "Put an SQLite file in the place of all content, in the whole cluster",
-    ),
-    command("schema", "[TABLE]", "Show the CREATE statements; TABLE may be a pattern of LIKE"),
-    command("separator", "COLUMN [ROW]", "What stands between values, and after rows"),
+    command("restore", "[--replace] FILE", "Replace the whole cluster's data with an SQLite file"),
+    command("schema", "[TABLE]", "Show the CREATE statements; TABLE may be a LIKE pattern"),
+    command("separator", "COLUMN [ROW]", "Set the column and row separators"),
     command("shell", "COMMAND...", "Run a command of the system"),
     command("show", "", "Show the settings"),
-    command("status", "", "Show how the node is"),
-    command("tables", "[TABLE]", "List tables and views; TABLE may be a pattern of LIKE"),
-    command("timeout", "MILLISECONDS", "How long BEGIN IMMEDIATE waits for its turn"),
+    command("status", "", "Show the node's status"),
+    command("tables", "[TABLE]", "List tables and views; TABLE may be a LIKE pattern"),
+    command("timeout", "MILLISECONDS", "How long BEGIN IMMEDIATE waits for other writers"),
     command("timer", "on|off", "Show how long statements take"),
     command("version", "", "Show the versions of Quorumlite and SQLite"),
-    command("width", "[NUMBER...]", "How wide columns are; negative for values at the right"),
+    command("width", "[NUMBER...]", "Set column widths; a negative width aligns right"),
 ];
 
-/// What else `sqlite3` calls them.
+/// Alternative names that `sqlite3` accepts.
 const OTHER_NAMES: [(&str, &str); 5] = [
     ("fullschema", "schema"),
     ("indices", "indexes"),
@@ -81,11 +77,11 @@ const OTHER_NAMES: [(&str, &str); 5] = [
     ("system", "shell"),
 ];
 
-/// Files may read files, but not for ever.
+/// The nesting limit for `.read`.
 const DEEPEST: usize = 25;
 
 impl Shell {
-    /// Carries out a line that begins with a dot. One that begins with `#` is a comment.
+    /// Runs a line that begins with a dot. One that begins with `#` is a comment.
     pub fn command(&mut self, line: &str) -> Result<(), Failure> {
         let Some(line) = line.strip_prefix('.') else { return Ok(()) };
         if self.echo {
@@ -142,10 +138,10 @@ impl Shell {
             }
             ("nullvalue", [text]) => self.style.null = text.to_string(),
             ("once" | "output", [file]) => {
-                // Also where there will be no other one.
+                // Close the current file even if the new one cannot be opened.
                 self.output = Output::standard();
                 self.output = Output::named(file, command.name == "once")?;
-                // What is settled below is over.
+                // Skip the cleanup below, which would end `.once` immediately.
                 return Ok(());
             }
             ("output", []) => self.output = Output::standard(),
@@ -207,11 +203,11 @@ impl Shell {
 
     fn restore(&mut self, file: &str, replace: bool) -> Result<(), Failure> {
         if self.wait(self.session.in_transaction())? {
-            return Err(Failure::wrong("no file is restored within a transaction: end it first"));
+            return Err(Failure::wrong("cannot restore within a transaction: end it first"));
         }
         if !replace && !self.texts(schema::TABLES, "%")?.is_empty() {
             return Err(Failure::wrong(
-                "that removes all that is in the database now, in its whole cluster: say .restore --replace FILE if it is meant",
+                "this replaces all data in the whole cluster: use .restore --replace FILE to confirm",
             ));
         }
         self.wait(self.node.client.load(file.as_ref())).map(|_| ())
@@ -222,15 +218,17 @@ impl Shell {
         match crate::system::shell(command).status() {
             Ok(status) if status.success() => Ok(()),
             Ok(status) => Err(Failure::wrong(format!("the command has ended with {status}"))),
-            Err(e) => Err(Failure::wrong(format!("no command can be run: {e}"))),
+            Err(e) => Err(Failure::wrong(format!("cannot run the command: {e}"))),
         }
     }
 
-    /// A session has one level for all its life: another one goes on after it.
+    /// A session's consistency is fixed, so this replaces the session with one that continues from it.
     fn set_consistency(&mut self, level: &str) -> Result<(), Failure> {
         let level = level.parse()?;
         if self.wait(self.session.in_transaction())? {
-            return Err(Failure::wrong("a transaction keeps its consistency: end it first"));
+            return Err(Failure::wrong(
+                "cannot change consistency within a transaction: end it first",
+            ));
         }
         self.options.consistency = Some(level);
         self.consistency = self.wait(self.session.begin(&self.options))?;
@@ -330,7 +328,7 @@ fn switch(word: &str) -> Result<bool, Failure> {
 fn unknown(name: &str) -> Failure {
     if name == "open" {
         return Failure::wrong(
-            "a shell stays with its database: .restore FILE fills it from an SQLite file, `quorumlite shell DIR` opens another",
+            "a shell cannot switch databases: .restore FILE fills it from an SQLite file, `quorumlite shell DIR` opens another",
         );
     }
     Failure::wrong(format!("unknown command: \".{name}\". Enter \".help\" for help"))
@@ -359,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_may_be_cut_short() {
+    fn a_command_may_be_abbreviated() {
         assert!(find("sch").is_ok_and(|command| command.name == "schema"));
         assert!(find("s").is_err() && find("").is_err() && find("tablesx").is_err());
     }

@@ -1,4 +1,4 @@
-//! [`Editor`]: lines that somebody types, with a history and completion.
+//! [`Editor`]: interactive line editing with history and completion.
 
 use std::collections::VecDeque;
 use std::io;
@@ -23,11 +23,11 @@ use crate::failure::Failure;
 
 const PROMPT: &str = "quorumlite> ";
 const GOES_ON: &str = "       ...> ";
-/// Names another file for the history; an empty one keeps none.
+/// Overrides the history file. An empty value disables it.
 const HISTORY: &str = "QUORUMLITE_HISTORY";
 const HISTORY_FILE: &str = ".quorumlite_history";
 
-/// See the module's documentation.
+/// Reads lines from a terminal.
 pub struct Editor {
     lines: rustyline::Editor<Completion, FileHistory>,
     history: Option<PathBuf>,
@@ -36,7 +36,7 @@ pub struct Editor {
 }
 
 impl Editor {
-    /// Completes names of what `node` has.
+    /// Creates an editor that completes names from the schema of `node`.
     ///
     /// # Errors
     /// Where the terminal cannot be used.
@@ -48,7 +48,7 @@ impl Editor {
             None => std::env::home_dir().map(|home| home.join(HISTORY_FILE)),
         };
         if let Some(file) = &history {
-            // The first time there is none.
+            // The file does not exist on first use.
             _ = lines.load_history(file);
         }
         Ok(Editor { lines, history, rest: VecDeque::new() })
@@ -67,9 +67,9 @@ impl Editor {
                 Ok(Next::Line { text, is_text: true })
             }
             Err(ReadlineError::Io(e)) if e.kind() == io::ErrorKind::InvalidData => {
-                // What has come with it means something else without it.
+                // Discard the remaining input, whose meaning could change without this part.
                 crate::system::forget_input();
-                Failure::wrong("this is not UTF-8 text, and was not taken").tell(false);
+                Failure::wrong("this is not UTF-8 text, and was ignored").tell(false);
                 Ok(Next::Cleared)
             }
             Err(ReadlineError::Interrupted) => Ok(Next::Cleared),
@@ -81,14 +81,14 @@ impl Editor {
     /// Leaves out what came with the last line.
     pub fn forget(&mut self) {
         self.rest.clear();
-        // Only another one has nothing that was typed ahead.
+        // The only way to drop rustyline's type-ahead buffer is to create a new editor.
         let Ok(mut lines) = rustyline::Editor::with_config(config()) else { return };
         lines.set_helper(self.lines.helper().map(Completion::again));
         std::mem::swap(lines.history_mut(), self.lines.history_mut());
         self.lines = lines;
     }
 
-    /// At once, since the process may be killed. A history that cannot be written is none.
+    /// Saves history immediately, since the process may be killed. Ignores write errors.
     pub fn remember(&mut self, command: &str) {
         let is_new = self.lines.add_history_entry(command.trim_end()).unwrap_or(false);
         if let (true, Some(file)) = (is_new, &self.history) {
@@ -158,12 +158,12 @@ impl Completion {
         }
     }
 
-    /// Those of tables, indexes and columns. Not by the session: its transaction would rely on them.
+    /// Table, index and column names. Read outside the session, to keep them out of its transaction's read set.
     fn names(&self) -> Vec<String> {
         const NAMES: &str = "SELECT name FROM sqlite_schema UNION SELECT c.name \
              FROM sqlite_schema AS s, pragma_table_info(s.name) AS c WHERE s.type IN ('table', 'view')";
         let options = SessionOptions {
-            // As this node has them: nobody is to be waited for.
+            // Read locally, so that completion never waits for the cluster.
             consistency: Some(Consistency::None),
             timeout: Some(Duration::from_secs(10)),
             ..SessionOptions::default()
@@ -173,7 +173,7 @@ impl Completion {
             .block_on(async { self.node.session(&options).await?.execute(&NAMES.into()).await });
         let rows = rows.unwrap_or_default();
         let names = rows.iter().filter_map(|row| row[0].as_str().map(String::from));
-        // The terminal would obey the others.
+        // The terminal would interpret control characters.
         names.filter(|name| !name.contains(char::is_control)).collect()
     }
 }

@@ -1,10 +1,10 @@
-//! Options as `sqlite3` has them: words behind one dash, and one for each mode.
+//! Accepts `sqlite3`-style options, such as `-header` and `-csv`.
 
 use std::ffi::OsString;
 
 use super::format::Mode;
 
-/// The command line with those of `quorumlite shell` in our words. Otherwise `-header` would be `-h` and five more letters.
+/// Rewrites `sqlite3`-style options for clap, which would parse `-header` as six short flags.
 pub fn as_ours(arguments: Vec<OsString>) -> Vec<OsString> {
     let command = arguments.iter().skip(1).find(|argument| *argument != "--json");
     if command.is_none_or(|command| command != "shell") {
@@ -17,7 +17,7 @@ pub fn as_ours(arguments: Vec<OsString>) -> Vec<OsString> {
             ours.last().is_some_and(|last| TAKE_ANY_TEXT.iter().any(|name| last == name));
         match argument.to_str().filter(|_| !are_over && !is_value).and_then(word) {
             None => ours.push(argument),
-            // There it ends its rows as lines end, unlike `.mode csv`.
+            // In `sqlite3`, `-csv` ends rows with a plain newline, unlike `.mode csv`.
             Some("csv") => ours.extend(["--mode=csv".into(), "--newline=\n".into()]),
             Some("headers") => ours.push("--header".into()),
             Some(mode) if Mode::is_name(mode) => ours.push(format!("--mode={mode}").into()),
@@ -33,6 +33,6 @@ const TAKE_ANY_TEXT: [&str; 3] = ["--newline", "--nullvalue", "--separator"];
 fn word(argument: &str) -> Option<&str> {
     let word = argument.strip_prefix("--").or(argument.strip_prefix('-'))?;
     let is_word = word.len() > 1 && word.bytes().all(|b| b.is_ascii_lowercase());
-    // That is more than a mode.
+    // `--json` is a global option, not just a mode.
     (is_word && argument != "--json").then_some(word)
 }

@@ -11,14 +11,14 @@ use super::format::identifier;
 use super::separated::Separated;
 use crate::failure::{Failure, complain};
 
-/// What goes in one write, all or nothing: a small file as a whole.
+/// The limits of one atomic write. A small file fits in one.
 const ROWS: usize = 50_000;
 const BYTES: usize = 8 << 20;
-/// What a value counts towards the size of a write, beside its text.
+/// The bytes that a value adds to a write in addition to its text.
 const OF_A_VALUE: usize = 12;
 
 impl Shell {
-    /// Carries out `.import [--csv] [--skip N] FILE TABLE`.
+    /// Runs `.import [--csv] [--skip N] FILE TABLE`.
     pub fn import(&mut self, arguments: &[&str]) -> Result<(), Failure> {
         let (mut is_csv, mut skip) = (false, 0);
         let mut rest = arguments;
@@ -45,7 +45,7 @@ impl Shell {
         let columns = match self.columns(table)? {
             0 => {
                 let Some(header) = rows.next().map_err(unreadable)? else { return Ok(()) };
-                // With the first rows, so that there is no table where they fail.
+                // Create the table in the first batch, so that a failure leaves none.
                 batch.push(create(table, &header));
                 header.len()
             }
@@ -79,7 +79,7 @@ impl Shell {
         Ok(())
     }
 
-    /// What the file's name tells, or else what separates columns now.
+    /// The delimiter implied by the file extension, or else the current column separator.
     fn delimiter(&self, name: &str, is_csv: bool) -> Result<u8, Failure> {
         let ending = Path::new(name).extension().unwrap_or_default();
         match self.style.column_separator.as_bytes() {
@@ -87,12 +87,12 @@ impl Shell {
             _ if ending.eq_ignore_ascii_case("tsv") => Ok(b'\t'),
             [separator] => Ok(*separator),
             _ => Err(Failure::wrong(
-                "the separator must be one character: say --csv, or set it by .separator",
+                "the separator must be one character: use --csv, or set it with .separator",
             )),
         }
     }
 
-    /// How many the table has; none where there is no such table.
+    /// The table's column count, or 0 if it does not exist.
     fn columns(&self, table: &str) -> Result<usize, Failure> {
         let count = "SELECT count(*) FROM pragma_table_info(?)";
         let rows = self.wait(self.session.execute(&Statement::new(count, [Value::from(table)])))?;
@@ -108,13 +108,13 @@ fn create(table: &str, header: &[String]) -> Statement {
     format!("CREATE TABLE {}({})", identifier(table), columns.join(", ")).into()
 }
 
-/// As many as there are columns: what is missing is NULL, what is too much is left out.
+/// Pads the row with NULL or truncates it to `columns` values.
 fn values(row: Vec<String>, columns: usize) -> Vec<Value> {
     let mut row = row.into_iter();
     (0..columns).map(|_| row.next().into()).collect()
 }
 
-/// Says what was done before `failure`.
+/// Adds the number of rows already inserted to `failure`.
 fn after(inserted: usize, failure: Failure) -> Failure {
     match failure {
         Failure::Node(error) if inserted > 0 => {

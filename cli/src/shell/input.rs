@@ -8,22 +8,22 @@ use crate::failure::Failure;
 /// The longest line, and the longest statement. Larger data comes in by `quorumlite load` or `.import`.
 pub const LONGEST: usize = 64 << 20;
 
-/// See the module's documentation.
+/// A source of input lines.
 pub enum Input {
     Terminal(Box<Editor>),
     Text(Box<dyn BufRead>),
-    /// One command line has it all: nobody counts its lines.
+    /// A command line argument. Its errors have no line number.
     Argument(Cursor<String>),
 }
 
 /// What comes next.
 pub enum Next {
-    /// A line without its end. One that is no text is marked, and readable as far as it goes.
+    /// A line without its terminator. Invalid UTF-8 is flagged and decoded lossily.
     Line {
         text: String,
         is_text: bool,
     },
-    /// What was typed so far does not count.
+    /// The user discarded the pending input.
     Cleared,
     End,
 }
@@ -53,7 +53,7 @@ impl Input {
         })
     }
 
-    /// Whether somebody types.
+    /// Whether the input is interactive.
     pub fn is_terminal(&self) -> bool {
         matches!(self, Input::Terminal(_))
     }
@@ -65,7 +65,7 @@ impl Input {
         }
     }
 
-    /// Keeps a whole command for the next time.
+    /// Adds a complete command to the history.
     pub fn remember(&mut self, command: &str) {
         if let Input::Terminal(editor) = self {
             editor.remember(command);

@@ -1,4 +1,4 @@
-//! [`Interrupts`]: Ctrl-C ends the statement that runs, and the process where none does or a second one comes.
+//! [`Interrupts`]: Ctrl-C cancels the running statement. When idle, or pressed twice, it exits the process.
 
 use tokio::sync::watch;
 
@@ -13,14 +13,14 @@ enum Now {
     Interrupted,
 }
 
-/// See the module's documentation.
+/// Tracks whether a command is running or interrupted.
 pub struct Interrupts(watch::Sender<Now>);
 
 impl Interrupts {
     /// Listens from now on. Called on a runtime.
     ///
     /// # Errors
-    /// Where the system does not let it.
+    /// The signal handler cannot be installed.
     pub fn new() -> Result<Interrupts, Failure> {
         let mut signals = system::interrupts()?;
         let now = watch::Sender::new(Now::Idle);
@@ -35,7 +35,7 @@ impl Interrupts {
         Ok(Interrupts(now))
     }
 
-    /// Carries out `work`, which is dropped where Ctrl-C comes before its end, or came since [`Interrupts::begin`].
+    /// Runs `work`, which is dropped where Ctrl-C comes before its end, or came since [`Interrupts::begin`].
     ///
     /// # Errors
     /// `Interrupted`, and those of the work.

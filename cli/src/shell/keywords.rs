@@ -1,4 +1,4 @@
-//! The words of SQL (<https://www.sqlite.org/lang_keywords.html>).
+//! SQL keywords (<https://www.sqlite.org/lang_keywords.html>).
 
 /// In the order of the alphabet.
 pub const KEYWORDS: &str = "\

@@ -1,8 +1,8 @@
-//! `quorumlite shell`: what the `sqlite3` shell is for SQLite.
+//! `quorumlite shell`: a SQL shell modelled on `sqlite3`.
 //!
-//! [`Shell`] reads [`input`], tells statements from [`commands`], and shows rows as [`format`] has it. What SQL means is
-//! up to the library's session, which is spoken to in the same way in this process and in another one. The thread
-//! that reads and writes is the main one; it waits for the node's.
+//! [`Shell`] reads [`input`], separates statements from [`commands`], and prints rows with
+//! [`format`]. SQL runs in a library session, which has the same interface for local and attached
+//! nodes. The main thread does all terminal I/O and blocks on the node.
 
 mod commands;
 mod editor;
@@ -31,10 +31,10 @@ use crate::args::ShellArgs;
 use crate::failure::{DAMAGED, Failure, NOT_NOW};
 use crate::reach::Reached;
 
-/// Nobody else waits for a standalone node: its statements take as long as they take, and Ctrl-C ends them.
+/// Effectively no timeout: a standalone node has no other users, and Ctrl-C cancels a statement.
 const AS_LONG_AS_IT_TAKES: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Carries out `quorumlite shell`.
+/// Runs `quorumlite shell`.
 pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
     let is_typed = args.commands.is_empty()
         && !args.batch
@@ -99,7 +99,7 @@ struct Shell {
     consistency: Consistency,
     interrupts: Interrupts,
     directory: String,
-    /// Errors are told as JSON.
+    /// Errors are printed as JSON.
     json: bool,
     output: Output,
     style: Style,
@@ -113,7 +113,7 @@ struct Shell {
     errors: u64,
     /// The exit status for the last one.
     status: i32,
-    /// How many files are being read, one out of the other.
+    /// The nesting depth of `.read`.
     depth: usize,
 }
 
@@ -135,7 +135,7 @@ impl Shell {
         self.output.flush()?;
         let editor = Editor::new(self.node.client.clone(), self.node.threads)?;
         self.run(Input::Terminal(Box::new(editor)))?;
-        // What comes next is not to stand behind the prompt.
+        // End the prompt's line before exiting.
         Ok(writeln!(self.output)?)
     }
 
@@ -164,8 +164,8 @@ impl Shell {
         if self.errors > 0 { Err(Failure::Ended(self.status)) } else { Ok(()) }
     }
 
-    /// Runs everything that `input` has. An error in it is told, and counted; an argument ends there, as that of
-    /// `sqlite3` does: what comes next may rely on it.
+    /// Runs all of `input`, reporting and counting errors. As in `sqlite3`, a command line argument
+    /// stops at its first error, since later statements may depend on it.
     fn run(&mut self, mut input: Input) -> Result<(), Failure> {
         let (errors, is_terminal) = (self.errors, input.is_terminal());
         let is_argument = matches!(input, Input::Argument(_));
@@ -205,7 +205,7 @@ impl Shell {
                     "a statement is longer than 64 MB: `quorumlite load` takes large scripts";
                 return Err(Error::new(ErrorKind::Busy, "BUSY_COMMAND_TOO_LARGE", message).into());
             }
-            // Only these can end one; a long text is not to be looked through for each of its lines.
+            // Only such lines can complete a statement. This avoids rescanning a long one on every line.
             if !(is_new || line.contains(';') || line.contains("*/")) {
                 continue;
             }
@@ -220,7 +220,7 @@ impl Shell {
                 is_text = true;
             }
         }
-        // The last statement of a file needs no semicolon. What somebody has not finished to type is not meant.
+        // A file's last statement needs no semicolon. Unfinished interactive input is discarded.
         if text.is_empty() || is_terminal || stops(self) {
             return Ok(());
         }
@@ -229,10 +229,10 @@ impl Shell {
         self.attempt(&mut input, Some(begin), |shell| shell.statements(&statements, is_text))
     }
 
-    /// Runs one command, and tells what is wrong with it.
+    /// Runs one command and reports its error.
     ///
     /// # Errors
-    /// What ends the shell.
+    /// Failures that end the shell.
     fn attempt(
         &mut self,
         input: &mut Input,
@@ -245,15 +245,15 @@ impl Shell {
             self.interrupts.end();
             done
         } else {
-            // What a file has is part of the command that reads it.
+            // Commands in a file count as part of the `.read` that runs them.
             self.interrupts.check().and_then(|()| command(self))
         };
         let Err(failure) = done else { return Ok(()) };
         if matches!(failure, Failure::Interrupted | Failure::Output(_)) {
-            // Where the node has gone, the next statement says so.
+            // If the node is gone, the next statement reports it.
             _ = self.node.threads.block_on(self.session.forget());
         }
-        // In the order in which it happened.
+        // Flush the output first, so that the error appears after it.
         let settled = match failure {
             Failure::Output(_) => Ok(()),
             _ => self.output.settle().map_err(Failure::Output),
@@ -270,10 +270,10 @@ impl Shell {
         Ok(())
     }
 
-    /// What is told of `failure`, where the shell goes on after it.
+    /// Returns the failure to report if the shell can continue.
     ///
     /// # Errors
-    /// What ends the shell.
+    /// Failures that end the shell.
     fn outlive(&mut self, failure: Failure, input: &mut Input) -> Result<Failure, Failure> {
         match failure {
             Failure::Node(ref error) if error.code() == "ATTACH_FAILED" => Err(failure),
@@ -309,7 +309,7 @@ impl Shell {
             }
             if self.plans {
                 match self.statement(&format!("EXPLAIN QUERY PLAN {sql}")) {
-                    // Not everything has one, and what is wrong is told next.
+                    // Not every statement has a plan, and running it reports any error.
                     Ok(()) | Err(Failure::Node(_)) => {}
                     Err(failure) => return Err(failure),
                 }
@@ -343,7 +343,7 @@ impl Shell {
     }
 }
 
-/// What was made readable may mean something else.
+/// Rejects lossily decoded input, whose meaning may have changed.
 fn check_text(is_text: bool) -> Result<(), Failure> {
     if is_text {
         return Ok(());

@@ -5,14 +5,14 @@ use std::io::{self, BufWriter, IsTerminal, Write};
 
 use crate::failure::Failure;
 
-/// See the module's documentation. What is written must be text, in whole characters.
+/// A buffered output. Each write must consist of complete UTF-8 characters.
 pub struct Output {
     to: BufWriter<Box<dyn Write>>,
-    /// As it was said, unless it is standard output.
+    /// The name given by the user, or `None` for standard output.
     pub name: Option<String>,
     /// For one command only.
     once: bool,
-    /// A terminal would obey what the data says: it is shown instead.
+    /// Escape control characters, which a terminal would interpret.
     shows_controls: bool,
 }
 
@@ -31,10 +31,10 @@ impl Output {
         Output::new(io::stderr(), io::stderr().is_terminal())
     }
 
-    /// A new file, or what has a name of its own.
+    /// Creates the file `name`, or selects a special output such as `off`.
     ///
     /// # Errors
-    /// Where it cannot be made, or is no file in the `sqlite3` shell.
+    /// The file cannot be created, or `sqlite3` would treat `name` as a pipe or option.
     pub fn named(name: &str, once: bool) -> Result<Output, Failure> {
         let output = match name {
             "stdout" => return Ok(Output::standard()),
@@ -42,7 +42,7 @@ impl Output {
             "off" => Output::new(io::sink(), false),
             _ if name.starts_with(['|', '-']) => {
                 return Err(Failure::wrong(format!(
-                    "there are no pipes and no options here: \"./{name}\" is the file of that name"
+                    "pipes and options are not supported: \"./{name}\" is the file of that name"
                 )));
             }
             _ => {
@@ -55,7 +55,7 @@ impl Output {
         Ok(Output { name: Some(name.to_string()), once, ..output })
     }
 
-    /// A command has ended: others may look at what it wrote.
+    /// Flushes after a command, so that other programs see its output.
     pub fn settle(&mut self) -> io::Result<()> {
         self.flush()?;
         if self.once {
@@ -64,7 +64,7 @@ impl Output {
         Ok(())
     }
 
-    /// Goes back to standard output, and gives the name of what it was, unless it was that.
+    /// Switches back to standard output and returns the previous output's name, if any.
     pub fn give_up(&mut self) -> Option<String> {
         let name = self.name.take()?;
         *self = Output::standard();
@@ -82,7 +82,7 @@ impl Write for Output {
             _ if at > 0 => self.to.write(&bytes[..at]),
             // U+0080 to U+009F stand for an escape with a letter.
             [0xc2, second, ..] => self.to.write_all(&[b'^', b'[', second ^ 0xc0]).map(|()| 2),
-            // As `^[` for the one that begins a sequence.
+            // Caret notation, such as `^[` for ESC.
             [first, ..] => self.to.write_all(&[b'^', first ^ 0x40]).map(|()| 1),
             [] => Ok(0),
         }
@@ -93,7 +93,7 @@ impl Write for Output {
     }
 }
 
-/// Whether `text` begins with a character that a terminal obeys, but for those that lay text out.
+/// Whether `text` starts with a control character other than whitespace.
 fn is_control(text: &[u8]) -> bool {
     match text {
         [b'\t' | b'\n' | b'\r', ..] => false,
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_terminal_is_not_commanded() {
+    fn control_characters_are_escaped_for_a_terminal() {
         let mut file = tempfile::tempfile().expect("a file");
         let mut out = Output::new(file.try_clone().expect("a descriptor"), true);
         write!(out, "a\x1b[31mb\u{9b}c\u{e9}\u{7f}\t\n\u{85}").expect("it is written");

@@ -1,5 +1,4 @@
-//! What the database has: `.tables`, `.indexes` and `.schema`. Asked within the session, so that an open transaction
-//! sees what it has made.
+//! `.tables`, `.indexes` and `.schema`. They run in the session, so they show an open transaction's changes.
 
 use std::io::Write;
 
@@ -26,7 +25,7 @@ impl Shell {
         let lines = names.len().div_ceil(columns);
         for line in 0..lines {
             let names = names.iter().skip(line).step_by(lines);
-            // Not by a width of `format!`, which has its limits.
+            // Pad by hand, because `format!` limits the width.
             let padded = |name: &String| name.clone() + &" ".repeat(width - name.chars().count());
             let names: Vec<String> = names.map(padded).collect();
             writeln!(self.output, "{}", names.join("  "))?;
@@ -34,7 +33,7 @@ impl Shell {
         Ok(())
     }
 
-    /// Shows how the tables came to be that `pattern` names, with what belongs to them.
+    /// Prints the CREATE statements of the tables that match `pattern` and of their dependent objects.
     pub fn show_schema(&mut self, pattern: &str) -> Result<(), Failure> {
         for sql in self.texts(SCHEMA, pattern)? {
             writeln!(self.output, "{sql};")?;

@@ -8,14 +8,14 @@ use super::input::LONGEST;
 
 const MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// What was looked at for a mark, and the rest.
+/// The bytes read while checking for a byte order mark, then the rest.
 type Input<R> = io::Chain<Cursor<Vec<u8>>, R>;
 
-/// See the module's documentation.
+/// A streaming row parser.
 pub struct Separated<R: Read> {
     bytes: Peekable<Bytes<BufReader<Input<R>>>>,
     separator: u8,
-    /// Where the reader is, counted from 1.
+    /// The current line number, starting at 1.
     line: u64,
     /// How many bytes of the row it has taken.
     taken: usize,
@@ -62,7 +62,7 @@ impl<R: Read> Separated<R> {
             let begin = self.line;
             loop {
                 match self.byte()? {
-                    // Two of them stand for one.
+                    // A doubled quote is an escaped quote.
                     Some(b'"') if self.bytes.next_if(is_quote).is_none() => break,
                     Some(byte) => value.push(byte),
                     None => {

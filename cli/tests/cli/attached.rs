@@ -37,7 +37,7 @@ fn wait_for(dir: &Path, field: &str, wanted: impl Into<Value>) {
 }
 
 #[test]
-fn data_goes_out_of_a_running_node_and_into_it() {
+fn export_and_import_work_on_a_running_node() {
     let home = tempfile::tempdir().expect("a directory");
     let data = home.path().join("long".repeat(30));
     let served = serve(&data, "--node-id app");
@@ -105,7 +105,7 @@ fn either_side_may_end_at_any_time() {
     writeln!(input, "COMMIT;").expect("it reads");
     let (status, _, err) = told(&left.wait_with_output().expect("it ends"));
     assert!(status == Some(3) && err.contains("ATTACH_FAILED"), "{err}");
-    // Whatever is left of the socket is in nobody's way.
+    // A stale socket does not prevent a restart.
     let served = serve(home.path(), "--node-id app");
     assert_eq!(ask(home.path(), "SELECT count(*) FROM t"), "0\n");
     assert_eq!(served.end(Signal::SIGTERM), Some(0));

@@ -23,7 +23,7 @@ pub fn json(command: Command) -> Value {
 }
 
 #[test]
-fn data_goes_out_and_comes_in() {
+fn export_and_import_round_trip() {
     let home = tempfile::tempdir().expect("a directory");
     let [first, second, third] = ["first", "second", "third"].map(|name| home.path().join(name));
     let script = "CREATE TABLE t(a);\nINSERT INTO t VALUES (1), ('two');\n";
@@ -45,7 +45,7 @@ fn data_goes_out_and_comes_in() {
     let boot = format!("--boot {copy} SELECT/**/count(*)FROM/**/t");
     assert_eq!(told(&run(on("shell", &third, &boot), "")).1, "2\n");
 
-    // A file takes the place of everything, so somebody has to say that he means it.
+    // Loading a database replaces everything, so it requires --replace.
     ask(&third, "DELETE FROM t");
     let (status, _, err) = told(&run(on("load", &third, &copy), ""));
     assert!(status == Some(2) && err.contains("--replace"), "{err}");
@@ -53,7 +53,7 @@ fn data_goes_out_and_comes_in() {
     assert!(json(on("load --json --replace", &third, &copy))["index"].as_u64() > Some(0));
     assert_eq!(ask(&third, "SELECT count(*) FROM t"), "2\n");
 
-    // A new directory needs no such word, also where a file was refused before.
+    // A new directory needs no --replace, even after a rejected file.
     let (fourth, damaged) = (home.path().join("fourth"), home.path().join("damaged.db"));
     std::fs::write(&damaged, b"SQLite format 3\0 and nothing else").expect("a file");
     let (status, _, err) = told(&run(on("load", &fourth, &damaged.display().to_string()), ""));
@@ -64,7 +64,7 @@ fn data_goes_out_and_comes_in() {
     assert_eq!(ask(&fourth, "SELECT count(*) FROM t"), "2\n");
 }
 
-/// Also where nobody reads on; and the temporary copy does not outlive it.
+/// This works even if the reader has stalled, and the temporary copy is removed.
 #[test]
 fn a_dump_ends_by_ctrl_c() {
     let home = tempfile::tempdir().expect("a directory");
@@ -81,7 +81,7 @@ fn a_dump_ends_by_ctrl_c() {
 }
 
 #[test]
-fn a_directory_says_how_it_is() {
+fn a_directory_reports_its_state() {
     let home = tempfile::tempdir().expect("a directory");
     let data = home.path().join("data");
     for command in ["status", "members", "check", "dump", "backup", "recover --yes"] {
@@ -138,7 +138,7 @@ fn a_directory_that_is_in_use_without_a_socket_is_left_alone() {
 }
 
 #[test]
-fn every_command_explains_itself() {
+fn every_command_has_help() {
     let (status, help, _) = told(&run(quorumlite("--help"), ""));
     assert_eq!(status, Some(0));
     let commands = help.lines().skip_while(|line| !line.starts_with("Commands:")).skip(1);

@@ -1,4 +1,4 @@
-//! The tool as its users run it: the real program, with pipes, a terminal and signals.
+//! End-to-end tests of the executable, with pipes, a terminal and signals.
 
 #![cfg(unix)]
 
@@ -28,12 +28,12 @@ fn quorumlite(arguments: &str) -> Command {
     command
 }
 
-/// What became of a program that got `input`.
+/// Runs `command` with `input` on standard input.
 fn run(mut command: Command, input: impl AsRef<[u8]>) -> Output {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("the program starts");
     let (mut pipe, input) = (child.stdin.take().expect("a pipe"), input.as_ref().to_vec());
-    // Beside, since it answers meanwhile; and it may have ended before it has read all.
+    // Write concurrently: the program produces output meanwhile, and may exit without reading everything.
     std::thread::spawn(move || _ = pipe.write_all(&input));
     child.wait_with_output().expect("it ends")
 }

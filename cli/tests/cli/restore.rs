@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::{ask, quorumlite, run, told};
 
 #[test]
-fn what_a_node_has_backed_up_is_listed_and_restored() {
+fn automatic_backups_can_be_listed_and_restored() {
     let dir = tempfile::tempdir().expect("a directory");
     let say = |arguments: &str, input: &str| {
         let mut command = quorumlite(arguments);

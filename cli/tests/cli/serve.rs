@@ -19,7 +19,7 @@ fn member(command: &str, dir: &Path, options: &str) -> Command {
     command
 }
 
-/// A node that runs, and what it tells.
+/// A running `quorumlite serve` and its output.
 pub struct Served {
     process: Child,
     lines: Lines,
@@ -33,7 +33,7 @@ impl Served {
         Served { process, lines }
     }
 
-    /// Reads on until it tells `kind`.
+    /// Reads until an event of `kind` appears.
     pub fn wait_for(&mut self, kind: &str) -> Value {
         loop {
             let event: Value = serde_json::from_str(&self.lines.next()).expect("JSON");
@@ -43,7 +43,7 @@ impl Served {
         }
     }
 
-    /// Has it ended as supervisors do, and gives its exit status.
+    /// Stops the process with `signal` and returns its exit status.
     pub fn end(mut self, signal: Signal) -> Option<i32> {
         end(&mut self.process, signal)
     }
@@ -58,7 +58,7 @@ impl Drop for Served {
 }
 
 #[test]
-fn three_served_nodes_are_a_cluster_until_they_are_told_to_end() {
+fn three_served_nodes_form_a_cluster_and_stop_on_a_signal() {
     let home = tempfile::tempdir().expect("a directory");
     let dirs = ["n1", "n2", "n3"].map(|name| home.path().join(name));
     let [first, second, third] = [(); 3].map(|()| free_address());
@@ -106,13 +106,13 @@ fn three_served_nodes_are_a_cluster_until_they_are_told_to_end() {
     assert_eq!(told(&run(members, "")).1.lines().count(), 3);
 }
 
-/// Otherwise the others would miss it.
+/// As a voter it would weaken the quorum when it exits.
 #[test]
 fn a_shell_that_joins_gets_no_vote() {
     let home = tempfile::tempdir().expect("a directory");
     let dirs = ["served", "shell"].map(|name| home.path().join(name));
     let [first, second] = [(); 2].map(|()| free_address());
-    // Nobody reads what this one tells, and there is no room for it.
+    // This node's output pipe is full and never read.
     let (reader, writer) = pipe().expect("a pipe");
     let mut filler = writer.try_clone().expect("a descriptor");
     let filler = std::thread::spawn(move || while filler.write_all(&[0; 4096]).is_ok() {});

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{ask, quorumlite, run, told};
 
-/// What the `sqlite3` shell (3.40.1) answers to the same, but for the places that say otherwise.
+/// The expected output comes from the `sqlite3` shell (3.40.1), except where noted.
 #[test]
 fn a_script_is_answered_as_sqlite3_answers_it() {
     let output = run(quorumlite("shell"), include_str!("session.sql"));
@@ -17,7 +17,7 @@ fn a_script_is_answered_as_sqlite3_answers_it() {
 }
 
 #[test]
-fn errors_are_told_with_their_line_and_the_script_goes_on() {
+fn errors_report_their_line_and_the_script_continues() {
     let script = "SELECT 1;\nSELECT\n  x;\n.nonsense\nSELECT 2; SELECT y; SELECT 3;\nSELECT 4";
     let (status, out, err) = told(&run(quorumlite("shell"), script));
     assert_eq!((status, &*out), (Some(1), "1\n2\n4\n"));
@@ -84,9 +84,9 @@ fn hostile_input_is_an_error_and_nothing_else() {
     }
 }
 
-/// Rows come while they are computed, and the program ends with whoever reads them.
+/// Rows are printed as they are computed, and the program exits when the pipe closes.
 #[test]
-fn rows_without_end_are_streamed_to_who_reads_them() {
+fn an_endless_result_is_streamed() {
     let endless = "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT x FROM c";
     let mut command = quorumlite("shell :memory:");
     let mut child = command
@@ -148,7 +148,7 @@ fn an_import_takes_empty_rows_and_leaves_nothing_where_it_fails() {
 }
 
 #[test]
-fn output_goes_where_it_is_told_and_back_where_that_fails() {
+fn output_is_redirected_and_falls_back_on_failure() {
     let script = ".output off\nSELECT 1;\n.output stderr\nSELECT 2;\n.output |cat\nSELECT 3;\n.once -x\n\
                   SELECT 4;\n.output /no/such/file\nSELECT 5;\n";
     let (status, out, err) = told(&run(quorumlite("shell"), script));
@@ -183,14 +183,14 @@ fn options_may_be_written_as_those_of_sqlite3() {
     ] {
         assert_eq!(shown(&format!("shell {options}"), script), wanted);
     }
-    // Not its help, and the status 0.
+    // A typo must not be parsed as `-h`, which exits with status 0.
     assert_eq!(told(&run(quorumlite("shell -heder"), script)).0, Some(2));
     let (status, out, _) = told(&run(quorumlite("shell -cmd .nonsense"), script));
     assert_eq!((status, &*out), (Some(1), ""));
 }
 
 #[test]
-fn commands_are_what_a_user_of_sqlite3_types() {
+fn dot_commands_match_sqlite3() {
     for (script, wanted) in [
         (
             ".m col\n.width 3 -4\nSELECT 'abcd' AS long, 1 AS n;",
@@ -230,7 +230,7 @@ fn a_dump_of_some_tables_adds_just_those_to_another_database() {
 }
 
 #[test]
-fn a_file_is_restored_over_tables_only_where_that_is_said() {
+fn restoring_over_existing_tables_requires_replace() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("saved.db").display().to_string();
     shown("shell", &format!("CREATE TABLE t(a);\n.save '{file}'"));

@@ -1,4 +1,4 @@
-//! The shell as somebody who types sees it.
+//! The interactive shell on a pseudo-terminal.
 #![cfg(target_os = "linux")]
 
 use std::fs::File;
@@ -31,7 +31,7 @@ impl Terminal {
         let size = Winsize { ws_row: 50, ws_col: 100, ws_xpixel: 0, ws_ypixel: 0 };
         let pair = openpty(&size, None).expect("a terminal");
         let end = || Stdio::from(pair.slave.try_clone().expect("a descriptor"));
-        // Only the terminal of a session of its own sends signals.
+        // Only a session's controlling terminal sends signals.
         let mut command = Command::new("setsid");
         command.arg("--ctty").arg(quorumlite("").get_program()).arg("shell").arg(home.join("data"));
         command.env("QUORUMLITE_HISTORY", home.join("history")).env("TERM", "xterm");
@@ -103,7 +103,7 @@ fn a_session_at_a_terminal() {
     // Names are completed.
     shell.enter("SELECT count(*) AS found FROM per\t;", "│ found │");
 
-    // Ctrl-C clears what was typed, and what goes on.
+    // Ctrl-C clears the current line and the unfinished statement.
     shell.enter("SELECT 1,", "\n");
     shell.press("2\x03");
     shell.wait_for(READY);
@@ -119,7 +119,7 @@ fn a_session_at_a_terminal() {
     shell.wait_for("Error: interrupted");
     shell.wait_for(READY);
 
-    // What was typed ahead has gone with it; otherwise each such line is run.
+    // Ctrl-C discarded the type-ahead. Otherwise each typed-ahead line runs.
     shell.press("SELECT name FROM person;\rSELECT\r'a' || 'head';\r");
     for answer in ["\nann\r", "\nahead\r", READY] {
         shell.wait_for(answer);
@@ -145,7 +145,7 @@ fn a_session_at_a_terminal() {
     shell.wait_for("not UTF-8");
     shell.wait_for(READY);
 
-    // What comes from the data does not command the terminal.
+    // Control characters in data are escaped.
     shell.enter("SELECT 'a' || char(27) || '[31mb';", "\na^[[31mb\r");
     shell.enter("SELECT 'c' || char(155) || '31md\u{e9}';", "\nc^[[31md\u{e9}\r");
     std::fs::write(&file, "SELECT [\u{9b}31m];").expect("a file");

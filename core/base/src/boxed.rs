@@ -1,11 +1,11 @@
-//! Futures that are compiled once, with this crate.
+//! Boxed futures, which keep our async code out of the application's build.
 //!
-//! The code of an `async fn` is generated where it is awaited, with that of all it awaits in turn: behind
-//! `Node::open` that is the whole of Raft, and an application would compile it anew at each of its
-//! own builds. So the way from a public call into the cluster leads through an ordinary function without type
-//! parameters that returns [`boxed`]; all but that of a write on the leader, which is short and taken too often.
+//! An `async fn` is compiled in the crate that awaits it, along with everything it awaits. For
+//! `Node::open` that is all of Raft, which an application would recompile on every build. Public
+//! calls therefore enter the cluster through a non-generic function that returns [`boxed`]. The
+//! exception is a write on the leader, a short and hot path.
 
-/// What [`boxed`] makes.
+/// A type-erased future.
 pub type Boxed<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// Hides the type of `future`, for the price of one allocation.

@@ -1,4 +1,4 @@
-//! [`Cancel`]: ends reads from outside.
+//! [`Cancel`]: a cancellation token for reads.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,22 +11,20 @@ use tokio::sync::Notify;
 use crate::error::{Error, ErrorKind, Result};
 use crate::sync::Mutex;
 
-/// Ends the reads that were begun with it (`ReadOptions::cancel`):
-/// those that wait, and those that SQLite is carrying out, here or on the leader. They fail at once
-/// with `Timeout`, code `CANCELLED`. Clones are the same; once cancelled it stays so. May be used
-/// from any thread.
+/// Cancels the reads that were given this token (`ReadOptions::cancel`), whether queued or running,
+/// locally or on the leader. They fail immediately with `Timeout`, code `CANCELLED`. Clones share
+/// their state, cancellation is permanent, and any thread may use the token.
 ///
-/// Not needed where the future of a read can be dropped: that ends the read, too. Writes cannot be
-/// cancelled.
+/// Dropping a read's future also cancels the read. Writes cannot be cancelled.
 #[derive(Clone, Default)]
 pub struct Cancel(Arc<Inner>);
 
 #[derive(Default)]
 struct Inner {
     state: AtomicU8,
-    /// Where that is [`FAILED`].
+    /// Set when the state is [`FAILED`].
     cause: OnceLock<Error>,
-    /// Whatever ends one of these ends this.
+    /// Cancelling any parent cancels this token.
     parents: Vec<Cancel>,
     check: Option<Check>,
     listeners: Mutex<Listeners>,
@@ -47,18 +45,18 @@ const CLOSED: u8 = 2;
 const FAILED: u8 = 3;
 
 impl Cancel {
-    /// Not cancelled.
+    /// Creates a token that is not cancelled.
     pub fn new() -> Self {
         Cancel::default()
     }
 
-    /// Asks `go_on` while SQLite carries a read out, on the thread that does it, about 20 times a
-    /// second: false cancels. For languages whose signals have to be looked for.
+    /// Creates a token that calls `go_on` about 20 times a second on the thread running the read,
+    /// and cancels when it returns false. For languages that must poll for signals.
     pub fn asking(go_on: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Cancel(Arc::new(Inner { check: Some(Box::new(go_on)), ..Default::default() }))
     }
 
-    /// Ends the reads that were begun with this, and those that will be.
+    /// Cancels all current and future reads that use this token.
     pub fn cancel(&self) {
         self.end(CANCELLED);
     }
@@ -68,30 +66,30 @@ impl Cancel {
         self.why().is_some()
     }
 
-    /// Ends by itself whatever ends one of `parents`.
+    /// Creates a token that is also cancelled when any of `parents` is.
     #[doc(hidden)]
     pub fn child<'a>(parents: impl IntoIterator<Item = &'a Cancel>) -> Self {
         let parents = parents.into_iter().cloned().collect();
         Cancel(Arc::new(Inner { parents, ..Default::default() }))
     }
 
-    /// As [`Cancel::cancel`], but what it ends fails with [`Error::closed`].
+    /// Like [`Cancel::cancel`], but the reads fail with [`Error::closed`].
     #[doc(hidden)]
     pub fn close(&self) {
         self.end(CLOSED);
     }
 
-    /// As [`Cancel::cancel`], but what it ends fails with `cause`.
+    /// Like [`Cancel::cancel`], but the reads fail with `cause`.
     #[doc(hidden)]
     pub fn fail(&self, cause: Error) {
-        // The first one counts, as the first reason does.
+        // The first cause wins.
         _ = self.0.cause.set(cause);
         self.end(FAILED);
     }
 
     fn end(&self, state: u8) {
         let _ = self.0.state.compare_exchange(GOES_ON, state, Ordering::AcqRel, Ordering::Acquire);
-        // Without the lock: a listener may wake somebody who stops listening at once.
+        // Call listeners without the lock: one may wake a thread that unregisters immediately.
         let listeners: Vec<_> = self.0.listeners.lock().by_id.values().cloned().collect();
         for listener in listeners {
             listener();
@@ -106,7 +104,7 @@ impl Cancel {
         .unwrap_or(GOES_ON)
     }
 
-    /// The error of what this has ended, if it has.
+    /// The error that cancelled reads return, or `None` if not cancelled.
     #[doc(hidden)]
     pub fn why(&self) -> Option<Error> {
         match self.0.state.load(Ordering::Acquire) {
@@ -116,12 +114,12 @@ impl Cancel {
             _ => Some(Error::new(
                 ErrorKind::Timeout,
                 "CANCELLED",
-                "the read was cancelled by its caller before it had ended; nothing was changed",
+                "the read was cancelled by its caller; nothing was changed",
             )),
         }
     }
 
-    /// Cheaper than [`Cancel::why`].
+    /// Whether the token is cancelled. Cheaper than [`Cancel::why`].
     #[doc(hidden)]
     pub fn ended(&self) -> bool {
         self.state() != GOES_ON
@@ -133,7 +131,7 @@ impl Cancel {
         self.0.check.is_some() || self.0.parents.iter().any(Cancel::asks)
     }
 
-    /// Asks whether to go on, where somebody wants to be asked. May run the caller's code.
+    /// Runs the check callbacks of this token and its parents, which are application code.
     #[doc(hidden)]
     pub fn ask(&self) {
         if self.0.check.as_ref().is_some_and(|go_on| !go_on()) {
@@ -142,8 +140,8 @@ impl Cancel {
         self.0.parents.iter().for_each(Cancel::ask);
     }
 
-    /// Calls `listener` when this is ended, until what is returned is dropped; at once where it has
-    /// ended. It may be called more than once, and a call that has begun may outlast the drop.
+    /// Calls `listener` on cancellation (immediately if already cancelled) until the guard is
+    /// dropped. It may be called more than once, and a call in progress may outlast the guard.
     #[doc(hidden)]
     pub fn listen(&self, listener: Listener) -> Listening {
         let mut listening = Listening(Vec::new());
@@ -166,7 +164,7 @@ impl Cancel {
         }
     }
 
-    /// Carries out `work` unless this is ended before.
+    /// Runs `work` until it completes or the token is cancelled.
     #[doc(hidden)]
     pub async fn unless<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         let notify = Arc::new(Notify::new());
@@ -181,19 +179,18 @@ impl Cancel {
         }
     }
 
-    /// Cancels this when it is dropped.
+    /// Returns a guard that cancels the token when dropped.
     #[doc(hidden)]
     pub fn on_drop(&self) -> CancelOnDrop {
         CancelOnDrop(self.clone())
     }
 
-    /// Whether both are the same.
+    /// Whether `other` is a clone of this token.
     #[doc(hidden)]
     pub fn is(&self, other: &Cancel) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// How many listen.
     #[cfg(test)]
     pub(crate) fn listeners(&self) -> usize {
         self.0.listeners.lock().by_id.len()
@@ -235,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_ends_a_parent_ends_its_children() {
+    fn cancelling_a_parent_cancels_its_children() {
         let (handle, own) = (Cancel::new(), Cancel::new());
         let read = Cancel::child([&handle, &own]);
         let other = Cancel::child([&handle]);
@@ -255,7 +252,7 @@ mod tests {
         assert_eq!(calls.load(Ordering::SeqCst), 2);
         drop(listening);
         assert_eq!((read.listeners(), own.listeners(), handle.listeners()), (0, 0, 0));
-        // Who comes late is told at once.
+        // A listener added after cancellation is called immediately.
         let late = calls.clone();
         drop(read.listen(Arc::new(move || {
             late.fetch_add(1, Ordering::SeqCst);
@@ -264,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn who_asks_may_say_no() {
+    fn a_check_callback_can_cancel() {
         let asked = Cancel::asking(|| false);
         let read = Cancel::child([&asked]);
         assert!(read.asks() && !read.ended());
@@ -274,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_cause_is_told() {
+    fn the_first_cause_is_reported() {
         let state = Cancel::new();
         let read = Cancel::child([&Cancel::new(), &state]);
         state.fail(Error::config("CONFIG_TEST", "first"));
@@ -284,7 +281,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn waiting_ends_too() {
+    async fn cancellation_interrupts_a_wait() {
         let cancel = Cancel::new();
         let waits = cancel.unless(std::future::pending::<Result<()>>());
         let (error, ()) = tokio::join!(waits, async { cancel.cancel() });

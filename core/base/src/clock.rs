@@ -1,4 +1,4 @@
-//! The clocks, and waiting for them.
+//! Clocks, sleeps and timeouts.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
@@ -19,7 +19,7 @@ pub fn since(earlier: Instant) -> Duration {
     earlier.elapsed()
 }
 
-/// The date, which may jump either way.
+/// The wall clock, which may jump in either direction.
 #[inline]
 pub fn wall_clock() -> SystemTime {
     SystemTime::now()
@@ -37,8 +37,8 @@ pub fn sleep_until(deadline: Instant) -> Sleep {
     tokio::time::sleep_until(deadline.into())
 }
 
-/// A wait of `at_most`, or of as little as half of it, that ends together with others: at a whole second of the date, or,
-/// for less than a second, at a multiple of itself. So what is due from time to time wakes a machine once, not once each.
+/// A delay between half of `at_most` and `at_most` that ends on a whole wall-clock second, or on a multiple
+/// of `at_most` if that is shorter. Periodic timers then fire together and wake the machine only once.
 pub fn in_step(at_most: Duration) -> Duration {
     in_step_at(wall_clock().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default(), at_most)
 }
@@ -46,43 +46,43 @@ pub fn in_step(at_most: Duration) -> Duration {
 fn in_step_at(date: Duration, at_most: Duration) -> Duration {
     let step = at_most.min(Duration::from_secs(1)).as_nanos().max(1);
     let beyond = Duration::from_nanos((date.saturating_add(at_most).as_nanos() % step) as u64);
-    // Not less: the date may stand still.
+    // The lower bound is needed because the wall clock may stand still.
     (at_most - beyond).max(at_most / 2)
 }
 
-/// `work`, given up after `bound`.
+/// Runs `work` for at most `bound`.
 #[inline]
 pub fn timeout<F: Future>(bound: Duration, work: F) -> Timeout<F> {
     tokio::time::timeout(bound, work)
 }
 
-/// `work`, given up at `deadline`.
+/// Runs `work` until `deadline` at the latest.
 #[inline]
 pub fn timeout_at<F: Future>(deadline: Instant, work: F) -> Timeout<F> {
     tokio::time::timeout_at(deadline.into(), work)
 }
 
-/// Ticks now, and `period` after each tick that was taken: none is made up for.
+/// Ticks now and then every `period`, without catching up on missed ticks.
 pub fn interval(period: Duration) -> Interval {
     let mut ticks = tokio::time::interval(period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     ticks
 }
 
-/// Holds the calling thread up for `duration`.
+/// Blocks the calling thread for `duration`.
 #[inline]
 pub fn block_for(duration: Duration) {
     std::thread::sleep(duration);
 }
 
-/// Holds the calling thread up while others wait for its processor.
+/// Yields the CPU to other runnable threads.
 #[inline]
 pub(crate) fn let_others_run() {
     std::thread::yield_now();
 }
 
-/// How long the machine has slept since it was started, which [`now`] leaves out. Zero where the system
-/// does not tell, and on Windows, where [`now`] goes on meanwhile.
+/// Total time that the machine has been suspended since boot, which [`now`] excludes. Zero if
+/// unknown, and on Windows, where [`now`] includes it.
 pub fn asleep() -> Duration {
     #[cfg(any(target_os = "linux", target_os = "android"))]
     return read(libc::CLOCK_BOOTTIME).saturating_sub(read(libc::CLOCK_MONOTONIC));
@@ -95,7 +95,7 @@ pub fn asleep() -> Duration {
 #[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
 fn read(clock: libc::clockid_t) -> Duration {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: the place is valid for the answer; an unknown clock is an error, and leaves it.
+    // SAFETY: `time` is writable; an unknown clock returns an error and leaves it unchanged.
     unsafe { libc::clock_gettime(clock, &raw mut time) };
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waits_fall_into_step_whenever_they_begin_and_are_never_longer_than_asked() {
+    fn delays_coalesce_and_never_exceed_the_requested_time() {
         for period in [200, 2_000, 5_000].map(Duration::from_millis) {
             for begin in
                 (0..1_000).map(|i| Duration::from_micros(1_700_000_000_000_000 + i * 1_013))

@@ -1,4 +1,4 @@
-//! [`Event`] and [`EventStream`]: what changes on a node and in its cluster, as it happens.
+//! [`Event`] and [`EventStream`]: notifications of changes in a node and its cluster.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -12,44 +12,45 @@ use tokio::sync::Notify;
 use crate::cancel::{Cancel, Listening};
 use crate::sync::Mutex;
 
-/// Events that a stream keeps for its consumer. Of more, the oldest go.
+/// Events buffered per stream. On overflow the oldest are dropped.
 const KEPT: usize = 256;
 
 /// The type of an event. Later releases may add types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum EventKind {
-    /// Another node leads, in another term maybe, or none does any more.
+    /// The leader or its term changed, or there is no leader.
     LeaderChanged,
-    /// A node is a member now.
+    /// A node joined the cluster.
     MemberJoined,
-    /// A node is no member any more.
+    /// A node was removed from the cluster.
     MemberRemoved,
-    /// A member has another address or role.
+    /// A member's address or role changed.
     MemberChanged,
-    /// A member does not answer this node any more.
+    /// A member stopped responding to this node.
     PeerUnreachable,
-    /// It answers again.
+    /// An unreachable member responds again.
     PeerReachable,
-    /// This node has failed, and takes no part any more until it is opened again.
+    /// This node failed and must be reopened.
     Stopped,
-    /// This node does not apply a command, nor what comes after it: see [`Status::halted`](crate::status::Status::halted).
+    /// This node cannot apply a command and has stopped applying: see
+    /// [`Status::halted`](crate::status::Status::halted).
     Halted,
-    /// It has got over that command, or the command was taken back.
+    /// The command that halted this node was applied or voided.
     Resumed,
-    /// The commands of a log entry were taken back on all nodes.
+    /// The commands of a log entry were voided on all nodes.
     CommandVoided,
     /// Replicas have different content.
     Diverged,
-    /// A node begins to receive a copy of the database.
+    /// A node started receiving a snapshot.
     SnapshotBegun,
-    /// It has put the copy in the place of what it had.
+    /// A node replaced its database with a snapshot.
     SnapshotInstalled,
-    /// This node has put a full backup into the store: see `Config::backups`.
+    /// This node uploaded a full backup: see `Config::backups`.
     BackupMade,
-    /// It could not, or could not send the log there. It tries again.
+    /// Uploading a backup or the log failed and will be retried.
     BackupFailed,
-    /// This stream was not read for too long, and has lost its oldest events.
+    /// This stream's buffer overflowed and its oldest events were dropped.
     Missed,
 }
 
@@ -126,7 +127,7 @@ impl Event {
     }
 
     fn missed(count: u64) -> Event {
-        let message = format!("{count} events came and went before they were read: see status()");
+        let message = format!("{count} events were dropped before they were read: see status()");
         Event { missed: count, ..Event::new(EventKind::Missed, message) }
     }
 }
@@ -137,12 +138,12 @@ impl fmt::Display for Event {
     }
 }
 
-/// Where events are told. Costs nothing while nobody listens; clones are one.
+/// Broadcasts events. Clones share their subscribers.
 #[derive(Clone, Default)]
 pub struct Events(Arc<Mutex<Vec<Weak<Queue>>>>);
 
 impl Events {
-    /// Tells everybody who listens, and waits for none of them.
+    /// Sends `event` to all subscribers without blocking.
     pub fn send(&self, event: Event) {
         self.0.lock().retain(|queue| match queue.upgrade() {
             Some(queue) => {
@@ -153,7 +154,7 @@ impl Events {
         });
     }
 
-    /// Begins with `first`, and ends when `closing` does.
+    /// Returns a stream that starts with `first` and ends when `closing` is cancelled.
     pub fn subscribe(&self, first: Vec<Event>, closing: &Cancel) -> EventStream {
         let queue = Arc::new(Queue::default());
         queue.waiting.lock().events.extend(first);
@@ -164,7 +165,7 @@ impl Events {
     }
 }
 
-/// What waits for one consumer.
+/// One subscriber's buffer.
 #[derive(Default)]
 struct Queue {
     waiting: Mutex<Waiting>,
@@ -176,7 +177,6 @@ struct Waiting {
     events: VecDeque<Event>,
     missed: u64,
     ended: bool,
-    /// Who polls the stream.
     waker: Option<Waker>,
 }
 
@@ -185,7 +185,7 @@ impl Waiting {
         self.missed > 0 || !self.events.is_empty() || self.ended
     }
 
-    /// The next event, or that there will be none. None: not yet.
+    /// `Some(None)` at the end of the stream; `None` if no event is ready yet.
     fn next(&mut self) -> Option<Option<Event>> {
         if self.missed > 0 {
             return Some(Some(Event::missed(std::mem::take(&mut self.missed))));
@@ -226,34 +226,33 @@ impl Queue {
     }
 }
 
-/// What happens on a node, from `Node::events`; also a [`Stream`]. May be used from any
-/// thread; where several wait, each event goes to one of them.
+/// A node's events, from `Node::events`. Implements [`Stream`] and may be used from any thread.
+/// With several consumers, each event goes to one of them.
 ///
-/// It keeps 256 events for a consumer who does not come for them. Of more it loses the oldest, and says with an
-/// event of the kind [`EventKind::Missed`] how many: nothing waits for a consumer.
+/// A slow consumer never blocks the node. The stream buffers 256 events, then drops the oldest and
+/// reports their number in an [`EventKind::Missed`] event.
 pub struct EventStream {
     queue: Arc<Queue>,
     _listening: Listening,
 }
 
 impl EventStream {
-    /// Waits for the next event. `None` once the node, or this stream, is closed. Whoever stops waiting loses
-    /// nothing.
+    /// Waits for the next event. Returns `None` once the node or the stream is closed. Cancel safe.
     pub async fn next(&self) -> Option<Event> {
         loop {
             self.ready().await;
-            // Somebody else may have been faster.
+            // Another consumer may have taken the event.
             if let Poll::Ready(next) = self.try_next() {
                 return next;
             }
         }
     }
 
-    /// Waits until [`EventStream::try_next`] gives something: for languages in which somebody may stop waiting
-    /// when an event has just been taken for him.
+    /// Waits until [`EventStream::try_next`] is ready, without consuming an event. For languages in
+    /// which cancelling a completed wait would lose its result.
     pub async fn ready(&self) {
         loop {
-            // Before the look: what comes after it is noticed.
+            // Register before checking, so that no notification is missed.
             let changed = self.queue.changed.notified();
             if self.queue.waiting.lock().is_ready() {
                 return;
@@ -262,12 +261,12 @@ impl EventStream {
         }
     }
 
-    /// The next event, or that there will be none, if that is known now.
+    /// The next event without waiting, or `Ready(None)` at the end of the stream.
     pub fn try_next(&self) -> Poll<Option<Event>> {
         self.queue.waiting.lock().next().map_or(Poll::Pending, Poll::Ready)
     }
 
-    /// Ends the stream, from any thread; harmless if it has ended.
+    /// Closes the stream. Idempotent, and callable from any thread.
     pub fn close(&self) {
         self.queue.end();
         let mut waiting = self.queue.waiting.lock();
@@ -307,7 +306,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_slow_consumer_holds_nobody_up_and_learns_how_much_it_missed() {
+    async fn a_slow_consumer_does_not_block_and_learns_how_many_events_it_missed() {
         let (events, closing) = (Events::default(), Cancel::new());
         let stream = events.subscribe(vec![event(0)], &closing);
         let sent = KEPT as u64 + 44;
@@ -317,7 +316,7 @@ mod tests {
         for index in 45..=sent {
             assert_eq!(stream.next().await, Some(event(index)));
         }
-        // What was there when it ended is still given.
+        // Events buffered before the close are still delivered.
         events.send(event(7));
         closing.close();
         events.send(event(8));
@@ -327,7 +326,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_waits_is_woken_by_an_event_and_by_the_end() {
+    async fn a_waiting_consumer_is_woken_by_an_event_and_by_close() {
         let (events, closing) = (Events::default(), Cancel::new());
         let mut stream = events.subscribe(vec![], &closing);
         let (one, ()) = tokio::join!(stream.next(), async { events.send(event(1)) });

@@ -1,9 +1,7 @@
-//! [`start_logging`]: what the crate logs, for the language bindings. (A Rust program has subscribers of the crate
-//! `tracing` for that.)
+//! [`start_logging`]: forwards log records to the language bindings. Rust programs use a `tracing` subscriber.
 //!
-//! Records go into a bounded queue, from which one thread hands them to the language: whoever logs waits for nobody.
-//! The lock of the queue is held only while a fork waits, so that a child finds it free. A child has no such
-//! thread, and may start one.
+//! One thread delivers records from a bounded queue, so logging never blocks. The queue is only locked under
+//! a fork guard, so a forked child finds it unlocked and can start its own delivery thread.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -25,9 +23,9 @@ use crate::host::fork;
 use crate::host::fork::Whole;
 use crate::sync::Mutex;
 
-/// Records that wait for the language. Of more, the newest are only counted.
+/// Maximum queued records. Further records are dropped and counted.
 const KEPT: usize = 1024;
-/// What is logged is named after the modules that log.
+/// The prefix of our `tracing` targets, which are module paths.
 const TARGET: &str = "quorumlite";
 
 const LEVELS: [(&str, Level); 4] = [
@@ -37,29 +35,29 @@ const LEVELS: [(&str, Level); 4] = [
     ("debug", Level::DEBUG),
 ];
 
-/// Something that was logged.
+/// A log message with its context.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogRecord {
     /// `error`, `warning`, `info` or `debug`.
     pub level: &'static str,
-    /// What has happened, with the details behind it.
+    /// The message, followed by its fields.
     pub message: String,
     /// The part of the crate that logs, such as `quorumlite_cluster::consensus::compaction`.
     pub target: &'static str,
-    /// The node that it is about, where that is known.
+    /// The node that logged the message, if known.
     pub node_id: Option<String>,
-    /// The index of the log entry that was worked on, if it was one.
+    /// The index of the Raft log entry being processed, if any.
     pub index: Option<u64>,
 }
 
-/// What waits for the language.
+/// Records awaiting delivery.
 struct Queue {
     records: VecDeque<LogRecord>,
     lost: u64,
-    /// Which thread takes them out: the last one that was started.
+    /// Identifies the newest delivery thread. Older ones exit.
     turn: u64,
     reader: Option<Thread>,
-    /// A child finds what its parent has not taken out.
+    /// Lets a forked child discard its parent's records.
     process: u32,
 }
 
@@ -68,13 +66,13 @@ static QUEUE: Mutex<Queue> =
 /// How many of [`LEVELS`] are logged.
 static LEVEL: AtomicU8 = AtomicU8::new(0);
 
-/// Has what is logged at `level` (`error`, `warning`, `info`, `debug`) and above handed to `sink`, on a thread of
-/// its own; `off` ends that. Called again, it changes both. Call it before nodes are opened: what those log that are
-/// open already does not always name them.
+/// Passes records at `level` (`error`, `warning`, `info`, `debug`) and above to `sink` on a
+/// dedicated thread; `off` stops logging. A later call replaces the level and the sink. Call it
+/// before opening nodes, or their records may lack a node ID.
 ///
 /// # Errors
-/// `Config` (`CONFIG_LOGGING`) for another level, or where the process has a subscriber of the crate `tracing`;
-/// `Unavailable` where there is no thread.
+/// `Config` (`CONFIG_LOGGING`) for an unknown level or if the process already has a `tracing`
+/// subscriber; `Unavailable` if the thread cannot be started.
 pub fn start_logging(
     level: &str,
     mut sink: impl FnMut(Vec<LogRecord>) + Send + 'static,
@@ -84,7 +82,7 @@ pub fn start_logging(
         None if level == "off" => 0,
         None => {
             let text =
-                "the level of logging is \"error\", \"warning\", \"info\", \"debug\" or \"off\"";
+                "the log level must be \"error\", \"warning\", \"info\", \"debug\" or \"off\"";
             return Err(Error::config("CONFIG_LOGGING", text));
         }
     };
@@ -114,19 +112,19 @@ fn install() -> Result<()> {
         true => Ok(()),
         false => Err(Error::config(
             "CONFIG_LOGGING",
-            "this process has a subscriber of the Rust crate tracing, which gets what is logged here: use that",
+            "this process already has a subscriber for the Rust crate tracing, which receives these logs",
         )),
     }
 }
 
 impl Queue {
-    /// Does something with the queue while no fork comes.
+    /// Runs `work` on the locked queue under a fork guard.
     fn with<T>(work: impl FnOnce(&mut Queue) -> T) -> T {
         let _whole = Whole::new();
         work(&mut QUEUE.lock())
     }
 
-    /// From now on another thread takes the records out; gives its turn.
+    /// Retires the current delivery thread and returns the next generation.
     fn begin(&mut self) -> u64 {
         let me = std::process::id();
         if std::mem::replace(&mut self.process, me) != me {
@@ -150,14 +148,14 @@ impl Queue {
         }
     }
 
-    /// All that is there; none where another thread has the turn.
+    /// Drains the queue, or returns `None` if a newer thread has taken over.
     fn take(&mut self, turn: u64) -> Option<Vec<LogRecord>> {
         let mut records: Vec<_> = (self.turn == turn).then(|| self.records.drain(..))?.collect();
         let lost = std::mem::take(&mut self.lost);
         if lost > 0 {
             records.push(LogRecord {
                 level: "warning",
-                message: format!("{lost} records were lost: they came faster than they were taken"),
+                message: format!("{lost} records were lost: the log handler was too slow"),
                 target: module_path!(),
                 node_id: None,
                 index: None,
@@ -167,13 +165,12 @@ impl Queue {
     }
 }
 
-/// Which node, and which entry of its log, a span is about. All of it fits into the id of the span, so that spans
-/// need no place to be kept in.
+/// The node and log index of a span. They are packed into the span ID, so spans need no storage.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 struct Context {
-    /// The place of the span's description in [`SPANS`], counted from 1.
+    /// One-based index into [`SPANS`].
     span: u8,
-    /// The place of the node's id in [`NODES`], counted from 1; 0 for none.
+    /// One-based index into [`NODES`], or 0 for none.
     node: u16,
     /// 0 for none.
     index: u64,
@@ -190,11 +187,11 @@ thread_local! {
 }
 
 fn entered<T>(work: impl FnOnce(&mut Vec<Id>) -> T) -> Option<T> {
-    // Threads log until their very end.
+    // A thread may log while its thread-locals are being destroyed.
     ENTERED.try_with(|entered| work(&mut entered.borrow_mut())).ok()
 }
 
-/// The place of something in a list that only grows, counted from 1; it is added where it is missing.
+/// The one-based index of an item in an append-only list. Adds the item if it is missing.
 fn place<T>(list: &Mutex<Vec<T>>, is: impl Fn(&T) -> bool, make: impl FnOnce() -> T) -> usize {
     let _whole = Whole::new();
     let mut list = list.lock();
@@ -215,7 +212,7 @@ impl Context {
         }
     }
 
-    /// That of the given parent, or of the span that the thread is in.
+    /// The context of `parent`, or of the current span.
     fn around(parent: Option<&Id>, is_contextual: bool) -> Context {
         let current = || entered(|entered| entered.last().map(Context::of)).flatten();
         let parent = parent.map(Context::of);
@@ -250,7 +247,7 @@ impl Visit for Context {
     fn record_debug(&mut self, _: &Field, _: &dyn fmt::Debug) {}
 }
 
-/// A message, and what comes with it.
+/// A message and its formatted fields.
 #[derive(Default)]
 struct Text {
     message: String,
@@ -263,7 +260,7 @@ impl Visit for Text {
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        // A string takes everything.
+        // Writing to a `String` cannot fail.
         let _ = match field.name() {
             "message" => write!(self.message, "{value:?}"),
             name => write!(self.details, ", {name}={value:?}"),
@@ -282,7 +279,7 @@ impl Subscriber for Hook {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         let levels = usize::from(LEVEL.load(Ordering::Relaxed));
         let Some((_, most)) = LEVELS[..levels].last() else { return false };
-        // Spans say what errors are about.
+        // Spans are enabled at every level, because they give errors their context.
         metadata.target().starts_with(TARGET) && (metadata.is_span() || metadata.level() <= most)
     }
 
@@ -297,7 +294,7 @@ impl Subscriber for Hook {
         let mut context = Context::around(span.parent(), span.is_contextual());
         let metadata = span.metadata();
         let at = place(&SPANS, |known| std::ptr::eq(*known, metadata), || metadata);
-        // There are a few, each with its place in the code.
+        // There is one entry per call site, and there are few of those.
         context.span = u8::try_from(at).unwrap_or(u8::MAX);
         span.record(&mut context);
         context.id()

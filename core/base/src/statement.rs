@@ -1,4 +1,4 @@
-//! [`Statement`] and its [`Params`] going in, [`Rows`] and [`ExecuteResult`] coming out.
+//! The inputs ([`Statement`], [`Params`]) and results ([`Rows`], [`ExecuteResult`]) of SQL calls.
 
 use std::ops::Index;
 use std::sync::{Arc, OnceLock};
@@ -87,7 +87,7 @@ impl Statement {
         Statement { sql: sql.into(), params: params.into() }
     }
 
-    /// The size that counts towards limits, in bytes: no less than it takes in a message.
+    /// The size in bytes that counts towards limits: an upper bound on the encoded size.
     #[doc(hidden)]
     pub fn size(&self) -> usize {
         let params: usize = match &self.params {
@@ -116,11 +116,10 @@ impl<S: Into<String>, P: Into<Params>> From<(S, P)> for Statement {
     }
 }
 
-/// The rows that a query or a RETURNING clause gave. Two are equal where their columns have the same names, and their
-/// rows the same values.
+/// The result of a query or RETURNING clause. Equality compares column names and values.
 #[derive(Debug, Clone, Default)]
 pub struct Rows {
-    /// None where there are none, as for most writes: that takes no allocation.
+    /// `None` if there are no columns, which saves an allocation for most writes.
     columns: Option<Arc<[String]>>,
     declared_types: DeclaredTypes,
     rows: Vec<Vec<Value>>,
@@ -145,15 +144,14 @@ impl Rows {
         Rows { columns, declared_types, rows }
     }
 
-    /// The type of each column, as CREATE TABLE has it. None for an expression, for a column without a type, and
-    /// where it is not known: in rows that were not read from a database, in the answer to a write that was repeated, and
-    /// where a member of an older version gave the answer.
+    /// Each column's type as declared in CREATE TABLE. `None` for expressions and untyped columns, and when
+    /// unknown: for rows not read from a database, a deduplicated write, or a response from an older version.
     pub fn declared_types(&self) -> impl Iterator<Item = Option<&str>> {
         let mut types = self.declared_types.0.split_terminator('\0');
         self.columns().iter().map(move |_| types.next().filter(|declared| !declared.is_empty()))
     }
 
-    /// As they are sent to other nodes.
+    /// The declared types in their wire format.
     #[doc(hidden)]
     pub fn types(&self) -> &DeclaredTypes {
         &self.declared_types
@@ -202,17 +200,16 @@ impl PartialEq for Rows {
     }
 }
 
-/// The declared types of all columns, in one text: each result has them, so they must cost next to nothing. A NUL ends
-/// each of them, as no type has one; where no column has a type, there is nothing.
+/// The declared types of all columns, packed into one string because every result carries them.
+/// Each type is NUL-terminated. The string is empty if no column has a type.
 #[derive(Debug, Clone, Default)]
 pub struct DeclaredTypes(pub String);
 
 impl DeclaredTypes {
-    /// A type may be any text, and nobody counts it towards the size of a result. Those that would make this longer, in
-    /// bytes, are left out.
+    /// Types can be arbitrary text and do not count towards result limits, so those beyond this size are omitted.
     const MOST: usize = 16 << 10;
 
-    /// Adds that of `column`; those before it were added.
+    /// Adds the type of `column`. Columns must be added in order.
     pub fn add(&mut self, column: usize, declared: Option<&str>) {
         let all = &mut self.0;
         match declared.filter(|declared| all.len() + declared.len() <= Self::MOST) {
@@ -238,8 +235,7 @@ pub struct Row<'a> {
 }
 
 impl<'a> Row<'a> {
-    /// The value of the first column called `name`; where there is none, of the first one that
-    /// differs in the case of its ASCII letters only, as SQLite itself compares names.
+    /// The value of the first column called `name`. Falls back to an ASCII case-insensitive match, as in SQLite.
     pub fn get(&self, name: &str) -> Option<&'a Value> {
         let exact = self.columns.iter().position(|c| c == name);
         let same = || self.columns.iter().position(|c| c.eq_ignore_ascii_case(name));
@@ -256,13 +252,13 @@ impl Index<usize> for Row<'_> {
     type Output = Value;
 
     /// # Panics
-    /// Like a slice, where `i` is not a column.
+    /// If `i` is out of range.
     fn index(&self, i: usize) -> &Value {
         &self.values[i]
     }
 }
 
-/// What one write did.
+/// The result of one write.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct ExecuteResult {
     /// Rows inserted, updated or deleted by the statement itself, as `sqlite3_changes()` counts;

@@ -1,7 +1,7 @@
-//! Locks of the standard library that ask no questions: a panic while one is held does not lock others out.
+//! Wrappers for the standard library's locks that ignore poisoning.
 //!
-//! Not those of parking_lot: whoever waits for one of these is listed in a table that the whole process shares,
-//! and a process that is forked while a thread looks into that table is locked out of it for ever.
+//! parking_lot is not fork-safe: it keeps waiters in a global table, and a child forked while that
+//! table is locked deadlocks.
 
 use std::fmt;
 use std::ops::{Deref, DerefMut};
@@ -11,15 +11,15 @@ use std::time::{Duration, Instant};
 
 use crate::clock;
 
-/// How often somebody looks who waits for a lock with a bound...
+/// How often [`Mutex::try_lock_for`] retries.
 const LOOK_AGAIN: Duration = Duration::from_micros(20);
-/// ...and how long others let such a one go first.
+/// How long [`Mutex::lock`] yields to a thread in [`Mutex::try_lock_for`].
 const GIVE_WAY: Duration = Duration::from_micros(100);
 
 /// See [`sync::Mutex`].
 #[derive(Default)]
 pub struct Mutex<T> {
-    /// How many wait with a bound.
+    /// The number of threads waiting with a timeout.
     bounded: AtomicU32,
     inner: sync::Mutex<T>,
 }
@@ -44,7 +44,7 @@ impl<T> Mutex<T> {
         }
     }
 
-    /// Waits for up to `bound`. Goes before those who wait without one, and take the lock again and again.
+    /// Waits for up to `bound`. Has priority over [`Mutex::lock`], whose callers could otherwise starve it.
     pub fn try_lock_for(&self, bound: Duration) -> Option<MutexGuard<'_, T>> {
         if let Some(guard) = self.try_lock() {
             return Some(guard);
@@ -76,7 +76,7 @@ impl<T: fmt::Debug> fmt::Debug for Mutex<T> {
 /// See [`sync::MutexGuard`].
 pub struct MutexGuard<'a, T> {
     lock: &'a Mutex<T>,
-    /// None only while the thread that has it waits.
+    /// `None` only while the lock is temporarily released.
     inner: Option<sync::MutexGuard<'a, T>>,
 }
 
@@ -90,7 +90,7 @@ impl<T> MutexGuard<'_, T> {
     }
 }
 
-const HELD: &str = "whoever uses a guard does not wait";
+const HELD: &str = "the guard holds the lock";
 
 impl<T> Deref for MutexGuard<'_, T> {
     type Target = T;
@@ -106,11 +106,11 @@ impl<T> DerefMut for MutexGuard<'_, T> {
     }
 }
 
-/// See [`sync::Condvar`], which asks the kernel to wake somebody also where nobody waits: most of the time, on the way
-/// of each write. Whoever notifies must have had the lock since what is waited for has changed, as is usual.
+/// A [`sync::Condvar`] that skips the system call if no thread is waiting, which is common on the
+/// write path. The notifier must have held the lock during or after the change to the condition.
 #[derive(Debug, Default)]
 pub struct Condvar {
-    /// Raised with the lock held: whoever has it afterwards sees that.
+    /// Incremented under the lock, so the next holder sees it.
     waiting: AtomicU32,
     inner: sync::Condvar,
 }
@@ -207,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_waits_with_a_bound_gets_a_lock_that_is_always_taken_again() {
+    fn a_timed_wait_acquires_a_heavily_contended_lock() {
         let (lock, stop) = (Arc::new(Mutex::new(())), Arc::new(AtomicBool::new(false)));
         let greedy = std::thread::spawn({
             let (lock, stop) = (lock.clone(), stop.clone());
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_waits_is_woken_however_closely_things_follow() {
+    fn no_notification_is_lost() {
         let turns = Arc::new((Mutex::new(0u32), Condvar::new()));
         let other = turns.clone();
         let take_turns = |turns: &(Mutex<u32>, Condvar), mine: u32| {
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_locks_nobody_out() {
+    fn a_panic_does_not_poison_a_lock() {
         let lock = Arc::new(Mutex::new(1));
         let panics = lock.clone();
         let thread = std::thread::spawn(move || {

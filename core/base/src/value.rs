@@ -66,7 +66,7 @@ impl Value {
         matches!(self, Value::Null)
     }
 
-    /// The size that counts towards limits, in bytes: no less than it takes in a message.
+    /// The size in bytes that counts towards limits: an upper bound on the encoded size.
     #[doc(hidden)]
     pub fn size(&self) -> usize {
         match self {

@@ -1,4 +1,4 @@
-//! [`VoterPolicy`]: how a cluster keeps its voters by itself.
+//! [`VoterPolicy`]: automatic management of a cluster's voters.
 
 use std::time::Duration;
 
@@ -6,27 +6,27 @@ use crate::error::{Error, Result};
 
 /// The most voters that a cluster keeps: each write waits for a majority of them.
 const MOST_VOTERS: u32 = 9;
-/// Shorter than this a member may just be restarting.
+/// A member that is unreachable for less than this may just be restarting.
 const SHORTEST: Duration = Duration::from_secs(1);
 /// As for all durations that the API takes: a day.
 const LONGEST: Duration = Duration::from_secs(86_400);
 
-/// How many members of a cluster vote, and what happens when one of them is away: a setting of the
-/// cluster, the same on all nodes. See `Node::keep_voters`.
+/// The cluster-wide setting for the number of voters and the handling of unreachable members. See
+/// `Node::keep_voters`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct VoterPolicy {
-    /// How many members vote: 3, 5, 7 or 9. Those beyond are learners until they are needed.
+    /// The number of voters: 3, 5, 7 or 9. Additional members are learners until needed.
     pub voters: u32,
-    /// How long a voter has to be away before a learner votes in its place, and how long it has to be
-    /// back before it votes again.
+    /// How long a voter must be unreachable before a learner replaces it, and how long it must be
+    /// reachable again before it regains its vote.
     pub replace_after: Duration,
-    /// How long a member has to be away before it is removed; never where there is none. A voter is
-    /// removed only once another one votes in its place.
+    /// How long a member must be unreachable before it is removed; `None` means never. A voter is
+    /// only removed after it has been replaced.
     pub remove_after: Option<Duration>,
 }
 
 impl VoterPolicy {
-    /// Keeps so many voters, replaces one that was away for 30 seconds, and removes nobody.
+    /// A policy that keeps `voters` voters, replaces one after 30 seconds, and never removes members.
     pub fn new(voters: u32) -> Self {
         VoterPolicy { voters, replace_after: Duration::from_secs(30), remove_after: None }
     }
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_policies_that_make_sense_are_accepted() {
+    fn invalid_policies_are_rejected() {
         let seconds = Duration::from_secs;
         let good = VoterPolicy::new(3);
         for policy in [good, VoterPolicy::new(9), good.replace_after(seconds(1))] {

@@ -1,4 +1,4 @@
-//! The newest records in memory: all that are not written yet, and as many others as fit.
+//! A cache of the newest records: all unwritten ones, plus as many others as fit.
 
 use std::collections::VecDeque;
 
@@ -40,8 +40,8 @@ impl Cache {
         }
     }
 
-    /// Drops old records until the others take at most `limit` bytes, but none that `written` does
-    /// not know to be on disk, nor the last one: it is about to be sent and applied, however large.
+    /// Evicts the oldest records down to `limit` bytes. Keeps those that are not yet `written`, and
+    /// always the last one, which is about to be replicated and applied.
     pub(super) fn evict(&mut self, limit: usize, written: impl Fn(u64) -> bool) {
         while self.bytes > limit
             && self.records.len() > 1

@@ -1,9 +1,8 @@
 //! The bytes of a segment: one header, then frames, then zeros up to the segment's capacity.
 //!
-//! All numbers are little endian. A frame starts at a multiple of 8 and its body is padded with
-//! zeros to one. The checksum of a frame's head covers the segment's salt and sequence and the
-//! frame's own offset, so bytes of an earlier use of the block, of another segment or of another
-//! place (a payload may well quote this very file) never pass for a frame.
+//! Integers are little-endian. Frames are 8-byte aligned and zero-padded. A frame header's checksum
+//! covers the segment's salt and sequence number and the frame's offset. Stale disk blocks, frames
+//! of other segments and frames embedded in a payload therefore never validate.
 
 /// Length of a segment header in bytes.
 pub(super) const HEADER_LEN: u64 = 64;
@@ -11,14 +10,14 @@ pub(super) const HEADER_LEN: u64 = 64;
 pub(super) const FRAME_HEAD_LEN: u64 = 24;
 /// Bytes in front of a record's payload inside the body: term and index.
 pub(super) const RECORD_HEAD_LEN: u64 = 16;
-/// Length of what says whose log it is, in bytes.
+/// Length of the owner ID in bytes.
 pub(super) const OWNER_LEN: usize = 16;
 /// The version of this format; a reader refuses every other one.
 pub(super) const VERSION: u32 = 1;
 
 const MAGIC: [u8; 8] = *b"QLITELOG";
 
-/// What a frame carries.
+/// The type of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     /// Term, index, payload.
@@ -33,10 +32,10 @@ pub(super) enum Kind {
     Purge,
     /// Empty: the log was closed here, so all before it was synced.
     Close,
-    /// Whose log it is: [`OWNER_LEN`] bytes.
+    /// The owner ID: [`OWNER_LEN`] bytes.
     Owner,
-    /// Empty: the log goes on in the next segment. Written once that is there, where the next one says that
-    /// this one ends; so it is only found where the next one is missing.
+    /// Empty: the log continues in the next segment. Written after that segment exists, at its
+    /// `previous_end`, so recovery only sees this frame if the next segment is missing.
     Continues,
 }
 
@@ -83,7 +82,7 @@ pub(super) struct Header {
     pub previous_end: u64,
     /// The sequence of the oldest segment that was still needed.
     pub first_needed: u64,
-    /// Where the frames end that repeat the state (vote, committed, purged); synced with the header.
+    /// The end of the initial state frames (vote, committed, purged), which are synced with the header.
     pub state_end: u64,
 }
 
@@ -120,7 +119,7 @@ impl Header {
         if bytes[..8] != MAGIC || u32_at(bytes, 8) != crc32c::crc32c(&bytes[12..]) {
             return Err(HeaderError::Damaged);
         }
-        // The checksum's place is fixed for all versions, so a number read here is not a flipped bit.
+        // The checksum has the same position in all versions, so this version number is not corrupt.
         let version = u32_at(bytes, 12);
         if version != VERSION {
             return Err(HeaderError::Version(version));
@@ -150,8 +149,8 @@ pub(super) struct FrameHead {
     /// Length of the body without its padding.
     pub body_len: u32,
     pub body_crc: u32,
-    /// Up to this offset of the segment everything was synced when the frame was written. A bad
-    /// frame below it is damage; one at or above it may be the torn tail of a crash.
+    /// The segment's synced length when this frame was written. An invalid frame below that offset
+    /// is corruption; one at or above it may be a torn write.
     pub synced: u64,
 }
 
@@ -175,7 +174,7 @@ impl FrameHead {
         out
     }
 
-    /// The head in the first bytes of `bytes`, which lie at `offset` of the segment.
+    /// Decodes the frame header at the start of `bytes`, which were read at segment offset `offset`.
     pub(super) fn decode(binding: Binding, offset: u64, bytes: &[u8]) -> Option<FrameHead> {
         let head = bytes.get(..FRAME_HEAD_LEN as usize)?;
         // A cheap test first: almost all candidates of a scan are zeros.
@@ -207,8 +206,8 @@ pub(super) fn record_frame_len(payload_len: usize) -> u64 {
     frame_len(RECORD_HEAD_LEN + payload_len as u64)
 }
 
-/// Appends to `out` the frame that lies at `offset` of the segment, its body being the parts in a
-/// row. The caller has checked that their length fits 32 bits.
+/// Appends a frame for segment offset `offset` to `out`. Its body is the concatenation of `parts`,
+/// whose total length must fit in 32 bits.
 pub(super) fn encode_frame(
     out: &mut Vec<u8>,
     binding: Binding,
@@ -227,8 +226,8 @@ pub(super) fn encode_frame(
     out.resize(out.len() + (body_len.next_multiple_of(8) - body_len), 0);
 }
 
-/// The frame at the start of `bytes`, which lie at `offset` of the segment: its head and its body.
-/// None where any byte of it is wrong or missing.
+/// Decodes the header and body of the frame at the start of `bytes`, which were read at segment
+/// offset `offset`. `None` if it is invalid or incomplete.
 pub(super) fn decode_frame(
     binding: Binding,
     offset: u64,
@@ -242,8 +241,8 @@ pub(super) fn decode_frame(
     whole.then_some((head, body))
 }
 
-/// The offset of the first frame head at or after `from`, whole in itself, that proves that `bad`
-/// had been synced. `bytes` are the segment from its start.
+/// Finds the first valid frame header at or after `from` that proves offset `bad` had been synced.
+/// `bytes` is the whole segment.
 pub(super) fn proof_of_sync(binding: Binding, bytes: &[u8], from: u64, bad: u64) -> Option<u64> {
     let end = used_len(bytes) as u64;
     (from.next_multiple_of(8)..end).step_by(8).find(|offset| {

@@ -1,4 +1,4 @@
-//! [`InMemory`]: the storage of a log that ends with its node. A segment takes room as it is filled.
+//! [`InMemory`]: log storage for an in-memory node. Segments allocate memory as they fill.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ pub(super) struct InMemory {
 }
 
 impl InMemory {
-    /// The folder `path`, if that is where it lies.
+    /// Returns the storage for `path` if it is an in-memory path.
     pub(super) fn at(path: &Path) -> Option<InMemory> {
         MemoryFolder::around(path).map(|folder| InMemory { folder, path: path.to_owned() })
     }

@@ -1,4 +1,4 @@
-//! Where each live record lies: 24 bytes of memory a record.
+//! The location of each live record, in 24 bytes of memory per record.
 
 use std::collections::VecDeque;
 
@@ -20,7 +20,7 @@ pub(super) struct Entry {
     pub term: u64,
     /// The segment's sequence once written, the record's ticket before.
     place: u64,
-    /// Offset of the frame in the segment; 0 (where the header lies) before it is written.
+    /// The frame's offset in the segment, or 0 until it is written.
     offset: u32,
     pub payload_len: u32,
 }
@@ -37,9 +37,8 @@ impl Entry {
 }
 
 impl Index {
-    /// Adds a record that is not written yet. `index` follows the last one (the caller checks), or
-    /// is any where there is none. The ticket is unique to this record, since after a truncation
-    /// another one may take its index before the writer reports the place of the first.
+    /// Adds an unwritten record. Unless the index is empty, `index` must follow the last one. The ticket identifies
+    /// the record, because a truncation may reuse its index before the writer reports its location.
     pub(super) fn push(&mut self, term: u64, index: u64, ticket: u64, payload_len: u32) {
         if self.entries.is_empty() {
             self.first = index;

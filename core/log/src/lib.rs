@@ -1,18 +1,17 @@
-//! The Raft log: segment files with one writer thread that groups commits, and recovery of what a
-//! crash left. Knows nothing of Raft beyond term and index, and nothing of what a record carries.
+//! The Raft log: segment files, a writer thread with group commit, and crash recovery. A record is
+//! a term, an index and an opaque payload.
 //!
 //! ```text
 //! Log ── append, vote, truncate, purge ──> shared (index, cache, queue) ──> writer ──> segment ──> storage
 //!  └──── read ──> cache, or segment ──> storage                       recovery ──> segment ──> storage
 //! ```
 //!
-//! Invariants, each with a test of its name:
-//! - A segment file appears by a rename after its header and the state it repeats were synced, and
-//!   after all of the segment before it was synced, and found under its name. So a bad byte there is
-//!   always damage.
-//! - A frame says up to where its segment had been synced when it was written. A bad frame that a
-//!   later frame calls synced is damage; any other bad frame is the torn tail of a crash, and is cut
-//!   and overwritten with zeros before anything is appended.
+//! Invariants, each covered by a test:
+//! - A segment is renamed into place only after its header and initial state are synced, and the previous
+//!   segment is synced and still linked. Invalid bytes in those parts are always corruption.
+//! - Each frame records its segment's synced length. An invalid frame that a later frame shows to
+//!   be synced is corruption. Any other invalid frame is a torn write, which recovery zeroes before
+//!   anything is appended.
 //! - After a write or a sync has failed nothing more is written.
 //!
 //! This is an internal crate with no stable API. Applications use the `quorumlite` crate.
@@ -63,10 +62,10 @@ const MAX_STATE_BYTES: usize = 64 << 10;
 /// The longest payload of a record, in bytes: its frame's length must fit 32 bits.
 const MAX_PAYLOAD_BYTES: usize = u32::MAX as usize - (64 << 10);
 
-/// Whose log it is; opaque to the log.
+/// An opaque ID of the log's owner.
 pub type Owner = [u8; format::OWNER_LEN];
 
-/// A place in the log.
+/// A record's term and index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogPosition {
     /// The term in which a leader wrote the record.
@@ -82,18 +81,18 @@ pub struct Record {
     pub term: u64,
     /// The record's log index.
     pub index: u64,
-    /// What the record carries; opaque to the log.
+    /// Opaque to the log.
     pub payload: Bytes,
 }
 
-/// Sizes that a log works with.
+/// Options for [`Log::open`].
 #[derive(Debug, Clone, Copy)]
 pub struct LogOptions {
     /// Length of a full-grown segment file in bytes, from 1 KiB to 1 GiB. The first ones are smaller.
     pub segment_bytes: u64,
     /// Memory for recent records in bytes. The last one, and those that are not written yet, are kept beyond it.
     pub cache_bytes: usize,
-    /// Whose log it will be where there is none yet.
+    /// The owner to record if a new log is created.
     pub owner: Option<Owner>,
 }
 
@@ -112,12 +111,12 @@ pub struct LogState {
     pub last: Option<LogPosition>,
 }
 
-/// What a call does once its effect is durable. It is called exactly once, in the order of the calls,
-/// on the thread that writes; with an error where the effect may be lost, and at once, on the caller's
-/// thread, where the call itself returns an error. It must not block.
+/// Called when an operation is durable, or with an error if it may be lost. Callbacks run exactly
+/// once, in submission order, on the writing thread. If submission itself fails, the callback runs
+/// immediately on the caller's thread. It must not block.
 pub type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
-/// A handle to an open log; clones share it. The last one to go closes the log.
+/// A shared handle to an open log. Dropping the last clone closes the log.
 ///
 /// Changes take effect in memory at once and return without waiting for the disk; only
 /// [`Log::open`], [`Log::read`] of old records and [`Log::close`] may wait for it.
@@ -132,8 +131,7 @@ struct Handle {
 }
 
 impl Log {
-    /// Opens the log in `dir`, creating the directory where it is missing, cuts what a crash left
-    /// half-written, and starts the writer. Blocks.
+    /// Opens or creates the log in `dir`, discards any torn tail, and starts the writer. Blocks.
     ///
     /// # Errors
     /// `CORRUPTION_LOG` where a record that had been synced is damaged or missing; `LOG_VERSION`
@@ -146,10 +144,10 @@ impl Log {
         Log::open_on(Arc::new(storage), options)
     }
 
-    /// Whether there is a log in `dir`, begun or in use.
+    /// Whether `dir` contains a log segment.
     ///
     /// # Errors
-    /// As [`Log::open`], where the disk fails.
+    /// Like [`Log::open`], where the disk fails.
     pub fn exists(dir: &Path) -> quorumlite_base::error::Result<bool> {
         let paths = match files::list(dir) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
@@ -181,12 +179,12 @@ impl Log {
         self.0.shared.core.lock().state()
     }
 
-    /// Whose log it is, where it says.
+    /// The recorded owner, if any.
     pub fn owner(&self) -> Option<Owner> {
         self.0.shared.core.lock().owner
     }
 
-    /// Says whose log it is, in order with the appends.
+    /// Saves the owner, ordered with appends.
     ///
     /// # Errors
     /// The log is closed or has failed.
@@ -197,8 +195,7 @@ impl Log {
         })
     }
 
-    /// Whether the log had been closed when it was opened: then it has everything that was ever
-    /// appended to it. One that a crash ended, or that was given up, may lack the last records.
+    /// Whether the log was closed cleanly before this open. If not, its last records may be missing.
     pub fn was_closed(&self) -> bool {
         self.0.shared.core.lock().was_closed
     }
@@ -223,11 +220,11 @@ impl Log {
         self.0.shared.submit(done, |core| core.append(records))
     }
 
-    /// As [`Log::append`], but the writer's thread is woken only where `delegate` says false. Otherwise that has seen to it
-    /// that another thread calls [`Log::write_queued`].
+    /// Like [`Log::append`], but only wakes the writer thread if `delegate` returns false. By
+    /// returning true, `delegate` promises that another thread will call [`Log::write_queued`].
     ///
     /// # Errors
-    /// As [`Log::append`].
+    /// Like [`Log::append`].
     pub fn append_delegating(
         &self,
         records: Vec<Record>,
@@ -278,9 +275,8 @@ impl Log {
         self.0.shared.submit(done, |core| core.truncate_after(index))
     }
 
-    /// Drops the records up to and including `upto`, and the segment files that only held such. Where
-    /// `upto` lies beyond the last record, the log continues after it. Does nothing where that much
-    /// was purged before.
+    /// Drops records up to and including `upto`, and deletes segments with no live records. If `upto` is past
+    /// the last record, the log continues after it. Does nothing if already purged that far.
     ///
     /// # Errors
     /// The log is closed or has failed.
@@ -318,7 +314,7 @@ impl Log {
         self.0.shared.core.lock().index.bytes()
     }
 
-    /// As [`Log::size_bytes`], of the records after `index`.
+    /// Like [`Log::size_bytes`], of the records after `index`.
     pub fn bytes_after(&self, index: u64) -> u64 {
         self.0.shared.core.lock().index.bytes_after(index)
     }
@@ -329,8 +325,8 @@ impl Log {
         self.0.shared.core.lock().index.index_to_keep(bytes)
     }
 
-    /// The last record in files that somebody has removed or replaced. A restart would find the log damaged,
-    /// unless it is purged up to there. Not of the newest file, without which the log takes nothing more.
+    /// The last index in segments that were removed or replaced externally. A restart reports corruption
+    /// unless the log is purged that far. Ignores the active segment, whose loss fails the log.
     pub fn last_lost(&self) -> Option<u64> {
         let mut segments: Vec<_> = self.0.shared.core.lock().segments.values().cloned().collect();
         segments.pop();
@@ -338,12 +334,12 @@ impl Log {
         self.0.shared.core.lock().index.last_up_to(lost.header.sequence)
     }
 
-    /// How long its syncs took since it was opened.
+    /// A histogram of sync durations since the log was opened.
     pub fn syncs(&self) -> Buckets {
         self.0.shared.syncs.buckets()
     }
 
-    /// How long the last of them took.
+    /// The duration of the last sync.
     pub fn last_sync(&self) -> Duration {
         self.0.shared.last_sync()
     }
@@ -353,8 +349,7 @@ impl Log {
         self.0.shared.error()
     }
 
-    /// Gives the log up as failed although no write has failed yet: its directory is gone, say. It will
-    /// not count as closed.
+    /// Marks the log as failed for an external reason, such as a missing directory. This is not a clean close.
     pub fn give_up(&self, reason: &io::Error) {
         for operation in self.0.shared.fail(reason) {
             (operation.done)(Err(shared::copy(reason)));
@@ -375,7 +370,7 @@ impl Log {
 impl Handle {
     fn close(&self) -> io::Result<()> {
         self.shared.begin_close();
-        // The last handle may live in a callback: the writer cannot wait for itself, and ends anyway.
+        // A callback may drop the last handle. The writer cannot join itself, and exits anyway.
         if thread::current().id() != self.thread_id {
             let mut thread = self.thread.lock();
             if let Some(thread) = thread.take() {
@@ -384,7 +379,7 @@ impl Handle {
             }
         }
         let mut core = self.shared.core.lock();
-        // Handles may outlive the log; the files are not theirs any more, nor the records.
+        // Release the files and the cache now, since handles may outlive the close.
         core.segments.clear();
         core.cache = Cache::default();
         core.check_error()
@@ -393,7 +388,7 @@ impl Handle {
 
 impl Drop for Handle {
     fn drop(&mut self) {
-        // An error here was already given to the callbacks of what it concerns.
+        // Any error was already passed to the affected callbacks.
         let _ = self.close();
     }
 }
@@ -409,12 +404,12 @@ fn check_state_len(bytes: &Bytes) -> io::Result<()> {
     Ok(())
 }
 
-/// The error of a disk that does not do what it should.
+/// Converts an I/O error on the log's files.
 fn storage_failed(path: &Path, error: &io::Error) -> Error {
     if let Some(replaced) = folder::as_replaced(error) {
         return replaced;
     }
-    // Given up for a reason that says more.
+    // Keep the more specific reason that was passed to `give_up`.
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
     let says_more = |e: &&Error| matches!(e.kind(), ErrorKind::Corruption | ErrorKind::Config);
     if let Some(inner) = inner.filter(says_more) {
@@ -437,7 +432,7 @@ fn storage_failed(path: &Path, error: &io::Error) -> Error {
     .with_retryable(false)
 }
 
-/// The error of a log that lost or changed what it had stored.
+/// The error for a corrupt log.
 fn damage(file: &str, offset: u64, what: &str) -> Error {
     Error::new(
         ErrorKind::Corruption,

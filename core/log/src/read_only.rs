@@ -1,4 +1,4 @@
-//! A log that is looked at and not changed: what opening it would write goes nowhere.
+//! Read-only access to a log: writes made by recovery are discarded.
 
 use std::fs::{self, File};
 use std::io;
@@ -11,11 +11,11 @@ use crate::storage::{SegmentFile, Storage};
 use crate::{Log, LogOptions, Owner};
 
 impl Log {
-    /// Opens the log in `dir` as [`Log::open`] does, with the same checks, but leaves every file as
-    /// it is. What is appended to it is lost. One that is not there yet would be that of `owner`. Blocks.
+    /// Like [`Log::open`], with the same checks, but changes no file and discards appends. A
+    /// missing log appears as an empty one that belongs to `owner`. Blocks.
     ///
     /// # Errors
-    /// As [`Log::open`].
+    /// Like [`Log::open`].
     pub fn open_read_only(dir: &Path, owner: Option<Owner>) -> quorumlite_base::error::Result<Log> {
         let options = LogOptions { owner, ..LogOptions::default() };
         Log::open_on(Arc::new(ReadOnly { path: dir.to_owned() }), options)

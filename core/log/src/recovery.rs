@@ -1,4 +1,4 @@
-//! Reads the segments after a start: cuts what was never acknowledged, refuses what is damaged.
+//! Crash recovery: scans the segments, discards a torn tail and reports corruption.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -15,7 +15,7 @@ use crate::state::{HardState, decode_purge, decode_truncate};
 use crate::storage::Storage;
 use crate::{LogOptions, LogPosition, Owner, damage, format, segment, storage_failed};
 
-/// A log as it was found, everything in it durable.
+/// The recovered log, all of it durable.
 pub(super) struct Recovered {
     pub index: Index,
     pub state: HardState,
@@ -30,7 +30,7 @@ pub(super) struct Recovered {
     pub last_indexes: BTreeMap<u64, Option<u64>>,
 }
 
-/// What one frame says.
+/// A decoded frame.
 enum Found {
     Record(RecordPlace),
     Vote(Bytes),
@@ -42,7 +42,7 @@ enum Found {
     Continues,
 }
 
-/// What one segment says.
+/// The decoded frames of one segment.
 struct Scan {
     segment: Arc<Segment>,
     found: Vec<(u64, Found)>,
@@ -56,7 +56,7 @@ pub(super) fn recover(storage: &dyn Storage, options: LogOptions) -> Result<Reco
     let failed = |error: io::Error| storage_failed(&storage.path(""), &error);
     let names = storage.list().map_err(failed)?;
     let sequences: BTreeSet<u64> = names.iter().filter_map(|name| sequence_of(name)).collect();
-    // A segment that a crash kept from getting its name.
+    // Remove temporary segments left by a crash.
     for name in &names {
         if let Some(stem) = name.strip_suffix(".new")
             && stem.parse().is_ok_and(|sequence| draft_name(sequence) == *name)
@@ -89,7 +89,7 @@ pub(super) fn recover(storage: &dyn Storage, options: LogOptions) -> Result<Reco
     for sequence in sequences.range(..first_needed) {
         storage.remove(&file_name(*sequence)).map_err(failed)?;
     }
-    // The names, new and gone, may never have been synced by the process that made them so.
+    // The previous process may have exited before syncing the directory.
     storage.sync().map_err(failed)?;
     scans.reverse();
     replay(scans)
@@ -135,7 +135,7 @@ fn scan(storage: &dyn Storage, sequence: u64, end: Option<u64>) -> Result<Scan, 
         ),
     })?;
     if header.sequence != sequence {
-        return Err(damage(&path, 0, "it is another segment under this name"));
+        return Err(damage(&path, 0, "its sequence number does not match its name"));
     }
     let len = end.unwrap_or(header.capacity);
     if file_len < header.capacity || len > header.capacity || header.state_end > len {
@@ -169,7 +169,7 @@ impl Scan {
                 break;
             };
             let found = decode(head.kind, offset, body)
-                .ok_or_else(|| damage(&self.segment.path, offset, "a frame makes no sense"))?;
+                .ok_or_else(|| damage(&self.segment.path, offset, "a frame is malformed"))?;
             if let Found::Purge(_, first_needed) = found {
                 self.first_needed = self.first_needed.max(first_needed);
             }
@@ -190,21 +190,19 @@ impl Scan {
         Ok(synced)
     }
 
-    /// Makes the newest segment what was read from it: nothing after its last frame, and all of it
-    /// durable.
+    /// Zeroes everything after the newest segment's last frame and syncs the segment.
     ///
-    /// What was just read may be in the page cache alone, if the process was killed before its sync.
-    /// After a failed sync the pages may even count as clean, so the frames that no later one calls
-    /// synced are written again.
+    /// If the process was killed before a sync, the data may exist only in the page cache. After a failed
+    /// sync those pages may even be marked clean, so frames not known to be synced are rewritten.
     ///
-    /// They may have been acknowledged: this relies on a disk that, losing its power, spoils no sector
-    /// that is written with the bytes that it has. So does every append, which writes the sector again
-    /// that the frame before it ended in.
+    /// Those frames may have been acknowledged, so this assumes that a power cut cannot corrupt a
+    /// sector that is rewritten with identical bytes. Appends assume the same for the sector in
+    /// which the previous frame ends.
     fn make_durable(&self, bytes: &[u8], synced: u64) -> io::Result<()> {
         let garbage = format::used_len(bytes).saturating_sub(self.end as usize);
         if garbage > 0 {
             tracing::warn!(
-                "cut {garbage} bytes at byte {} of {}: a crash left them half-written",
+                "discarded {garbage} bytes at byte {} of {}: a crash left them half-written",
                 self.end,
                 self.segment.path
             );
@@ -217,7 +215,7 @@ impl Scan {
     }
 }
 
-/// Understands a frame whose checksums are right.
+/// Decodes a frame whose checksums are valid.
 fn decode(kind: Kind, offset: u64, body: &[u8]) -> Option<Found> {
     Some(match kind {
         Kind::Record => {
@@ -238,7 +236,7 @@ fn decode(kind: Kind, offset: u64, body: &[u8]) -> Option<Found> {
     })
 }
 
-/// Does again what the frames say, the oldest segment first.
+/// Replays the frames, oldest segment first.
 fn replay(scans: Vec<Scan>) -> Result<Recovered, Error> {
     let mut index = Index::default();
     let mut state = HardState::new(None);

@@ -1,4 +1,4 @@
-//! One segment file: made whole or not at all, then filled by appending.
+//! One segment file: created atomically, then appended to.
 
 use std::io;
 use std::path::Path;
@@ -38,7 +38,7 @@ pub(super) struct Segment {
     pub path: String,
 }
 
-/// A place in a segment's file that holds one record.
+/// The location of a record in a segment.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RecordPlace {
     pub index: u64,
@@ -49,9 +49,8 @@ pub(super) struct RecordPlace {
 }
 
 impl Segment {
-    /// Makes a segment of at least `capacity` bytes that begins with `state` and has room for a
-    /// frame of `frame_len` bytes after it, and makes it durable: after a crash the file is there
-    /// with its header and state, or not at all. It is made of `spare`, where that fits.
+    /// Atomically and durably creates a segment of at least `capacity` bytes, starting with `state` and with
+    /// space for a frame of `frame_len` bytes. Uses the file from `spare` if its size matches.
     pub(super) fn create(
         storage: &dyn Storage,
         sequence: u64,
@@ -107,12 +106,12 @@ impl Segment {
         Binding { sequence: self.header.sequence, salt: self.header.salt }
     }
 
-    /// Whether its path still leads to it.
+    /// Whether the segment's path still refers to this file.
     pub(super) fn is_in_place(&self) -> bool {
         self.file.id().is_none_or(|id| FileId::at(Path::new(&self.path)).is_ok_and(|at| at == id))
     }
 
-    /// Reads the records at `places`, which lie in ascending order, with one read of the file.
+    /// Reads the records at `places`, which must be ascending, in one read of the file.
     pub(super) fn read_records(&self, places: &[RecordPlace]) -> io::Result<Vec<Record>> {
         let (Some(first), Some(last)) = (places.first(), places.last()) else {
             return Ok(Vec::new());

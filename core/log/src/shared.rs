@@ -1,4 +1,4 @@
-//! What callers and the writer share: the log as callers see it, and the queue to the writer.
+//! State shared by callers and the writer: the in-memory view of the log and the write queue.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,12 +23,11 @@ use crate::{
     Done, LogOptions, LogPosition, LogState, MAX_PAYLOAD_BYTES, Owner, Record, storage_failed,
 };
 
-/// How long a committed position may wait for company before it is written alone.
+/// How long a committed position waits to be batched before it is written alone.
 const COMMITTED_DELAY: Duration = Duration::from_millis(10);
-/// Old records that lie near each other are read in pieces of at most this many bytes.
+/// The maximum size of one disk read of adjacent records.
 const READ_PIECE_BYTES: u64 = 1 << 20;
 
-/// The two sides' common ground.
 pub(super) struct Shared {
     pub core: Mutex<Core>,
     /// Whether `core` has an error.
@@ -38,7 +37,7 @@ pub(super) struct Shared {
     dir: PathBuf,
     /// How long the disk took to sync.
     pub syncs: Histogram,
-    /// The last time, in microseconds.
+    /// The duration of the last sync in microseconds.
     last_sync: AtomicU64,
 }
 
@@ -50,7 +49,7 @@ pub(super) enum Work {
     Owner(Owner),
     Truncate(Option<u64>),
     Purge(LogPosition),
-    /// Nothing to write: only the callback, in its turn.
+    /// Nothing to write, but the callback must run in order.
     Nothing,
 }
 
@@ -60,14 +59,14 @@ pub(super) struct Operation {
     pub done: Done,
 }
 
-/// What the writer takes at a time.
+/// The operations of one group commit.
 pub(super) struct Batch {
     pub operations: Vec<Operation>,
     /// A committed position that was not written yet.
     pub committed: Option<Bytes>,
     /// No more batches follow.
     pub last: bool,
-    /// With this one the log is complete, and may say so.
+    /// The writer may append a close frame after this batch.
     pub closes: bool,
 }
 
@@ -79,13 +78,13 @@ pub(super) struct Core {
     pub owner: Option<Owner>,
     pub vote: Option<Bytes>,
     pub committed: Option<Bytes>,
-    /// As it was found when it was opened.
+    /// Whether recovery found a clean close.
     pub was_closed: bool,
     pub segments: BTreeMap<u64, Arc<Segment>>,
     pub error: Option<Error>,
     queue: Vec<Operation>,
     committed_since: Option<Instant>,
-    /// The writer waits without an end, so whatever comes must wake it.
+    /// The writer is waiting without a timeout, so new work must wake it.
     pub asleep: bool,
     closing: bool,
     next_ticket: u64,
@@ -193,7 +192,7 @@ impl Shared {
         Shared { core, has_failed, wake, options, dir, syncs, last_sync }
     }
 
-    /// The disk `took` so long to sync.
+    /// Records the duration of a sync.
     pub(super) fn synced(&self, took: Duration) {
         self.syncs.record(took);
         self.last_sync.store(took.as_micros() as u64, Ordering::Relaxed);
@@ -220,7 +219,7 @@ impl Shared {
         self.wake.notify_one();
     }
 
-    /// As [`Shared::submit`], but the writer may sleep on.
+    /// Like [`Shared::submit`], but does not wake the writer.
     pub(super) fn queue(
         &self,
         done: Done,
@@ -247,8 +246,7 @@ impl Shared {
         core.committed = Some(committed);
         if core.committed_since.is_none() {
             core.committed_since = Some(env::now());
-            // A writer that will look by itself is left alone: waking a thread for every write costs
-            // as much as a fast disk's sync.
+            // Do not wake a writer that is in a timed wait: that costs as much as a sync on a fast disk.
             if core.asleep {
                 drop(core);
                 self.wake.notify_one();
@@ -320,7 +318,7 @@ impl Shared {
     /// Waits until there is something to write, or the log is to be closed.
     pub(super) fn wait_for_work(&self) {
         let mut core = self.core.lock();
-        // What was just written is soon committed: that may come without a wake-up.
+        // A committed position usually follows a write. A timed wait picks it up without a wake-up.
         let mut expected = Some(env::now() + COMMITTED_DELAY);
         loop {
             let written_alone = core.committed_since.map(|since| since + COMMITTED_DELAY);
@@ -355,7 +353,7 @@ impl Shared {
         }
     }
 
-    /// Notes where records lie now: index, ticket, segment, offset.
+    /// Records the locations of written records: index, ticket, segment, offset.
     pub(super) fn place(&self, placed: &mut Vec<(u64, u64, u64, u32)>) {
         let mut core = self.core.lock();
         for (index, ticket, segment, offset) in placed.drain(..) {

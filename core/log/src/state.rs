@@ -1,4 +1,4 @@
-//! What the log knows beside its records, as every segment repeats it at its start.
+//! The log's metadata, which is repeated at the start of every segment.
 
 use bytes::Bytes;
 

@@ -1,5 +1,5 @@
-//! The seam to the disk: a directory of files that are read and written at offsets. Everything that
-//! the log asks of a disk goes through here, so that tests can lose, tear and fail it.
+//! The storage interface. All of the log's I/O goes through it, so tests can inject lost writes,
+//! torn writes and errors.
 
 use std::fs::{self, File};
 use std::io;
@@ -13,8 +13,8 @@ use quorumlite_base::host::private;
 use quorumlite_base::host::system::FileExt;
 use quorumlite_base::host::write_back::Trickle;
 
-/// A new file is filled in pieces of so many bytes. Linux keeps it in memory in pieces as large as those that were written,
-/// and goes through all of a piece for each later write into it, and for each sync.
+/// The write size for zero-filling. Linux sizes page cache folios by the writes that create them,
+/// and walks a whole folio on each later write and sync.
 const ZEROS: u64 = 32 << 10;
 
 /// A directory of segment files.
@@ -27,7 +27,7 @@ pub(super) trait Storage: Send + Sync {
     fn open(&self, name: &str) -> io::Result<Arc<dyn SegmentFile>>;
     /// Gives a file another name; durable after [`Storage::sync`].
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
-    /// Removes a file; durable after [`Storage::sync`]. Handles that are open go on working.
+    /// Removes a file. Durable after [`Storage::sync`]. Open handles stay valid.
     fn remove(&self, name: &str) -> io::Result<()>;
     /// Makes the names durable.
     fn sync(&self) -> io::Result<()>;
@@ -47,7 +47,7 @@ pub(super) trait Storage: Send + Sync {
 pub(super) trait SegmentFile: Send + Sync {
     /// Length in bytes.
     fn len(&self) -> io::Result<u64>;
-    /// Which file it is; None where it lies in no directory that others can change.
+    /// The file's ID, or `None` if it cannot be replaced externally.
     fn id(&self) -> Option<FileId> {
         None
     }
@@ -155,7 +155,7 @@ impl SegmentFile for DiskFile {
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        // Else it might be written over another file, of the application's or of this node.
+        // If the descriptor was closed and reused, this write would corrupt another file.
         self.check()?;
         self.file.write_all_at(bytes, offset)
     }

@@ -1,4 +1,4 @@
-//! What the log promises, by concern.
+//! Helpers shared by the log's tests.
 
 mod basics;
 mod disk;

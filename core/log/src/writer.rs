@@ -1,5 +1,5 @@
-//! The writer: drains the queue, writes once, syncs once, then calls back in order. It has a thread of its own, and
-//! another one may take its place.
+//! The writer drains the queue, writes once, syncs once, then runs the callbacks in order. It
+//! usually runs on its own thread, but other threads can drive it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -23,18 +23,17 @@ use crate::state::{HardState, pair, purge_body, truncate_body};
 use crate::storage::Storage;
 use crate::{Done, LogOptions, LogPosition, Record};
 
-/// Segments of so many bytes and more are made beforehand.
+/// Segments of at least this size are preallocated.
 const SPARE_BYTES: u64 = 4 << 20;
 /// More than this is handed to the operating system before the rest of the batch is encoded.
 const BUFFER_BYTES: usize = 4 << 20;
 
-/// How often is looked, between syncs, whether the segment is still where it was. Each time would cost a tenth
-/// of a fast sync.
+/// How often to check that the segment was not replaced. Checking on every sync would add 10% to a fast one.
 const LOOK: Duration = Duration::from_millis(100);
 
 /// How long a new segment waits for a free descriptor.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// So many of the bytes that were written last are looked at again.
+/// How many of the last written bytes that check reads back.
 const TAIL: usize = 64;
 
 /// The one [`Writer`] of a log, for one thread at a time.
@@ -52,7 +51,7 @@ impl SharedWriter {
         writer.is_some()
     }
 
-    /// Works until then.
+    /// Runs until the log is closed or fails.
     pub(super) fn run(&self, shared: &Shared) {
         loop {
             shared.wait_for_work();
@@ -70,27 +69,27 @@ pub(super) struct Writer {
     options: LogOptions,
     /// The segment that is appended to.
     active: Arc<Segment>,
-    /// The one after it, once this is half full.
+    /// The next segment, started when the active one is half full.
     spare: Option<Spare>,
     /// Where the next frame goes, counting what is still in the buffer.
     end: u64,
     /// Up to here the active segment is synced.
     synced: u64,
-    /// When was looked last whether it has its name.
+    /// When the active segment was last checked for replacement.
     looked: Instant,
-    /// The last bytes that were written to it, and where; and those that were the last when was looked.
+    /// The offset and content of the last bytes written: now, and at the last check.
     tail: (u64, Vec<u8>),
     seen: (u64, Vec<u8>),
     /// The frames that end at `end` and are not written yet.
     buffer: Vec<u8>,
     /// The last frame says that the log was closed.
     closed_cleanly: bool,
-    /// What the frames so far say; a new segment begins with it.
+    /// The current metadata, which starts each new segment.
     state: HardState,
     /// For each segment the index of the last record written to it: no live one in it has a higher
     /// index. (After a truncation it may be too high; the file is then removed a little later.)
     last_indexes: BTreeMap<u64, Option<u64>>,
-    /// Records written since callers were last told: index, ticket, segment, offset.
+    /// Record locations not yet published to the index: index, ticket, segment, offset.
     placed: Vec<(u64, u64, u64, u32)>,
     /// Callbacks that were not called yet, in order, and whether files are to be removed before.
     waiting: VecDeque<(Done, bool)>,
@@ -218,10 +217,10 @@ impl Writer {
         Ok(())
     }
 
-    /// Encodes a frame, in a new segment where this one is full, and says where it lies.
+    /// Encodes a frame and returns its offset. Starts a new segment if this one is full.
     fn put(&mut self, kind: Kind, parts: &[&[u8]]) -> io::Result<u32> {
         let len = frame_len(parts.iter().map(|part| part.len() as u64).sum());
-        // Room for the close frame is kept.
+        // Reserve space for the close frame.
         if self.end + len + FRAME_HEAD_LEN > self.capacity() {
             self.start_segment(len)?;
         }
@@ -257,9 +256,9 @@ impl Writer {
         }
     }
 
-    /// Syncs this segment and goes on in a new one that has room for a frame of `frame_len` bytes.
+    /// Syncs this segment and starts a new one with space for a frame of `frame_len` bytes.
     fn start_segment(&mut self, frame_len: u64) -> io::Result<()> {
-        // Nobody looks at it again before a purge, and without it the next one is worth nothing.
+        // Check this segment now: the next one depends on it, and no check follows until a purge.
         self.flush(true)?;
         let sequence = self.active.header.sequence + 1;
         let capacity = self.next_capacity();
@@ -267,7 +266,7 @@ impl Writer {
         let segment = loop {
             let (storage, end, spare) = (&*self.storage, self.end, self.spare.take());
             match Segment::create(storage, sequence, end, capacity, frame_len, &self.state, spare) {
-                // The application may have taken all descriptors for a moment. Nothing hangs on this file yet.
+                // Descriptors may be exhausted only briefly, and nothing depends on this file yet.
                 Err(e)
                     if e.raw_os_error().is_some_and(is_too_many_files)
                         && env::since(begun) < PATIENCE =>
@@ -279,7 +278,7 @@ impl Writer {
         };
         self.shared.core.lock().segments.insert(sequence, segment.clone());
         self.last_indexes.insert(sequence, None);
-        // In the room for a close frame, where none took it. Should it get lost, nothing else does.
+        // Uses the space reserved for a close frame, if it is free. Losing this frame loses no data.
         if self.end + FRAME_HEAD_LEN <= self.capacity() {
             let mut frame = Vec::new();
             let binding = self.active.binding();
@@ -307,8 +306,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Makes all that was encoded durable, then says so. Where it is the `last` in this segment, this looks at the
-    /// file whenever it was looked at before.
+    /// Syncs all encoded frames and runs their callbacks. The `last` flush of a segment always checks the file.
     fn flush(&mut self, last: bool) -> io::Result<()> {
         self.write_buffer()?;
         if self.synced < self.end {
@@ -344,8 +342,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Whether what was there at the last look still is: who copies another log over this one leaves the file what
-    /// it is, and everything after that would follow on something else.
+    /// Verifies that the bytes seen at the last check are unchanged. Copying another log over this
+    /// one keeps the inode, and later appends would follow the wrong records.
     fn check_content(&mut self) -> io::Result<()> {
         let mut found = vec![0; self.seen.1.len()];
         let (offset, expected) = &self.seen;
@@ -367,7 +365,7 @@ impl Writer {
         segments.iter().try_for_each(|segment| self.check_name(segment))
     }
 
-    /// Removes the files that hold no live record, where all are still what they were.
+    /// Removes segments with no live records, after checking that the others were not replaced.
     fn remove_segments(&mut self) -> io::Result<()> {
         let needed = self.last_indexes.split_off(&self.state.first_needed);
         let unneeded = std::mem::replace(&mut self.last_indexes, needed);
@@ -381,7 +379,7 @@ impl Writer {
         self.check_names()?;
         for sequence in unneeded.into_keys() {
             match self.storage.remove(&file_name(sequence)) {
-                // Who tidies up files called *.log was here first.
+                // Already deleted, perhaps by a job that cleans up *.log files.
                 Err(e) if e.kind() == io::ErrorKind::NotFound => {}
                 removed => removed?,
             }
@@ -389,7 +387,7 @@ impl Writer {
         self.storage.sync()
     }
 
-    /// Ends the log's life: what failed may or may not be on disk, so nothing may follow it.
+    /// Fails the log permanently: the failed write may or may not be on disk, so nothing may follow it.
     fn fail(self, error: &io::Error) {
         let queued = self.shared.fail(error);
         let reported = match self.shared.core.lock().check_error() {
@@ -406,7 +404,7 @@ impl Writer {
     }
 }
 
-/// Calls back. A panic in there is the caller's own: the log goes on.
+/// Runs a callback. A panic in it does not stop the log.
 fn call(done: Done, result: io::Result<()>) {
     if catch_unwind(AssertUnwindSafe(|| done(result))).is_err() {
         tracing::error!("a callback of the log panicked");

@@ -1,4 +1,4 @@
-//! The program on each machine: it opens a node, runs clients on it, and ends when it is told to or the node has.
+//! The simulated application: opens a node and runs clients until it is stopped or the node fails.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::workloads;
 use crate::world::{Locked, name, world};
 use crate::{chance, kernel};
 
-/// How often it looks at the status of its node.
+/// How often the application polls its node's status.
 const LOOK: Duration = Duration::from_millis(150);
 /// How long a node that may have been removed is left without a leader.
 const FORGOTTEN: Duration = Duration::from_secs(10);
@@ -81,7 +81,7 @@ async fn watch(machine: usize, node: &Node, clients: &tokio::task::JoinHandle<()
         if !stays_up::goes_on(machine, &status) {
             return note!("has ended: {}", status.not_serving.unwrap_or_default());
         }
-        // Nobody tells a node that it was removed; it asks. Where all that it knows have moved, only an operator can help.
+        // A node only learns of its removal by asking. If all its known peers have moved, it needs an operator.
         if status.leader_id.is_some() {
             led = kernel::now();
         } else if kernel::now() > led + FORGOTTEN && world().machine(machine).may_be_removed {

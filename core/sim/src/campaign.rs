@@ -16,13 +16,13 @@ use tracing::Level;
 use crate::trace::{FAILED, PASSED};
 use crate::world::Locked;
 
-/// No seed takes so long, in real time, but one in which a thread spins, or waits where the kernel does not see it.
+/// A seed only takes this long if a thread spins or blocks outside the simulated kernel.
 const HANGS: Duration = Duration::from_secs(300);
 
 const MALLOC: &str = "glibc.malloc.arena_max=1:glibc.malloc.hugetlb=1:glibc.malloc.top_pad=8388608:\
     glibc.malloc.mmap_threshold=33554432:glibc.malloc.trim_threshold=1073741824";
 
-/// See the module's documentation.
+/// A range of seeds and how to run them.
 pub struct Campaign {
     pub seeds: Range<u64>,
     pub bug: Option<Mistake>,
@@ -31,7 +31,7 @@ pub struct Campaign {
 }
 
 impl Campaign {
-    /// Prints the seeds that fail, and what all others have gone through. True where none fails.
+    /// Prints the failing seeds and the coverage of the others. Returns true if all pass.
     pub fn report(&self) -> bool {
         let (began, mut failed) = (Instant::now(), 0);
         let mut sums = BTreeMap::<String, u64>::new();
@@ -62,7 +62,7 @@ impl Campaign {
         failed == 0
     }
 
-    /// Hands each verdict to `goes_on`. Where that says no, no further seed is begun; all lower ones still end.
+    /// Passes each verdict to `goes_on`. If that returns false, running seeds finish and no more start.
     fn run(&self, mut goes_on: impl FnMut(u64, Result<String, String>) -> bool) {
         let seeds = Mutex::new(self.seeds.clone());
         let (verdict, verdicts) = mpsc::channel();
@@ -131,7 +131,7 @@ pub fn find_bugs(seeds: u64, only: &[Mistake]) -> bool {
 fn process(seed: u64, core: usize, bug: Option<Mistake>) -> (Command, TempDir) {
     let mut folder = tempfile::Builder::new();
     folder.prefix("quorumlite-sim-");
-    // In memory where that can be had: it is only faster. A container's 64 MB there would not do.
+    // Prefer a RAM disk for speed, unless it is too small (64 MB in a container).
     let in_memory = has_room("/dev/shm").then(|| folder.tempdir_in("/dev/shm").ok()).flatten();
     let root = in_memory.unwrap_or_else(|| folder.tempdir().expect("a temporary folder"));
     let mut command = Command::new("/proc/self/exe");
@@ -145,7 +145,7 @@ fn process(seed: u64, core: usize, bug: Option<Mistake>) -> (Command, TempDir) {
 
 fn has_room(folder: &str) -> bool {
     let folder = std::ffi::CString::new(folder).expect("a name");
-    // SAFETY: the name is a C string, and the place is valid for the answer.
+    // SAFETY: the name is a C string, and the output pointer is valid.
     unsafe {
         let mut found: libc::statvfs = std::mem::zeroed();
         libc::statvfs(folder.as_ptr(), &raw mut found) == 0

@@ -1,4 +1,4 @@
-//! Every choice of a run, from its seed.
+//! Random choices derived from the run's seed.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -25,22 +25,22 @@ pub fn pick<T: Clone>(choices: &[T]) -> T {
     choices[below(choices.len())].clone()
 }
 
-/// Each of `choices` with a chance of one in `times`, and at least one. Runs that leave most things out find more than runs
-/// that do a little of everything (Groce et al., "Swarm Testing", ISSTA 2012).
+/// Selects each of `choices` with probability 1/`times`, and at least one. Omitting most features
+/// finds more bugs than mixing all of them (Groce et al., "Swarm Testing", ISSTA 2012).
 pub fn some_of<T: Clone>(choices: &[T], times: usize) -> Vec<T> {
     let sure = below(choices.len());
     let chosen = choices.iter().enumerate().filter(|(i, _)| *i == sure || one_in(times));
     chosen.map(|(_, choice)| choice.clone()).collect()
 }
 
-/// `0..end` in any order.
+/// A random permutation of `0..end`.
 pub fn order(end: usize) -> Vec<usize> {
     let mut all: Vec<_> = (0..end).collect();
     with_random(|random| random.shuffle(&mut all));
     all
 }
 
-/// So many bytes.
+/// `len` random bytes.
 pub fn bytes(len: usize) -> Vec<u8> {
     let mut bytes = vec![0; len];
     with_random(|random| random.fill(&mut bytes));
@@ -52,7 +52,7 @@ pub fn up_to(longest: Duration) -> Duration {
     Duration::from_nanos(with_random(|random| random.u64(..=longest.as_nanos() as u64)))
 }
 
-/// A time of so many milliseconds.
+/// A random duration in `range` milliseconds.
 pub fn millis(range: RangeInclusive<u64>) -> Duration {
     Duration::from_millis(*range.start())
         + up_to(Duration::from_millis(range.end() - range.start()))

@@ -24,23 +24,23 @@ enum Command {
         /// Runs each one twice, and fails it where the two runs differ.
         #[arg(long)]
         twice: bool,
-        /// A bug that all nodes make.
+        /// A bug to inject into all nodes.
         #[arg(long, value_parser = bug)]
         bug: Option<Mistake>,
     },
     /// Runs one seed, and prints all that happens.
     Replay {
         seed: u64,
-        /// A bug that all nodes make.
+        /// A bug to inject into all nodes.
         #[arg(long, value_parser = bug)]
         bug: Option<Mistake>,
         /// Also prints what the nodes log: error, warn, info, debug or trace.
         #[arg(long)]
         log: Option<Level>,
     },
-    /// Switches bugs on, one after the other, and prints how many seeds it takes to find each.
+    /// Injects each bug in turn and prints how many seeds it takes to find.
     Bugs {
-        /// One that is not found within so many fails.
+        /// Fail if a bug is not found within this many seeds.
         #[arg(long, default_value_t = 2000)]
         seeds: u64,
         /// Only these.
@@ -68,7 +68,7 @@ fn bug(name: &str) -> Result<Mistake, String> {
     found.ok_or_else(|| format!("take one of {:?}", all().collect::<Vec<_>>()))
 }
 
-/// Does what the arguments of this process say.
+/// Runs the command given on the command line.
 pub fn main() -> ExitCode {
     if !IS_POSSIBLE {
         eprintln!(

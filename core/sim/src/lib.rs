@@ -1,15 +1,15 @@
-//! A whole Quorumlite cluster in one process, from one seed. `docs/testing.md` says how to use it.
+//! Deterministic simulation of a Quorumlite cluster in one process. See `docs/testing.md`.
 //!
-//! The nodes are the real ones, with their threads, their runtime, their log and SQLite. What is simulated lies below them:
+//! Nodes run their real code, including threads, runtime, log and SQLite. Their environment is simulated:
 //!
 //! - `kernel` lets one thread run at a time, chosen by the seed, and has the clocks and the random numbers. Time passes
 //!   only where all threads wait, so a minute takes a fraction of a second.
 //! - `network` stands in for TCP.
-//! - `quorumlite_sim_disk` records what is written and synced, and lays down what a power cut leaves.
+//! - `quorumlite_sim_disk` records writes and syncs, and reconstructs the disk after a power cut.
 //!
-//! A `plan` is drawn from the seed. On each `machine` an `application` opens a node and runs `workloads`, while the
-//! `nemesis` breaks things; `invariants` look on. `run` is one seed from its beginning to its end, in a process of its own;
-//! `campaign` is many.
+//! The seed determines a `plan`. On each `machine` an `application` opens a node and runs
+//! `workloads`, while the `nemesis` injects faults and `invariants` are checked. `run` executes one
+//! seed in its own process; `campaign` executes many.
 
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 

@@ -1,7 +1,7 @@
 //! [`Machine`]: a disk, an address, and the process that runs there.
 //!
-//! A killed process keeps its files open, and their locks, since nothing of it runs any more. So each one gets a directory of
-//! its own, in which is laid down what the one before it has left.
+//! A killed process never closes its files or releases their locks. Each new process therefore gets
+//! a new directory, filled with what its predecessor left.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -20,21 +20,21 @@ use crate::trace::note;
 use crate::world::{name, world};
 use crate::{application, chance};
 
-/// See the module's documentation.
+/// The state that survives process restarts.
 pub struct Machine {
     pub address: SocketAddr,
     pub running: Option<Running>,
-    /// What its disk holds while no process runs; and what that loses when it is next used, where the power has failed.
+    /// The disk while no process runs, and the loss to apply at the next start after a power cut.
     pub disk: (Disk, Option<Loss>),
-    /// It is not started before this time...
+    /// The earliest time for the next start.
     pub down_until: Duration,
-    /// ...nor while so many faults keep it down.
+    /// The number of faults that currently prevent a start.
     pub holds: u32,
     /// How many processes it has had.
     pub lives: u32,
     pub has_opened: bool,
     pub has_new_build: bool,
-    /// Somebody has asked for that, and such a request may arrive at any time.
+    /// Its removal was requested, and the request may still arrive at any time.
     pub may_be_removed: bool,
     /// Its disk is that of a member which was replaced: its node is rightly refused.
     pub has_replaced_disk: bool,
@@ -86,7 +86,7 @@ impl Machine {
     }
 }
 
-/// As a service manager does: clears a process away that has ended, and starts one where that is due.
+/// Acts as a service manager: cleans up an exited process and starts a new one when due.
 pub fn look_after(machine: usize) {
     if world().machine(machine).running.as_ref().is_some_and(|running| running.has_exited) {
         stop(machine, None);
@@ -133,7 +133,7 @@ pub fn stop(machine: usize, loss: Option<Loss>) {
     let mut this = world().machine(machine);
     if let Some(running) = this.running.take() {
         kernel::kill(running.process);
-        // Its destructor is code of the process.
+        // A killed process must not run destructors.
         std::mem::forget(running.open);
         this.disk = (running.watch.into_disk(), None);
         this.next_command_takes = None;

@@ -1,4 +1,4 @@
-//! [`Plan`]: what kind of run a seed is.
+//! [`Plan`]: the parameters of a run, drawn from its seed.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use crate::workloads::Workload;
 /// The size at which nodes purge their logs, in bytes: the least that they take.
 pub const MAX_LOG_BYTES: u64 = 1 << 20;
 
-/// The cluster, its load and its enemies.
+/// The cluster, its workloads and its faults.
 #[derive(Debug)]
 pub struct Plan {
     pub machines: usize,
-    /// So many of the first machines begin the cluster, with `peers`; with one, the others join that.
+    /// The number of machines that bootstrap with `peers`. If it is 1, the others join that one.
     pub founders: usize,
     /// The last machine is opened as a learner.
     pub has_learner: bool,
@@ -21,11 +21,11 @@ pub struct Plan {
     pub has_workers: bool,
     /// Nodes begin with an older build, and come back with a newer one.
     pub is_upgraded: bool,
-    /// Clocks run fast or slow by up to so many millionths.
+    /// The maximum clock drift, in parts per million.
     pub drift: usize,
     /// From one machine to another.
     pub latency: Duration,
-    /// The longest that a sync of a disk takes that is well.
+    /// The maximum sync latency of a healthy disk.
     pub sync: Duration,
     /// On each machine.
     pub clients: usize,
@@ -36,9 +36,9 @@ pub struct Plan {
     pub has_long_reads: bool,
     pub faults: Vec<Fault>,
     pub member_fault: Option<MemberFault>,
-    /// So many faults may be under way at once, beside that of the members.
+    /// The maximum number of concurrent faults, not counting a membership fault.
     pub overlap: usize,
-    /// Faults do not wait until the cluster is there.
+    /// Faults may start before the cluster has formed.
     pub spoils_founding: bool,
     /// For how long new faults begin.
     pub duration: Duration,

@@ -1,4 +1,4 @@
-//! One seed, from its beginning to its end.
+//! Runs one seed.
 
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
@@ -39,7 +39,7 @@ impl Run {
             liveness::check();
         }
         nemesis::run();
-        note!("ALL IS MENDED");
+        note!("ALL FAULTS REPAIRED");
         liveness::check();
         if world.plan.ends_in_blackout {
             nemesis::blackout();
@@ -56,9 +56,9 @@ impl Run {
     }
 }
 
-/// Nothing here changes what happens, but for the one core: nodes size their pools by the number of them.
+/// Tunes the process. Only the CPU affinity affects results, since nodes size their pools by core count.
 fn suit_process(core: usize) {
-    // SAFETY: each call gets places that are valid for its answers, with their sizes.
+    // SAFETY: each call gets valid output pointers, with their sizes.
     unsafe {
         let mut cores: libc::cpu_set_t = std::mem::zeroed();
         libc::sched_getaffinity(0, size_of_val(&cores), &raw mut cores);
@@ -67,7 +67,7 @@ fn suit_process(core: usize) {
         libc::CPU_ZERO(&mut cores);
         libc::CPU_SET(allowed[core % allowed.len()], &mut cores);
         libc::sched_setaffinity(0, size_of_val(&cores), &raw const cores);
-        // A thread that is given the turn need not push the one aside that is about to wait.
+        // A woken thread need not preempt its waker, which is about to block.
         if libc::sched_getscheduler(0) == libc::SCHED_OTHER {
             libc::sched_setscheduler(
                 0,

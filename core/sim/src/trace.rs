@@ -1,4 +1,4 @@
-//! What happens in a run, line by line; and how a run ends.
+//! The trace and final verdict of a run.
 
 use std::fmt::{self, Write as _};
 use std::hash::{DefaultHasher, Hasher};
@@ -67,7 +67,7 @@ pub fn line(text: String, counts: bool) {
         trace.digest.write(line.as_bytes());
     }
     if trace.is_shown {
-        // The reader may have seen enough.
+        // The reader may have closed the pipe.
         _ = writeln!(std::io::stdout(), "{line}");
     }
 }

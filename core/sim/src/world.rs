@@ -1,4 +1,4 @@
-//! [`World`]: everything of one run.
+//! [`World`]: the global state of a run.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -24,18 +24,18 @@ use crate::plan::Plan;
 use crate::trace::note;
 use crate::workloads::Histories;
 
-/// How often the simulator looks at what it waits for.
+/// How often the simulator polls a condition.
 const LOOK: Duration = Duration::from_millis(25);
 
 static WORLD: OnceLock<World> = OnceLock::new();
 
-/// Whether something is of the kind that is waited for.
+/// Selects the events to wait for.
 pub type Moment = fn(&Observed) -> bool;
 
 /// The machines, what is between them, and what is known of them.
 pub struct World {
     pub plan: Plan,
-    /// Where the directories of the nodes lie.
+    /// The parent of all data directories.
     pub root: PathBuf,
     pub network: Network,
     pub histories: Mutex<Histories>,
@@ -46,7 +46,7 @@ pub struct World {
     /// The machine of each process that there has been.
     processes: Mutex<Vec<(Process, usize)>>,
     ambushes: Mutex<Vec<(Moment, Sender<usize>)>>,
-    /// How often what has happened: to see that runs get to where they are meant to.
+    /// Event counts, which show whether runs reach the intended states.
     counts: Mutex<BTreeMap<&'static str, u64>>,
 }
 
@@ -140,12 +140,12 @@ impl World {
         self.all().all(|machine| self.machine(machine).has_opened)
     }
 
-    /// What the node on `machine` said a moment ago, where it is open.
+    /// The last polled status of the node on `machine`, if it is open.
     pub fn status(&self, machine: usize) -> Option<Status> {
         self.machine(machine).running.as_ref()?.status.clone()
     }
 
-    /// Who last said that it leads, in the highest term; or else anybody.
+    /// The machine that last claimed leadership in the highest term, or else any machine.
     pub fn leader(&self) -> usize {
         let statuses = self.all().filter_map(|machine| Some((self.status(machine)?, machine)));
         let leaders = statuses.filter(|(status, _)| status.state == "leader");
@@ -166,7 +166,7 @@ impl World {
         results.recv_timeout(patience).ok()
     }
 
-    /// Waits until a node comes to `moment`, at most for `patience`, and says which.
+    /// Waits up to `patience` for an event that matches `moment`, and returns its machine.
     pub fn ambush(&self, moment: Moment, patience: Duration) -> Option<usize> {
         let (machine, machines) = mpsc::channel();
         self.ambushes.locked().push((moment, machine));

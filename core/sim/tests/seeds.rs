@@ -31,7 +31,7 @@ mod slow {
 }
 
 #[test]
-fn a_seed_gives_the_same_trace_each_time_and_another_seed_another() {
+fn traces_are_deterministic_and_differ_between_seeds() {
     let traces = [1, 2].map(|seed| {
         let (_, trace) = simulate(&format!("replay {seed}"));
         assert!(trace.contains("FAULT") && trace.contains("applies"), "{trace}");
@@ -48,7 +48,7 @@ fn a_seed_gives_the_same_trace_each_time_and_another_seed_another() {
 }
 
 #[test]
-fn a_seed_that_fails_is_printed_and_fails_so_again() {
+fn a_failing_seed_is_printed_and_reproducible() {
     let (passed, report) = simulate("run --seeds 4 --bug OwnRandomness");
     assert!(!passed, "{report}");
     let failure = report.lines().find_map(|line| line.strip_prefix("seed ")?.split_once(' '));

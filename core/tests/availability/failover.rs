@@ -1,5 +1,5 @@
-//! How long the others wait when the leader goes: killed, closed, or suspended by the system. Three
-//! processes of three nodes, each with writers that never pause.
+//! Failover time when the leader is killed, closed or suspended. Three processes each run one node
+//! and write continuously.
 //!
 //! Each of them runs [`child_node`]. The bounds here are generous, since other machines are slow and loaded;
 //! `make failover-test` repeats everything often, and prints what was measured.
@@ -33,7 +33,7 @@ struct Call {
 
 type Calls = Arc<Mutex<Vec<Call>>>;
 
-/// Not a test of its own: see the module's documentation.
+/// The entry point of the child process, not a test.
 #[test]
 fn child_node() {
     let Some(config) = process::setup() else { return };
@@ -126,8 +126,8 @@ impl Process {
 }
 
 impl Processes {
-    /// Waits until writers of all that run get through again, and says how long after `from` the first
-    /// did, and what all calls since `since` met.
+    /// Waits until writes succeed on all running nodes. Returns the time from `from` to the first
+    /// success, and the results of all calls since `since`.
     fn go_on(&mut self, since: u64, from: u64) -> (Duration, Vec<Seen>) {
         let first = |process: &mut Process| {
             eventually_sync("writes flow again", || {
@@ -140,8 +140,7 @@ impl Processes {
     }
 }
 
-/// How often everything is repeated: by default so often that one of the times says what the node does,
-/// and not what else the machine had to do.
+/// The default number of rounds: enough that one is likely to be undisturbed by other load.
 const FEW: usize = 3;
 
 fn rounds() -> usize {
@@ -157,8 +156,8 @@ fn assert_no_failure(seen: &[Seen]) {
     assert!(seen.iter().all(|seen| seen.failed.is_empty()), "calls have failed: {seen:?}");
 }
 
-/// Prints the times, and asserts that the median is below `bound` and none above the double. Of few the shortest counts
-/// alone.
+/// Prints the times and asserts that the median is below `bound` and the maximum below twice that.
+/// With few rounds, only the minimum is checked.
 fn check(what: &str, mut times: Vec<Duration>, bound: Duration) {
     times.sort();
     let (middle, most) = (times[times.len() / 2], times[times.len() - 1]);
@@ -168,7 +167,7 @@ fn check(what: &str, mut times: Vec<Duration>, bound: Duration) {
 }
 
 #[test]
-fn writes_flow_again_at_once_after_the_leader_was_killed() {
+fn writes_resume_quickly_after_the_leader_is_killed() {
     let mut all = Processes::start(MEMBER, 3);
     let (mut pauses, mut waits) = (Vec::new(), Vec::new());
     for _ in 0..rounds() {
@@ -208,7 +207,7 @@ fn a_rolling_restart_fails_no_call() {
 }
 
 #[test]
-fn a_call_under_way_moves_on_when_its_leader_is_suspended() {
+fn a_call_in_flight_fails_over_when_its_leader_is_suspended() {
     let mut all = Processes::start(MEMBER, 3);
     let mut waits = Vec::new();
     for _ in 0..rounds() {
@@ -226,12 +225,12 @@ fn a_call_under_way_moves_on_when_its_leader_is_suspended() {
             (resumed.ask("state") == "follower").then_some(())
         });
     }
-    // A request that nobody answers is given up after 5 s.
+    // An unanswered request would time out after 5 s.
     check("the longest call around a SIGSTOP", waits, Duration::from_secs(4));
 }
 
 #[test]
-fn five_nodes_go_on_whichever_two_are_killed() {
+fn five_nodes_survive_any_two_kills() {
     let mut all = Processes::start(MEMBER, 5);
     // The leader and another one, then two others.
     for second in [1, 2] {
@@ -252,7 +251,7 @@ fn five_nodes_go_on_whichever_two_are_killed() {
 }
 
 #[test]
-fn one_of_three_alone_says_so_and_reads_until_another_returns() {
+fn a_minority_node_reports_it_and_serves_reads_until_quorum_returns() {
     let mut all = Processes::start(MEMBER, 3);
     let leader = all.leader();
     let left = (leader + 1) % 3;
@@ -295,7 +294,7 @@ fn only_the_failure_of_the_leader_makes_others_wait() {
     check("the longest call around a follower's end", waits, Duration::from_secs(1));
 }
 
-/// Behind proxies nobody can see that the leader's process has ended.
+/// The proxies hide the leader's exit from the other nodes.
 #[test]
 fn a_leader_that_is_closed_hands_over_first() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");

@@ -1,5 +1,5 @@
-//! Whatever comes to the ports of a running cluster, all nodes go on writing, nobody loses the
-//! leadership and memory stays bounded. All traffic stays on 127.0.0.1.
+//! Malicious traffic does not stop writes, change the leader or cause unbounded memory use. All
+//! traffic stays on 127.0.0.1.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -19,7 +19,7 @@ use crate::support::{PATIENCE, equal_content, eventually, free_address, integer,
 
 /// The longest that a write may take while the attacks go on: far less than any call's deadline.
 const LONGEST_WRITE: Duration = Duration::from_secs(5);
-/// What the process may grow by, hostile side included.
+/// The allowed memory growth, including the attacker's.
 const GROWTH: u64 = 256 * 1024 * 1024;
 /// Idle connections to each port: more than a node keeps of those that have not said hello.
 const IDLE: usize = 150;
@@ -425,7 +425,7 @@ async fn falling_silent(addresses: &[String], cluster_id: &[u8]) -> Vec<TcpStrea
     held
 }
 
-/// A node joins while idle connections take the places of those that have not said hello.
+/// A node joins while idle connections hold all permits for unauthenticated connections.
 async fn join_through_a_crowd(target: &mut Target) {
     let crowd = idle(&target.addresses).await;
     let address = free_address();
@@ -440,7 +440,7 @@ async fn join_through_a_crowd(target: &mut Target) {
 // ---- the tests ---------------------------------------------------------------------------------
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_with_a_secret_goes_on_under_attack() {
+async fn a_cluster_with_a_secret_stays_available_under_attack() {
     let mut target = Target::start(member).await;
     let ports = target.addresses.clone();
     let held = half_open(&ports).await;
@@ -458,7 +458,7 @@ async fn a_cluster_with_a_secret_goes_on_under_attack() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_without_tls_goes_on_under_attack() {
+async fn a_cluster_without_tls_stays_available_under_attack() {
     let target = Target::start(plain).await;
     let (ports, cluster_id) = (target.addresses.clone(), target.cluster_id());
     let mut held = half_open(&ports).await;

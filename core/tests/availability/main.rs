@@ -1,4 +1,4 @@
-//! Whether calls go on, and how long they wait, when a leader fails, a member is suspended and strangers attack.
+//! Availability and latency during leader failures, suspended members and connection floods.
 //!
 //! These tests measure time, so nextest runs each of them alone. With `cargo test`, pass `--test-threads=1`.
 

@@ -1,10 +1,8 @@
-//! A learner whose process the system suspends for longer than anybody waits, as a phone does with an
-//! application in the background: the others do not notice, and when it goes on it catches up, by the
-//! log or by a snapshot, without being opened again.
+//! A learner is suspended for longer than any timeout, like a mobile app in the background. The other nodes
+//! are unaffected. On resuming, it catches up from the log or a snapshot without being reopened.
 //!
-//! The learner is this test executable itself, started with an environment variable that turns
-//! [`child_node`] into one which obeys lines on its standard input. `QUORUMLITE_SUSPEND_SECONDS=180`
-//! suspends it for so long.
+//! The learner is this executable running [`child_node`], which reads commands from standard input.
+//! `QUORUMLITE_SUSPEND_SECONDS` sets the length of the suspension.
 
 #![cfg(unix)]
 
@@ -25,8 +23,7 @@ use crate::support::{
 };
 
 const CHILD: &str = "QUORUMLITE_LEARNER_CHILD";
-/// Where no other time is asked for. The longest that a node waits for anything is the deadline of a
-/// call, 10 s unless an option says more; a peer that is silent for 5 s is disconnected.
+/// The default exceeds all of a node's timeouts: 10 s for a call and 5 s for a silent peer.
 const SUSPENDED: Duration = Duration::from_secs(25);
 /// Each writer writes this often.
 const PACE: Duration = Duration::from_millis(20);
@@ -37,7 +34,7 @@ const COUNT: &str = "SELECT count(*) FROM t WHERE writer <> 'phone'";
 
 // ---- the learner -------------------------------------------------------------------------------
 
-/// Not a test of its own: see the module's documentation.
+/// The entry point of the child process, not a test.
 #[test]
 fn child_node() {
     let Ok(setup) = std::env::var(CHILD) else { return };
@@ -285,10 +282,10 @@ async fn suspend(name: &str, log_bytes: u64, ballast: usize, purged: bool) {
     phone.tell("fresh count");
     phone.signal("CONT");
     let resumed = Instant::now();
-    // What has lain in its sockets meanwhile is no news of the leader.
+    // Stale messages in its socket buffers must not count as recent contact with the leader.
     let fresh: i64 = phone.line().parse().expect("a count");
     assert!(fresh >= long_ago, "{fresh} of {long_ago}");
-    // All that was written before, by the first read: it need not be told, nor tried again.
+    // The first read sees all earlier writes, without a retry.
     let counted: i64 = phone.ask("count").parse().expect("a count");
     let caught_up = resumed.elapsed();
     assert!(counted >= acknowledged, "{counted} of {acknowledged}");

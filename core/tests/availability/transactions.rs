@@ -1,6 +1,6 @@
-//! Transactions on all nodes while leaders are killed and suspended: one order explains what each of them saw.
+//! Transactions on all nodes stay serializable while leaders are killed and suspended.
 //!
-//! Three processes run [`child_node`]. What a caller has seen is in a file before he commits, so it outlives him.
+//! Three processes run [`child_node`]. Each caller saves its observations to a file before committing.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -48,7 +48,7 @@ enum Line {
 
 // ---- the child ---------------------------------------------------------------------------------
 
-/// Not a test of its own: see the module's documentation.
+/// The entry point of the child process, not a test.
 #[test]
 fn child_node() {
     let Some(config) = process::setup() else { return };
@@ -176,7 +176,7 @@ impl Work<'_> {
         let (a, b) = (random >> 8 & 3, random >> 16 & 3);
         match random % 5 {
             0 => {
-                // Several lists: a cycle of who comes before whom.
+                // Using several lists allows dependency cycles.
                 for id in [a, (a + 1 + b % 3) % 4] {
                     self.read(format!("SELECT names FROM list WHERE id = {id}")).await?;
                     self.write(format!(
@@ -240,7 +240,7 @@ fn go_on(all: &mut Processes) {
 }
 
 #[test]
-fn one_order_explains_all_transactions_while_leaders_are_killed_and_suspended() {
+fn transactions_are_serializable_while_leaders_are_killed_and_suspended() {
     let mut all = Processes::start(MEMBER, 3);
     all.others().next().expect("it runs").ask("create");
     all.others().for_each(|member| _ = member.ask("go"));

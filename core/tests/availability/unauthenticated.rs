@@ -1,6 +1,6 @@
-//! Processes without the secret keep hundreds of connections to each port of a cluster, and come again when they
-//! are dropped: writes go on, members are restarted, and no call fails. `make connection-flood-test` does it for a minute with
-//! 2,000 of them, and compares the rates.
+//! Clients without the secret hold hundreds of connections to each node and reconnect when dropped.
+//! No call may fail, even while members restart. `make connection-flood-test` runs 2,000
+//! connections for a minute and compares throughput.
 
 #![cfg(unix)]
 
@@ -14,25 +14,25 @@ use tokio::task::JoinHandle;
 use crate::support::unauthenticated::{Crowd, Strangers};
 use crate::support::{self, Cluster, equal_content, eventually};
 
-/// More to each port than a node has places for.
+/// More connections per port than a node has permits for.
 const CROWD: Crowd = Crowd { silent: 600, talking: 100, dials_per_second: 1000 };
 const LARGE_CROWD: Crowd = Crowd { silent: 1000, talking: 1000, dials_per_second: 1000 };
-/// Of each call: far more than any takes, and too little to wait until strangers leave a place by chance.
+/// Ample for a normal call, but too short to succeed just by waiting for a free permit.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// On each node.
 const WRITERS: usize = 8;
 /// Long enough for writes to count, beside the restarts.
 const BETWEEN_RESTARTS: Duration = Duration::from_millis(500);
-/// How many writes show that the writers of a node go on.
+/// The number of writes that counts as progress.
 const SOME: u64 = 20;
 
-/// Not a test of its own: see [`support::strangers`].
+/// The entry point of the flooding process, not a test.
 #[test]
 fn strangers_process() {
     support::unauthenticated::run();
 }
 
-/// What writes on one node; every write must succeed.
+/// The writers on one node. Every write must succeed.
 struct Writers {
     written: Arc<AtomicU64>,
     longest_us: Arc<AtomicU64>,
@@ -114,7 +114,7 @@ impl Busy {
         self.written + now.sum::<u64>()
     }
 
-    /// Writes a second, while every member is restarted in turn for at least so long.
+    /// Measures writes per second during rolling restarts, for at least `time`.
     async fn measure(&mut self, when: &str, time: Duration) -> f64 {
         for writers in &self.writers {
             writers.longest_us.store(0, Ordering::Relaxed);
@@ -149,7 +149,7 @@ impl Busy {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_are_restarted_and_write_while_strangers_hold_every_place() {
+async fn members_restart_and_write_during_a_connection_flood() {
     let seconds = std::env::var("QUORUMLITE_FLOOD_SECONDS").ok();
     let seconds = seconds.map(|seconds| seconds.parse::<u32>().expect("a number of seconds"));
     let (crowd, time) = match seconds {
@@ -159,14 +159,14 @@ async fn members_are_restarted_and_write_while_strangers_hold_every_place() {
     let mut busy = Busy::start().await;
     let mut alone = Vec::new();
     if seconds.is_some() {
-        alone.push(busy.measure("without strangers", time / 6).await);
+        alone.push(busy.measure("without the flood", time / 6).await);
     }
     let mut strangers = Strangers::start(&busy.cluster.addresses, crowd);
     let before = strangers.connections();
     let rate = busy.measure(&format!("with {crowd:?}"), time).await;
     // They were dropped, and came again.
     let connections = strangers.connections();
-    println!("the strangers were connected {connections} times");
+    println!("the flood connected {connections} times");
     assert!(connections > before, "{before}, then {connections}");
     drop(strangers);
     if seconds.is_some() {

@@ -1,4 +1,4 @@
-//! A clock that was years ahead, and the way back.
+//! Recovery from a clock that was years ahead.
 
 use quorumlite::{Config, Consistency, ErrorKind, Node};
 
@@ -18,7 +18,7 @@ async fn now(node: &Node) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn time_that_ran_ahead_goes_back_when_it_is_told_to() {
+async fn time_that_ran_ahead_can_be_reset() {
     let dir = tempfile::tempdir().expect("a directory");
     let config = || Config::new(dir.path());
     let ahead = config().pretended_clock_us(10 * YEAR_US);
@@ -72,7 +72,7 @@ async fn a_leader_whose_clock_is_ahead_uses_the_time_of_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_clocks_the_earlier_one_counts_and_identifiers_stay_apart() {
+async fn the_earlier_of_two_clocks_is_used_and_identifiers_stay_unique() {
     let dir = tempfile::tempdir().expect("a directory");
     let addresses = [free_address(), free_address()];
     let ahead = member(dir.path(), "n1", &addresses[0], &[]).pretended_clock_us(10 * YEAR_US);

@@ -1,5 +1,4 @@
-//! Replicas that are compared in the background: equal ones are found equal, and one that was
-//! tampered with is reported and stays reported.
+//! Background replica comparison: equal replicas pass, and a tampered one is reported persistently.
 
 use std::time::Duration;
 

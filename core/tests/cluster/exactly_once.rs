@@ -1,5 +1,5 @@
-//! A write that is acknowledged is there once, however often it had to be tried while the leader
-//! changed under it and answers were lost; and whoever wrote it reads it back, on every node.
+//! An acknowledged write is applied exactly once despite retries, leader changes and lost
+//! responses, and its writer can read it back on every node.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,11 +16,11 @@ const WRITERS: usize = 8;
 const TOTAL: Duration = Duration::from_secs(15);
 /// How often leadership moves.
 const MOVE: Duration = Duration::from_millis(300);
-/// How often the ways to one of the nodes are cut. A graceful change of leadership alone answers
-/// every request; only a write whose answer is lost is tried again after it was applied.
+/// How often a node's connections are cut. Graceful leader changes answer every request; only a
+/// lost response causes an applied write to be retried.
 const CUT: Duration = Duration::from_millis(500);
 
-/// What one writer was told.
+/// The results that one writer received.
 #[derive(Default)]
 struct Told {
     sequences: Vec<i64>,

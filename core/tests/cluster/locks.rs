@@ -39,7 +39,7 @@ fn applied(node: &Node) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn holders_take_turns_through_changes_of_the_leader() {
+async fn a_lock_is_exclusive_across_leader_changes() {
     let cluster = Cluster::start().await;
     let table = "CREATE TABLE turn(number INTEGER PRIMARY KEY, token INTEGER)";
     cluster.nodes[0].execute(table, ()).await.expect("a table");
@@ -102,7 +102,7 @@ async fn a_holder_without_a_quorum_learns_it_and_its_writes_are_fenced() {
 
 #[cfg(unix)]
 #[test]
-fn the_lock_of_a_killed_leader_runs_out() {
+fn the_lock_of_a_killed_leader_expires() {
     use crate::support::process::{Processes, serve, setup};
 
     if let Some(config) = setup() {
@@ -118,7 +118,7 @@ fn the_lock_of_a_killed_leader_runs_out() {
             }
         });
     }
-    let mut all = Processes::start("locks::the_lock_of_a_killed_leader_runs_out", 3);
+    let mut all = Processes::start("locks::the_lock_of_a_killed_leader_expires", 3);
     let leader = all.leader();
     let first = all.members[leader].as_mut().expect("it runs").ask("lock");
     all.kill(leader);
@@ -130,7 +130,7 @@ fn the_lock_of_a_killed_leader_runs_out() {
 async fn a_lock_is_renewed_beyond_its_ttl() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = standalone(&dir).await;
-    // Where the machine stalls it is lost, as it should be: then once more, with more time.
+    // A machine stall correctly loses the lock, so try again with a longer TTL.
     for seconds in [1, 4, 16] {
         let time = Duration::from_secs(seconds);
         let lock = node.lock("job", ttl(time)).await.expect("the lock");
@@ -163,7 +163,7 @@ async fn waiters_ask_once_and_those_that_give_up_hold_nothing() {
     drop(lock);
     waiters.join_all().await;
 
-    // Given up before, while and after the log decides.
+    // Cancel before, during and after the commit.
     for micros in (0..40).map(|i| i * i * 5) {
         let asking = node.lock("job", LONG);
         drop(tokio::time::timeout(Duration::from_micros(micros), asking).await);
@@ -173,7 +173,7 @@ async fn waiters_ask_once_and_those_that_give_up_hold_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn closing_releases_and_others_watch_it() {
+async fn closing_releases_locks_and_notifies_watchers() {
     let cluster = Cluster::start().await;
     let [holder, watcher] = [&cluster.nodes[1], &cluster.nodes[2]];
     assert_eq!(watcher.lock_holder("it's").await.expect("an answer"), None);
@@ -219,7 +219,7 @@ async fn a_guard_holds_in_transactions_and_sessions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn locks_are_no_content_and_outlast_a_load() {
+async fn locks_are_not_database_content_and_survive_a_load() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = standalone(&dir).await;
     let empty = node.content_hash().await.expect("a hash").hash;
@@ -241,7 +241,7 @@ async fn locks_are_no_content_and_outlast_a_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lock_from_before_the_clock_was_set_back_runs_out() {
+async fn a_lock_taken_before_a_clock_reset_expires() {
     let dir = tempfile::tempdir().expect("a directory");
     let ahead = Config::new(dir.path().join("n")).node_id("n").pretended_clock_us(1 << 48);
     let node = Node::open(ahead).await.expect("it opens");
@@ -257,7 +257,7 @@ async fn a_lock_from_before_the_clock_was_set_back_runs_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_no_lock_is_refused() {
+async fn invalid_lock_requests_are_refused() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = standalone(&dir).await;
     let long = "x".repeat(256);

@@ -1,4 +1,4 @@
-//! Clusters: members that come, go and lead, and writes and reads that are right meanwhile.
+//! Cluster tests: membership, leadership, and consistency while they change.
 
 mod clocks;
 mod divergence;

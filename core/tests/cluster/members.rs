@@ -1,4 +1,4 @@
-//! Who is a member, who votes and who leads, as an application changes it.
+//! Changing members, roles and the leader through the API.
 
 use std::time::{Duration, Instant};
 
@@ -23,7 +23,7 @@ fn name(i: usize) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_member_says_so_and_joins_again_with_its_data() {
+async fn a_removed_member_reports_it_and_rejoins_with_its_data() {
     let mut cluster = Cluster::start().await;
     cluster.nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
     cluster.nodes[0].execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
@@ -92,7 +92,7 @@ async fn a_directory_that_was_replaced_does_not_count_for_its_successor() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_no_member_is_named_with_those_who_are() {
+async fn an_unknown_member_error_lists_the_members() {
     let cluster = Cluster::start().await;
     let node = &cluster.nodes[1];
     for refused in [
@@ -137,7 +137,7 @@ async fn a_change_that_would_lose_the_quorum_is_refused_without_force() {
     cluster.nodes[away] = cluster.open(away).await.unwrap();
     removal.await.unwrap().unwrap();
     assert_eq!(role(&node, &name(other)).await, None);
-    // Who is away can always go.
+    // An unreachable member can always be removed.
     cluster.nodes[other].close().await.unwrap();
     node.execute("INSERT INTO t VALUES (2)", ()).await.unwrap();
     equal_content(&[&node, &cluster.nodes[away]]).await;
@@ -145,7 +145,7 @@ async fn a_change_that_would_lose_the_quorum_is_refused_without_force() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transfer_to_who_cannot_lead_is_refused_at_once() {
+async fn a_transfer_to_an_ineligible_member_fails_immediately() {
     let cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     let (away, other) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -180,7 +180,7 @@ async fn a_demoted_voter_is_a_learner_until_it_is_promoted() {
         until_role(&cluster.nodes[other], &name(leader), Some(Role::Learner)).await;
     }
     cluster.nodes[leader].execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
-    // Opened as on its first day, as a voter.
+    // Reopened with its original option, as a voter.
     cluster.nodes[leader].close().await.unwrap();
     cluster.nodes[leader] = cluster.open(leader).await.unwrap();
     assert_eq!(role(&cluster.nodes[other], &name(leader)).await, Some(Role::Learner));
@@ -196,7 +196,7 @@ async fn a_demoted_voter_is_a_learner_until_it_is_promoted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_leave_by_themselves_but_for_the_last_voter() {
+async fn any_node_but_the_last_voter_can_leave() {
     let cluster = Cluster::start().await;
     cluster.nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
     let leader = cluster.leader().await;
@@ -217,7 +217,7 @@ async fn nodes_leave_by_themselves_but_for_the_last_voter() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_cluster_keeps_its_voters_where_it_is_told_to() {
+async fn the_voter_policy_maintains_the_number_of_voters() {
     let mut cluster = Cluster::start_with(|config| config.voters(3)).await;
     let joins = [cluster.addresses[0].as_str()];
     let config = member(cluster.dir.path(), "n4", &free_address(), &joins);
@@ -237,7 +237,7 @@ async fn the_cluster_keeps_its_voters_where_it_is_told_to() {
     until_role(&fourth, "n2", Some(Role::Voter)).await;
     until_role(&fourth, "n4", Some(Role::Learner)).await;
     assert_eq!(fourth.status().unwrap().voters, Some(3));
-    // Without that setting everybody stays what he is, until he is told otherwise.
+    // Without a policy, roles only change on request.
     fourth.keep_voters(None, None).await.unwrap();
     fourth.close().await.unwrap();
     let fourth = Node::open(config).await.unwrap();
@@ -252,7 +252,7 @@ async fn the_cluster_keeps_its_voters_where_it_is_told_to() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_was_away_for_long_is_removed_where_that_is_asked_for() {
+async fn the_voter_policy_can_remove_long_unreachable_members() {
     let cluster = Cluster::start_with(|config| config.voters(3)).await;
     let joins = [cluster.addresses[0].as_str()];
     let fourth = member(cluster.dir.path(), "n4", &free_address(), &joins);
@@ -264,7 +264,7 @@ async fn who_was_away_for_long_is_removed_where_that_is_asked_for() {
     cluster.nodes[1].close().await.unwrap();
     until_role(&fourth, "n2", None).await;
     assert_eq!(role(&fourth, "n4").await, Some(Role::Voter), "it votes in its place");
-    // The next one has nobody to vote in its place: it stays.
+    // The next voter has no replacement, so it is not removed.
     cluster.nodes[2].close().await.unwrap();
     tokio::time::sleep(5 * second).await;
     assert_eq!(role(&fourth, "n3").await, Some(Role::Voter));

@@ -1,4 +1,4 @@
-//! Migrations: each once and whole, whoever starts at the same time or dies meanwhile.
+//! Each migration is applied once and atomically, despite concurrent starts and failures.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -40,7 +40,7 @@ fn double(version: u64) -> Migration {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn many_who_start_together_apply_each_once() {
+async fn concurrent_migrators_apply_each_migration_once() {
     let cluster = Cluster::start().await;
     let mut starts = tokio::task::JoinSet::new();
     for i in 0..9 {
@@ -61,7 +61,7 @@ async fn many_who_start_together_apply_each_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_who_has_lost_the_lock_applies_nothing_twice() {
+async fn a_migrator_that_lost_the_lock_applies_nothing_twice() {
     let node = standalone().await;
     let all = vec![counter(), Migration::external(2, "slow")];
     let [slow, other] = [(); 2].map(|()| node.migrator(all.clone().into(), Default::default()));
@@ -105,7 +105,7 @@ async fn a_function_that_meets_a_conflict_runs_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_that_fails_leaves_nothing_and_a_dry_run_nothing_at_all() {
+async fn failed_migrations_and_dry_runs_change_nothing() {
     let node = standalone().await;
     let hash = async || node.content_hash().await.expect("a hash").hash;
     let empty = hash().await;
@@ -128,12 +128,12 @@ async fn one_that_fails_leaves_nothing_and_a_dry_run_nothing_at_all() {
     assert_eq!(hash().await, empty);
     fail(MigrateOptions::default()).await;
     assert_eq!(number(&node, "SELECT count(*) FROM sqlite_schema WHERE name = 'half'").await, 0);
-    let report = migrate(&node, &[counter(), add(2)]).await.expect("it is mended");
+    let report = migrate(&node, &[counter(), add(2)]).await.expect("it is fixed");
     assert_eq!((report.present, report.applied), (vec![1], vec![2]));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_history_that_does_not_fit_is_refused_and_a_newer_one_is_told() {
+async fn a_mismatched_history_is_refused_and_a_newer_one_is_reported() {
     let node = standalone().await;
     migrate(&node, &[counter(), add(3), add(5)]).await.expect("it migrates");
     let index = node.status().expect("a status").applied_index;

@@ -1,4 +1,4 @@
-//! What an operator sees of a cluster: status, events, figures.
+//! Status, events and metrics.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -27,7 +27,7 @@ async fn expect(events: &EventStream, kind: EventKind, node_id: &str) -> Event {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn status_says_how_the_members_are_and_why_a_node_does_not_serve() {
+async fn status_reports_member_health_and_why_a_node_is_not_serving() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     cluster.nodes[leader].execute("CREATE TABLE t(a)", ()).await.unwrap();
@@ -48,7 +48,7 @@ async fn status_says_how_the_members_are_and_why_a_node_does_not_serve() {
             assert!(m.clock_offset_us.is_none_or(|us| us.abs() < 5_000_000), "{m:?}");
         }
     }
-    // One that is away lacks more and more.
+    // The lag of a stopped member grows.
     let away = (leader + 1) % 3;
     cluster.nodes[away].close().await.unwrap();
     for _ in 0..5 {
@@ -79,7 +79,7 @@ async fn status_says_how_the_members_are_and_why_a_node_does_not_serve() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_tell_who_leads_who_belongs_and_who_is_away() {
+async fn events_report_leadership_membership_and_reachability() {
     let mut cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     let (next, watching) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -118,7 +118,7 @@ async fn events_tell_who_leads_who_belongs_and_who_is_away() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_of_the_database_is_seen_on_its_way() {
+async fn a_snapshot_transfer_is_observable() {
     fn small_log(config: Config) -> Config {
         config.max_log_bytes(1024 * 1024)
     }
@@ -145,7 +145,7 @@ async fn a_copy_of_the_database_is_seen_on_its_way() {
     first.close().await.unwrap();
 }
 
-/// The value of a figure in Prometheus's text.
+/// The value of a metric in Prometheus text.
 fn figure(text: &str, name: &str) -> f64 {
     let line = text.lines().find(|line| line.starts_with(&format!("{name}{{")));
     let line = line.unwrap_or_else(|| panic!("no {name} in {text}"));
@@ -186,7 +186,7 @@ impl HistogramFn for Value {
     }
 }
 
-/// By the names of the figures and the ids of the nodes.
+/// Keyed by metric name and node ID.
 type Values = HashMap<(String, String), Arc<Value>>;
 
 /// The recorder of an application.
@@ -259,7 +259,7 @@ async fn calls_are_counted_in_text_and_for_the_applications_recorder() {
     assert!(figure(&text, "quorumlite_log_sync_seconds_count") >= 3.0, "{text}");
     assert!(figure(&text, "quorumlite_log_sync_seconds_sum") > 0.0, "{text}");
     node.close().await.unwrap();
-    // Closing tells the last of it, and a counter goes on where the node is opened again.
+    // Closing exports the final values, and counters continue after reopening.
     assert_eq!(recorded.get("quorumlite_writes_total", "counted"), Some(2.0));
     assert_eq!(recorded.get("quorumlite_serving", "counted"), Some(0.0));
     assert!(recorded.get("quorumlite_term", "counted").unwrap().is_nan());
@@ -269,12 +269,12 @@ async fn calls_are_counted_in_text_and_for_the_applications_recorder() {
     node.execute("INSERT INTO t VALUES (2)", ()).await.unwrap();
     eventually("the next report, or the last", || async {
         tokio::time::sleep(Duration::from_millis(100)).await;
-        // Its figures come one by one.
+        // Metrics are exported one at a time.
         let told = ["quorumlite_writes_total", "quorumlite_serving"];
         (told.map(|name| recorded.get(name, "counted")) == [Some(3.0), Some(1.0)]).then_some(())
     })
     .await;
-    // It stops, and nobody closes it. Windows lets nobody remove its directory.
+    // The node stops without being closed. Windows cannot remove an open directory.
     if cfg!(unix) {
         std::fs::remove_dir_all(dir.path()).unwrap();
         eventually("that it does not serve any more", || async {

@@ -10,10 +10,10 @@ use crate::support::proxy::Proxy;
 use crate::support::{equal_content, free_address, integer, member, query};
 
 const TOTAL: Duration = Duration::from_secs(8);
-/// How often leadership moves, and how often the ways to one of the nodes are cut.
+/// How often leadership moves, and how often a node's connections are cut.
 const MOVE: Duration = Duration::from_millis(300);
 const CUT: Duration = Duration::from_millis(400);
-/// So many are enqueued before one of them is waited for.
+/// The number of writes enqueued before waiting for one.
 const AHEAD: i64 = 200;
 
 /// Returns how many there were.

@@ -38,7 +38,7 @@ async fn every_node_writes_and_reads_its_own_and_the_others_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn errors_of_a_forwarded_statement_arrive_whole() {
+async fn errors_of_a_forwarded_statement_arrive_unchanged() {
     let cluster = Cluster::start().await;
     let leader = cluster.leader().await;
     let follower = &cluster.nodes[(leader + 1) % 3];
@@ -172,7 +172,7 @@ async fn leadership_is_handed_over() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_majority_writes_fail_and_local_reads_go_on() {
+async fn without_a_majority_writes_fail_and_local_reads_succeed() {
     let cluster = Cluster::start().await;
     cluster.nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
     cluster.nodes[0].execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
@@ -239,7 +239,7 @@ async fn a_whole_cluster_starts_again_one_by_one() {
 
 /// Two of three nodes are left, and the leader closes right after a write of the other one: that sees it all the same.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_closes_leaves_nothing_behind_that_it_has_acknowledged() {
+async fn acknowledged_writes_stay_visible_after_the_leader_closes() {
     let mut cluster = Cluster::start().await;
     cluster.nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
     for written in 1..=5 {

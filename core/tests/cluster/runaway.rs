@@ -1,5 +1,4 @@
-//! A write that would hold up all nodes for hours, and that the budget of a command does not see: it is taken
-//! back on all of them.
+//! A runaway write, which evades the command budget and would block all nodes for hours, is voided on all of them.
 
 use std::time::{Duration, Instant};
 
@@ -43,7 +42,7 @@ async fn count(node: &Node) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_that_holds_up_all_nodes_is_taken_back_on_all_of_them() {
+async fn a_runaway_write_is_voided_on_all_nodes() {
     let mut cluster = Cluster::start_with(impatient).await;
     cluster.nodes[0].execute("CREATE TABLE t(a)", ()).await.unwrap();
     let write = |node: Node| async move {
@@ -89,7 +88,7 @@ async fn a_write_that_holds_up_all_nodes_is_taken_back_on_all_of_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_alone_takes_it_back_by_itself() {
+async fn a_standalone_node_voids_a_runaway_write() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(impatient(Config::new(dir.path()))).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
@@ -109,10 +108,9 @@ async fn a_node_alone_takes_it_back_by_itself() {
     node.close().await.unwrap();
 }
 
-/// Closing does not wait for hours, and what it has cut off neither keeps the node from opening again nor goes
-/// on for ever then.
+/// Closing interrupts the write. It then neither prevents reopening nor runs forever afterwards.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_closed_in_the_middle_opens_again() {
+async fn a_node_closed_during_a_runaway_write_reopens() {
     let dir = tempfile::tempdir().unwrap();
     let patient = Config::new(dir.path()).timeout(Duration::from_secs(3));
     let node = Node::open(patient.clone()).await.unwrap();
@@ -133,7 +131,7 @@ async fn a_node_that_is_closed_in_the_middle_opens_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_nobody_waits_for_any_more_is_not_written() {
+async fn abandoned_writes_are_not_proposed() {
     let dir = tempfile::tempdir().expect("a directory");
     let config = Config::new(dir.path()).runaway_after(Duration::from_secs(2));
     let node = Node::open(config).await.expect("it opens");

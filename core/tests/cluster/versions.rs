@@ -1,4 +1,4 @@
-//! Members of different builds: which of them replicate to each other, and how a cluster comes to newer rules.
+//! Mixed versions: which builds replicate to each other, and how a cluster upgrades.
 
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -64,7 +64,7 @@ fn cluster_feature_version(node: &Node) -> u32 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn status_says_what_the_build_is() {
+async fn status_reports_the_build() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = Node::open(Config::new(dir.path())).await.expect("it opens");
     let status = node.status().expect("a status");
@@ -190,7 +190,7 @@ async fn a_cluster_goes_to_a_newer_level_once_all_members_know_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_build_that_has_forgotten_the_level_of_the_data_does_not_open_it() {
+async fn a_build_refuses_data_at_a_level_it_no_longer_supports() {
     let dir = tempfile::tempdir().expect("a directory");
     let open = |levels| Node::open(Config::new(dir.path()).pretended_levels(levels));
     let node = Node::open(Config::new(dir.path())).await.expect("it opens");
@@ -236,7 +236,7 @@ async fn found(dir: &Path, levels: &[RangeInclusive<u32>]) -> Vec<Node> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_begins_at_the_newest_level_that_all_its_founders_know() {
+async fn a_cluster_bootstraps_at_the_newest_level_that_all_peers_support() {
     let dir = tempfile::tempdir().expect("a directory");
     let old = newest_level().await;
     for levels in [

@@ -1,9 +1,9 @@
-//! A committed command that ends every replica, again at each start: the nodes open without it, and a
-//! decision of the cluster takes it back.
+//! A committed command that crashes every replica on every start. The nodes reopen halted before
+//! it, and the cluster can void it.
 //!
-//! The nodes are processes: this test executable itself, told by an environment variable to open a
-//! node and to do what its standard input says. `quorumlite_fault`, which only debug builds have, and
-//! only where `QUORUMLITE_TEST_FAULTS` is set, is the command that cannot be applied.
+//! Each node is a child process of this executable that reads commands from standard input. The
+//! failing command calls `quorumlite_fault`, which exists only in debug builds with
+//! `QUORUMLITE_TEST_FAULTS` set.
 
 #![cfg(debug_assertions)]
 
@@ -24,7 +24,7 @@ const ABORT: &str = "INSERT INTO t VALUES (quorumlite_fault('abort'))";
 
 // ---- the child ---------------------------------------------------------------------------------
 
-/// Not a test of its own: see the module's documentation.
+/// The entry point of the child process, not a test.
 #[test]
 fn child_node() {
     let Ok(setup) = std::env::var(CHILD) else { return };
@@ -97,7 +97,7 @@ struct Setup<'a> {
     faults: &'a str,
 }
 
-/// What a process has said, or that it has ended.
+/// A line from the child, or its exit.
 #[derive(Debug, PartialEq)]
 enum Said {
     Open,
@@ -168,7 +168,7 @@ impl Process {
         self.try_ask(line).unwrap_or_else(|| panic!("{line} ended the process"))
     }
 
-    /// As [`Process::ask`], but without an answer within half of the node's timeout the test fails.
+    /// Like [`Process::ask`], but without an answer within half of the node's timeout the test fails.
     fn ask_quickly(&mut self, line: &str) -> String {
         let begun = Instant::now();
         let answer = self.ask(line);
@@ -275,8 +275,8 @@ fn index_of(halted: &str) -> u64 {
     halted.split(' ').next().and_then(|i| i.parse().ok()).expect("an index")
 }
 
-/// A node that fails on a write that it has proposed does not know what the others make of it. Who asked
-/// through another node is answered by the next leader, and nothing is applied twice.
+/// A leader that fails while applying its own proposal cannot know the outcome. A write sent
+/// through another node is answered by the next leader and applied only once.
 #[test]
 fn a_write_that_its_leader_cannot_apply_may_be_applied_by_the_others() {
     let write = "execute INSERT INTO t VALUES (quorumlite_fault('nomem'))";
@@ -289,7 +289,7 @@ fn a_write_that_its_leader_cannot_apply_may_be_applied_by_the_others() {
         } else {
             assert!(answer.parse::<u64>().is_ok(), "{answer}");
         }
-        // It knows of what it has not proposed.
+        // A write that it never proposed fails definitely.
         let later = cluster.node(0).ask("execute INSERT INTO t VALUES (1)");
         assert_eq!(later, "error SQLITE_NOMEM");
         for i in 1..3 {
@@ -299,7 +299,7 @@ fn a_write_that_its_leader_cannot_apply_may_be_applied_by_the_others() {
 }
 
 #[test]
-fn a_command_that_ends_every_replica_is_voided_by_the_cluster() {
+fn a_command_that_crashes_every_replica_is_voided_by_the_cluster() {
     let mut cluster = Cluster::start(["abort"; 3]);
     cluster.node(1).send(&format!("execute {ABORT}"));
     let deaths = cluster.restart_until_halted(&[0, 1, 2]);
@@ -337,7 +337,7 @@ fn a_command_that_ends_every_replica_is_voided_by_the_cluster() {
     assert_eq!(cluster.node(1).ask(&format!("void {index}")), "", "asked for again");
     cluster.equal_content();
 
-    // Nor does it come back: not after a restart, and not to one who joins and gets the whole log.
+    // It stays voided after a restart, and on a new member that replays the whole log.
     for i in 0..3 {
         cluster.processes[i].take().expect("a process").kill();
     }
@@ -404,7 +404,7 @@ fn a_node_alone_opens_halted_and_voids_or_retries() {
 }
 
 #[test]
-fn a_retry_that_ends_the_process_again_halts_again() {
+fn a_retry_that_crashes_again_halts_again() {
     let dir = tempfile::tempdir().expect("a directory");
     let setup = Setup { dir: dir.path(), id: "n1", listen: "", join: "", faults: "abort" };
     let mut node = Process::start(&setup);
@@ -447,7 +447,7 @@ fn an_error_that_stops_the_node_halts_it_at_the_second_time() {
 
 /// Four of them do not halt; the fifth would.
 #[test]
-fn a_node_that_is_killed_during_a_long_command_goes_on_with_it() {
+fn a_node_killed_during_a_long_command_reapplies_it() {
     let dir = tempfile::tempdir().expect("a directory");
     let setup = Setup { dir: dir.path(), id: "n1", listen: "", join: "", faults: "sleep" };
     let mut node = Process::start(&setup);
@@ -480,7 +480,7 @@ fn a_command_that_one_member_has_applied_is_not_voided_and_it_leads() {
         cluster.node(i).ask("execute INSERT INTO t VALUES (8)");
     }
     assert_eq!(cluster.node(2).ask("linearizable SELECT count(*) FROM t"), "5");
-    // Where the reason is mended, the others follow.
+    // Once the cause is fixed, the others catch up.
     for i in 0..2 {
         cluster.processes[i].take().expect("a process").close();
         cluster.faults[i] = "";
@@ -492,13 +492,13 @@ fn a_command_that_one_member_has_applied_is_not_voided_and_it_leads() {
 }
 
 #[test]
-fn a_member_that_has_applied_what_is_voided_stops() {
+fn a_member_that_applied_a_voided_command_stops() {
     let mut cluster = Cluster::start(["abort", "abort", ""]);
     cluster.node(2).send(&format!("execute {ABORT}"));
     cluster.restart_until_halted(&[0, 1]);
     assert!(matches!(cluster.node(2).next(), Said::Answer(_)));
     let index = index_of(&cluster.node(0).ask("halted"));
-    // Nobody can ask it any more.
+    // The member becomes unreachable.
     cluster.processes[2].take().expect("a process").kill();
     assert_eq!(cluster.node(0).ask(&format!("void {index}")), "");
     cluster.node(1).ask("execute INSERT INTO t VALUES (8)");
@@ -521,9 +521,9 @@ fn a_member_that_has_applied_what_is_voided_stops() {
     cluster.equal_content();
 }
 
-/// The offline way: a majority is gone for good, and the one that is left has halted.
+/// Offline recovery: the majority is permanently lost and the survivor has halted.
 #[test]
-fn the_one_that_is_left_of_a_lost_cluster_voids_alone() {
+fn the_survivor_of_a_lost_cluster_voids_alone() {
     let mut cluster = Cluster::start(["abort"; 3]);
     cluster.node(0).send(&format!("execute {ABORT}"));
     cluster.restart_until_halted(&[0, 1, 2]);

@@ -1,5 +1,5 @@
-//! Three nodes whose power fails together, at each sync point of a life with joins, a snapshot that
-//! is sent and installed, a purged log, a restart, and a member that is removed.
+//! Cuts the power of three nodes together at each sync point of a workload with joins, a snapshot
+//! transfer, a log purge, a restart and a member removal.
 //!
 //! At each point every directory is made a cluster of its own (`recover_lost_quorum`) and opened: an
 //! acknowledged row must be on as many of them as a majority needs. At some of the points (all with
@@ -71,7 +71,7 @@ async fn script(root: &Path, watch: &Watch, addresses: &[String]) -> Vec<Vec<Val
     story
 }
 
-/// The directories in which a node had begun to live.
+/// The directories that contain an initialized node.
 fn begun(root: &Path) -> Vec<usize> {
     (0..NAMES.len()).filter(|i| root.join(NAMES[*i]).join("node").exists()).collect()
 }

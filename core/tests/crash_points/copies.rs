@@ -1,5 +1,5 @@
-//! A process that is killed, or whose power fails, while a backup is made, sent, loaded or restored: what is left is the
-//! old state or the new one, and no name that counts has half a file.
+//! Kills and power cuts during a backup, upload, load or restore leave the old state or the new
+//! one, and never a partial file under its final name.
 
 use std::path::Path;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::power_cut::after;
 use crate::support::eventually;
 use crate::{seed, temporary};
 
-/// What an accident has left.
+/// The directory after a simulated crash.
 struct Left {
     dir: tempfile::TempDir,
     reached: Reached,
@@ -21,7 +21,7 @@ struct Left {
     state: String,
 }
 
-/// What accidents leave of what `watch` has recorded in `dir`: before each change of a name and each sync, and at the end.
+/// The crash states of the recording: before each directory change, before each sync, and at the end.
 fn accidents(watch: Watch, dir: &Path) -> impl Iterator<Item = Left> + use<> {
     let (begin, ops) = watch.recorded();
     drop(watch);
@@ -40,7 +40,7 @@ fn accidents(watch: Watch, dir: &Path) -> impl Iterator<Item = Left> + use<> {
     })
 }
 
-/// A node in memory with so many rows.
+/// An in-memory node with `rows` rows.
 async fn filled(rows: i64, config: impl FnOnce(Config) -> Config) -> Node {
     let unwatched = temporary();
     let watch = Watch::new(unwatched.path());
@@ -74,7 +74,7 @@ async fn sent(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_name_of_a_backup_has_the_one_before_or_the_new_one() {
+async fn a_backup_file_is_replaced_atomically() {
     let (dir, node) = (temporary(), filled(5, |config| config).await);
     let file = dir.path().join("copy.db");
     let options = BackupOptions { overwrite: true, vacuum: true, ..BackupOptions::default() };
@@ -90,7 +90,7 @@ async fn the_name_of_a_backup_has_the_one_before_or_the_new_one() {
         let file = dir.path().join("copy.db");
         let found = std::fs::read(&file).unwrap_or_else(|e| panic!("{state}: {e}"));
         assert!(found == new || (found == old && reached.acknowledged == 0), "{state}");
-        // What lies around does not keep the next one from being made, and goes with it.
+        // Leftover files do not block the next backup, which removes them.
         node.backup(&file, options.clone()).await.unwrap_or_else(|e| panic!("{state}: {e}"));
         assert_eq!(std::fs::read_dir(dir.path()).expect("a folder").count(), 1, "{state}");
     }
@@ -98,7 +98,7 @@ async fn the_name_of_a_backup_has_the_one_before_or_the_new_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_load_is_there_whole_or_not_at_all() {
+async fn a_load_is_atomic() {
     let (dir, beside) = (temporary(), temporary());
     let (file, other) = (beside.path().join("other.db"), filled(7, |config| config).await);
     other.backup(&file, BackupOptions::default()).await.expect("a backup");
@@ -126,7 +126,7 @@ async fn a_load_is_there_whole_or_not_at_all() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_store_restores_all_that_it_was_said_to_have() {
+async fn a_store_restores_everything_reported_as_uploaded() {
     let store = temporary();
     let watch = Watch::new(store.path());
     let node = filled(3, |config| config.backups(sending_to(store.path()))).await;
@@ -151,7 +151,7 @@ async fn a_store_restores_all_that_it_was_said_to_have() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restore_that_was_cut_off_is_never_taken_for_a_whole_one() {
+async fn an_interrupted_restore_is_never_treated_as_complete() {
     let (store, dir) = (temporary(), temporary());
     let node = filled(5, |config| config.backups(sending_to(store.path()))).await;
     sent(&node).await;

@@ -1,6 +1,6 @@
-//! A transaction that is cut short at the beginning of SQLite's write-ahead log: all before it is in
-//! the database file, so recovery finds nothing that counts, and what is written next goes over the
-//! remains. It must be in the log whole, where every other connection reads it, after each write.
+//! A torn transaction at the start of SQLite's WAL. All earlier data is checkpointed, so recovery
+//! finds no valid frames and new writes overwrite the remains. Every new write must be complete in
+//! the WAL, as seen by other connections.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -116,7 +116,7 @@ async fn go_over(dir: tempfile::TempDir, state: String, reached: Reached, tally:
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_follows_a_transaction_that_was_cut_is_whole() {
+async fn writes_after_a_torn_transaction_are_intact() {
     let dir = temporary();
     let watch = Watch::new(dir.path());
     script(dir.path(), &watch).await;

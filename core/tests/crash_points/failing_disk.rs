@@ -1,5 +1,5 @@
-//! A disk that fails while a node runs: a sync that fails, calls that fail, no space. The node says
-//! so and stops; what it had acknowledged is there when it is opened on a healthy disk.
+//! Sync failures, I/O errors and a full disk on a running node. The node reports the error and
+//! stops, and has all acknowledged writes when reopened on a healthy disk.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -54,13 +54,12 @@ const OPENING: &str = "opening";
 const RUNNING: &str = "running";
 const CLOSING: &str = "closing";
 
-/// Whether the application need not be told that `fault` struck `path` while the node was `doing`
-/// something. Everything else must be told; that nothing is lost is checked in any case.
+/// Whether `fault` on `path` in phase `doing` may go unreported. Durability is checked either way.
 pub fn may_be_silent(fault: Fault, doing: &str, path: &Path) -> bool {
     // The last writes to the log say how far it is committed and that it was closed: recovery does
     // without. What was acknowledged was synced before, and what was not gets an error of its own.
     let end_of_log = doing == CLOSING && path.starts_with("log");
-    // So is the last one to the mark of what is being applied: an old mark names what is applied already.
+    // The same holds for the last write to the apply marker: a stale marker names an applied entry.
     let last_mark = doing == CLOSING && path == Path::new("applying");
     // SQLite syncs the folder of its files before it first syncs one of them, and takes no notice of
     // the result. The names are durable by then: we sync them when they appear.
@@ -161,7 +160,7 @@ async fn counts() -> (usize, usize) {
     watch.counts()
 }
 
-/// Numbers up to `end`: all of them, or so many, evenly spread, as there is time for.
+/// Evenly spaced call numbers up to `end`, as many as the time budget allows.
 fn chosen(seed: u64, end: usize) -> Vec<usize> {
     let at_most = 24 + 200 * number("QUORUMLITE_FAULT_ROUNDS").unwrap_or(0) as usize;
     let every = end.div_ceil(at_most);

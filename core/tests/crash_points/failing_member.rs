@@ -1,5 +1,5 @@
-//! A member of a cluster whose disk fails: the others go on, the member says why it stopped, and
-//! after a power cut and on a healthy disk it has what the others have.
+//! One member's disk fails. The others continue, and the member reports why it stopped. After a
+//! power cut and a restart on a healthy disk, it catches up.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -134,7 +134,7 @@ fn empty(dir: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_others_go_on_without_a_member_whose_disk_fails() {
+async fn the_cluster_continues_without_a_member_whose_disk_fails() {
     let seed = seed();
     let rounds = 1 + number("QUORUMLITE_FAULT_ROUNDS").unwrap_or(0);
     let (told, silent) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));

@@ -1,5 +1,4 @@
-//! The data of the workloads: rows numbered from 1 in the order in which they are written, one
-//! after the other; and what must be true of them after any accident.
+//! The workloads' data: sequentially numbered rows, and their invariants after any crash.
 
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use crate::support::{eventually, query};
 /// Bytes of one of the rows that make SQLite's write-ahead log grow.
 pub const LARGE: i64 = 900_000;
 
-/// Writes rows, and marks in the recording what is handed over and what is acknowledged.
+/// Writes rows and marks their submission and acknowledgement in the recording.
 pub struct Ledger<'a> {
     watch: &'a Watch,
     pub last: i64,
@@ -21,7 +20,7 @@ pub struct Ledger<'a> {
 const INSERT: &str = "INSERT INTO ledger(seq, ballast) VALUES (?, ?)";
 
 impl<'a> Ledger<'a> {
-    /// Goes on after row `last`.
+    /// Continues after row `last`.
     pub fn after(watch: &'a Watch, last: i64) -> Self {
         Ledger { watch, last }
     }
@@ -91,7 +90,7 @@ impl<'a> Ledger<'a> {
     }
 }
 
-/// What a script had reached at some moment.
+/// A workload's progress at one point in the recording.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Reached {
     /// The last row that was handed over.
@@ -147,7 +146,7 @@ pub async fn rows(node: &Node, consistency: Consistency) -> Result<Vec<Vec<Value
     }
 }
 
-/// Checks what a node that was opened after an accident has. Returns how many rows that is.
+/// Verifies a node reopened after a crash. Returns its row count.
 pub async fn verify(
     node: &Node,
     consistency: Consistency,

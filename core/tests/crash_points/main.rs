@@ -1,12 +1,10 @@
-//! Power cuts, failing disks and full disks, at every point at which they could matter.
+//! Crash-point testing: power cuts, I/O errors and full disks at every point where they could matter.
 //!
-//! A scripted workload runs on real nodes while everything that they do to the disk is recorded
-//! (`core/sim/disk`). For each sync point of the recording, the directories are laid down as a power cut
-//! just before and just after it could leave them: without anything that was not
-//! synced, with a torn last write, with any part of it in any order. On each of them a node is
-//! opened. It must open, or refuse with `Corruption`; nothing acknowledged may be missing, nothing
-//! may be there twice or in part, and every row, its random number and its time included, must be
-//! the one that the workload's own run had.
+//! A workload runs on real nodes while `core/sim/disk` records their disk operations. Before and
+//! after each sync, the test reconstructs what a power cut could leave: no unsynced data, a torn
+//! last write, or a random subset. A node must then open or report `Corruption`. No acknowledged
+//! row may be missing, none may be duplicated or partial, and each must match the original run,
+//! including its random value and timestamp.
 //!
 //! `QUORUMLITE_FAULT_SEED` repeats a run; `QUORUMLITE_FAULT_ROUNDS` asks for more random losses.
 

@@ -1,4 +1,4 @@
-//! A node on its own whose power fails at each sync point of its life.
+//! Cuts the power of a standalone node at each sync point.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,7 +16,7 @@ use crate::{number, seed, temporary};
 
 /// States that are opened at the same time.
 const TOGETHER: usize = 4;
-/// Between two writes, too, the power fails, once in so many of them.
+/// The power is also cut between writes, at one in this many.
 const WRITES: u64 = 12;
 
 /// Everything that a node on its own does to its disk.
@@ -47,7 +47,7 @@ async fn script(dir: &Path, watch: &Watch) -> Vec<Vec<Value>> {
     story
 }
 
-/// What became of the states.
+/// The results for all crash states.
 #[derive(Default)]
 pub struct Tally {
     pub opened: AtomicUsize,
@@ -74,8 +74,8 @@ impl Tally {
     }
 }
 
-/// Opens a directory after an accident, checks it, goes on writing. Where `again` is given, the
-/// power also fails at some moment of all this, and then once more all must be well.
+/// Reopens a crashed directory, verifies it and writes to it. With `again`, also cuts the power
+/// during that recovery and verifies once more.
 async fn survive(
     dir: tempfile::TempDir,
     state: String,
@@ -102,13 +102,13 @@ async fn survive(
     let second = temporary();
     disk.after_power_cut(Loss::Random, &mut random, second.path());
     let reached = Reached::of(done);
-    // What was there once may not go either, but nobody had been told.
+    // Recovered rows should not be lost either, but they were never acknowledged.
     let state = format!("{state}, and again at operation {at} of the recovery ({count} rows)");
     let watch = Watch::new(second.path());
     reopen(second.path(), &state, reached, None, &watch, &tally).await;
 }
 
-/// Opens a directory after an accident, checks it and writes one row more.
+/// Reopens a crashed directory, verifies it and writes one more row.
 async fn reopen(
     dir: &Path,
     state: &str,
@@ -211,8 +211,7 @@ async fn nothing_acknowledged_is_lost_wherever_the_power_fails() {
     tally.conclude();
 }
 
-/// What is tried at each point, just before the sync: what it makes durable is what the next point
-/// keeps in any case.
+/// The losses to simulate just before each sync. The next point covers the state after it.
 fn losses(rounds: u64) -> Vec<Loss> {
     // A killed process leaves what was handed to the system: `storage/crash_recovery.rs` kills real ones.
     let fixed = [Loss::All, Loss::LastWriteTorn];

@@ -1,6 +1,5 @@
-//! Shapes of statements that once made replicas differ, or stopped all of them. Each kind stands
-//! for faults that were found by reading or by other fuzzers; QUORUMLITE_FUZZ_ONLY names one, so
-//! that a run shows whether it finds that kind.
+//! Kinds of statements that once made replicas diverge or stop. `QUORUMLITE_FUZZ_ONLY` selects one
+//! kind, to check that the fuzzer finds its bugs.
 
 use quorumlite::{Statement, Value};
 
@@ -17,7 +16,7 @@ const PLAN_TEXTS: usize = 5;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// What the planner makes of the time: see [`Generator::begin_quiet`].
+    /// Time-dependent query plans: see [`Generator::begin_quiet`].
     Plans,
     /// Many columns of equal names, whose suffixes SQLite draws at random.
     Names,
@@ -35,7 +34,7 @@ pub enum Kind {
     Patterns,
     /// Large values and large aggregates.
     Large,
-    /// What never ends.
+    /// Statements that never finish.
     Endless,
     /// Modules that are refused.
     Refused,

@@ -1,7 +1,6 @@
 //! The node in another process, which lives in another time zone and is killed now and then.
 //!
-//! It is this test executable itself, started with an environment variable that turns
-//! [`child_node`] into a node which obeys lines on its standard input.
+//! It is this executable running [`child_node`], which reads commands from standard input.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -14,7 +13,7 @@ use crate::support::{self, PATIENCE};
 
 const CHILD: &str = "QUORUMLITE_DETERMINISM_CHILD";
 
-/// Not a test of its own: see the module's documentation.
+/// The entry point of the child process, not a test.
 #[test]
 fn child_node() {
     let Ok(setup) = std::env::var(CHILD) else { return };

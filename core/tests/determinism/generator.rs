@@ -1,4 +1,4 @@
-//! [`Generator`]: schemas and statements full of time, chance and conflicts, from a seed.
+//! [`Generator`]: seeded schemas and statements that use time, randomness and conflicts.
 
 use quorumlite::{Statement, Value};
 

@@ -2,9 +2,9 @@
 //! different time zones, are killed, join by snapshot and apply in batches of different sizes; all
 //! of them hold the same content throughout.
 //!
-//! QUORUMLITE_FUZZ_SECONDS says for how long (default 60), QUORUMLITE_FUZZ_STATEMENTS ends it after
-//! so many statements, and QUORUMLITE_FUZZ_SEED repeats the statements of an earlier run, which
-//! printed its seed. QUORUMLITE_FUZZ_ONLY leaves only one kind of the commands of `adverse.rs`.
+//! `QUORUMLITE_FUZZ_SECONDS` sets the duration (default 60) and `QUORUMLITE_FUZZ_STATEMENTS` limits
+//! the statements. `QUORUMLITE_FUZZ_SEED` replays a printed seed. `QUORUMLITE_FUZZ_ONLY` selects
+//! one kind from `adverse.rs`.
 
 mod adverse;
 mod child;

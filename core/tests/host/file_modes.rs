@@ -1,4 +1,4 @@
-//! What a node writes is for its user alone, whatever the process makes of other files.
+//! A node's files have owner-only permissions, regardless of the umask.
 
 #![cfg(unix)]
 
@@ -38,7 +38,7 @@ const FILES: &[&str] =
     &["quorumlite.lock", "node", ".log", "quorumlite.replica", "-wal", "applying", "incoming"];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_data_directory_is_for_its_user_alone() {
+async fn a_data_directory_is_owner_only() {
     // The mask under which most programs run; all tests of this file set the same one.
     // SAFETY: it has no precondition.
     unsafe { libc::umask(0o022) };
@@ -51,7 +51,7 @@ async fn a_data_directory_is_for_its_user_alone() {
     assert_eq!(mode(&above.path().join("made")), 0o755, "a directory above is the user's affair");
     node.close().await.unwrap();
 
-    // What others may read already is what somebody wanted.
+    // Existing permissions are assumed to be deliberate.
     fs::set_permissions(&dir, fs::Permissions::from_mode(0o750)).unwrap();
     let replica = dir.join("state/quorumlite.replica");
     fs::set_permissions(&replica, fs::Permissions::from_mode(0o640)).unwrap();
@@ -62,7 +62,7 @@ async fn a_data_directory_is_for_its_user_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_that_came_over_the_network_is_for_its_user_alone() {
+async fn a_received_snapshot_is_owner_only() {
     // SAFETY: it has no precondition.
     unsafe { libc::umask(0o022) };
     let dir = tempfile::tempdir().unwrap();

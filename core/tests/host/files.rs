@@ -1,4 +1,4 @@
-//! Files: descriptors that the application has closed, paths that lead elsewhere, and what is removed.
+//! The application closes descriptors, redirects paths and removes files under an open node.
 
 #![cfg(target_os = "linux")]
 
@@ -34,8 +34,8 @@ async fn count(node: &Node) -> i64 {
 }
 
 #[test]
-fn what_the_process_prints_reaches_no_file_of_ours() {
-    alone("files::what_the_process_prints_reaches_no_file_of_ours", || {
+fn standard_streams_never_write_to_our_files() {
+    alone("files::standard_streams_never_write_to_our_files", || {
         let dir = tempfile::tempdir().unwrap();
         // SAFETY: the process is this test's.
         let kept = unsafe { [0, 1, 2].map(|number| libc::fcntl(number, libc::F_DUPFD, 100)) };
@@ -94,8 +94,8 @@ fn a_path_that_changes(path: &Path, ours: &Path, others: &Path, change: impl FnO
 }
 
 #[test]
-fn another_working_directory_leads_to_no_other_node() {
-    alone("files::another_working_directory_leads_to_no_other_node", || {
+fn changing_the_working_directory_does_not_redirect_a_node() {
+    alone("files::changing_the_working_directory_does_not_redirect_a_node", || {
         let dir = tempfile::tempdir().unwrap();
         let [one, two] = ["one", "two"].map(|name| dir.path().join(name));
         fs::create_dir_all(&one).unwrap();
@@ -108,7 +108,7 @@ fn another_working_directory_leads_to_no_other_node() {
 }
 
 #[test]
-fn a_link_that_is_switched_leads_to_no_other_node() {
+fn retargeting_a_symlink_does_not_redirect_a_node() {
     let dir = tempfile::tempdir().unwrap();
     let [one, two, link] = ["one", "two", "current"].map(|name| dir.path().join(name));
     fs::create_dir_all(&one).unwrap();
@@ -176,8 +176,7 @@ fn segments(data: &Path) -> Vec<PathBuf> {
     segments
 }
 
-/// The newest one, while rows fill it: what was acknowledged just before somebody noticed is in a file without
-/// a name.
+/// Removes the active segment: writes acknowledged before the node notices are in an unlinked file.
 #[test]
 fn a_log_segment_that_is_removed_or_replaced_stops_the_node_and_nothing_is_missing() {
     for replaced in [false, true] {
@@ -205,9 +204,9 @@ fn a_log_segment_that_is_removed_or_replaced_stops_the_node_and_nothing_is_missi
     }
 }
 
-/// By who removes old files called *.log, say: nobody shall find that out when the node is opened the next time.
+/// For example by a job that deletes old *.log files. The next open must still succeed.
 #[test]
-fn an_open_node_does_without_old_log_segments_that_are_removed() {
+fn an_open_node_survives_the_removal_of_old_log_segments() {
     let dir = tempfile::tempdir().unwrap();
     let runtime = runtime();
     let node = runtime.block_on(Node::open(small_log(dir.path()))).unwrap();
@@ -266,8 +265,8 @@ fn a_node_whose_directory_was_removed_is_not_opened_again() {
 }
 
 #[test]
-fn a_lock_file_that_is_removed_lets_nobody_in() {
-    alone("files::a_lock_file_that_is_removed_lets_nobody_in", || {
+fn removing_the_lock_file_does_not_release_the_lock() {
+    alone("files::removing_the_lock_file_does_not_release_the_lock", || {
         let dir = tempfile::tempdir().unwrap();
         let runtime = runtime();
         let node = runtime.block_on(Node::open(Config::new(dir.path()))).unwrap();
@@ -301,8 +300,8 @@ fn descriptors(data: &Path) -> Vec<(i32, PathBuf)> {
 
 /// As after a descriptor of the application's that was closed twice.
 #[test]
-fn a_descriptor_that_leads_to_another_file_now_loses_nothing() {
-    alone("files::a_descriptor_that_leads_to_another_file_now_loses_nothing", || {
+fn a_redirected_descriptor_loses_no_data() {
+    alone("files::a_redirected_descriptor_loses_no_data", || {
         let runtime = runtime();
         let (mut place, mut stopped, mut last) = (0, 0, false);
         while !last {
@@ -323,7 +322,7 @@ fn a_descriptor_that_leads_to_another_file_now_loses_nothing() {
                 result.err()
             });
             runtime.block_on(node.close()).unwrap();
-            // A connection that only reads may be given up instead.
+            // A read-only connection may be discarded instead.
             if let Some(error) = error {
                 says_replaced(&error);
                 stopped += 1;

@@ -28,10 +28,10 @@ impl Child {
         unsafe { libc::_exit(if matches!(done, Ok(true)) { 0 } else { 1 }) }
     }
 
-    /// Whether it ends well; none where it goes on.
+    /// Whether the child exited successfully, or `None` if it is still running.
     fn ended(&self) -> Option<bool> {
         let mut status = 0;
-        // SAFETY: a valid place.
+        // SAFETY: the pointer is valid.
         let found = unsafe { libc::waitpid(self.0, &mut status, libc::WNOHANG) };
         (found == self.0).then(|| libc::WIFEXITED(status) && libc::WEXITSTATUS(status) == 0)
     }
@@ -83,8 +83,7 @@ fn a_child_keeps_neither_the_port_nor_the_connections() {
         let nodes = [0, 1].map(|i| runtime.block_on(Node::open(config(i))).unwrap());
         runtime.block_on(nodes[1].execute("CREATE TABLE t(a)", ())).unwrap();
         let child = Child::run(sleep_for_ever);
-        // Nothing of the nodes but what SQLite has open without a lock.
-        // The parent goes on before the child has let go.
+        // Only SQLite's unlocked files may stay open. Poll, since `fork` returns before the child closes the rest.
         eventually_sync("the child lets go", || {
             let kept = fs::read_dir(format!("/proc/{}/fd", child.0)).unwrap();
             let kept = kept.flatten().filter_map(|fd| fs::read_link(fd.path()).ok());
@@ -115,7 +114,7 @@ fn the_child_of_a_killed_process_does_not_keep_the_directory() {
         let parent = Child::run(|| {
             let runtime = quorumlite::host::runtime().expect("a runtime");
             let _node = runtime.block_on(Node::open(config.clone())).expect("a node");
-            // It writes the note itself: its parent goes on before it has let go.
+            // The child writes the note, since `fork` returns in the parent before the child closes its descriptors.
             let _child = Child::run(|| {
                 fs::write(dir.path().join("new"), std::process::id().to_string()).expect("a note");
                 fs::rename(dir.path().join("new"), &note).expect("a note");
@@ -133,7 +132,7 @@ fn the_child_of_a_killed_process_does_not_keep_the_directory() {
     });
 }
 
-/// What opening a node locks is not locked for ever in a child, whenever it is forked.
+/// A fork at any point during an open leaves no lock held in the child.
 #[test]
 fn a_child_that_is_forked_during_open_can_open() {
     alone("fork::a_child_that_is_forked_during_open_can_open", || {
@@ -196,10 +195,10 @@ fn a_child_has_nodes_in_memory_of_its_own() {
 
 /// A fork waits for SQLite's mutexes only for a while.
 #[test]
-fn a_child_that_is_forked_in_the_middle_of_something_opens_nothing() {
+fn a_child_forked_while_a_mutex_is_held_cannot_open_nodes() {
     use rusqlite::ffi;
 
-    alone("fork::a_child_that_is_forked_in_the_middle_of_something_opens_nothing", || {
+    alone("fork::a_child_forked_while_a_mutex_is_held_cannot_open_nodes", || {
         use_a_node(Config::new(":memory:")).unwrap();
         let dir = tempfile::tempdir().unwrap();
         let both = std::sync::Barrier::new(2);

@@ -1,4 +1,4 @@
-//! What nodes cost that have nothing to do.
+//! CPU and memory use of idle nodes.
 
 #![cfg(target_os = "linux")]
 
@@ -23,7 +23,7 @@ fn waits() -> HashMap<String, u64> {
     waits
 }
 
-/// What this process has used of processors, in hundredths of a second.
+/// The CPU time of this process, in hundredths of a second.
 fn used() -> u64 {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
     // The name before them, in parentheses, may have blanks.
@@ -37,7 +37,7 @@ async fn wake_ups() -> f64 {
     let (before, used_before, begun) = (waits(), used(), Instant::now());
     tokio::time::sleep(Duration::from_secs(5)).await;
     let seconds = begun.elapsed().as_secs_f64();
-    // Who never waits does not wake up either.
+    // A spinning thread has no wake-ups, so check CPU time too.
     let used = used() - used_before;
     assert!(used < 50, "{used} hundredths of a second in {seconds:.1} seconds");
     let mut total = 0.0;
@@ -67,7 +67,7 @@ async fn idle_nodes_seldom_wake_up() {
     cluster.close().await;
 }
 
-/// What the process has of the machine's memory, in KiB.
+/// The resident memory of this process, in KiB.
 fn resident() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();

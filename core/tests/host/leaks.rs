@@ -119,8 +119,7 @@ async fn memory_and_descriptors_do_not_leak() {
     node.close().await.expect("it closes");
 }
 
-/// Whoever had begun them is killed in the middle of a statement, or between two. Nothing of them may stay in memory, hold
-/// up a checkpoint, or a write.
+/// Their callers are aborted during or between statements. They must not leak memory or block checkpoints or writes.
 #[tokio::test(flavor = "multi_thread")]
 async fn abandoned_transactions_leave_nothing_behind() {
     const AT_ONCE: usize = 20;
@@ -147,7 +146,7 @@ async fn abandoned_transactions_leave_nothing_behind() {
                 let options = TransactionOptions { mode, ..TransactionOptions::default() };
                 let transaction = node.begin(options).expect("the node is open");
                 for statement in 0..10 {
-                    // One that lies idle may have to give its state back to others.
+                    // An idle transaction may lose its snapshot to others.
                     _ = transaction.query("SELECT count(*), sum(length(a)) FROM t", ()).await;
                     _ = transaction.execute("INSERT INTO t VALUES (zeroblob(10000))", ()).await;
                     if statement == 0 {

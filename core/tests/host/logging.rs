@@ -1,4 +1,4 @@
-//! What the language bindings get of what is logged. A process has one subscriber, so this is one test.
+//! Log forwarding to the language bindings. This is one test because a process has one subscriber.
 
 use std::sync::mpsc::channel;
 
@@ -9,8 +9,8 @@ use crate::support::alone::ran_alone;
 use crate::support::{PATIENCE, free_address, member};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_name_their_node_and_nobody_who_logs_waits() {
-    if ran_alone("logging::records_name_their_node_and_nobody_who_logs_waits") {
+async fn records_name_their_node_and_logging_never_blocks() {
+    if ran_alone("logging::records_name_their_node_and_logging_never_blocks") {
         return;
     }
     let e = start_logging("loud", drop).unwrap_err();
@@ -31,7 +31,7 @@ async fn records_name_their_node_and_nobody_who_logs_waits() {
     assert!(refused.target.starts_with("quorumlite_transport"), "{refused:?}");
     one.close().await.unwrap();
 
-    // A language that does not come for them.
+    // A sink that blocks.
     let (go_on, waits) = channel::<()>();
     let (records, taken) = channel::<Vec<LogRecord>>();
     let sink = move |batch| {

@@ -1,6 +1,5 @@
-//! A node in somebody else's process: one that closes descriptors, changes its working directory, removes or
-//! moves files, blocks signals, forks, and may have no more threads or files; and what a node costs it. Each test
-//! has a process of its own.
+//! A node's resource use, and its behavior when the host process closes descriptors, changes directory, moves
+//! files, blocks signals, forks or reaches resource limits. Each test runs in its own process.
 
 #![cfg(unix)]
 

@@ -1,5 +1,4 @@
-//! A process that has too many files open: whatever cannot be opened, the cause is named, and nothing
-//! is left behind.
+//! When descriptors run out, the error names that cause and nothing leaks.
 
 #![cfg(target_os = "linux")]
 
@@ -10,7 +9,7 @@ use crate::support::{self, free_address, member};
 
 fn set_limit(files: u64) {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: both get a valid place.
+    // SAFETY: both get a valid pointer.
     unsafe {
         assert_eq!(libc::getrlimit(libc::RLIMIT_NOFILE, &mut limit), 0);
         limit.rlim_cur = files.min(limit.rlim_max);
@@ -42,8 +41,8 @@ async fn use_it(config: Config) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn too_many_open_files_are_named_wherever_one_is_lacking() {
-    if ran_alone("open_files::too_many_open_files_are_named_wherever_one_is_lacking") {
+async fn descriptor_exhaustion_is_always_reported_as_such() {
+    if ran_alone("open_files::descriptor_exhaustion_is_always_reported_as_such") {
         return;
     }
     set_limit(1000);
@@ -83,8 +82,8 @@ async fn too_many_open_files_are_named_wherever_one_is_lacking() {
 
 /// More reads at once than there are descriptors for: they wait for each other, and leave some over.
 #[tokio::test(flavor = "multi_thread")]
-async fn reads_share_the_descriptors_that_there_are() {
-    if ran_alone("open_files::reads_share_the_descriptors_that_there_are") {
+async fn reads_share_the_available_descriptors() {
+    if ran_alone("open_files::reads_share_the_available_descriptors") {
         return;
     }
     set_limit(1000);

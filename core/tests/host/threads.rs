@@ -1,4 +1,4 @@
-//! Threads: which signals reach them, and what happens where there are none to be had.
+//! Signal masks of our threads, and behavior at the thread limit.
 
 #![cfg(target_os = "linux")]
 
@@ -73,10 +73,10 @@ fn become_counted() -> bool {
     false
 }
 
-/// Lets this user have so many threads.
+/// Sets this user's thread limit.
 fn allow(threads: usize) {
     let limit = libc::rlimit { rlim_cur: threads as u64, rlim_max: 10_000 };
-    // SAFETY: reads a valid place.
+    // SAFETY: the pointer is valid.
     assert_eq!(unsafe { libc::setrlimit(libc::RLIMIT_NPROC, &limit) }, 0);
 }
 

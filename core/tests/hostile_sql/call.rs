@@ -1,4 +1,4 @@
-//! [`Call`]: what is asked of a node, as a line of JSON between the processes and in reports.
+//! [`Call`]: a request to a node, encoded as a JSON line for the child process and for reports.
 
 use quorumlite::{Params, Statement, Value};
 use serde_json::{Value as Json, json};
@@ -101,7 +101,7 @@ fn value_from_json(json: &Json) -> Value {
 }
 
 #[test]
-fn a_call_survives_its_line() {
+fn a_call_round_trips_through_json() {
     let params = [Value::Null, Value::Integer(-1), Value::Real(0.5), Value::from("a\n\"")];
     let mut call = Call::new(Kind::Batch, "SELECT '\0', ?");
     call.statements.push(Statement::new("x", params.to_vec()));

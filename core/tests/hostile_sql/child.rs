@@ -1,8 +1,7 @@
 //! The process that runs the statements: it may crash, and then the parent knows which one did it.
 //!
-//! It is this test executable itself, started with an environment variable that turns
-//! [`child_nodes`] into a cluster of two nodes, which obeys lines on its standard input. The second
-//! node applies each entry in a transaction of its own, and is opened anew now and then.
+//! It is this executable running [`child_nodes`], a two-node cluster that reads commands from standard input.
+//! The second node applies each entry in its own transaction and is reopened periodically.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -25,7 +24,7 @@ pub const READ_SLACK: Duration = Duration::from_secs(8);
 /// How long the parent waits for an answer before it calls the child hung.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Not a test of its own: see the module's documentation.
+/// The entry point of the child process, not a test.
 #[test]
 fn child_nodes() {
     let Ok(dir) = std::env::var(CHILD) else { return };

@@ -12,7 +12,7 @@ use crate::{mutate, nest, split};
 pub struct Generator {
     random: Random,
     seeds: Seeds,
-    /// Where the statements of now come from: a list of the seeds and a place in it.
+    /// The current seed list and the position in it.
     place: (usize, usize),
     waiting: VecDeque<Call>,
 }

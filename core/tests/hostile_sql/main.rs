@@ -1,9 +1,7 @@
-//! Generated and mutated SQL through a node: nothing crashes it, hangs it, stops it, or makes a
-//! second node differ that applies the same log.
+//! Fuzzes a node with generated and mutated SQL. It must not crash, hang, stop, or diverge from a second replica.
 //!
-//! The nodes live in another process. When that ends, hangs or complains, the calls that led there
-//! are run again in fresh directories, fewer and fewer of them, until only those are left that it
-//! takes.
+//! The nodes run in a child process. After a failure, the calls are replayed in fresh directories
+//! and reduced to a minimal sequence.
 //!
 //! QUORUMLITE_FUZZ_SQL_SECONDS says for how long (default 12, with the same statements each time),
 //! QUORUMLITE_FUZZ_SQL_SEED repeats a run, QUORUMLITE_FUZZ_SQL_CALLS names a file of calls, one a
@@ -40,7 +38,7 @@ fn setting(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().expect("a number"))
 }
 
-/// What is wrong with an answer; a word that tells failures apart comes first.
+/// Describes an unacceptable response. The first word classifies the failure.
 fn complaint(call: Option<&Call>, answer: &Answer) -> Option<String> {
     let slow = |bound: Duration| {
         (answer.milliseconds > bound.as_millis() as u64)
@@ -159,7 +157,7 @@ impl Run {
 }
 
 #[test]
-fn no_sql_crashes_hangs_stops_or_divides_nodes() {
+fn no_sql_causes_a_crash_hang_stop_or_divergence() {
     if let Some(file) = std::env::var_os("QUORUMLITE_FUZZ_SQL_CALLS") {
         let text = std::fs::read_to_string(file).expect("a file of calls");
         let calls: Vec<Call> =

@@ -1,14 +1,14 @@
-//! Of many calls, those that it takes to fail in the same way.
+//! Reduces a failing sequence of calls to those needed to reproduce the failure.
 
 use std::time::{Duration, Instant};
 
 use crate::call::Call;
 use crate::replay;
 
-/// Replays cost up to the time in which a hung node is given up.
+/// One replay can take as long as the hang timeout.
 const TIME: Duration = Duration::from_secs(60);
 
-/// What two complaints of one fault have in common.
+/// A signature that is equal for reports of the same failure.
 pub fn sort(text: &str) -> String {
     let words: Vec<&str> = text.split(' ').take(2).collect();
     match words[..] {

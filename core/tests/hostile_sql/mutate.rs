@@ -1,4 +1,4 @@
-//! Statements changed until little of their sense is left, token by token or letter by letter.
+//! Mutates SQL at the token and character level.
 
 use crate::nest;
 use crate::random::Random;

@@ -1,5 +1,5 @@
-//! Statements to begin with: a small set of this test's own, and those of the SQL logic tests where
-//! they are beside the repository (see `sql/sql_logic/mod.rs`).
+//! The seed corpus: built-in statements, plus the SQL logic tests if available (see
+//! `sql/sql_logic/mod.rs`).
 
 use std::path::{Path, PathBuf};
 

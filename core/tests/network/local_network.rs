@@ -1,4 +1,4 @@
-//! Nodes that find each other on the local network. The tests of other processes are there too.
+//! Discovery on the local network, which concurrent tests may share.
 
 #![cfg(feature = "mdns")]
 
@@ -34,7 +34,7 @@ async fn a_node_finds_the_members_that_have_its_secret() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_finds_nobody_begins_no_cluster() {
+async fn a_node_that_discovers_no_members_does_not_bootstrap() {
     let dir = tempfile::tempdir().expect("a directory");
     let others = Node::open(config(dir.path(), "x1", "strangers")).await.expect("it opens");
     let alone = config(dir.path(), "n1", "nobody else").join([LOCAL]);
@@ -45,7 +45,7 @@ async fn a_node_that_finds_nobody_begins_no_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_local_network_is_asked_and_told_nothing_without_a_secret() {
+async fn local_discovery_requires_a_secret() {
     let dir = tempfile::tempdir().expect("a directory");
     let config = || Config::new(dir.path()).listen("127.0.0.1:0").insecure(true);
     for config in [config().announce(true), config().join([LOCAL])] {

@@ -1,4 +1,4 @@
-//! The way between members: how they find each other, who is let in, and what long and slow ways do to them.
+//! Network tests: discovery, authentication, high latency and low bandwidth.
 
 mod local_network;
 mod moved;

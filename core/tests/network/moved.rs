@@ -1,5 +1,5 @@
-//! Members that come back at other addresses. That must not lock anybody out, also where nobody can lead
-//! before some have found each other.
+//! Members restart at new addresses. The cluster must recover, even if no leader can be elected
+//! until they find each other.
 
 use quorumlite::{Node, params};
 
@@ -103,7 +103,7 @@ async fn one_of_two_moves() {
     }
 }
 
-/// Nobody but the members themselves may say where they are.
+/// Only a member itself may change its address.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_node_with_the_name_of_a_member_is_not_taken_for_it() {
     let mut members = Members::start(3).await;

@@ -28,14 +28,14 @@ async fn close_all(nodes: Vec<Node>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_cluster_comes_out_whoever_is_first() {
+async fn peers_form_one_cluster_in_any_start_order() {
     let dir = tempfile::tempdir().expect("a directory");
     let peers: Vec<_> = (0..5).map(|_| free_address()).collect();
     let opening = (0..peers.len()).map(|i| {
         let config = config(dir.path(), i, &peers);
         async move {
             let node = Node::open(config).await.expect("it opens");
-            // Whoever is open counts on what they are together.
+            // An open node already sees the full membership.
             assert_eq!(node.status().expect("a status").members.len(), 5);
             node
         }
@@ -49,14 +49,14 @@ async fn one_cluster_comes_out_whoever_is_first() {
     }
     equal_content(&nodes.iter().collect::<Vec<_>>()).await;
     close_all(nodes).await;
-    // The same lines again.
+    // Reopen with the same options.
     let nodes = open_all(dir.path(), &peers).await;
     nodes[0].execute("INSERT INTO t VALUES (5)", ()).await.expect("a write");
     close_all(nodes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_begins_before_all_are_there() {
+async fn bootstrap_waits_for_all_peers() {
     let dir = tempfile::tempdir().expect("a directory");
     let peers: Vec<_> = (0..3).map(|_| free_address()).collect();
     let early = [0, 1].map(|i| {
@@ -71,7 +71,7 @@ async fn nobody_begins_before_all_are_there() {
     close_all(open_all(dir.path(), &peers).await).await;
 }
 
-/// Its usual line must not begin a cluster beside the one that has the data.
+/// Its unchanged options must not bootstrap a second cluster.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_directory_that_was_lost_comes_back_to_its_cluster() {
     let dir = tempfile::tempdir().expect("a directory");
@@ -95,7 +95,7 @@ async fn a_directory_that_was_lost_comes_back_to_its_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lists_that_differ_begin_nothing() {
+async fn different_peer_lists_do_not_bootstrap() {
     let dir = tempfile::tempdir().expect("a directory");
     let peers: Vec<_> = (0..3).map(|_| free_address()).collect();
     let two = config(dir.path(), 0, &peers[..2]).timeout(Duration::from_secs(2));

@@ -1,4 +1,4 @@
-//! Clusters whose members are far from each other: they form, write, read and elect as others do, only later.
+//! Bootstrap, writes, reads and elections work over high-latency links.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +7,7 @@ use quorumlite::{Consistency, Node, ReadOptions, Statement, params};
 use crate::support::proxy::Proxy;
 use crate::support::{eventually, free_address, member};
 
-/// How long nothing happens: what keeps a leader is not what it does.
+/// An idle period, to show that the leader stays without writes.
 const IDLE: Duration = Duration::from_secs(3);
 const WRITERS: i64 = 10;
 
@@ -54,7 +54,7 @@ async fn goes_on_at(round_trip_ms: u64) {
     for node in &nodes {
         assert_eq!(count(node.clone()).await, Some(3 * WRITERS));
     }
-    // Nobody doubted the leader meanwhile. Over the longest distances a pause of the machine may be enough.
+    // No election took place. At the highest latencies a machine stall could cause one.
     if round_trip_ms <= 150 {
         assert_eq!(nodes[0].status().expect("a status").term, term);
     }

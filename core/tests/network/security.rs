@@ -1,5 +1,5 @@
-//! Who may take part, as the user of a node sees it: what is refused, what both sides are told, and
-//! that the cluster goes on.
+//! Authentication through the public API: which nodes are refused, the errors on both sides, and
+//! that the cluster is unaffected.
 
 use std::fs;
 use std::net::TcpListener;
@@ -63,7 +63,7 @@ async fn close(nodes: &[Node]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_secret_is_refused_and_both_sides_say_so() {
+async fn a_wrong_secret_is_refused_and_reported_on_both_sides() {
     let cluster = Cluster::start().await;
     let dir = tempfile::tempdir().unwrap();
     let join = [cluster.addresses[1].as_str()];
@@ -192,7 +192,7 @@ async fn the_only_member_starts_again_though_nobody_answers_at_its_join_addresse
     let dir = tempfile::tempdir().unwrap();
     let address = free_address();
     own_cluster(member(dir.path(), "n1", &address, &[])).await;
-    // Nobody there; another one there that speaks something else; itself.
+    // A closed port, a different protocol, and the node's own address.
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
     let other_address = other.local_addr().unwrap().to_string();
     let join = [free_address(), other_address, address.clone()];
@@ -203,7 +203,7 @@ async fn the_only_member_starts_again_though_nobody_answers_at_its_join_addresse
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_no_node_at_the_join_address_is_reported_in_time() {
+async fn a_foreign_service_at_the_join_address_is_reported_in_time() {
     let dir = tempfile::tempdir().unwrap();
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let silent_address = silent.local_addr().unwrap().to_string();
@@ -244,7 +244,7 @@ async fn plain_tcp_beyond_loopback_needs_to_be_asked_for() {
     }
     assert!(!config.dir().exists(), "a refused configuration must not leave a directory");
 
-    // A secret, or saying so, mends it.
+    // A secret or the `insecure` option fixes it.
     let protected = Node::open(config.clone().secret(SECRET)).await.unwrap();
     protected.close().await.unwrap();
     let first = Node::open(config.insecure(true)).await.unwrap();
@@ -385,7 +385,7 @@ async fn a_member_opened_without_its_cluster_says_what_is_missing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_wrong_option_is_refused_with_its_mend() {
+async fn every_invalid_option_is_refused_with_advice() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("data");
     let base = || Config::new(&path);

@@ -1,4 +1,4 @@
-//! Nodes that are far from each other.
+//! Replication over low-bandwidth links.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::support::{equal_content, eventually, free_address, member};
 /// 8 Mbit/s.
 const RATE: u32 = 1_000_000;
 
-/// Longer on its way than a follower may otherwise take for its answer.
+/// The transfer takes longer than a follower's normal response timeout.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_write_reaches_nodes_behind_a_slow_link() {
     let dir = tempfile::tempdir().unwrap();
@@ -39,7 +39,7 @@ async fn a_large_write_reaches_nodes_behind_a_slow_link() {
 
 /// 160 kbit/s: this copy takes longer than a receiver may otherwise for its answer.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_of_the_database_reaches_a_node_behind_a_very_slow_link_at_once() {
+async fn a_snapshot_crosses_a_very_slow_link_on_the_first_attempt() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("before.db");
     let content = "CREATE TABLE t AS SELECT randomblob(700000) AS a";
@@ -77,7 +77,7 @@ async fn the_log_does_not_grow_without_bound_for_a_member_that_is_slower_than_th
     let far = member(dir.path(), "n2", &listen, &[&first]).advertise(proxy.address());
     let far = Node::open(far.role(Role::Learner)).await.unwrap();
     let events = leader.events().unwrap();
-    // Until it has been given up, which is all that keeps the log small. Its link goes on taking entries meanwhile.
+    // Write until the leader stops retaining the log for this member, which keeps receiving entries.
     let snapshot = async {
         while events.next().await.expect("the node is open").kind != EventKind::SnapshotInstalled {}
     };
@@ -103,7 +103,7 @@ async fn the_log_does_not_grow_without_bound_for_a_member_that_is_slower_than_th
 
 /// 80 kbit/s: the first of these entries alone is on its way for minutes.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_purge_does_not_wait_for_what_is_on_its_way_to_a_member_that_was_given_up() {
+async fn a_purge_does_not_wait_for_entries_in_flight_to_a_lagging_member() {
     let dir = tempfile::tempdir().unwrap();
     let [first, listen] = [free_address(), free_address()];
     let leader = member(dir.path(), "n1", &first, &[]).max_log_bytes(1 << 20);

@@ -1,4 +1,4 @@
-//! What SQL does through a node: statements, scripts, sessions, transactions and reads.
+//! SQL tests: statements, scripts, sessions, transactions and reads.
 
 mod conformance;
 mod reads;

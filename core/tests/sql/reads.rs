@@ -1,4 +1,4 @@
-//! Reads that are ended, many reads at once, and large results.
+//! Read cancellation, concurrent reads and large results.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -13,7 +13,7 @@ use quorumlite::{
 use crate::support::alone::ran_alone;
 use crate::support::{Cluster, PATIENCE, eventually, integer};
 
-/// Counts for longer than anybody waits.
+/// A query that never finishes.
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
                        SELECT count(*) FROM n";
 /// So many rows that no consumer gets them all.
@@ -74,12 +74,13 @@ async fn cancel_many_reads(name: &str) {
             .collect();
         tokio::time::sleep(Duration::from_millis(200)).await;
         reads.iter().for_each(|read| read.abort());
-        // Nobody has to wait for what nobody wants.
+        // Cancelled reads must not delay new ones.
         let read = node.query("SELECT 1", ()).await;
         read.unwrap_or_else(|e| panic!("{round}: {e}"));
         #[cfg(target_os = "linux")]
         {
-            // Two workers, some that open and close, and two for each place: who gives one up is not idle yet.
+            // Two workers, a few for open and close, and two per permit: a thread is still busy just after releasing
+            // one.
             let places = 4 * std::thread::available_parallelism().unwrap().get().max(4);
             let now = threads(name);
             assert!((3..=2 * places + 10).contains(&now), "{now} threads");
@@ -119,9 +120,9 @@ async fn a_read_is_cancelled_by_its_token_at_every_level() {
     node.close().await.unwrap();
 }
 
-/// For the languages whose signals somebody has to look for.
+/// For languages that must poll for signals.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_read_on_the_calling_thread_asks_whether_to_go_on() {
+async fn a_read_on_the_calling_thread_polls_the_check_callback() {
     let dir = tempfile::tempdir().unwrap();
     let node = open(&dir).await;
     let asked = Arc::new(AtomicU32::new(0));
@@ -143,7 +144,7 @@ async fn a_read_on_the_calling_thread_asks_whether_to_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn closing_ends_the_reads_of_the_handle_and_says_so() {
+async fn closing_a_handle_fails_its_reads_as_closed() {
     let dir = tempfile::tempdir().unwrap();
     let node = open(&dir).await;
     let other = open(&dir).await;
@@ -176,19 +177,19 @@ async fn closing_ends_the_reads_of_the_handle_and_says_so() {
     for thread in threads {
         match thread.join().unwrap() {
             Err(error) => assert_eq!(error.code(), "CLOSED"),
-            // It came too late for a place.
+            // No read permit was available.
             Ok(rows) => assert!(rows.is_none()),
         }
     }
     assert_eq!(stream.next_batch().await.unwrap_err().code(), "CLOSED");
-    // Another handle of the same node is none of its business.
+    // Other handles of the node are unaffected.
     assert!(others.next_batch().await.unwrap().is_some());
     other.close().await.unwrap();
     assert_eq!(others.next_batch().await.unwrap_err().code(), "CLOSED");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn more_reads_than_may_run_wait_in_line() {
+async fn reads_beyond_the_concurrency_limit_are_queued() {
     let dir = tempfile::tempdir().unwrap();
     let node = open(&dir).await;
     let cancel = Cancel::new();
@@ -205,7 +206,7 @@ async fn more_reads_than_may_run_wait_in_line() {
     let error = node.query_with("SELECT 1".into(), options).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Busy, "BUSY_READ_QUEUE"), "{error}");
     assert!(error.retryable());
-    // Writes do not stand in that line.
+    // Writes bypass that queue.
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let waiting = tokio::spawn({
         let node = node.clone();
@@ -233,8 +234,8 @@ async fn sum(stream: &RowStream, max: usize) -> Result<(i64, i64), Error> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_gives_what_no_single_result_holds_in_little_memory() {
-    if ran_alone("reads::a_stream_gives_what_no_single_result_holds_in_little_memory") {
+async fn a_stream_exceeds_the_result_limit_in_little_memory() {
+    if ran_alone("reads::a_stream_exceeds_the_result_limit_in_little_memory") {
         return;
     }
     const ROWS: i64 = 1_500_000;
@@ -349,7 +350,7 @@ async fn the_errors_of_a_stream() {
     assert_eq!(refused.code(), "FORBIDDEN_WRITE_IN_QUERY");
     let late = begin(ENDLESS, local(Duration::from_millis(100))).await.unwrap_err();
     assert_eq!((late.kind(), late.code()), (ErrorKind::Timeout, "TIMEOUT"));
-    // The timeout is that of each piece, not of the whole; a consumer may take its time.
+    // The timeout applies to each chunk, so a consumer may be slow.
     let rows = eventually("a stream of which the machine holds up no piece", || async {
         let is_late = |e: &Error| assert_eq!(e.code(), "TIMEOUT", "{e}");
         let patient = local(Duration::from_millis(500));
@@ -364,21 +365,21 @@ async fn the_errors_of_a_stream() {
     })
     .await;
     assert_eq!(rows, 5000);
-    // Longer than any clock goes on.
+    // A timeout that would overflow the clock.
     let ever = ReadOptions { idle_timeout: Some(Duration::MAX), ..local(Duration::MAX) };
     let stream = begin("SELECT 1", ever.clone()).await.unwrap();
     assert_eq!(sum(&stream, 1).await.unwrap(), (1, 1));
     node.query_with("SELECT 1".into(), ever).await.unwrap();
     let write = WriteOptions { timeout: Some(Duration::MAX), ..Default::default() };
     node.execute_with("INSERT INTO t VALUES (1)".into(), write).await.unwrap();
-    // But nobody may stay away for ever.
+    // The idle timeout still limits the time between reads.
     let options = ReadOptions { idle_timeout: Some(Duration::from_millis(100)), ..local(PATIENCE) };
     let stream = begin(NUMBERS, options).await.unwrap();
     eventually("it ends", || async { (node.status().unwrap().running_reads == 0).then_some(()) })
         .await;
     let error = sum(&stream, 1000).await.unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Busy, "BUSY_STREAM_IDLE"));
-    // Whoever asks then, too, must not take it for complete; but a loop over a `Stream` ends.
+    // Later calls must also fail, so the result does not look complete. A loop over the `Stream` still ends.
     let mut stream = stream;
     assert_eq!(stream.next_batch().await.unwrap_err().code(), "BUSY_STREAM_IDLE");
     assert_eq!(stream.next().await.unwrap().unwrap_err().code(), "BUSY_STREAM_IDLE");

@@ -21,7 +21,7 @@ async fn count(node: &Node, sql: &str) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_script_is_applied_whole_or_not_at_all() {
+async fn a_script_is_atomic() {
     let (_dir, node) = alone().await;
     let script = "-- two tables\nCREATE TABLE t(a UNIQUE, b DEFAULT ';');\nINSERT INTO t(a) VALUES (1), (2);\n\
                   CREATE TRIGGER x AFTER INSERT ON t BEGIN UPDATE t SET b = 'x'; DELETE FROM t WHERE a = 9; END;";
@@ -45,7 +45,7 @@ async fn a_script_is_applied_whole_or_not_at_all() {
 
 /// The procedure of <https://www.sqlite.org/faq.html#q11>, which migrations have followed for years.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_script_may_keep_rows_in_a_temporary_table_while_it_makes_theirs_anew() {
+async fn a_script_can_rebuild_a_table_through_a_temporary_table() {
     let (_dir, node) = alone().await;
     load(&node, "CREATE TABLE t(a UNIQUE, b); INSERT INTO t VALUES (1, 2), (3, 4);").await.unwrap();
     let script = "BEGIN; CREATE TEMPORARY TABLE kept(a, b); INSERT INTO kept SELECT a, b FROM t; DROP TABLE t; \
@@ -89,8 +89,8 @@ async fn a_script_comes_from_a_file() {
     assert!(error.message().contains("none.sql"), "{error}");
 }
 
-/// What `.dump` of the `sqlite3` shell has written of a database with whatever it writes in ways of its own: a full-text
-/// table, statistics, AUTOINCREMENT, text with line ends, infinity.
+/// Output of `sqlite3`'s `.dump` with its special cases: a full-text table, statistics,
+/// AUTOINCREMENT, text with newlines, and infinity.
 const DUMP: &str = include_str!("scripts/dump.sql");
 
 #[tokio::test(flavor = "multi_thread")]
@@ -123,7 +123,7 @@ async fn a_dump_of_sqlite3_loads_unchanged() {
 /// applies every `.sql` file below the folder, in the order of their paths, here and in plain SQLite, and compares.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs QUORUMLITE_SCRIPTS, a folder with scripts"]
-async fn the_scripts_of_a_folder_make_what_sqlite_makes_of_them() {
+async fn a_folder_of_scripts_gives_the_same_result_as_sqlite() {
     let folder = std::env::var("QUORUMLITE_SCRIPTS").expect("QUORUMLITE_SCRIPTS names a folder");
     let (mut scripts, mut folders) = (Vec::new(), vec![std::path::PathBuf::from(folder)]);
     while let Some(folder) = folders.pop() {
@@ -177,7 +177,7 @@ async fn the_scripts_of_a_folder_make_what_sqlite_makes_of_them() {
 
 /// SQLite ignores the PRAGMA there, and deletes the rows of the other table.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_table_whose_rows_are_referred_to_is_not_dropped_where_keys_were_to_be_off() {
+async fn a_referenced_table_is_not_dropped_if_disabling_foreign_keys_had_no_effect() {
     let (_dir, node) = alone().await;
     let schema = "CREATE TABLE parent(id INTEGER PRIMARY KEY); CREATE TABLE lonely(a); INSERT INTO parent VALUES (1);\
                   CREATE TABLE child(p REFERENCES parent ON DELETE CASCADE); INSERT INTO child VALUES (1);";
@@ -187,7 +187,7 @@ async fn a_table_whose_rows_are_referred_to_is_not_dropped_where_keys_were_to_be
     assert_eq!(error.code(), "FORBIDDEN_DROP");
     assert!(error.message().starts_with("line 4: to drop parent"), "{error}");
     assert_eq!(count(&node, "SELECT count(*) FROM child").await, 1);
-    // What refers to it may go first.
+    // The referencing table may be dropped first.
     let both = "BEGIN; PRAGMA foreign_keys=OFF; DROP TABLE child; DROP TABLE parent; CREATE TABLE parent(id); COMMIT;";
     load(&node, both).await.expect("it runs");
     assert_eq!(count(&node, "SELECT count(*) FROM parent").await, 0);
@@ -209,7 +209,7 @@ async fn a_table_whose_rows_are_referred_to_is_not_dropped_where_keys_were_to_be
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn last_insert_rowid_goes_on_beyond_a_transaction() {
+async fn last_insert_rowid_persists_after_a_transaction() {
     let (_dir, node) = alone().await;
     let script = "CREATE TABLE t(a); CREATE TABLE u(t); INSERT INTO t(rowid) VALUES (41); BEGIN; \
                   INSERT INTO u VALUES (last_insert_rowid()); COMMIT; PRAGMA foreign_keys = OFF; \
@@ -219,7 +219,7 @@ async fn last_insert_rowid_goes_on_beyond_a_transaction() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dump_may_have_a_table_of_the_words_of_an_index() {
+async fn a_dump_may_contain_a_vocabulary_table() {
     let (_dir, node) = alone().await;
     let create = |sql: &str| {
         format!(

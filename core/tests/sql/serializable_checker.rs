@@ -1,4 +1,4 @@
-//! The checker of histories itself: what it must not let pass.
+//! Tests that the serializability checker rejects anomalies.
 
 use crate::support::serializable::{Ended, Step, Tried, check};
 
@@ -46,7 +46,7 @@ fn increment(name: &str, begun: u64, from: i64) -> Tried {
 fn a_history_in_its_order_passes() {
     let all = [increment("a", 0, 0), increment("b", 5, 1), increment("c", 6, 7)];
     verdict(&all, &[("a", 9, true), ("b", 10, true), ("c", 8, false)], &["a", "b"]).unwrap();
-    // Nobody knows how the second one ended: it may be there, and may not.
+    // The second outcome is unknown, so it may be present or absent.
     verdict(&all, &[("a", 9, true)], &["a", "b"]).unwrap();
     verdict(&all, &[("a", 9, true)], &["a"]).unwrap();
 }
@@ -74,7 +74,7 @@ fn a_lost_update_a_write_skew_and_a_phantom_are_found() {
 }
 
 #[test]
-fn an_old_state_is_found_though_some_order_explains_it() {
+fn a_stale_read_is_found_even_if_serializable() {
     let look = tried("b", 10, &["SELECT n FROM counter => 0"]);
     let all = [increment("a", 0, 0), look];
     let error = verdict(&all, &[("a", 9, true), ("b", 12, true)], &["b", "a"]).unwrap_err();
@@ -83,7 +83,7 @@ fn an_old_state_is_found_though_some_order_explains_it() {
 }
 
 #[test]
-fn what_is_lost_applied_twice_or_applied_though_it_was_refused_is_found() {
+fn lost_duplicated_and_refused_but_applied_transactions_are_found() {
     let all = [increment("a", 0, 0)];
     for (committed, order, complaint) in [
         (true, &[][..], "lost"),

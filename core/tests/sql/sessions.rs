@@ -1,4 +1,4 @@
-//! Sessions: SQL text in, as a connection of SQLite takes it.
+//! Sessions, which accept SQL text like a SQLite connection.
 
 use std::time::Duration;
 
@@ -97,7 +97,7 @@ async fn savepoints_nest_and_may_be_returned_to_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_error_that_takes_the_transaction_along_ends_it() {
+async fn an_error_that_rolls_back_ends_the_transaction() {
     let (_dir, node) = alone().await;
     let session = node.session(SessionOptions::default()).expect("a session");
     run(&session, &["CREATE TABLE t(v UNIQUE)", "BEGIN", "INSERT INTO t VALUES (1)"]).await;
@@ -169,7 +169,7 @@ async fn counters_are_read_beside_tables_within_a_transaction() {
     assert_eq!(one(&session, "SELECT max(v) FROM t").await, 5.into());
     let quoted = r#"SELECT "changes"() || [total_changes]() || `last_insert_rowid`()"#;
     assert_eq!(one(&session, quoted).await, "162".into());
-    // What has failed is taken back whole.
+    // A failed statement is rolled back completely.
     run(&session, &["CREATE UNIQUE INDEX one_each ON t(v)", "BEGIN"]).await;
     session
         .execute("INSERT OR FAIL INTO t VALUES (7), (8), (1)", ())
@@ -197,7 +197,7 @@ const FAMILY: &[&str] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_only_reads_is_answered_on_the_calling_thread() {
+async fn read_only_statements_run_on_the_calling_thread() {
     let (_dir, node) = alone().await;
     let session = node.session(SessionOptions::default()).expect("a session");
     run(&session, &["CREATE TABLE t(v)", "INSERT INTO t VALUES (7)"]).await;
@@ -215,14 +215,14 @@ async fn what_only_reads_is_answered_on_the_calling_thread() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_only_reads_comes_piece_by_piece() {
+async fn read_only_statements_are_streamed() {
     let (_dir, node) = alone().await;
     let session = node.session(SessionOptions::default()).expect("a session");
     run(&session, &["CREATE TABLE t(v)", "INSERT INTO t VALUES (7), (8), (9)"]).await;
     let stream = async |sql: &str| session.query_stream(&sql.into()).await.expect(sql);
     let rows = stream("SELECT v FROM t").await.expect("a stream");
     assert_eq!(rows.next_rows(2).await.expect("rows").expect("two").len(), 2);
-    // One that is half read holds nothing up.
+    // A partially read stream blocks nothing.
     run(&session, &["INSERT INTO t VALUES (10)"]).await;
     assert_eq!(rows.next_rows(2).await.expect("rows").expect("the last").len(), 1);
     for sql in ["SELECT changes()", "PRAGMA user_version", "DELETE FROM t"] {
@@ -334,7 +334,7 @@ async fn statements_are_described_without_being_run() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_session_begins_where_one_has_come_to() {
+async fn a_session_can_continue_from_the_index_of_another() {
     let cluster = Cluster::start().await;
     let nodes = &cluster.nodes;
     let session = nodes[0].session(SessionOptions::default()).expect("a session");
@@ -345,7 +345,7 @@ async fn another_session_begins_where_one_has_come_to() {
         let elsewhere = nodes[2].session(after).expect("a session");
         assert_eq!(one(&elsewhere, "SELECT max(v) FROM t").await, i.into());
     }
-    // What no cluster has come to concerns nobody else.
+    // An index beyond the log only affects the session that asked for it.
     let timeout = Some(Duration::from_millis(100));
     let wrong = SessionOptions { after: u64::MAX, timeout, ..SessionOptions::default() };
     let wrong = nodes[0].session(wrong).expect("a session");
@@ -388,7 +388,7 @@ async fn a_session_that_only_reads_refuses_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_transaction_does_by_roundabout_ways_counts() {
+async fn indirect_writes_in_a_transaction_count() {
     let cluster = Cluster::start().await;
     let nodes = &cluster.nodes;
     let session = nodes[1].session(SessionOptions::default()).expect("a session");
@@ -449,8 +449,8 @@ async fn a_check_of_foreign_keys_in_a_transaction_is_alike_on_all_nodes() {
     equal_content(&nodes.iter().collect::<Vec<_>>()).await;
 }
 
-/// Whether an abandoned statement has run is not known to anybody, so its transaction is over; what comes next is told
-/// so once, instead of being carried out by itself.
+/// It is unknown whether an abandoned statement ran, so its transaction ends. The next statement
+/// fails once instead of running in autocommit mode.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_abandoned_statement_ends_its_transaction() {
     let (_dir, node) = alone().await;
@@ -472,9 +472,9 @@ async fn an_abandoned_statement_ends_its_transaction() {
 const ENDLESS: &str =
     "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n";
 
-/// Whoever went on would commit the rest of it without its beginning.
+/// Continuing would commit the rest of the transaction without its start.
 #[tokio::test(flavor = "multi_thread")]
-async fn after_a_statement_that_nobody_waited_for_every_other_one_fails_once() {
+async fn the_next_statement_after_an_abandoned_one_fails_once() {
     let (_dir, node) = alone().await;
     let session = node.session(SessionOptions::default()).expect("a session");
     run(&session, &["CREATE TABLE t(v)"]).await;
@@ -588,7 +588,7 @@ async fn updates_and_deletes_take_a_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_text_that_is_not_utf8_is_read_where_a_session_says_so() {
+async fn a_session_can_opt_in_to_reading_invalid_utf8() {
     const SQL: &str = "SELECT CAST(x'61ff' AS TEXT)";
     let (_dir, node) = alone().await;
     let lossy = SessionOptions { lossy_text: true, ..SessionOptions::default() };

@@ -50,7 +50,7 @@ async fn code(session: &Session, sql: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn they_do_what_tables_do_and_belong_to_one_session() {
+async fn temporary_tables_work_and_belong_to_one_session() {
     let node = Node::open(Config::new(":memory:")).await.unwrap();
     let (session, other) = (open(&node), open(&node));
     run(&session, "CREATE TABLE t(a); INSERT INTO t VALUES (1), (2)").await;
@@ -162,7 +162,7 @@ async fn no_spelling_reaches_the_table_that_is_shadowed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn they_go_back_with_the_transaction() {
+async fn temporary_tables_roll_back_with_the_transaction() {
     let (_dir, node, session) = alone().await;
     run(&session, "BEGIN; CREATE TEMP TABLE t(a); ROLLBACK").await;
     assert!(!session.has_temporary());
@@ -197,7 +197,7 @@ async fn they_go_back_with_the_transaction() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_answers_for_what_they_have_read() {
+async fn reads_into_temporary_tables_are_validated_at_commit() {
     let (_dir, node, session) = alone().await;
     run(&session, "CREATE TABLE u(a); CREATE TABLE other(a); CREATE TEMP TABLE x(a)").await;
     run(&session, "CREATE TRIGGER g AFTER DELETE ON u BEGIN DELETE FROM t;END").await;
@@ -234,7 +234,7 @@ async fn a_transaction_answers_for_what_they_have_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn their_size_and_their_time_are_bounded() {
+async fn temporary_tables_are_limited_in_size_and_time() {
     let (_dir, node, session) = alone().await;
     let fill = "INSERT INTO x SELECT zeroblob(9000000) FROM t, t AS u";
     run(&session, &format!("CREATE TEMP TABLE x(a); BEGIN; {fill}")).await;
@@ -261,7 +261,7 @@ async fn their_size_and_their_time_are_bounded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn on_a_follower_they_outlast_the_file_of_the_database() {
+async fn temporary_tables_on_a_follower_survive_a_database_replacement() {
     let (_dir, source, _) = alone().await;
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("copy.db");
@@ -277,7 +277,7 @@ async fn on_a_follower_they_outlast_the_file_of_the_database() {
     run(&session, "CREATE TEMP TABLE x AS SELECT a FROM t; BEGIN; INSERT INTO x VALUES (8)").await;
     assert_eq!(equal_content(&nodes).await.hash, before.hash);
 
-    // Each node puts another file in the place of its own, as for a snapshot.
+    // Each node replaces its database file, as for a snapshot.
     leader.load(&file, LoadOptions::default()).await.unwrap();
     assert_eq!(all(&session, "SELECT x.a * 10 + t.a FROM x, t ORDER BY 1").await, "71 72 81 82");
     run(&session, "ROLLBACK").await;

@@ -1,4 +1,4 @@
-//! Backups: made while everything goes on, whole or not at all.
+//! Backups are atomic and run concurrently with other work.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,7 @@ fn overwrite() -> BackupOptions {
     BackupOptions { overwrite: true, ..BackupOptions::default() }
 }
 
-/// What a program finds that knows nothing of us.
+/// Queries the file with plain SQLite.
 fn integers(path: &Path, sql: &str) -> Vec<i64> {
     let flags = rusqlite::OpenFlags::SQLITE_OPEN_READ_ONLY;
     let conn = rusqlite::Connection::open_with_flags(path, flags).expect("a database");
@@ -93,7 +93,7 @@ async fn backups_made_while_others_write_have_all_up_to_their_index_and_nothing_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_goes_only_where_nothing_is_lost() {
+async fn a_backup_never_overwrites_data_by_accident() {
     let (dir, node) = alone().await;
     let path = |name: &str| dir.path().join(name);
     fs::create_dir(path("folder")).unwrap();
@@ -117,7 +117,7 @@ async fn a_backup_goes_only_where_nothing_is_lost() {
     }
     assert_eq!(names(dir.path()), ["folder", "mine.txt", "other.db-wal"]);
     assert_eq!(fs::read(path("mine.txt")).unwrap(), b"mine");
-    // What is said, is done.
+    // An explicit overwrite is honored.
     node.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
     node.backup(path("mine.txt"), overwrite()).await.unwrap();
     assert_eq!(integers(&path("mine.txt"), "SELECT a FROM t"), [1]);
@@ -155,7 +155,7 @@ async fn a_dump_of_a_node_in_memory_fills_another_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_that_is_given_up_leaves_nothing() {
+async fn a_cancelled_backup_leaves_no_files() {
     let (dir, node) = alone().await;
     node.execute("INSERT INTO t VALUES (zeroblob(8000000))", ()).await.unwrap();
     let path = dir.path().join("backup.db");
@@ -179,7 +179,7 @@ async fn a_backup_that_is_given_up_leaves_nothing() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_is_told_and_the_backup_before_stays() {
+async fn a_full_disk_is_reported_and_keeps_the_previous_backup() {
     let (dir, node) = alone().await;
     let small = dir.path().join("small");
     let Some(_mounted) = crate::support::small_disk::Small::mount(small.clone(), 4) else { return };
@@ -200,7 +200,7 @@ async fn a_full_disk_is_told_and_the_backup_before_stays() {
 const CHILD: &str = "QUORUMLITE_BACKUP_CHILD";
 const KILLS: u64 = 15;
 
-/// Not a test of its own: the process that is killed. It writes, and makes one backup after the other.
+/// The child process, not a test. It writes and makes backups until it is killed.
 #[test]
 fn child_makes_backups() {
     let Ok(dir) = std::env::var(CHILD) else { return };

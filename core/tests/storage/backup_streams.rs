@@ -29,7 +29,7 @@ fn compressed(format: BackupFormat) -> BackupOptions {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_compressed_comes_back_in_every_way() {
+async fn compressed_backups_round_trip() {
     let dir = tempfile::tempdir().unwrap();
     let [data, file, text, cut] = ["node", "db.gz", "sql.gz", "cut.gz"].map(|n| dir.path().join(n));
     let node = filled(Config::new(&data)).await;
@@ -76,7 +76,7 @@ async fn what_is_compressed_comes_back_in_every_way() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_tells_how_far_it_is_and_waits_for_its_index() {
+async fn a_backup_reports_progress_and_waits_for_its_index() {
     let node = filled(Config::new(":memory:")).await;
     let after = node.status().unwrap().applied_index + 1;
     let options = BackupOptions { vacuum: true, after, ..compressed(BackupFormat::Sqlite) };
@@ -108,7 +108,7 @@ async fn a_backup_tells_how_far_it_is_and_waits_for_its_index() {
     node.close().await.unwrap();
 }
 
-/// What the cluster had at an index is made anew from what it has acknowledged up to there.
+/// The expected content at an index is rebuilt from the writes acknowledged up to it.
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_made_while_64_write_have_the_content_of_their_index() {
     const WRITE: &str = "INSERT INTO t VALUES (?, ?) ON CONFLICT DO UPDATE SET b = b + excluded.b";

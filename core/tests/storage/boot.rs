@@ -1,4 +1,4 @@
-//! Nodes that begin with the content of an SQLite file.
+//! Initializing a node from an SQLite file.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -55,7 +55,7 @@ async fn a_cluster_begins_with_a_file_and_its_members_have_all_of_it() {
         assert_eq!(count(node, "PRAGMA page_size").await, 4096);
     }
     let before = equal_content(&[&first, &others[0], &others[1]]).await;
-    // With the same line as before.
+    // Reopen with the same options.
     first.close().await.unwrap();
     let first = Node::open(config(0).boot(&from)).await.unwrap();
     assert_eq!(equal_content(&[&first, &others[0], &others[1]]).await.hash, before.hash);
@@ -66,7 +66,7 @@ async fn a_cluster_begins_with_a_file_and_its_members_have_all_of_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_is_what_a_node_begins_with_again() {
+async fn a_node_boots_from_a_backup() {
     let dir = tempfile::tempdir().unwrap();
     let from = file(dir.path(), "old.db", "", CONTENT);
     let node = Node::open(Config::new(":memory:").boot(&from)).await.unwrap();
@@ -85,7 +85,7 @@ async fn a_backup_is_what_a_node_begins_with_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_replicated_is_refused_and_leaves_the_directory_empty() {
+async fn an_unreplicable_file_is_refused_and_leaves_the_directory_empty() {
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("node");
     let no_database = dir.path().join("text.db");
@@ -142,7 +142,7 @@ async fn what_cannot_be_replicated_is_refused_and_leaves_the_directory_empty() {
 
 /// What a crash leaves while the directory is filled.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_that_was_not_filled_to_the_end_is_filled_again() {
+async fn an_interrupted_boot_is_repeated() {
     let dir = tempfile::tempdir().unwrap();
     let from = file(dir.path(), "old.db", "", CONTENT);
     let data = dir.path().join("node");

@@ -1,4 +1,4 @@
-//! The offline check of a data directory, and a cluster that lost its majority for good.
+//! The offline check of a data directory, and recovery from a permanently lost majority.
 
 use std::fs;
 use std::io::{Read, Seek, SeekFrom, Write};
@@ -172,7 +172,7 @@ async fn a_database_that_the_log_does_not_follow_is_refused() {
     .await;
     node.close().await.unwrap();
     assert!(check(&path).unwrap().ok);
-    // Somebody restores the database alone from a copy.
+    // Restore only the database from a copy.
     fs::remove_dir_all(&state).unwrap();
     fs::create_dir(&state).unwrap();
     for (file, bytes) in early {

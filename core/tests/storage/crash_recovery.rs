@@ -1,8 +1,7 @@
 //! Three real processes, writers on all of them, and a leader that is killed again and again: every
 //! acknowledged write is there exactly once, on every node.
 //!
-//! The processes are this test executable itself, started with an environment variable that turns
-//! [`child_node`] into a node which obeys lines on its standard input.
+//! Each process is this executable running [`child_node`], which reads commands from standard input.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io::{BufRead, BufReader, Write};
@@ -21,7 +20,7 @@ const KILLS: usize = 20;
 
 const CHILD: &str = "QUORUMLITE_TEST_CHILD";
 
-/// Not a test of its own: see the module's documentation.
+/// The entry point of the child process, not a test.
 #[test]
 fn child_node() {
     let Ok(setup) = std::env::var(CHILD) else { return };

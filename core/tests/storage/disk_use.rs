@@ -1,4 +1,4 @@
-//! What a node takes on disk beside the database itself, and what bounds it.
+//! Bounds on a node's disk use in addition to the database.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ const MIB: u64 = 1 << 20;
 /// The bytes of one large row: fewer than a command may carry.
 const ROW: i64 = 900_000;
 
-/// In memory where there is room: sizes are looked at, not speed.
+/// Uses a RAM disk if it has space, since only sizes are measured.
 fn temporary() -> tempfile::TempDir {
     let memory = Path::new("/dev/shm");
     let dir = if memory.is_dir() { tempfile::tempdir_in(memory) } else { tempfile::tempdir() };
@@ -102,7 +102,7 @@ async fn slow_query(node: &Node) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hot_readers_do_not_let_the_write_ahead_log_grow_without_bound() {
     const WRITTEN: u64 = 300 * MIB;
-    /// What reads may hold up, and what may be written until that is noticed.
+    /// The WAL size that readers may pin, plus the writes made before that is detected.
     const BOUND: u64 = (128 + 96) * MIB;
     let dir = temporary();
     let config = Config::new(dir.path()).timeout(Duration::from_secs(120));
@@ -177,7 +177,7 @@ async fn hot_readers_do_not_let_the_write_ahead_log_grow_without_bound() {
     node.close().await.expect("closed");
 }
 
-/// A stream whose consumer stays away ends when the log has grown large behind it, and says so.
+/// An unread stream fails with an error once it pins too much of the WAL.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_left_alone_does_not_let_the_write_ahead_log_grow_without_bound() {
     const WRITTEN: u64 = 300 * MIB;
@@ -204,7 +204,7 @@ async fn a_stream_left_alone_does_not_let_the_write_ahead_log_grow_without_bound
         match stream.next_batch().await {
             Ok(some) => {
                 let some = some.expect("no end without an error");
-                // What it gave is of its own state.
+                // The rows that it returned come from its own snapshot.
                 assert!(some.iter().all(|row| row[1].as_i64() == Some(0)));
                 rows += some.len();
             }
@@ -223,7 +223,7 @@ async fn a_stream_left_alone_does_not_let_the_write_ahead_log_grow_without_bound
 /// The database, and at most 64 MB beside it (with the defaults) whenever the writes pause.
 /// `QUORUMLITE_DISK_MEGABYTES` writes more.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn log_and_write_ahead_log_take_a_bounded_place() {
+async fn log_and_write_ahead_log_use_bounded_space() {
     const BOUND: u64 = 64_000_000;
     /// Between two pauses: no multiple of what the log or its segments hold.
     const ROWS: i64 = 23;

@@ -1,8 +1,7 @@
-//! Real disks that fail: a small one that gets full, one that becomes read-only, and a directory
-//! that is removed under a running node. The node says so and stops, the others go on, and once the
-//! disk is well again nothing is missing.
+//! Real file system faults: a full disk, a read-only remount and a removed directory. The node
+//! reports the error and stops, the others continue, and no data is missing after the repair.
 //!
-//! Mounting takes privileges: without them these tests say so and do nothing.
+//! Mounting needs privileges. Without them these tests report a skip.
 
 #![cfg(target_os = "linux")]
 

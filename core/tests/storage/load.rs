@@ -1,4 +1,4 @@
-//! Files that take the place of the whole content of a cluster.
+//! Loading a file that replaces a cluster's whole database.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ async fn count(node: &Node, sql: &str) -> i64 {
     )
 }
 
-/// Of several pieces, which no compression makes one.
+/// Spans several chunks, even when compressed.
 const LARGE: &str = "
     PRAGMA journal_mode = WAL; PRAGMA page_size = 8192; PRAGMA user_version = 7;
     CREATE TABLE big(id INTEGER PRIMARY KEY, b BLOB); CREATE VIRTUAL TABLE words USING fts5(word);
@@ -56,7 +56,7 @@ async fn a_file_replaces_the_content_of_a_cluster_from_any_node() {
         assert_eq!(count(node, "SELECT count(*) FROM words('one')").await, 1);
         assert_eq!(count(node, "PRAGMA user_version").await, 7);
         assert_eq!(count(node, "SELECT count(*) FROM sqlite_schema WHERE name = 'old'").await, 0);
-        // What the cluster has beside the tables.
+        // Cluster settings survive the load.
         assert_eq!(count(node, "PRAGMA quorumlite_foreign_keys").await, 0);
     }
     // Applied before, so it is not applied to the new content, which has no such table.
@@ -76,7 +76,7 @@ async fn a_file_replaces_the_content_of_a_cluster_from_any_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_loaded_changes_nothing() {
+async fn a_rejected_load_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(Config::new(dir.path().join("node"))).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
@@ -113,7 +113,7 @@ async fn what_cannot_be_loaded_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_load_that_is_given_up_leaves_the_content_and_the_next_one_goes_through() {
+async fn a_cancelled_load_keeps_the_content_and_the_next_one_succeeds() {
     let dir = tempfile::tempdir().unwrap();
     let from = file(dir.path(), "new.db", LARGE);
     let node = Node::open(Config::new(":memory:")).await.unwrap();
@@ -176,8 +176,7 @@ fn child_node() {
     });
 }
 
-/// At different moments: while the file is made ready, while its pieces are on their way, and while it takes the place of
-/// the other one; whoever loads it, whoever leads and whoever does neither.
+/// Kills the loading node, the leader or a third node during preparation, transfer or installation.
 #[test]
 fn a_member_that_is_killed_has_the_old_content_or_the_new_one() {
     let mut nodes = Processes::start("load::child_node", 3);

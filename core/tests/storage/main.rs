@@ -1,5 +1,4 @@
-//! A node and its data directory: what is kept whatever happens to process and disk, how much room it takes, and
-//! how it is copied, checked and restored.
+//! Storage tests: durability under process and disk failures, disk use, backup, checking and restore.
 
 mod backup;
 mod backup_streams;

@@ -33,7 +33,7 @@ fn numbers(last: u32) -> String {
     format!("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {last})")
 }
 
-/// Makes the table `big`, of so many megabytes.
+/// Creates the table `big` with `megabytes` MB of data.
 async fn fill(node: &Node, megabytes: u32) {
     run(node, "CREATE TABLE big(id INTEGER PRIMARY KEY, v)").await;
     let rows = numbers(megabytes * 1000);
@@ -45,7 +45,7 @@ async fn fill(node: &Node, megabytes: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_those_with_a_name_share_a_node_and_it_goes_with_the_last() {
+async fn only_named_databases_are_shared_and_the_last_handle_frees_them() {
     let name = "file:conformance?mode=memory&cache=shared";
     let nodes =
         [open(":memory:").await, open(":memory:").await, open(name).await, open(name).await];
@@ -137,11 +137,11 @@ async fn do_everything(file: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Permissions would be no test of it: who tries and goes on without has made a file elsewhere.
+/// Permissions cannot test this: code could try to create a file and ignore the failure.
 #[cfg(target_os = "linux")]
 #[test]
-fn everything_works_without_so_much_as_a_try_to_make_a_file() {
-    alone("memory::everything_works_without_so_much_as_a_try_to_make_a_file", || {
+fn no_operation_tries_to_create_a_file() {
+    alone("memory::no_operation_tries_to_create_a_file", || {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("plain.db");
         let sql = "CREATE TABLE loaded(a); CREATE INDEX by_a ON loaded(a); INSERT INTO loaded VALUES (1), (2), (3)";
@@ -156,7 +156,7 @@ fn everything_works_without_so_much_as_a_try_to_make_a_file() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_serialized_is_the_file_of_a_backup() {
+async fn serialized_bytes_equal_a_backup_file() {
     let dir = tempfile::tempdir().unwrap();
     for place in [":memory:", dir.path().join("node").to_str().unwrap()] {
         let node = open(place).await;
@@ -235,15 +235,15 @@ fn allocated() -> usize {
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[tokio::test(flavor = "multi_thread")]
-async fn it_takes_little_memory_and_gives_all_back() {
+async fn memory_use_is_small_and_released_on_close() {
     use quorumlite::Value;
 
     use crate::support::eventually;
 
-    if ran_alone("memory::it_takes_little_memory_and_gives_all_back") {
+    if ran_alone("memory::memory_use_is_small_and_released_on_close") {
         return;
     }
-    // What is made once in a process.
+    // Exclude one-time initialization.
     open(":memory:").await.close().await.unwrap();
     let before = allocated();
     let is_below = |bytes| async move { (allocated() < before + bytes).then_some(()) };
@@ -252,7 +252,7 @@ async fn it_takes_little_memory_and_gives_all_back() {
         nodes.push(open(":memory:").await);
     }
     let each = (allocated() - before) / nodes.len();
-    // Most of it is room that Raft has asked for and does not touch.
+    // Most of this is capacity that Raft reserves and never touches.
     assert!(each < 5 << 19, "an empty node takes {each} bytes");
     fill(&nodes[0], 20).await;
     assert!(allocated() > before + 20_000_000);
@@ -282,7 +282,7 @@ fn refused(result: Result<()>) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn temporary_data_has_a_bound_that_ends_the_statement_and_nothing_else() {
-    // All nodes of a process have one together.
+    // The limit is shared by all nodes in a process.
     if ran_alone("memory::temporary_data_has_a_bound_that_ends_the_statement_and_nothing_else") {
         return;
     }
@@ -307,7 +307,7 @@ async fn temporary_data_has_a_bound_that_ends_the_statement_and_nothing_else() {
     transaction.execute("INSERT INTO t VALUES (3)", ()).await.unwrap();
     transaction.commit().await.unwrap();
     assert_eq!(number(&node, "SELECT sum(a) FROM t").await, 5);
-    assert_eq!(number(&node, &sort(1000)).await, 100_000_000, "the room is free again");
+    assert_eq!(number(&node, &sort(1000)).await, 100_000_000, "the space is free again");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,10 +1,9 @@
-//! Processes that are killed at any moment, again and again: a node on its own, and clusters of
-//! which any number of members die together. Whatever was acknowledged is there afterwards, once.
+//! Repeatedly kills a standalone node, or any subset of a cluster, at random times. Every
+//! acknowledged write must survive exactly once.
 //!
-//! The processes are this test executable itself, started with an environment variable that makes
-//! [`child_node`] open a node and write. `QUORUMLITE_RANDOM_KILLS=5000` kills so many processes in
-//! each of the two tests (some minutes for the first, about an hour for the second);
-//! `QUORUMLITE_KILL_SEED` repeats the choices.
+//! Each process is this executable running [`child_node`]. `QUORUMLITE_RANDOM_KILLS` sets the
+//! number of kills per test (5,000 take minutes standalone and about an hour in a cluster).
+//! `QUORUMLITE_KILL_SEED` replays the choices.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
@@ -30,8 +29,8 @@ const LIFE: Duration = Duration::from_millis(120);
 
 // ---- the child ---------------------------------------------------------------------------------
 
-/// Not a test of its own: see the module's documentation. Its arguments: directory, node id,
-/// address (empty: alone), address to join, the first sequence.
+/// The child process, not a test. Arguments: directory, node ID, address (empty for standalone),
+/// join address, first sequence.
 #[test]
 fn child_node() {
     let Ok(setup) = std::env::var(CHILD) else { return };
@@ -80,7 +79,7 @@ async fn write(node: Node, writer: String, first: i64) {
 
 // ---- the parent --------------------------------------------------------------------------------
 
-/// What the children have said, by writer and sequence; shared by all lives of one node.
+/// The children's reports by writer and sequence, across all restarts of one node.
 #[derive(Default)]
 struct Said {
     acked: BTreeMap<(String, i64), ()>,

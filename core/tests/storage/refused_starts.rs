@@ -1,4 +1,4 @@
-//! A node that cannot start names the cause, and what to do about it.
+//! Startup errors name their cause and a fix.
 
 #![cfg(target_os = "linux")]
 
@@ -24,9 +24,9 @@ async fn filled(dir: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_is_named_when_the_node_opens_again() {
+async fn a_full_disk_is_reported_on_reopening() {
     let dir = tempfile::tempdir().unwrap();
-    // Sizes at which now the log, now the database finds no room.
+    // Depending on the size, either the log or the database runs out of space.
     for megabytes in [6, 10, 12, 14] {
         let place = dir.path().join(megabytes.to_string());
         let Some(small) = Small::mount(place.clone(), megabytes) else { return };
@@ -44,7 +44,7 @@ async fn a_full_disk_is_named_when_the_node_opens_again() {
         // Not even a byte is left.
         let _ = fs::write(place.join("filler"), vec![1; 32 << 20]);
 
-        // It may open, where all that it has to write has room in what it has; then it cannot write.
+        // Opening may succeed within already allocated space, but writes must then fail.
         let e = match Node::open(Config::new(&path)).await {
             Err(e) => e,
             Ok(node) => {
@@ -69,7 +69,7 @@ async fn a_full_disk_is_named_when_the_node_opens_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_read_only_file_system_is_named() {
+async fn a_read_only_file_system_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().join("read-only");
     let Some(small) = Small::mount(place.clone(), 64) else { return };
@@ -86,7 +86,7 @@ async fn a_read_only_file_system_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_that_is_missing_is_named() {
+async fn a_missing_log_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("n1");
     filled(&path).await;
@@ -117,7 +117,7 @@ async fn a_log_that_is_missing_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_whose_name_is_missing_says_so() {
+async fn a_missing_identity_file_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("n1");
     filled(&path).await;

@@ -1,5 +1,4 @@
-//! Directories of which a part was lost, or was restored without the rest, and members that were restored
-//! from older copies.
+//! Partially lost or partially restored directories, and members restored from old copies.
 
 use std::fs;
 use std::path::Path;
@@ -22,7 +21,7 @@ async fn written(config: Config, rows: usize) {
     node.close().await.unwrap();
 }
 
-/// Puts the part of `from` that is called so in the place of that of `to`.
+/// Replaces `part` of the directory `to` with that of `from`.
 fn replace(part: &str, from: &Path, to: &Path) {
     let (from, to) = (from.join(part), to.join(part));
     if from.is_dir() {
@@ -47,7 +46,7 @@ async fn is_refused(config: Config, code: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn parts_of_different_directories_are_refused_at_every_open() {
     let dir = tempfile::tempdir().unwrap();
-    // As many entries in the same terms: places in the log tell nothing.
+    // Equal terms and entry counts, so log positions cannot distinguish them.
     let [one, other] = ["one", "other"].map(|name| dir.path().join(name));
     for path in [&one, &other] {
         written(Config::new(path).node_id("n1"), 3).await;
@@ -115,13 +114,13 @@ async fn a_member_that_lost_its_data_begins_no_second_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_did_not_finish_to_join_begins_no_second_cluster() {
+async fn an_unfinished_join_does_not_bootstrap_a_second_cluster() {
     let dir = tempfile::tempdir().unwrap();
     let [a, b, c] = [free_address(), free_address(), free_address()];
     let first = Node::open(member(dir.path(), "n1", &a, &[])).await.unwrap();
     let second = Node::open(member(dir.path(), "n2", &b, &[&a])).await.unwrap();
     second.close().await.unwrap();
-    // One of two can tell what cluster it is, and let nobody in.
+    // One voter of two can report the cluster ID, but cannot admit a node.
     let patience = Duration::from_secs(3);
     let joining = member(dir.path(), "n3", &c, &[&a]).timeout(patience);
     Node::open(joining).await.expect_err("nobody can let it in");
@@ -133,7 +132,7 @@ async fn a_node_that_did_not_finish_to_join_begins_no_second_cluster() {
     first.close().await.unwrap();
 }
 
-/// Puts a copy in the place of a directory.
+/// Replaces a directory with a copy.
 fn restore(copy: &Path, to: &Path) {
     fs::remove_dir_all(to).unwrap();
     copy_directory(copy, to);
@@ -166,8 +165,7 @@ async fn a_follower_restored_from_an_older_copy_catches_up() {
     cluster.close().await;
 }
 
-/// `node` has applied what the others, which go on without it, have not: it stops, says why, and so
-/// does its directory.
+/// `node` applied entries that the others lost. It must stop, and both it and its directory must report why.
 async fn stops(cluster: &Cluster, node: usize) {
     let opened = cluster.open(node).await;
     let error = match &opened {
@@ -185,7 +183,7 @@ async fn stops(cluster: &Cluster, node: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_does_not_let_go_of_what_it_has_applied() {
+async fn a_member_never_discards_applied_entries() {
     let mut cluster = Cluster::start().await;
     let first = cluster.leader().await;
     let [second, third] = [(first + 1) % 3, (first + 2) % 3];
@@ -211,7 +209,7 @@ async fn a_member_does_not_let_go_of_what_it_has_applied() {
     cluster.nodes[second].close().await.unwrap();
     cluster.nodes[third].close().await.unwrap();
 
-    // Its data is the right one: whoever says so makes it the start of a new cluster.
+    // Its data is correct, so an operator can recover a new cluster from it.
     recover_lost_quorum(cluster.data_dir(first)).unwrap();
     let alone = cluster.config(first).join(Vec::<String>::new());
     let node = Node::open(alone).await.unwrap();
@@ -221,7 +219,7 @@ async fn a_member_does_not_let_go_of_what_it_has_applied() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn other_commands_in_the_same_place_of_the_log_are_noticed() {
+async fn different_commands_at_the_same_log_position_are_detected() {
     let mut cluster = Cluster::start().await;
     cluster.nodes[0].execute("CREATE TABLE t(x)", ()).await.unwrap();
     equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
@@ -235,7 +233,7 @@ async fn other_commands_in_the_same_place_of_the_log_are_noticed() {
     for name in ["n1", "n2"] {
         copy_directory(&cluster.dir.path().join(name), &copies.join(name));
     }
-    // The terms that follow are the same ones again for those who do not remember them.
+    // Restored members have forgotten the following terms and will reuse them.
     let (a, b, c) = tokio::join!(cluster.open(0), cluster.open(1), cluster.open(2));
     cluster.nodes = vec![a.unwrap(), b.unwrap(), c.unwrap()];
     insert(&cluster.nodes[0], 10).await;
@@ -267,7 +265,7 @@ async fn a_first_node_whose_directory_was_lost_does_not_serve_beside_its_cluster
     cluster.nodes[1].execute("CREATE TABLE t(x)", ()).await.unwrap();
     cluster.nodes[0].close().await.unwrap();
     fs::remove_dir_all(cluster.data_dir(0)).unwrap();
-    // Its usual line: it was the first one, and has no `join`.
+    // Its original options: as the first node, it has no `join`.
     let error = match cluster.open(0).await {
         Err(e) => e,
         Ok(node) => {
@@ -297,7 +295,7 @@ async fn a_first_node_whose_directory_was_lost_does_not_serve_beside_its_cluster
 
 /// It is no reason for the others to stay away.
 #[tokio::test(flavor = "multi_thread")]
-async fn members_go_on_without_one_that_lost_its_directory_and_began_anew() {
+async fn members_continue_without_one_that_lost_its_directory_and_bootstrapped() {
     let mut cluster = Cluster::start().await;
     cluster.nodes[1].execute("CREATE TABLE t(x)", ()).await.unwrap();
     insert(&cluster.nodes[1], 3).await;

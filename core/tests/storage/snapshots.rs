@@ -1,4 +1,4 @@
-//! Nodes that the log cannot help any more: they receive a page snapshot.
+//! A node that needs purged log entries receives a page snapshot.
 
 use std::time::Duration;
 
@@ -86,7 +86,7 @@ async fn a_node_that_joins_after_the_purge_receives_a_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_that_missed_the_purge_receives_a_snapshot_while_writes_go_on() {
+async fn a_follower_that_missed_the_purge_receives_a_snapshot_during_writes() {
     let mut cluster = Cluster::start_with(small_log).await;
     cluster.nodes[0].execute("CREATE TABLE t(a INTEGER PRIMARY KEY, b BLOB)", ()).await.unwrap();
     let leader = cluster.leader().await;
@@ -167,9 +167,9 @@ async fn a_follower_with_an_old_copy_receives_only_what_differs() {
     cluster.close().await;
 }
 
-/// No checkpoint ends beside a write, so there is no image to send before it has ended.
+/// A checkpoint cannot finish during a write, so the snapshot must wait for it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_long_write_beside_a_member_that_needs_a_snapshot_ends_nobody() {
+async fn a_long_write_while_a_member_needs_a_snapshot_stops_no_node() {
     let mut cluster = Cluster::start_with(small_log).await;
     cluster.nodes[0].execute("CREATE TABLE t(a INTEGER PRIMARY KEY, b BLOB)", ()).await.unwrap();
     cluster.nodes[0].execute("PRAGMA quorumlite_write_steps = 2000000000", ()).await.unwrap();

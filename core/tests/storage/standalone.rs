@@ -127,7 +127,7 @@ async fn local_reads_run_on_the_calling_thread() {
         Consistency::None,
         Consistency::Session,
         Consistency::Weak,
-        // There is nobody to ask.
+        // A standalone node needs no quorum round.
         Consistency::Linearizable,
     ] {
         assert_eq!(integer(&read(level).expect("an answer at once")), 7, "{level:?}");
@@ -177,7 +177,7 @@ async fn a_slow_read_ends_at_its_deadline() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_open_that_nobody_waits_for_any_more_releases_the_directory() {
+async fn an_abandoned_open_releases_the_directory() {
     let dir = tempfile::tempdir().unwrap();
     let nobody = support::free_address();
     let joining = standalone(&dir)
@@ -196,7 +196,7 @@ async fn a_forbidden_statement_is_refused_before_it_is_proposed() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(standalone(&dir)).await.unwrap();
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    // What Raft says of its log may lag behind an answer.
+    // Raft's reported log position may lag behind a response.
     let before = node.status().unwrap().applied_index;
     for sql in [
         "BEGIN",
@@ -212,7 +212,7 @@ async fn a_forbidden_statement_is_refused_before_it_is_proposed() {
         assert!(error.message().starts_with("statement 2: "), "{error}");
     }
     assert!(node.status().unwrap().last_log_index <= before);
-    // What only the schema can tell is proposed, and refused when it is applied.
+    // Checks that depend on the schema run when the command is applied.
     let error = node.execute("INSERT INTO t VALUES (sqlite_version())", ()).await.unwrap_err();
     assert_eq!(error.code(), "FORBIDDEN_FUNCTION");
     assert!(node.status().unwrap().applied_index > before);

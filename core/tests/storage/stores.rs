@@ -34,7 +34,7 @@ pub async fn run(node: &Node, sql: &str) {
     node.execute(sql, ()).await.unwrap_or_else(|e| panic!("{sql}: {e}"));
 }
 
-/// What `node` has, once the store has it too.
+/// Waits until the store has the content of `node`, and returns its hash.
 pub async fn backed_up(node: &Node) -> ContentHash {
     let content = node.content_hash().await.expect("a hash");
     let has = || async { (node.status().ok()?.backup_index >= content.index).then_some(()) };
@@ -88,7 +88,7 @@ async fn every_index_and_time_is_restored_as_it_was() {
     let mut states = Vec::new();
     let mut note = async || states.push((node.content_hash().await.unwrap(), SystemTime::now()));
     note().await;
-    // What these do depends on what the base has beside the tables.
+    // These writes depend on metadata in the base backup.
     node.execute_with(insert(), keyed("before the base")).await.unwrap();
     run(&node, "INSERT INTO t(a, up) VALUES ('an orphan', 99)").await;
     note().await;
@@ -137,7 +137,7 @@ async fn every_index_and_time_is_restored_as_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_goes_on_through_leaders_and_comes_back_as_another() {
+async fn backups_continue_across_leaders_and_restore_as_a_new_cluster() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     let addresses = [free_address(), free_address(), free_address()];
@@ -190,7 +190,7 @@ async fn a_cluster_goes_on_through_leaders_and_comes_back_as_another() {
     let named = Restore { cluster: Some(old), ..Restore::new(url(dir)) };
     assert_eq!(restored(named.clone()).await.unwrap().hash, content.hash);
 
-    // One that has nothing to do with them is not taken for the latest.
+    // An unrelated cluster's backup is not mistaken for the latest.
     let stranger = open(dir, quick(dir)).await;
     backed_up(&stranger).await;
     stranger.close().await.unwrap();
@@ -199,7 +199,7 @@ async fn a_cluster_goes_on_through_leaders_and_comes_back_as_another() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copied_directory_does_not_go_on_with_the_log_of_its_twin() {
+async fn a_copied_directory_does_not_continue_the_archived_log_of_the_original() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     let node = open(dir, quick(dir)).await;
@@ -254,7 +254,7 @@ async fn a_log_that_is_gone_or_another_key_leads_to_a_new_base() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bases_are_made_under_load_and_old_ones_go() {
+async fn bases_are_made_under_load_and_old_ones_are_deleted() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     let node =
@@ -293,7 +293,7 @@ async fn bases_are_made_under_load_and_old_ones_go() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_name_is_written_again_only_where_something_has_changed() {
+async fn a_single_name_backup_is_rewritten_only_after_a_change() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     let node = Node::open(patient(dir.join("node"))).await.unwrap();

@@ -23,7 +23,7 @@ async fn mended(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_that_is_gone_is_told_and_filled_again() {
+async fn a_missing_store_is_reported_and_refilled() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     let node = open(dir, quick(dir)).await;
@@ -52,7 +52,7 @@ async fn a_store_that_is_gone_is_told_and_filled_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_base_that_is_lost_is_missed_and_made_again() {
+async fn a_lost_base_is_detected_and_recreated() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     let node = open(dir, quick(dir)).await;
@@ -72,7 +72,7 @@ async fn a_base_that_is_lost_is_missed_and_made_again() {
 async fn closing_tries_once_more_where_the_store_has_failed() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    // In one step: a store that is not there would be made anew.
+    // Switch atomically, or the node would recreate the missing store.
     let lead_to = |place: &str| {
         std::os::unix::fs::symlink(place, dir.join("link")).unwrap();
         std::fs::rename(dir.join("link"), dir.join("store")).unwrap();
@@ -93,7 +93,7 @@ async fn closing_tries_once_more_where_the_store_has_failed() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
-async fn what_others_have_put_into_a_folder_is_passed_over() {
+async fn foreign_files_in_a_store_are_ignored() {
     use std::os::unix::ffi::OsStrExt;
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
@@ -123,7 +123,7 @@ async fn what_others_have_put_into_a_folder_is_passed_over() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_that_never_answers_holds_nobody_up() {
+async fn an_unresponsive_store_blocks_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let options = [
@@ -212,7 +212,7 @@ async fn damage_is_seen_and_leaves_the_directory_empty() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_is_told_and_got_over() {
+async fn a_full_disk_is_reported_and_backups_recover() {
     use crate::support::small_disk::Small;
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();

@@ -1,4 +1,4 @@
-//! Tests in a process of their own: what they do to it would disturb others, or others what they see of it.
+//! Runs a test in its own process, for tests that change or measure process-wide state.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -12,7 +12,7 @@ pub fn alone(name: &str, test: impl FnOnce()) {
     }
 }
 
-/// Runs the test of this `name`, which calls it, in a process of its own. There it is false, and the test goes on.
+/// Reruns the calling test, `name`, in a child process. Returns true in the parent and false in the child.
 pub fn ran_alone(name: &str) -> bool {
     if std::env::var_os(CHILD).is_some() {
         return false;
@@ -27,7 +27,7 @@ pub fn ran_alone(name: &str) -> bool {
     assert!(output.status.success(), "{name}: {}\n{}", output.status, text.join("\n"));
     assert!(text[0].contains("1 passed"), "{name} is the name of no test: {}", text[0]);
     print!("{}", text[0]);
-    // As there, not captured by the test harness: it says what was not tested.
+    // Bypass output capture, so that skipped checks stay visible.
     let _ = std::io::stderr().write_all(&output.stderr);
     true
 }

@@ -1,4 +1,4 @@
-//! Leadership that moves all the time.
+//! Repeated leadership transfers.
 
 use std::time::Duration;
 

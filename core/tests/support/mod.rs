@@ -1,5 +1,4 @@
-//! What the integration tests share: free ports, clusters inside this process, waiting for a
-//! condition.
+//! Shared test helpers: free ports, in-process clusters and polling.
 
 #![allow(dead_code, missing_docs)]
 

@@ -1,4 +1,4 @@
-//! A process that may not make files, whoever runs it: permissions do not stop root.
+//! Forbids file creation with seccomp, which unlike permissions also applies to root.
 
 use libc::{BPF_ABS, BPF_JEQ, BPF_JMP, BPF_JSET, BPF_K, BPF_LD, BPF_RET, BPF_W, sock_filter};
 
@@ -11,7 +11,7 @@ pub fn forbid_files() {
         |call: libc::c_long, skip| op(BPF_JMP | BPF_JEQ | BPF_K, call as u32, 0, skip);
     let allow = op(BPF_RET | BPF_K, libc::SECCOMP_RET_ALLOW, 0, 0);
     let kill = op(BPF_RET | BPF_K, libc::SECCOMP_RET_KILL_PROCESS, 0, 0);
-    // With the place of their flags among the arguments.
+    // Each open call is paired with the position of its flags argument.
     #[cfg(target_arch = "x86_64")]
     let (older_makes, older_opens) = ([libc::SYS_mkdir, libc::SYS_creat], [(libc::SYS_open, 1)]);
     #[cfg(not(target_arch = "x86_64"))]

@@ -1,7 +1,7 @@
 //! Members in processes of their own, to be killed and suspended.
 //!
-//! Such a process is the test executable itself, in which one test finds a [`setup`], opens the node that it names, says
-//! `open` and obeys lines on its standard input.
+//! Each process is the test executable. One test reads its [`setup`], opens the node, prints `open`
+//! and handles commands from standard input.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -92,7 +92,7 @@ impl Drop for Process {
     }
 }
 
-/// A cluster of them. They know the order `state`.
+/// A cluster of child processes, which must support the `state` command.
 pub struct Processes {
     /// The test that each of them runs.
     test: &'static str,

@@ -1,4 +1,4 @@
-//! A way to a node that can be cut, where answers are lost on it, or that is slow.
+//! A TCP proxy that can cut connections, limit bandwidth or add latency.
 
 use std::time::Duration;
 
@@ -27,13 +27,13 @@ impl Proxy {
         Proxy::over(target, Link::Near).await
     }
 
-    /// One that passes so many bytes a second on in each direction of each connection.
+    /// A proxy limited to `rate` bytes per second in each direction of each connection.
     #[allow(dead_code)]
     pub async fn slow(target: String, rate: u32) -> Proxy {
         Proxy::over(target, Link::Slow(rate)).await
     }
 
-    /// One that is so far away: everything arrives later by half of `round_trip`, in each direction.
+    /// A proxy that delays each direction by half of `round_trip`.
     #[allow(dead_code)]
     pub async fn far(target: String, round_trip: Duration) -> Proxy {
         Proxy::over(target, Link::Far(round_trip / 2)).await
@@ -95,7 +95,7 @@ async fn copy_slowly(near: TcpStream, far: TcpStream, rate: u32) {
 }
 
 async fn copy_later(near: TcpStream, far: TcpStream, delay: Duration) {
-    // Until the first byte could arrive: nobody is connected to what is far away at once.
+    // Simulate the round trip of the TCP handshake.
     tokio::time::sleep(2 * delay).await;
     let copy = |mut from: OwnedReadHalf, mut to: OwnedWriteHalf| async move {
         let (under_way, mut arriving) = mpsc::channel::<(Instant, Vec<u8>)>(1024);

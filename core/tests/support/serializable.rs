@@ -11,8 +11,7 @@ use rusqlite::Connection;
 use rusqlite::types::Value;
 use serde::{Deserialize, Serialize};
 
-/// One statement, without parameters, and the rows that its caller saw, as [`shown`] writes them; none where he asked for
-/// none.
+/// A statement without parameters, and the rows that its caller read, if any, formatted by [`shown`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Step {
     pub sql: String,
@@ -28,7 +27,7 @@ pub struct Tried {
     pub steps: Vec<Step>,
 }
 
-/// How its commit ended. Who has died does not say.
+/// The outcome of a commit. A killed caller records none.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Ended {
     pub name: String,
@@ -45,7 +44,7 @@ pub fn shown(rows: impl IntoIterator<Item = Vec<String>>) -> String {
 /// `last` is what was read at the end.
 ///
 /// # Errors
-/// What is not as it would be if all had run one after the other.
+/// A description of the violation.
 pub fn check(
     schema: &[&str],
     tried: &[Tried],

@@ -1,5 +1,5 @@
-//! A process without the secret that wants all places of a node's port: many connections, which say nothing
-//! or nonsense, and are dialled again when the node drops them.
+//! Floods a node's port from a process without the secret. Its connections send nothing or garbage,
+//! and reconnect when dropped.
 //!
 //! It is the test executable itself, started with an environment variable; its test `strangers_process` has to
 //! call [`run`].
@@ -18,7 +18,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 
 const CHILD: &str = "QUORUMLITE_UNAUTHENTICATED_PROCESS";
 
-/// How many of them there are, and how often they may dial together.
+/// The numbers of connections and their combined dial rate.
 #[derive(Debug, Clone, Copy)]
 pub struct Crowd {
     pub silent: usize,
@@ -26,7 +26,7 @@ pub struct Crowd {
     pub dials_per_second: u32,
 }
 
-/// Running strangers; they end with it.
+/// A running flood, which stops on drop.
 pub struct Strangers {
     child: Child,
     output: BufReader<ChildStdout>,
@@ -76,7 +76,7 @@ impl Drop for Strangers {
     }
 }
 
-/// Does nothing but in the process that [`Strangers::start`] has started.
+/// Runs the flood in a process started by [`Strangers::start`]. Otherwise does nothing.
 pub fn run() {
     let Ok(setup) = std::env::var(CHILD) else { return };
     let setup: Vec<&str> = setup.split('|').collect();
@@ -108,7 +108,7 @@ pub fn run() {
         for _ in std::io::stdin().lock().lines().map_while(Result::ok) {
             println!("\n= {}", connected.load(Ordering::Relaxed));
         }
-        // Whoever had started it is gone.
+        // The parent has exited.
         std::process::exit(0);
     });
     runtime.block_on(std::future::pending::<()>());

@@ -1,4 +1,4 @@
-//! [`Build`]: what decides what a command does on a node, beside the command; and which builds may work together.
+//! [`Build`]: the properties of a binary that affect command results, and the compatibility check.
 
 use std::fmt;
 
@@ -6,27 +6,26 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 
 use crate::{Local, Peer};
 
-/// What decides what a command does on a node, beside the command.
+/// The properties of a node's binary that affect the result of a command.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Build {
-    /// What the entries of the log mean where the node is in it now: the level of its cluster, as far as it knows.
-    /// 0 while there is none yet.
+    /// The cluster's current level as known to this node, or 0 if there is none yet.
     pub level: u32,
     /// The oldest level that the build can apply...
     pub oldest_level: u32,
     /// ...and the newest.
     pub newest_level: u32,
-    /// Of what it computes with at every level: SQLite's version and options, our functions and limits, the platform.
+    /// Covers SQLite's version and options, our functions and limits, and the platform.
     pub fingerprint: String,
 }
 
 impl Build {
-    /// Of versions that say one level only.
+    /// For versions that report a single level.
     pub(super) fn of_one_level(level: u32, fingerprint: String) -> Build {
         Build { level, oldest_level: level, newest_level: level, fingerprint }
     }
 
-    /// Whether the build of a peer that was let in once can go on with a node that is at `level` now.
+    /// Whether this previously accepted build is compatible with a node that is now at `level`.
     pub(super) fn knows(&self, level: u32) -> bool {
         // Levels only rise: one of the two may not have applied yet what raised the other.
         let level = level.max(self.level);
@@ -38,7 +37,7 @@ impl fmt::Display for Build {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Build { oldest_level: oldest, newest_level: newest, fingerprint, .. } = self;
         match fingerprint.as_str() {
-            "" => f.write_str("an older version, which does not say"),
+            "" => f.write_str("an older version that does not report its build"),
             _ if oldest == newest => write!(f, "apply level {newest}, build {fingerprint}"),
             _ => write!(f, "apply levels {oldest} to {newest}, build {fingerprint}"),
         }
@@ -64,7 +63,7 @@ pub(super) fn same_meaning(local: &dyn Local, peer: &Peer) -> Result<()> {
     Err(refusal)
 }
 
-/// As [`same_meaning`], for a peer that was let in before: the cluster may have been raised since.
+/// Repeats [`same_meaning`] for an accepted peer, since the cluster's level may have risen.
 pub fn still_same_meaning(local: &dyn Local, peer: &Peer) -> Result<()> {
     match peer.build.knows(local.level()) {
         true => Ok(()),
@@ -72,10 +71,10 @@ pub fn still_same_meaning(local: &dyn Local, peer: &Peer) -> Result<()> {
     }
 }
 
-/// What to do about two nodes that cannot work together; none where they can.
+/// Advice for two incompatible nodes, or `None` if they are compatible.
 fn advice(a: (&str, &Build), b: (&str, &Build)) -> Option<String> {
     let level = match a.1.level.max(b.1.level) {
-        // A cluster of theirs can begin at this one at the earliest.
+        // The lowest level at which the two could bootstrap a cluster.
         0 => a.1.oldest_level.max(b.1.oldest_level),
         // Levels only rise: the other node has not applied yet what raised this one.
         level => level,
@@ -107,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn builds_work_together_whose_levels_hold_that_of_the_cluster() {
+    fn builds_are_compatible_if_both_support_the_cluster_level() {
         for (a, b, expected) in [
             (build(4, 4, 4), build(4, 4, 5), None),
             // B has applied what raises the cluster, A has not yet.
@@ -134,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_let_in_is_so_no_longer_than_it_knows_the_level() {
+    fn an_accepted_peer_must_keep_supporting_the_level() {
         let joiner = build(0, 4, 5);
         assert!([0, 4, 5].into_iter().all(|level| joiner.knows(level)));
         assert!(!joiner.knows(6));

@@ -1,4 +1,4 @@
-//! [`CallError`] and [`PendingCall`]: how a call ends, and the wait for it.
+//! [`PendingCall`] and [`CallError`]: requests in flight and how they fail.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -20,7 +20,7 @@ pub enum CallError {
     Lost(Error),
     /// Sent, no answer in time: may have been executed, now or later.
     TimedOut(Error),
-    /// The error of the peer's handler, carried over whole.
+    /// The error returned by the peer's handler.
     Remote(Error),
 }
 
@@ -70,7 +70,7 @@ struct Waiting {
 }
 
 impl Calls {
-    /// A new id and the place where its answer will arrive, or why the connection is closed.
+    /// Allocates a request ID and a receiver for its response. Fails if the connection is closed.
     pub(super) fn register(&self) -> Result<(u64, oneshot::Receiver<Answer>), Error> {
         let mut waiting = self.0.lock();
         if let Some(error) = &waiting.closed {
@@ -83,7 +83,7 @@ impl Calls {
         Ok((id, receiver))
     }
 
-    /// Hands over an answer. Nobody waiting for it any more is normal.
+    /// Delivers a response. The caller may have stopped waiting.
     pub(super) fn answer(&self, id: u64, answer: Answer) {
         let sender = self.0.lock().answers.remove(&id);
         if let Some(sender) = sender {
@@ -120,8 +120,7 @@ impl Calls {
     }
 }
 
-/// A request that is on its way, in order, on its connection. Dropping it gives up the answer, not
-/// the request.
+/// A queued or sent request. Dropping it discards the response but does not cancel the request.
 pub struct PendingCall {
     id: u64,
     calls: Arc<Calls>,

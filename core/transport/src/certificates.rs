@@ -1,4 +1,4 @@
-//! [`Certificates`]: certificates of one's own from PEM files, read again when the files change.
+//! [`Certificates`]: user-provided PEM files, reloaded when they change.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use crate::tls_config::{Configs, provider};
 
-/// New connections look at the files at most this often.
+/// The minimum time between checks for changed files.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 
 /// The three files and what was last read from them.
@@ -71,7 +71,7 @@ impl Certificates {
             if stamps != loaded.stamps {
                 match read(&self.ca, &self.cert, &self.key) {
                     Ok(configs) => {
-                        tracing::info!(cert = %self.cert.display(), "certificates were read again");
+                        tracing::info!(cert = %self.cert.display(), "reloaded the certificates");
                         loaded.configs = configs;
                         loaded.stamps = stamps;
                     }
@@ -105,7 +105,7 @@ fn read(ca: &Path, cert: &Path, key: &Path) -> Result<Configs> {
         e => bad("key", key, &e),
     })?;
     let provider = provider();
-    // Apart from the pair itself, so that the message names the right file.
+    // Validate the key separately, so that the error names the right file.
     let signer = provider.key_provider.load_private_key(private_key.clone_key()).map_err(|e| {
         bad("key", key, &format!("it is not a usable Ed25519, ECDSA or RSA key: {e}"))
     })?;

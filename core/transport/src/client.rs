@@ -20,9 +20,8 @@ use crate::handshake::{Established, dial};
 use crate::wire::{Frame, FrameKind};
 use crate::{Lane, Limits, Local, Peer, Tls};
 
-/// Calls other nodes. Connections are opened when first needed and again after they broke, with
-/// growing pauses while a peer stays away. Cloning shares the pool; dropping the last clone closes
-/// it.
+/// Calls other nodes. Connections open on demand and reconnect with exponential backoff. Clones
+/// share the pool, which closes when the last one is dropped.
 #[derive(Clone)]
 pub struct Client {
     pool: Arc<Pool>,
@@ -41,7 +40,7 @@ struct Pool {
 /// Grows with the addresses that were ever called, which are the members of one cluster.
 type Slots = HashMap<(Arc<str>, Lane), Arc<Slot>>;
 
-/// The place of one connection in the pool.
+/// The pool's entry for one address and lane.
 #[derive(Default)]
 struct Slot(Mutex<SlotState>);
 
@@ -52,7 +51,7 @@ struct SlotState {
     failures: u32,
     /// Why the last of them failed.
     last_error: Option<Error>,
-    /// Ends the pause before the current attempt.
+    /// Ends the backoff before the current attempt.
     hurry: CancellationToken,
 }
 
@@ -78,7 +77,7 @@ struct Connection {
 const SETTLED: Duration = Duration::from_secs(1);
 
 impl Client {
-    /// A client that introduces itself as `local`. Connects to nobody yet.
+    /// Creates a client that identifies itself as `local`. Opens no connection yet.
     pub fn new(tls: Option<Arc<Tls>>, local: Arc<dyn Local>) -> Client {
         Self::with_limits(tls, local, Limits::default())
     }
@@ -153,7 +152,7 @@ impl Client {
             if let Some(expect) = expect
                 && connection.peer.node_id != expect
             {
-                // It may be what others need who want just that node.
+                // Keep the connection: other callers may want the node that answered.
                 return Err(Error::new(
                     ErrorKind::Unavailable,
                     "PEER_OTHER_NODE",
@@ -183,7 +182,7 @@ impl Client {
                                 ErrorKind::Unavailable,
                                 "PEER_SLOW",
                                 format!(
-                                    "{address} does not take in requests as fast as they are made; \
+                                    "{address} is reading requests too slowly; \
                                      nothing was sent in time"
                                 ),
                             ));
@@ -207,7 +206,7 @@ impl Client {
         })
     }
 
-    /// Who lives at `address` has shown that he is there: what has failed before is no reason to wait any more.
+    /// Resets the backoff for `address`, whose node is known to be up again.
     pub fn is_back(&self, address: &str) {
         let slots = self.pool.slots.lock();
         for (_, slot) in slots.iter().filter(|((known, _), _)| **known == *address) {
@@ -217,8 +216,8 @@ impl Client {
         }
     }
 
-    /// Asks who answers at `address`, over a connection of its own: what the peer says is fresh
-    /// (its cluster id, say, which a joining node learns this way).
+    /// Performs a handshake on a new connection to get the peer's current details. A joining node
+    /// learns the cluster ID this way.
     ///
     /// # Errors
     /// Always [`CallError::NotSent`].
@@ -226,7 +225,7 @@ impl Client {
         self.hello_to(address, None, timeout).await
     }
 
-    /// As [`Client::hello`]. Who answers hears that the node `expect` should.
+    /// Like [`Client::hello`], and tells the peer which node ID is expected.
     pub async fn hello_to(
         &self,
         address: &str,
@@ -257,8 +256,7 @@ impl Client {
 const CLOSING: Duration = Duration::from_secs(1);
 
 impl Pool {
-    /// The connection to `address`, waiting until `deadline` for one. Where it has to be opened, the other
-    /// side hears who is expected there.
+    /// Returns the connection to `address`, waiting until `deadline`. A new connection sends `expect` in its hello.
     async fn connection(
         self: &Arc<Self>,
         address: &Arc<str>,
@@ -270,7 +268,7 @@ impl Pool {
         let attempt = {
             let mut state = slot.0.lock();
             match &state.phase {
-                // One that has been overtaken by its cluster is greeted anew, and learns why it is refused.
+                // If the peer no longer supports the cluster's level, a new handshake tells it why it is refused.
                 Phase::Open(connection)
                     if connection.calls.closed().is_none()
                         && connection.peer.build.knows(self.local.level()) =>
@@ -290,12 +288,12 @@ impl Pool {
             }
         };
         env::timeout_at(deadline, attempt).await.unwrap_or_else(|_| {
-            // While attempts are paused, the reason of the last failure is worth more than silence.
+            // During backoff, the last error is more useful than a timeout.
             Err(slot.0.lock().last_error.clone().unwrap_or_else(|| silent(address)))
         })
     }
 
-    /// Starts an attempt, after the pause that the failures before it ask for.
+    /// Starts a connection attempt after the current backoff.
     fn connect(
         self: &Arc<Self>,
         slot: &Arc<Slot>,
@@ -311,7 +309,7 @@ impl Pool {
         let attempt: Attempt =
             async move { result.await.unwrap_or_else(|_| Err(Error::closed())) }.boxed().shared();
         state.phase = Phase::Connecting(attempt.clone());
-        // A task of its own: the attempt goes on when the caller who started it gives up.
+        // A separate task, so that the attempt continues if its first caller times out.
         let (pool, slot, address) = (self.clone(), slot.clone(), address.clone());
         let expect = expect.map(str::to_owned);
         env::spawn_tracked(&self.tasks, async move {
@@ -416,9 +414,7 @@ async fn read_answers(limits: &Limits, address: &str, calls: &Calls, reader: &mu
 }
 
 impl Limits {
-    /// The pause before the next attempt after so many failures in a row: doubled each time, then
-    /// shortened by up to half at random, so that nodes which lost the same peer do not return to
-    /// it in step.
+    /// Exponential backoff, reduced by up to half at random so that nodes do not reconnect simultaneously.
     fn back_off(&self, failures: u32) -> Duration {
         if failures == 0 {
             return Duration::ZERO;
@@ -430,7 +426,7 @@ impl Limits {
     }
 }
 
-/// The longest timeout means none; a year is as good.
+/// Caps the timeout at a year to avoid overflow.
 fn deadline(timeout: Duration) -> Instant {
     env::now() + timeout.min(Duration::from_secs(365 * 24 * 3600))
 }

@@ -1,4 +1,4 @@
-//! What both ends of a connection share: reading frames, and the bounded queue in front of a writer.
+//! Frame reading and the bounded write queue, shared by client and server.
 
 use std::io;
 use std::sync::Arc;
@@ -56,7 +56,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             if let Some(frame) = self.codec.decode(&mut self.buf)? {
                 return Ok(Some(frame.freeze()));
             }
-            // While a long frame arrives the codec has reserved exactly the room for it.
+            // For a large frame, the codec has already reserved the exact space.
             if self.buf.capacity() == self.buf.len() {
                 self.buf.reserve(READ_BUFFER);
             }
@@ -64,7 +64,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                 Err(_) => {
                     return Err(io::Error::new(
                         io::ErrorKind::TimedOut,
-                        format!("nothing came from it for {silence:?}"),
+                        format!("no data was received for {silence:?}"),
                     ));
                 }
                 Ok(Err(e)) => return Err(e),
@@ -120,7 +120,7 @@ impl Queued {
     }
 }
 
-/// The way into a connection's writer: first in, first out, bounded in frames and in bytes.
+/// A connection's FIFO write queue, bounded in frames and in bytes.
 #[derive(Clone)]
 pub(super) struct Outbox {
     queue: mpsc::Sender<Queued>,
@@ -139,7 +139,7 @@ impl Outbox {
         (Outbox { queue, room, max_bytes }, receiver)
     }
 
-    /// Queues a frame, waiting for room. Cancelling queues nothing.
+    /// Queues a frame, waiting for capacity. If cancelled, nothing is queued.
     pub(super) async fn push(&self, frame: Frame) -> Result<(), Closed> {
         let bytes = share(frame.body.len(), self.max_bytes);
         // The writer drops its end of the queue, and with it all waiting shares, when it stops.
@@ -169,11 +169,11 @@ pub(super) async fn write_loop<W: AsyncWrite + Unpin>(
     limits: &Limits,
 ) -> io::Result<()> {
     const BATCH: usize = 64;
-    // One caller has an entry and the word of the last commit under way.
+    // A single caller has at most two frames in flight: an entry and a commit notification.
     const CROWD: usize = 3;
     let mut batch = Vec::with_capacity(BATCH);
     let mut buf = BytesMut::with_capacity(4096);
-    // For so many flushes after a crowd another one is expected.
+    // After a burst, expect another one for this many flushes.
     const EXPECTED: u8 = 8;
     let mut expected = 0u8;
     loop {
@@ -187,7 +187,7 @@ pub(super) async fn write_loop<W: AsyncWrite + Unpin>(
             }
         }
         if expected > 0 {
-            // Each frame wakes this task, ahead of those that are about to queue theirs: that would be a system call for each.
+            // Let other senders queue their frames first, to avoid one system call per frame.
             tokio::task::yield_now().await;
             let room = BATCH - batch.len();
             batch.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(room));
@@ -214,8 +214,7 @@ pub(super) async fn write_loop<W: AsyncWrite + Unpin>(
     }
 }
 
-/// Writes all of `bytes`; the deadline is for each part that the peer takes in, so that a slow but
-/// living link is not cut.
+/// Writes all of `bytes`. The timeout applies to each partial write, so slow links stay connected.
 async fn write<W: AsyncWrite + Unpin>(
     io: &mut W,
     mut bytes: &[u8],
@@ -238,7 +237,7 @@ async fn within<T>(
     env::timeout(deadline, operation).await.unwrap_or_else(|_| {
         Err(io::Error::new(
             io::ErrorKind::TimedOut,
-            format!("it did not take in what was sent for {deadline:?}"),
+            format!("the peer accepted no data for {deadline:?}"),
         ))
     })
 }

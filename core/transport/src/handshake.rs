@@ -1,5 +1,5 @@
-//! The hello: TLS where it is used, then protocol version, cluster id and node id both ways, before
-//! anything else. Nothing of a peer that fails here goes any further.
+//! The handshake: optional TLS, then an exchange of protocol version, cluster ID and node ID. No
+//! request is processed until it succeeds.
 
 use std::io;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ use crate::{Build, ClusterId, Lane, Local, Peer, Tls, machines, same_cluster};
 
 /// The first byte of every TLS handshake. Our own hello starts with 0: it is shorter than 2^24.
 const TLS_HANDSHAKE: u8 = 0x16;
-/// How long a refused peer gets to read why.
+/// How long a refused peer has to read the reason.
 const LINGER: Duration = Duration::from_millis(500);
 
 /// An established connection.
@@ -107,7 +107,7 @@ pub(super) async fn dial(
         Err(e) => return Err(explain(e)),
     };
     let Some(reply) = HelloReply::decode(reply).ok().filter(|reply| reply.magic == MAGIC) else {
-        return Err(not_quorumlite(address, &"it does not say hello"));
+        return Err(not_quorumlite(address, &"it sent no valid handshake"));
     };
     if let Some(refusal) = reply.refusal {
         let refusal = Error::from(refusal);
@@ -149,14 +149,13 @@ impl From<io::Error> for Rejected {
     }
 }
 
-/// An accepted connection whose first words are those of a node.
+/// An accepted connection whose first message passed the cheap checks.
 pub(super) enum Opened {
     Plain(socket::Stream),
     Tls(Box<StartHandshake<socket::Stream>>, Arc<ServerConfig>),
 }
 
-/// Hears the first words of an accepted connection. Until a node would have said them nothing costly is done.
-/// The caller sets the deadline.
+/// Checks the first message of a connection before doing any expensive work. The caller sets the deadline.
 pub(super) async fn open(
     mut tcp: socket::Stream,
     address: &str,
@@ -196,8 +195,7 @@ pub(super) async fn open(
     }
 }
 
-/// Hears the hello of an opened connection, takes one of the `places` and answers. The caller sets
-/// the deadline.
+/// Reads the hello, acquires one of the `places` and replies. The caller sets the deadline.
 pub(super) async fn accept(
     opened: Opened,
     address: &str,
@@ -223,7 +221,7 @@ pub(super) async fn accept(
         Ok(Some(hello)) => hello,
         Ok(None) => return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into()),
         Err(e) => {
-            // A client that does not like our certificate says so at our first read.
+            // If the client rejects our certificate, its alert arrives on our first read.
             return Err(match tls.and_then(|tls| tls.refusal(address, &e)) {
                 Some(refusal) => Rejected::Refused(refusal),
                 None => Rejected::Stranger(e),
@@ -231,7 +229,7 @@ pub(super) async fn accept(
         }
     };
     let Some(hello) = Hello::decode(hello).ok().filter(|hello| hello.magic == MAGIC) else {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "it does not say hello").into());
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "it sent no valid handshake").into());
     };
     let checked = check(hello, address, local).and_then(|peer| {
         let place = places.clone().try_acquire_owned().map_err(|_| too_many())?;
@@ -322,20 +320,20 @@ fn reply(local: &dyn Local, refusal: Option<WireError>) -> HelloReply {
     }
 }
 
-/// One side speaks TLS, the other does not: tell the peer in plain words. A plain peer reads them, a
-/// TLS peer sees that they are not TLS.
+/// Only one side uses TLS. Replies in plaintext: a plain peer reads the error, and a TLS peer sees
+/// that the reply is not TLS.
 async fn refuse_mismatch(tcp: socket::Stream, address: &str, we_use_tls: bool) -> Rejected {
     let (reader, mut writer) = tokio::io::split(tcp);
     let mut reader = FrameReader::new(reader, MAX_HELLO);
     if we_use_tls {
-        // Only what says hello is a node.
+        // Only reply to a valid hello.
         match reader.next(Duration::MAX).await {
             Ok(Some(hello)) if Hello::decode(hello.clone()).is_ok_and(|h| h.magic == MAGIC) => {}
             Ok(_) => return Rejected::Stranger(io::ErrorKind::InvalidData.into()),
             Err(e) => return Rejected::Stranger(e),
         }
     }
-    // In the words of the peer: it reads this, and it is the one on the other side.
+    // Worded from the point of view of the peer, which reports this error.
     let told = Error::new(
         ErrorKind::Forbidden,
         "FORBIDDEN_TLS_MISMATCH",
@@ -395,7 +393,7 @@ fn node_id(id: String, address: &str) -> Result<String, Error> {
     }
 }
 
-/// None where it is none: it is not worth a refusal.
+/// Ignores a malformed address instead of refusing the peer.
 fn member_address(address: String) -> Option<String> {
     split_address(&address).is_some().then_some(address)
 }
@@ -414,7 +412,7 @@ fn too_many() -> Error {
     Error::new(
         ErrorKind::Busy,
         "TOO_MANY_CONNECTIONS",
-        "the node has as many connections as it accepts; try again later",
+        "the node has reached its connection limit; try again later",
     )
 }
 
@@ -424,13 +422,13 @@ fn protocol(message: String) -> Error {
 
 fn not_quorumlite(address: &str, why: &dyn std::fmt::Display) -> Error {
     protocol(format!(
-        "what listens at {address} is not a quorumlite node ({why}); check the address"
+        "the service at {address} is not a quorumlite node ({why}); check the address"
     ))
 }
 
 pub(super) fn unreachable(address: &str, error: &io::Error) -> Error {
     let what = match error.kind() {
-        // Length limits and TLS say this of bytes that are not ours.
+        // The frame length check and TLS report this for other protocols.
         io::ErrorKind::InvalidData => return not_quorumlite(address, error),
         io::ErrorKind::UnexpectedEof => "it closed the connection".to_owned(),
         _ => error.to_string(),

@@ -1,5 +1,5 @@
-//! Frames over mutual TLS between nodes: the only folder that names rustls. Moves opaque requests
-//! and responses; what they mean is decided in `consensus` and `cluster`.
+//! Framed requests and responses between nodes, over mutual TLS. Bodies are opaque here;
+//! `quorumlite-cluster` defines their meaning.
 //!
 //! One connection carries one [`Lane`] between two nodes. It starts with a hello in both directions
 //! (protocol version, cluster id, node id); only then do requests reach the [`Handler`]. The bytes
@@ -57,7 +57,7 @@ pub type ClusterId = [u8; 16];
 /// behind snapshots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Lane {
-    /// Votes, heartbeats, small questions.
+    /// Votes, heartbeats and small requests.
     Control,
     /// Log entries and forwarded statements.
     Data,
@@ -79,7 +79,7 @@ impl Lane {
         }
     }
 
-    /// How many requests of one connection may be in the handler's hands at once.
+    /// The maximum number of concurrently handled requests per connection.
     fn concurrency(self) -> u32 {
         match self {
             Lane::Control | Lane::Data => 256,
@@ -88,30 +88,30 @@ impl Lane {
     }
 }
 
-/// What the other side of a connection said in its hello.
+/// The peer's details from its hello.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
-    /// Its name in the cluster; well-formed, but only as true as the secret that protects the port.
+    /// The peer's node ID. It is well-formed, but any authenticated peer can claim any ID.
     pub node_id: String,
-    /// Its cluster; `None` while it has not joined or founded one.
+    /// The peer's cluster, or `None` until it has joined or bootstrapped one.
     pub cluster_id: Option<ClusterId>,
     /// The newest protocol version that both sides speak.
     pub version: u32,
     /// What the connection is for.
     pub lane: Lane,
-    /// What decides what commands do there.
+    /// The peer's build.
     pub build: Build,
-    /// Where it is reached, if it says that it is a member of its cluster.
+    /// The peer's advertised address, if it claims to be a member.
     pub address: Option<String>,
-    /// What tells it from other nodes of the same name, where it was dialled.
+    /// Distinguishes nodes with the same ID. Only set on outgoing connections.
     pub instance: Vec<u8>,
     /// Which nodes it has met, where it waits with them for a cluster to begin.
     pub peers_digest: Option<String>,
-    /// Whom it took us for when it dialled, where it says.
+    /// The node ID that the peer expected when it dialled, if it sent one.
     pub expects: Option<String>,
 }
 
-/// Who this node is. Changes once, when a joining node learns its cluster.
+/// This node's identity. It changes once, when a joining node learns its cluster.
 pub trait Local: Send + Sync + 'static {
     /// This node's name.
     fn node_id(&self) -> String;
@@ -119,7 +119,7 @@ pub trait Local: Send + Sync + 'static {
     /// The cluster that this node belongs to, once that is known.
     fn cluster_id(&self) -> Option<ClusterId>;
 
-    /// What decides what commands do here.
+    /// This node's build.
     fn build(&self) -> Build {
         Build::default()
     }
@@ -134,7 +134,7 @@ pub trait Local: Send + Sync + 'static {
         None
     }
 
-    /// What tells this open node from every other, also of its name.
+    /// Uniquely identifies this open node, even among nodes with the same ID.
     fn instance(&self) -> Vec<u8> {
         Vec::new()
     }
@@ -149,10 +149,10 @@ pub trait Local: Send + Sync + 'static {
         Arc::default()
     }
 
-    /// A peer has said hello, and neither side has refused the other.
+    /// Called after a successful handshake in either direction.
     fn meet(&self, _peer: &Peer) {}
 
-    /// A peer was refused, or refused us, since its build is another one.
+    /// Called when either side refuses the other because their builds are incompatible.
     fn other_build(&self, _refusal: &Error) {}
 
     /// May this peer talk to us? Asked once per connection; the error is sent to the peer as the
@@ -198,14 +198,13 @@ pub trait Handler: Send + Sync + 'static {
     /// `body` is a slice of the connection's read buffer: copy what is to be kept for long.
     fn handle(&self, peer: &Peer, method: u32, body: Bytes) -> BoxFuture<'static, Result<Bytes>>;
 
-    /// This peer has dialled, and neither side has refused the other.
+    /// Called after a successful handshake on an incoming connection.
     fn connected(&self, _peer: &Peer) {}
 
     /// A connection of this peer has ended, and not because this node shuts down.
     fn disconnected(&self, _peer: &Peer) {}
 
-    /// Whether requests of this method are dropped when their connection ends: nobody can have the
-    /// answer then, and they do nothing else.
+    /// Whether to cancel requests of this method when their connection closes. For methods without side effects.
     fn is_only_for_its_answer(&self, _method: u32) -> bool {
         false
     }

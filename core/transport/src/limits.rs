@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// The deadlines and bounds of connections. The defaults suit nodes in one room as well as between regions.
+/// Connection timeouts and limits. The defaults suit both local and cross-region networks.
 #[derive(Debug, Clone)]
 pub struct Limits {
     /// For TCP, TLS and the hello together, on the accepting side.
@@ -13,8 +13,8 @@ pub struct Limits {
     pub keep_alive: Duration,
     /// A peer from which nothing came for this long is disconnected; several times `keep_alive`.
     pub silence: Duration,
-    /// A peer that takes in not one byte for this long is disconnected. Longer than a slow link needs to empty what
-    /// waits in the socket: a peer that is gone is noticed by its silence.
+    /// A peer that accepts no bytes for this long is disconnected. Long enough for a slow link to
+    /// drain the socket buffer; `silence` detects dead peers sooner.
     pub write: Duration,
     /// How long a shutdown waits for requests in flight.
     pub drain: Duration,
@@ -22,8 +22,7 @@ pub struct Limits {
     pub min_back_off: Duration,
     /// The longest pause before a failed connection is tried again.
     pub max_back_off: Duration,
-    /// Connections that have not said anything of a node's yet, and as many that have but whose hello has not
-    /// been accepted.
+    /// Connections in each of the two handshake stages: before the first message, and before the hello is accepted.
     pub max_strangers: usize,
     /// Connections whose hello has been accepted.
     pub max_connections: usize,

@@ -1,7 +1,7 @@
-//! Members that announce themselves on the local network (multicast DNS and DNS-SD, RFC 6762 and 6763), and who looks
-//! for them. What is heard there may come from anybody: it says whom to ask for admission, and nothing else.
+//! Discovery on the local network (multicast DNS and DNS-SD, RFC 6762 and 6763). Announcements are
+//! untrusted and only supply addresses to try joining.
 
-/// What `join` names to find them.
+/// The `join` address that selects this discovery method.
 pub(crate) const SERVICE: &str = "_quorumlite._tcp.local";
 
 /// Whether `address` is [`SERVICE`].
@@ -18,7 +18,7 @@ pub use without::{Announcement, announce, nodes};
 mod without {
     use std::io;
 
-    /// There is none.
+    /// Uninhabited without the `mdns` feature.
     pub enum Announcement {}
 
     /// # Errors
@@ -51,20 +51,20 @@ mod with {
 
     /// The property that says where a member is reached. Its host need not be in DNS under that name.
     const ADDRESS: &str = "address";
-    /// How long is listened at most, and for how long once a member has answered: all of them are asked at once.
+    /// How long to listen in total, and after the first response (all members are queried at once).
     const LISTEN: Duration = Duration::from_millis(900);
     const MORE: Duration = Duration::from_millis(200);
-    /// As many are asked: more than a cluster has.
+    /// Limits the results. Larger than any cluster.
     const MOST_NODES: usize = 64;
 
-    /// What answers, and asks, on the local network. It ends with this, and says so there. Children of the process get
-    /// copies of its sockets, which are in nobody's way: everybody shares that port.
+    /// The mDNS daemon. Dropping it withdraws the announcement. Forked children inherit its
+    /// sockets, which is harmless because the port is shared.
     pub struct Announcement(ServiceDaemon);
 
     impl Drop for Announcement {
         fn drop(&mut self) {
             if let Err(error) = self.0.shutdown() {
-                tracing::debug!(%error, "the local network is not told that this node leaves");
+                tracing::debug!(%error, "cannot withdraw the mDNS announcement");
             }
         }
     }
@@ -74,11 +74,10 @@ mod with {
         Ok(Announcement(started.map_err(io::Error::other)?.map_err(io::Error::other)?))
     }
 
-    /// Says on the local network that a member of a cluster is at `address`, as long as what is returned lives. Not
-    /// which one, nor of which cluster.
+    /// Announces `address` until the result is dropped. Reveals neither the node ID nor the cluster ID.
     ///
     /// # Errors
-    /// Where the system gives no sockets for that.
+    /// The sockets cannot be opened.
     pub async fn announce(address: &str) -> io::Result<Announcement> {
         let port = split_address(address).map_or(0, |(_, port)| port);
         let name =
@@ -87,7 +86,7 @@ mod with {
         let service = format!("{SERVICE}.");
         let info = ServiceInfo::new(&service, &name, &host, "", port, &[(ADDRESS, address)][..]);
         let mut info = info.map_err(io::Error::other)?.enable_addr_auto();
-        // Nobody else has that name.
+        // The name is random, so it cannot conflict.
         info.set_requires_probe(false);
         let announcement = start().await?;
         announcement.0.register(info).map_err(io::Error::other)?;
@@ -97,7 +96,7 @@ mod with {
     /// The members that answer on the local network, each as "host:port".
     ///
     /// # Errors
-    /// Where the system gives no sockets for that.
+    /// The sockets cannot be opened.
     pub async fn nodes() -> io::Result<Vec<String>> {
         let asking = start().await?;
         let answers = asking.0.browse(&format!("{SERVICE}.")).map_err(io::Error::other)?;
@@ -106,7 +105,7 @@ mod with {
         while let Ok(Ok(answer)) = env::timeout_at(until, answers.recv_async()).await {
             let ServiceEvent::ServiceResolved(found) = answer else { continue };
             let address = found.get_property_val_str(ADDRESS).unwrap_or_default();
-            // It is to lead to one node, which nobody else chooses.
+            // Accept only host:port, so that an announcement cannot pin a name to a machine.
             let is_node = split_address(address).is_some() && !address.contains('@');
             if is_node && !nodes.iter().any(|known| known == address) {
                 nodes.push(address.to_owned());

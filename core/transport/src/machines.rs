@@ -1,5 +1,5 @@
-//! From an address to a machine. A name may lead to several addresses: those of one machine, of which the
-//! first that answers is as good as any, or those of several machines, which [`machines`] tells apart.
+//! Name resolution. A name may resolve to several addresses of one machine, any of which will do,
+//! or to several machines, which [`machines`] separates.
 
 use std::collections::VecDeque;
 use std::io;
@@ -15,22 +15,22 @@ use crate::local_network::is_local_network;
 use crate::srv::is_service;
 use crate::{local_network, srv};
 
-/// The next address is tried as well where one has not answered for so long.
+/// The delay before the next address is tried in parallel.
 const NEXT: Duration = Duration::from_millis(250);
 
-/// How long a name server may take to say what nodes a service has.
+/// The timeout for resolving a service name.
 const LOOKUP: Duration = Duration::from_secs(1);
 
-/// What stands between an address and the machine that is meant.
+/// Separates a name from the socket address that it is pinned to.
 const AT: char = '@';
 
-/// The address without the machine: what the other side is called.
+/// Strips the pinned socket address, if any.
 pub(super) fn name_of(address: &str) -> &str {
     address.split(AT).next().unwrap_or(address)
 }
 
-/// Connects to `address`, "host:port", or to the one machine of those behind it that comes after an "@".
-/// Addresses of a name are tried side by side, in turns of the two families (RFC 8305, "Happy Eyeballs").
+/// Connects to "host:port", or to the socket address after an "@". A name's addresses are tried
+/// concurrently, alternating between IPv4 and IPv6 (RFC 8305, "Happy Eyeballs").
 pub(super) async fn connect(address: &str) -> io::Result<socket::Stream> {
     if is_service(address) {
         return Err(srv::nobody(address));
@@ -46,7 +46,7 @@ pub(super) async fn connect(address: &str) -> io::Result<socket::Stream> {
     }
 }
 
-/// The nodes that `address` stands for: itself, unless it names a service of which somebody knows any.
+/// Resolves a service name to its nodes. Returns `address` itself if it is no service or has no nodes.
 pub async fn nodes_of(address: String) -> Vec<String> {
     if !is_service(&address) {
         return vec![address];
@@ -57,20 +57,20 @@ pub async fn nodes_of(address: String) -> Vec<String> {
             false => srv::nodes(&address).await,
         }
     };
-    // Who asks has to greet them after that.
+    // Leave the caller time for the handshakes.
     let found = env::timeout(LOOKUP, look_up).await;
     match found.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
         Ok(nodes) if !nodes.is_empty() => nodes,
         Ok(_) => vec![address],
         Err(e) => {
-            tracing::warn!(address, error = %e, "its nodes cannot be looked up");
+            tracing::warn!(address, error = %e, "cannot resolve the service name");
             vec![address]
         }
     }
 }
 
-/// The machines that `address` stands for, as addresses for a [`Client`](crate::Client): itself, where it
-/// is one, or cannot be looked up.
+/// One [`Client`](crate::Client) address for each machine behind `address`. Returns `address`
+/// itself if it is a single machine or cannot be resolved.
 pub async fn machines(address: &str) -> Vec<String> {
     match socket::look_up(address).await {
         Ok(found) => tell_apart(address, &found.collect::<Vec<_>>()),
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn the_families_take_turns() {
+    fn address_families_alternate() {
         let found = ["[fd00::1]:1", "[fd00::2]:1", "[fd00::3]:1", "10.0.0.1:1"].map(at);
         let turns = in_turns(found.into_iter());
         assert_eq!(turns, ["[fd00::1]:1", "10.0.0.1:1", "[fd00::2]:1", "[fd00::3]:1"].map(at));
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_address_that_does_not_answer_keeps_nobody_waiting() {
+    async fn an_unresponsive_address_does_not_block_the_others() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let good = listener.local_addr().unwrap();
         let closed = at(&quorumlite_base::testing::free_address());

@@ -1,12 +1,12 @@
-//! [`PassKey`]: how a node shows in the very first message of TLS that it knows the secret.
+//! [`PassKey`]: pre-authentication tokens, which show knowledge of the secret in the TLS ClientHello.
 //!
-//! TLS alone lets a server learn who dials only after it has agreed on a key and signed. A node that knows the
-//! secret therefore names a protocol (ALPN) that nobody else can make up: random bytes with their HMAC. Whoever
-//! names none is refused before anything is computed for it, and never sees a certificate.
+//! A TLS server only authenticates the client after a key exchange and a signature. A node
+//! therefore sends a random nonce and its HMAC as an ALPN protocol name. Clients without a valid
+//! token are refused before that work is done, and never see a certificate.
 //!
-//! This guards nothing but the port's capacity: who may talk is still decided by the certificates. A pass can be
-//! read and shown again by whoever sees the traffic, who then costs the node a signature. And he can search
-//! for a guessable secret offline; the key is derived slowly, so that this is no faster than with a certificate.
+//! Tokens only protect against overload; certificates still decide access. An eavesdropper can
+//! replay a token, which costs the node a signature, or guess a weak secret offline. Slow key
+//! derivation makes that guessing no faster than with a certificate.
 
 use std::num::NonZeroU32;
 
@@ -19,7 +19,7 @@ const SALT: &[u8] = b"quorumlite transport 1 pass";
 /// Some milliseconds, once for each node that is opened.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(10_000).expect("not 0");
 
-/// Makes and checks passes.
+/// Issues and verifies tokens.
 pub(super) struct PassKey(hmac::Key);
 
 impl PassKey {
@@ -29,7 +29,7 @@ impl PassKey {
         PassKey(hmac::Key::new(hmac::HMAC_SHA256, &key))
     }
 
-    /// A new pass; none where the system has no randomness, which TLS would not survive either.
+    /// A new token, or `None` if the OS has no randomness, in which case TLS fails too.
     pub(super) fn issue(&self) -> Option<Vec<u8>> {
         let mut nonce = [0; NONCE];
         env::random::fill(&mut nonce).ok()?;
@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_who_knows_the_secret_makes_a_pass() {
+    fn a_valid_token_requires_the_secret() {
         let (ours, theirs) = (PassKey::new("s"), PassKey::new("S"));
         let pass = ours.issue().unwrap();
         assert!(PassKey::new("s").accepts(&pass));

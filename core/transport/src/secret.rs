@@ -1,9 +1,8 @@
 //! Mutual TLS from one shared secret: every node derives the same certificate authority from it.
 //!
-//! HKDF-SHA256(secret) gives the Ed25519 seed of the authority's key; name and key being fixed,
-//! any node's authority verifies the certificates that any other node signed for itself. Whoever
-//! a node dials, or who sees it dial, has its [pass](crate::pass), so a guessable secret can be
-//! searched for offline: the secret has to be long and random.
+//! HKDF-SHA256 of the secret is the Ed25519 seed of the authority's key. Its name is fixed, so each
+//! node can verify the certificates that the others issue for themselves. Anyone who sees a node's
+//! [token](crate::preauth) can guess the secret offline, so the secret must be long and random.
 
 use hkdf::Hkdf;
 use quorumlite_base::error::{Error, Result};

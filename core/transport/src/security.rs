@@ -10,7 +10,7 @@ pub enum Security {
     Plain,
     /// Mutual TLS from one secret that all nodes share.
     Secret(String),
-    /// Mutual TLS with certificates of one's own (PEM files).
+    /// Mutual TLS with user-provided certificates (PEM files).
     Certificates {
         /// Certificates of the authority that signed every node's certificate.
         ca: PathBuf,

@@ -42,14 +42,14 @@ struct Shared {
     limits: Limits,
     /// No new connections and no new requests.
     stop: CancellationToken,
-    /// Nothing goes on.
+    /// Aborts all connections and requests.
     kill: CancellationToken,
     tasks: TaskTracker,
-    /// The connections that have not said what a node says first...
+    /// Connections that have not sent a valid first message.
     strangers: Arc<Strangers>,
-    /// ...and those that have, but whose hello is still to come: nobody gets here by silence or nonsense.
+    /// Connections between the first message and the hello. Idle or garbage connections cannot evict these.
     opened: Arc<Strangers>,
-    /// Bounds the connections that have, together with the requests that outlive theirs.
+    /// Limits established connections, including closed ones whose requests are still running.
     connections: Arc<Semaphore>,
     last_refusal: Mutex<Option<(SocketAddr, Error, Instant)>>,
 }
@@ -147,13 +147,13 @@ impl Server {
         shared.tasks.close();
         if env::timeout(shared.limits.drain, shared.tasks.wait()).await.is_err() {
             shared.kill.cancel();
-            // Nothing waits for anything any more, unless a handler blocks its thread.
+            // All tasks now exit promptly, unless a handler blocks its thread.
             let _ = env::timeout(Duration::from_secs(1), shared.tasks.wait()).await;
         }
     }
 }
 
-/// Accepts for ever. Being out of file descriptors or memory passes: pause and go on.
+/// Accepts connections forever. Backs off while descriptors or memory are exhausted.
 pub(super) async fn accept_loop<F, S>(
     mut accept: impl FnMut() -> F,
     mut serve: impl FnMut(S, SocketAddr),
@@ -162,8 +162,7 @@ pub(super) async fn accept_loop<F, S>(
 {
     const MIN_PAUSE: Duration = Duration::from_millis(10);
     const MAX_PAUSE: Duration = Duration::from_secs(1);
-    /// Far fewer than there are places for strangers: what the newcomers have sent is heard before others take
-    /// theirs.
+    /// Far below the limit on unauthenticated connections, so each is read before it can be evicted.
     const AT_ONCE: usize = 4;
     let mut pause = MIN_PAUSE;
     for accepted in 1_usize.. {
@@ -218,7 +217,7 @@ impl Shared {
                 Ok(Err(Rejected::Stranger(error))) => {
                     return tracing::debug!(%address, %error, "not a node");
                 }
-                Err(_) => return tracing::debug!(%address, "no hello in time"),
+                Err(_) => return tracing::debug!(%address, "the handshake timed out"),
             },
         };
         let (Established { reader, mut writer, peer }, place) = established;
@@ -305,12 +304,12 @@ struct Requests {
     shared: Arc<Shared>,
     peer: Arc<Peer>,
     outbox: Outbox,
-    /// Bounds the requests in the handler's hands.
+    /// Limits the requests being handled.
     running: Arc<Semaphore>,
     /// Bounds the bytes of these requests.
     room: Arc<Semaphore>,
-    /// The connection's place among all: held by its handlers too, so that a peer which sends and
-    /// leaves over and over cannot pile up requests without bound.
+    /// The connection's permit. Handlers hold it too, so a peer cannot accumulate unlimited
+    /// requests by reconnecting.
     place: Arc<OwnedSemaphorePermit>,
     /// Cancelled when the connection has ended.
     gone: CancellationToken,
@@ -423,7 +422,7 @@ impl Requests {
     }
 }
 
-/// What a running request takes of its connection's bounds.
+/// The permits held by a running request.
 struct Slot {
     _running: OwnedSemaphorePermit,
     _room: OwnedSemaphorePermit,

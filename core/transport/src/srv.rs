@@ -1,20 +1,19 @@
-//! Names of services (DNS SRV records, RFC 2782): one name for all nodes of a cluster, with their ports.
+//! Discovery through DNS SRV records (RFC 2782), which list all nodes and their ports under one name.
 
 use std::io;
 
 use crate::local_network::is_local_network;
 
-/// Whether `address` names a service, as "_quorumlite._tcp.example.com" does, and no host: those have a port, and
-/// never begin so.
+/// Whether `address` is a service name such as "_quorumlite._tcp.example.com" rather than host:port.
 pub fn is_service(address: &str) -> bool {
     address.starts_with('_') && address.split('.').nth(1) == Some("_tcp") && !address.contains(':')
 }
 
-/// As many nodes of a service are asked: more than a cluster has.
+/// Limits the results. Larger than any cluster.
 #[cfg(feature = "dns-srv")]
 const MOST_NODES: usize = 64;
 
-/// What stands where a service's name does not lead to any node.
+/// The error for a service name that resolves to no nodes.
 pub(super) fn nobody(service: &str) -> io::Error {
     let why = match cfg!(feature = "dns-srv") {
         _ if is_local_network(service) => "no member announces itself on the local network",
@@ -39,7 +38,7 @@ pub(super) async fn nodes(service: &str) -> io::Result<Vec<String>> {
     let invalid =
         |e: &dyn std::fmt::Display| io::Error::new(io::ErrorKind::InvalidData, e.to_string());
     let name: Name<Vec<u8>> = service.parse().map_err(|e| invalid(&e))?;
-    // It reads a file.
+    // This reads a file, so it may block.
     let servers =
         quorumlite_base::env::blocking::run(ResolvConf::default).await.map_err(io::Error::other)?;
     #[cfg(feature = "testing")]
@@ -47,7 +46,7 @@ pub(super) async fn nodes(service: &str) -> io::Result<Vec<String>> {
     let answer = StubResolver::from_conf(servers).query((name, Rtype::SRV)).await?;
     let rcode = answer.header().rcode();
     if !matches!(rcode, Rcode::NOERROR | Rcode::NXDOMAIN) {
-        return Err(io::Error::other(format!("the name server says {rcode}")));
+        return Err(io::Error::other(format!("the name server returned {rcode}")));
     }
     let records = answer.answer().map_err(|e| invalid(&e))?.limit_to::<Srv<_>>();
     let mut nodes = Vec::new();
@@ -55,8 +54,8 @@ pub(super) async fn nodes(service: &str) -> io::Result<Vec<String>> {
         let record = record.map_err(|e| invalid(&e))?;
         let target = record.data().target().to_string();
         let node = format!("{}:{}", target.trim_end_matches('.'), record.data().port());
-        // The root alone says that there is no such service. Whoever writes the records shall not have each node call
-        // thousands, nor choose which machine of a name is meant.
+        // A target of "." means that there is no such service. Records are untrusted: limit their
+        // number, and do not let them pin a name to a machine.
         let is_name = !target.trim_matches('.').is_empty() && !target.contains('@');
         if is_name && nodes.len() < MOST_NODES && !nodes.contains(&node) {
             nodes.push(node);
@@ -80,7 +79,7 @@ pub mod test_server {
     use quorumlite_base::sync::Mutex;
     use tokio::net::UdpSocket;
 
-    /// Of a service with that in its name nothing is heard.
+    /// Queries for names that contain this get no response.
     const SILENT: &[u8] = b"_silent";
 
     static SERVER: Mutex<Option<SocketAddr>> = Mutex::new(None);
@@ -143,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_service_is_no_host() {
+    fn service_names_are_distinguished_from_hosts() {
         for (address, service) in [
             ("_quorumlite._tcp.example.com", true),
             ("_quorumlite._tcp.example.com:7001", false),

@@ -1,4 +1,4 @@
-//! [`Strangers`]: the places of connections that have not proved yet that they are nodes.
+//! [`Strangers`]: limits the connections that have not completed the handshake.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -9,13 +9,13 @@ use quorumlite_base::env;
 use quorumlite_base::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
-/// A bounded number of places. A newcomer always gets one: when all are taken, an older connection from the source
-/// that has the most loses its place. So nobody keeps others out by staying, and a source that sends many takes
-/// places from itself. No source is shut out: members may share an address with whoever attacks them.
+/// A new connection always gets a permit. At capacity, it evicts an older connection from the
+/// source with the most connections. Idle connections thus cannot lock others out, and a flooding
+/// source evicts itself. No source is banned, since members may share an address with an attacker.
 ///
-/// A node says its first words as soon as it is connected, whatever the round trip; only a relay in between may
-/// delay them. Which of the older half goes is left to chance: who needs less time than half of the places take to
-/// be given anew always has it, and who needs more may.
+/// A node sends its first message as soon as it connects, unless a proxy delays it. The victim is
+/// chosen at random from the older half, so a connection is safe until half of the permits have
+/// been reissued, and may survive longer.
 pub(super) struct Strangers {
     places: usize,
     taken: Mutex<Taken>,
@@ -25,12 +25,12 @@ pub(super) struct Strangers {
 struct Taken {
     /// By age.
     connections: BTreeMap<u64, (Source, CancellationToken)>,
-    /// How many each source has; none has 0.
+    /// Connections per source. Zero counts are removed.
     counts: HashMap<Source, usize>,
     next: u64,
 }
 
-/// What one party can be assumed to own: an IPv4 address, or a network of 64 bits.
+/// The addresses that one party is assumed to control: an IPv4 address or an IPv6 /64.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Source(IpAddr);
 
@@ -44,12 +44,12 @@ impl Source {
 }
 
 impl Strangers {
-    /// At least one place.
+    /// The capacity is at least 1.
     pub(super) fn new(places: usize) -> Arc<Strangers> {
         Arc::new(Strangers { places: places.max(1), taken: Mutex::default() })
     }
 
-    /// Gives the newcomer from `address` a place.
+    /// Admits a connection from `address`, evicting another one if necessary.
     pub(super) fn enter(self: &Arc<Self>, address: IpAddr) -> Place {
         let source = Source::of(address);
         let lost = CancellationToken::new();
@@ -91,7 +91,7 @@ impl Taken {
     }
 }
 
-/// The place of one connection; dropping it gives it back.
+/// One connection's permit, released on drop.
 pub(super) struct Place {
     strangers: Arc<Strangers>,
     number: u64,
@@ -99,20 +99,20 @@ pub(super) struct Place {
 }
 
 impl Place {
-    /// Goes on with the connection while it has its place.
+    /// Runs `work` until it completes or the connection is evicted.
     ///
     /// # Errors
-    /// Those of `work`, and one of its own when the place went to somebody else first.
+    /// The error of `work`, or `ConnectionAborted` on eviction.
     pub(super) async fn hold<T, E: From<io::Error>>(
         self,
         work: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
         tokio::select! {
-            // Whoever has already said what it had to is not dropped.
+            // Completed work takes priority over eviction.
             biased;
             result = work => result,
             () = self.lost.cancelled() => {
-                let why = "more connections came than there are places for those who have not said hello";
+                let why = "evicted: too many unauthenticated connections";
                 Err(io::Error::new(io::ErrorKind::ConnectionAborted, why).into())
             }
         }
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newcomer_takes_the_place_of_an_older_one_of_the_largest_source() {
+    fn a_new_connection_evicts_an_older_one_from_the_largest_source() {
         let strangers = Strangers::new(4);
         let places = enter(&strangers, &["10.0.0.1", "10.0.0.2", "10.0.0.2", "10.0.0.3"]);
         assert!(lost(&places).is_empty());
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn half_of_the_places_are_given_anew_before_a_newcomer_can_lose_his() {
+    fn a_connection_is_safe_until_half_of_the_permits_are_reissued() {
         let strangers = Strangers::new(8);
         let mut crowd = enter(&strangers, &["10.0.0.1"; 8]);
         let mut outlived = 0;
@@ -162,12 +162,12 @@ mod tests {
             crowd.extend(enter(&strangers, &["10.0.0.1"; 4]));
             outlived += usize::from(!member.lost.is_cancelled());
         }
-        // By chance 3 of 10, when as many came as there are places.
+        // About 3 in 10 survive as many arrivals as there are permits.
         assert!((1..200).contains(&outlived), "{outlived}");
     }
 
     #[test]
-    fn a_source_with_many_connections_takes_places_from_itself_alone() {
+    fn a_flooding_source_only_evicts_itself() {
         let strangers = Strangers::new(8);
         let members = enter(&strangers, &["10.0.0.1", "10.0.0.2", "2001:db8::1"]);
         // The host part of an IPv6 address is free to choose.
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_is_given_back_costs_nobody_his() {
+    fn a_released_permit_is_reused_without_eviction() {
         let strangers = Strangers::new(2);
         let mut places = enter(&strangers, &["10.0.0.1", "10.0.0.1"]);
         drop(places.pop());
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn work_ends_with_its_place_unless_it_is_done() {
+    async fn eviction_aborts_unfinished_work() {
         let strangers = Strangers::new(1);
         let mut places = enter(&strangers, &["10.0.0.1", "10.0.0.1"]);
         let (second, first) = (places.pop().unwrap(), places.pop().unwrap());

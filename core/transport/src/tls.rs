@@ -1,4 +1,4 @@
-//! [`Tls`]: how connections are protected, and what its failures mean to people.
+//! [`Tls`]: selects the TLS configuration and turns TLS failures into readable errors.
 
 use std::io;
 use std::sync::Arc;
@@ -64,7 +64,7 @@ impl Tls {
         }
     }
 
-    /// The protocols that a dialling node names: its pass, where the nodes share a secret.
+    /// The ALPN protocols to offer: a pre-authentication token, if the nodes share a secret.
     pub(super) fn protocols(&self) -> Vec<Vec<u8>> {
         match &self.0 {
             Source::Secret { pass, .. } => pass.issue().into_iter().collect(),
@@ -75,7 +75,7 @@ impl Tls {
     /// The configuration for the handshake that begins with `hello`.
     ///
     /// # Errors
-    /// One that refuses it, where it is not worth a signature.
+    /// A configuration that refuses the handshake, if `hello` has no valid token.
     pub(super) fn answer(
         &self,
         hello: &ClientHello<'_>,

@@ -1,4 +1,4 @@
-//! [`Traffic`]: how many bytes went over the connections of a node.
+//! [`Traffic`]: counts the bytes that a node sends and receives.
 
 use std::io;
 use std::pin::Pin;

@@ -18,7 +18,7 @@ pub(super) const MIN_VERSION: u32 = 1;
 pub(super) const MAGIC: u32 = 0x514C_5450;
 /// The longest accepted hello, in bytes.
 pub(super) const MAX_HELLO: usize = 64 * 1024;
-/// Room for everything of a frame that is not its body.
+/// Space reserved for all fields of a frame except its body.
 pub(super) const MAX_HEAD: usize = 128 * 1024;
 /// Longer texts of errors are cut, so that an error always fits beside an empty body.
 const MAX_TEXT: usize = 32 * 1024;
@@ -45,10 +45,10 @@ pub(super) struct Hello {
     pub apply_level: u32,
     #[prost(string, tag = "8")]
     pub fingerprint: String,
-    /// The node that it expects where it dialled; empty for anybody, and from older versions.
+    /// The node ID that the dialler expects. Empty for any node, and from older versions.
     #[prost(string, tag = "9")]
     pub expects: String,
-    /// Where a member is reached; empty from others, and from older versions.
+    /// The sender's advertised address. Empty from non-members and older versions.
     #[prost(string, tag = "10")]
     pub address: String,
     #[prost(message, optional, tag = "11")]
@@ -117,7 +117,7 @@ pub struct WireError {
     /// The log index at which a write was refused; older nodes do not tell.
     #[prost(uint64, optional, tag = "7")]
     pub index: Option<u64>,
-    /// See [`Effect`]: the write that ended so may be applied all the same.
+    /// The failed write may still have been applied: see [`Effect`].
     #[prost(bool, tag = "8")]
     pub maybe_applied: bool,
 }
@@ -128,11 +128,11 @@ pub struct WireError {
 pub(super) enum FrameKind {
     /// Not a frame of this version.
     Unknown = 0,
-    /// A question; its id is new on this connection.
+    /// A request, with an ID that is unique on this connection.
     Request = 1,
     /// The answer to the request with this id: a body, or an error of the handler.
     Response = 2,
-    /// Sign of life of a side that has nothing else to write; not answered.
+    /// A keep-alive message, which gets no response.
     Ping = 3,
     /// The request with this id was not handed to the handler, and why.
     Refused = 4,

@@ -1,4 +1,4 @@
-//! [`Grid`]: the modes with columns of one width.
+//! [`Grid`]: output modes with aligned columns.
 
 use std::io::{self, Write};
 
@@ -8,24 +8,24 @@ use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 use super::value::shown;
 use super::{Mode, Style};
 
-/// Longer values go on in the next line.
+/// Longer values wrap.
 const WIDEST: usize = 60;
-/// How many bytes of rows decide how wide the columns are. What comes after them is written as it comes.
+/// Bytes of rows buffered to choose the column widths. Later rows are streamed.
 const HELD: usize = 16 << 20;
 
-/// The signs around the cells: at the left, between two, at the right.
+/// The left, middle and right border characters.
 type Border = [&'static str; 3];
 
 /// A line between rows: its corners, and what it is made of.
 type Rule = (Border, &'static str);
 
-/// What a mode draws.
+/// The characters that a mode draws with.
 struct Signs {
     cells: Border,
     top: Option<Rule>,
     middle: Rule,
     bottom: Option<Rule>,
-    /// What stands between rows where one of them takes several lines.
+    /// The row separator used if any row spans several lines.
     between: Between,
 }
 
@@ -68,7 +68,7 @@ const COLUMN: Signs = Signs {
 /// The lines of each cell of a row.
 type Cells = Vec<Vec<String>>;
 
-/// See the module's documentation.
+/// Buffers rows to measure them, then prints them aligned.
 pub struct Grid {
     signs: &'static Signs,
     null: String,
@@ -76,7 +76,7 @@ pub struct Grid {
     has_header: bool,
     is_centred: bool,
     widths: Vec<usize>,
-    /// As [`Style::widths`], for each column.
+    /// Like [`Style::widths`], for each column.
     wanted: Vec<i16>,
     held: Vec<Cells>,
     held_bytes: usize,

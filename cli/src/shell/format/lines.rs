@@ -8,7 +8,7 @@ use quorumlite::Value;
 use super::value::{csv, identifier, json, literal, shown};
 use super::{Mode, Style};
 
-/// See the module's documentation.
+/// Prints rows without buffering.
 #[derive(Default)]
 pub struct Lines {
     /// How many rows were written.
@@ -136,7 +136,7 @@ fn write_fields(
         out.write_all(style.row_separator.as_bytes())?;
     }
     for (name, value) in columns.iter().zip(row) {
-        // Not by a width of `format!`, which has its limits.
+        // Pad by hand, because `format!` limits the width.
         let blanks = " ".repeat(width - name.chars().count());
         write!(out, "{blanks}{name} = {}{}", shown(value, &style.null), style.row_separator)?;
     }

@@ -1,4 +1,4 @@
-//! How rows are shown: as the `sqlite3` shell shows them (<https://sqlite.org/cli.html>).
+//! Output formats, matching the `sqlite3` shell (<https://sqlite.org/cli.html>).
 //!
 //! [`value`] writes single values, [`lines`] the modes that write row by row, [`grid`] those that need to know how wide
 //! the columns are, [`plan`] what EXPLAIN says in all of them.
@@ -18,7 +18,7 @@ use self::lines::Lines;
 use self::plan::{PLAN, Plan};
 pub use self::value::identifier;
 
-/// The shapes that rows can have.
+/// An output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
     Box,
@@ -56,7 +56,7 @@ impl Mode {
         MODES.iter().find(|(_, mode)| *mode == self).map_or("", |(name, _)| name)
     }
 
-    /// Whether one is called so, in full.
+    /// Whether `name` is the full name of a mode.
     pub fn is_name(name: &str) -> bool {
         MODES.iter().any(|(known, _)| *known == name)
     }
@@ -66,7 +66,7 @@ impl FromStr for Mode {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Mode, String> {
-        // It may be cut short, and `columns` is common.
+        // Accept prefixes and the common spelling `columns`.
         let is_meant =
             |known: &str| known.starts_with(name) || (known, name) == ("column", "columns");
         let found = MODES.iter().find(|(known, _)| !name.is_empty() && is_meant(known));
@@ -78,20 +78,20 @@ impl FromStr for Mode {
     }
 }
 
-/// The mode, with what can be set beside it.
+/// An output mode and its settings.
 #[derive(Debug, Clone)]
 pub struct Style {
     pub mode: Mode,
-    /// As it was said, if it was.
+    /// `None` unless set explicitly.
     pub headers: Option<bool>,
     pub null: String,
     pub column_separator: String,
     pub row_separator: String,
-    /// Of the first columns, in modes that have some: 0 for as wide as need be, negative for values at the right.
+    /// The widths of the first columns: 0 is automatic, and a negative width aligns right.
     pub widths: Vec<i16>,
-    /// Into which `insert` inserts.
+    /// The table name for `insert` mode.
     pub table: String,
-    /// Whether what EXPLAIN gives has a shape of its own, whatever the mode is.
+    /// Whether EXPLAIN output uses its own format regardless of the mode.
     pub explains: bool,
 }
 

@@ -1,13 +1,13 @@
-//! [`Plan`]: what EXPLAIN QUERY PLAN answers, as a tree (<https://www.sqlite.org/eqp.html>).
+//! [`Plan`]: prints EXPLAIN QUERY PLAN as a tree (<https://www.sqlite.org/eqp.html>).
 
 use std::io::{self, Write};
 
 use quorumlite::Value;
 
-/// The columns that it has.
+/// The column names that identify a query plan.
 pub const PLAN: [&str; 4] = ["id", "parent", "notused", "detail"];
 
-/// See the module's documentation.
+/// The steps collected so far.
 #[derive(Default)]
 pub struct Plan(Vec<Step>);
 

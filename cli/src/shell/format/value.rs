@@ -7,7 +7,7 @@ use quorumlite::Value;
 
 use crate::shell::keywords::is_keyword;
 
-/// As people read it. Of a BLOB what is text before its first NUL, as `CAST(x AS TEXT)` would show it.
+/// Formats for display. A BLOB is shown as text up to its first NUL.
 pub fn shown<'a>(value: &'a Value, null: &'a str) -> Cow<'a, str> {
     match value {
         Value::Null => null.into(),
@@ -24,7 +24,7 @@ pub fn shown<'a>(value: &'a Value, null: &'a str) -> Cow<'a, str> {
     }
 }
 
-/// As SQL has it.
+/// Formats as an SQL literal.
 pub fn literal(value: &Value) -> String {
     match value {
         Value::Null => "NULL".to_string(),
@@ -35,7 +35,7 @@ pub fn literal(value: &Value) -> String {
             let mut text = String::with_capacity(bytes.len() * 2 + 3);
             text += "X'";
             for byte in bytes {
-                // To a text it does not fail.
+                // Writing to a `String` cannot fail.
                 _ = write!(text, "{byte:02x}");
             }
             text + "'"
@@ -43,7 +43,7 @@ pub fn literal(value: &Value) -> String {
     }
 }
 
-/// As JSON has it: of a BLOB a character for each byte.
+/// Formats as JSON. A BLOB becomes one character per byte.
 pub fn json(value: &Value) -> String {
     match value {
         Value::Null => "null".to_string(),
@@ -66,7 +66,7 @@ pub fn csv<'a>(text: &'a str, separator: &str) -> Cow<'a, str> {
     format!("\"{}\"", text.replace('"', "\"\"")).into()
 }
 
-/// A name as SQL has it: in quotes where it needs them.
+/// Quotes an SQL identifier if necessary.
 pub fn identifier(name: &str) -> Cow<'_, str> {
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
         && !name.starts_with(|first: char| first.is_ascii_digit());
@@ -76,7 +76,7 @@ pub fn identifier(name: &str) -> Cow<'_, str> {
     format!("\"{}\"", name.replace('"', "\"\"")).into()
 }
 
-/// One that is infinite is written as a number that is too large, which both SQL and JSON read.
+/// Writes infinity as an overflowing literal, which both SQL and JSON can parse.
 fn finite(number: f64) -> String {
     match number {
         f64::INFINITY => "1e999".to_string(),

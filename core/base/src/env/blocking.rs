@@ -1,4 +1,4 @@
-//! Work that may block, beside the tasks of the runtime.
+//! Runs blocking work outside the runtime's worker threads.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -8,19 +8,19 @@ use tokio::sync::oneshot::{Receiver, channel};
 use crate::host::floats::StandardFloats;
 use crate::sync::Mutex;
 
-/// Does `work` on a thread of the runtime's that may block, beginning at once. The result comes through
-/// what it returns (an error there: `work` has panicked); dropping that does not end the work.
+/// Starts `work` on the runtime's blocking pool. The receiver yields its result, or an error if it
+/// panicked. Dropping the receiver does not cancel the work.
 ///
-/// Where the application's own runtime has no such thread and gets none, tokio panics. Then the calling
-/// thread does it: closing a node, above all, must come to its end. (With [`super::runtime::runtime`] there always
-/// are such threads.)
+/// Tokio panics if the pool is empty and no thread can be started. The calling thread then does the
+/// work, because closing a node must always finish. This can only happen on an application's
+/// runtime, not on [`super::runtime::runtime`].
 pub fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Receiver<T> {
     let (result, receiver) = channel();
     let work = move || {
         let _standard = StandardFloats::new();
         drop(result.send(work()));
     };
-    // Tokio leaves in its queue what it has not started, and a thread may still come for it.
+    // After such a panic the job stays in tokio's queue, where a later thread may find it.
     let work = Arc::new(Mutex::new(Some(work)));
     let queued = work.clone();
     let take = |work: &Mutex<Option<_>>| work.lock().take();

@@ -1,4 +1,4 @@
-//! Sockets of this machine: one that has a name in a directory, and a [`Bell`], which has none in any.
+//! Unix domain sockets: a [`Listener`] in a directory, and a [`Bell`] with an abstract address.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -21,7 +21,7 @@ pub type Stream = UnixStream;
 /// The longest path that every system takes as the address of a socket.
 const LONGEST: usize = 100;
 
-/// A socket in a directory, for its owner alone. Its name goes with it.
+/// A socket file that only its owner can use. Dropping the listener removes the file.
 pub struct Listener {
     socket: Own<UnixListener>,
     folder: Folder,
@@ -30,7 +30,7 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// Listens at `name` in `dir`, in the place of a socket that has that name.
+    /// Listens at `name` in `dir`, replacing any socket of that name.
     pub fn bind(dir: &Path, name: &'static str) -> io::Result<Listener> {
         let folder = Folder::open(dir)?;
         remove_stale(dir, name)?;
@@ -38,7 +38,7 @@ impl Listener {
         let _whole = Whole::new();
         let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
         socket.set_nonblocking(true)?;
-        // Linux gives the name this mode. Elsewhere it gets it below, before anybody can connect.
+        // Linux applies this mode to the file. Other systems get it below, before `listen`.
         let _ = rustix::fs::fchmod(&socket, Mode::RUSR | Mode::WUSR);
         socket.bind(&SockAddr::unix(&way.path)?)?;
         let listening = fs::set_permissions(&way.path, Permissions::from_mode(0o600))
@@ -49,7 +49,7 @@ impl Listener {
         Ok(Listener { socket, folder, name, process: std::process::id() })
     }
 
-    /// The next connection, of which no child gets anything.
+    /// Accepts a connection, which forked children do not inherit.
     pub async fn accept(&self) -> io::Result<Own<UnixStream>> {
         std::future::poll_fn(|cx| {
             let _whole = Whole::new();
@@ -63,13 +63,13 @@ impl Listener {
 impl Drop for Listener {
     fn drop(&mut self) {
         if self.process == std::process::id() {
-            // Who has removed it has done the same.
+            // The file may already have been removed.
             let _ = self.folder.remove(self.name);
         }
     }
 }
 
-/// Removes the socket `name` from `dir`, where there is one. Anything else of that name is somebody else's.
+/// Removes `name` from `dir` if it is a socket. Other file types are left alone.
 pub fn remove_stale(dir: &Path, name: &str) -> io::Result<()> {
     let path = dir.join(name);
     match fs::symlink_metadata(&path) {
@@ -84,10 +84,11 @@ pub async fn connect(dir: &Path, name: &str) -> io::Result<UnixStream> {
     UnixStream::connect(&Way::to(&folder, name)?.path).await
 }
 
-/// A path to a name in a directory that is short enough for a socket, as long as this and the directory's [`Folder`] live.
+/// A path to a file in a directory that is short enough for a socket address. Valid while this value and the
+/// directory's [`Folder`] are alive.
 struct Way {
     path: PathBuf,
-    /// A folder that was made for it.
+    /// The temporary directory that holds the symbolic link, if one was needed.
     made: Option<PathBuf>,
 }
 
@@ -106,7 +107,7 @@ impl Way {
 
     fn by_link(folder: &Folder, name: &str) -> io::Result<Way> {
         let random = getrandom::u64().map_err(|e| io::Error::other(e.to_string()))?;
-        // Not in TMPDIR, which is long itself on macOS.
+        // Avoid TMPDIR, which is a long path on macOS.
         let made = PathBuf::from(format!("/tmp/quorumlite-{random:016x}"));
         private::create_dir(&made)?;
         let link = made.join("dir");
@@ -124,15 +125,15 @@ impl Drop for Way {
     }
 }
 
-/// Lets others wake the process that has a directory open. It says nothing and trusts nobody: everybody may ring.
+/// Lets other processes wake the one that has a directory open. Unauthenticated, and carries no data.
 ///
-/// Its address is one of Linux's abstract ones (<https://man7.org/linux/man-pages/man7/unix.7.html>), which go with the
-/// process, however that ends.
+/// It uses a Linux abstract address (<https://man7.org/linux/man-pages/man7/unix.7.html>), which is
+/// released however the process exits.
 pub struct Bell(Own<UnixDatagram>);
 
 impl Bell {
     /// # Errors
-    /// `Unsupported` on other systems; `AddrInUse` where somebody else has that of `dir`.
+    /// `Unsupported` on other systems; `AddrInUse` if the address for `dir` is already bound.
     pub fn of(dir: &Path) -> io::Result<Bell> {
         let address = Bell::address(dir)?;
         let _whole = Whole::new();
@@ -143,12 +144,12 @@ impl Bell {
         Own::moved(socket, UnixDatagram::into_std, UnixDatagram::from_std).map(Bell)
     }
 
-    /// Waits until somebody has rung.
+    /// Waits for a wake-up.
     pub async fn rung(&self) -> io::Result<()> {
         self.0.recv(&mut [0]).await.map(drop)
     }
 
-    /// Rings that of `dir`, and says whether there is one.
+    /// Sends a wake-up to the socket for `dir`. Returns whether that socket exists.
     pub fn ring(dir: &Path) -> bool {
         let rung = Bell::address(dir).and_then(|address| {
             let socket = Socket::new(Domain::UNIX, Type::DGRAM, None)?;
@@ -162,7 +163,7 @@ impl Bell {
         if !cfg!(target_os = "linux") {
             return Err(io::ErrorKind::Unsupported.into());
         }
-        // The same by whatever path, and not that of a copy.
+        // The inode is the same for every path to the directory, and differs for a copy.
         let found = fs::metadata(dir)?;
         SockAddr::unix(format!("\0quorumlite/{}/{}", found.dev(), found.ino()))
     }
@@ -173,7 +174,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_long_path_is_reached_without_proc_too() {
+    async fn a_long_path_works_without_procfs() {
         let home = tempfile::tempdir().unwrap();
         let dir = home.path().join("long".repeat(40));
         fs::create_dir(&dir).unwrap();

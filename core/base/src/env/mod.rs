@@ -1,9 +1,9 @@
-//! All that is not a function of a node's input: clocks, chance, tasks and threads, sockets. No other folder names them
-//! (`clippy.toml`), so this is the list of what a simulation has to govern for a seed to replay a run.
+//! All sources of nondeterminism: clocks, randomness, tasks, threads and sockets. `clippy.toml` forbids their
+//! direct use elsewhere, so this module lists what the simulator must control to replay a seed.
 //!
-//! In production each function here is the call of tokio or of the system that it names, inlined. The simulation
-//! (`core/sim`) stands in for the network here, through [`simulation`]. Clocks, chance and threads it takes over one level
-//! below, at the C library, since tokio, openraft, SQLite and every `HashMap` ask for them there as well.
+//! In production each function is an inlined call to tokio or the OS. The simulator (`core/sim`)
+//! replaces the network through [`simulation`]. It intercepts clocks, randomness and threads at the
+//! C library, because tokio, openraft, SQLite and `HashMap` use them too.
 
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 

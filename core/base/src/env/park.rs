@@ -1,4 +1,4 @@
-//! Waiting for a future on a thread that is none of the runtime's.
+//! Blocks on a future from a thread outside the runtime.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,15 +14,14 @@ impl Wake for Unpark {
     }
 }
 
-/// Why [`park_until`] did not wait any longer.
+/// Why [`park_until`] returned before the future completed.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Unparked {
     MustEnd,
     Late,
 }
 
-/// Waits for `future` on this thread, until `deadline`, or until the thread is unparked and `must_end`
-/// says so.
+/// Blocks on `future` until `deadline`, or until the thread is unparked and `must_end` returns true.
 pub fn park_until<T>(
     future: impl Future<Output = T>,
     deadline: Option<Instant>,

@@ -1,4 +1,4 @@
-//! The system's random numbers. Each function fails where the system has none.
+//! Random numbers from the OS. Each function fails if the OS cannot provide them.
 
 pub use getrandom::Error;
 
@@ -8,13 +8,13 @@ pub fn fill(bytes: &mut [u8]) -> Result<(), Error> {
     getrandom::fill(bytes)
 }
 
-/// Any 32 bits.
+/// A random `u32`.
 #[inline]
 pub fn u32() -> Result<u32, Error> {
     getrandom::u32()
 }
 
-/// Any 64 bits.
+/// A random `u64`.
 #[inline]
 pub fn u64() -> Result<u64, Error> {
     getrandom::u64()

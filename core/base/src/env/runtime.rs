@@ -1,4 +1,4 @@
-//! [`runtime`]: threads for nodes, in a process that is not ours.
+//! [`runtime`]: a tokio runtime that is safe to embed in another language's process.
 
 use std::io;
 use std::ops::Deref;
@@ -23,20 +23,20 @@ use crate::host::fork::Own;
 use crate::host::fork::Whole;
 use crate::sync::{Condvar, Mutex};
 
-/// Threads for work that blocks that are there from the beginning and for ever, so that nothing waits for
-/// one that the system does not give.
+/// Blocking threads that are started up front and never exit, so that work still runs when the OS refuses new
+/// threads.
 const BLOCKING: usize = 4;
-/// Those that a node needs beside them: log writer, apply thread.
+/// A node's dedicated threads: the log writer and the apply thread.
 const OF_A_NODE: usize = 2;
-/// Nothing waits that long but where the system gives a thread that it had given a moment before no more.
+/// Expires only if the OS refuses a thread just after [`check_room`] succeeded.
 const PATIENCE: Duration = Duration::from_secs(10);
 const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
-/// What [`runtime`] makes: one of tokio's.
+/// The tokio runtime that [`runtime`] creates.
 #[derive(Debug)]
 pub struct Runtime {
     tokio: tokio::runtime::Runtime,
-    /// As old as its own descriptors.
+    /// Opened along with tokio's descriptors, to detect that they were closed.
     #[cfg(unix)]
     witness: Own<UnixStream>,
     #[cfg(unix)]
@@ -52,9 +52,8 @@ impl Runtime {
         Ok(Runtime { tokio, witness, witness_id })
     }
 
-    /// Whether something in this process has closed all descriptors, those of this runtime among them (`closerange()`
-    /// in Python), or this is a child of the process that made it. Then nothing that was spawned goes on, and to
-    /// spawn more may panic.
+    /// Whether the runtime is unusable because the process closed all descriptors (Python's `closerange()`),
+    /// or is a forked child. Its tasks then make no progress, and spawning may panic.
     pub fn is_lost(&self) -> bool {
         let now = FileId::of_descriptor(self.witness.as_raw_fd());
         !now.is_ok_and(|now| now == self.witness_id)
@@ -68,7 +67,7 @@ impl Runtime {
         Ok(Runtime { tokio })
     }
 
-    /// Never on Windows, where nothing closes all handles, and nothing forks.
+    /// Always false: Windows has neither `fork()` nor a call that closes all handles.
     pub fn is_lost(&self) -> bool {
         false
     }
@@ -82,16 +81,15 @@ impl Deref for Runtime {
     }
 }
 
-/// A runtime to open nodes on, for programs that have none of their own. All language bindings use it, one
-/// for a process.
+/// Creates a runtime for programs that have none. Each language binding uses one per process.
 ///
-/// Its threads block all signals that the application could want to handle. It has no descriptor below 3.
-/// And it has all the threads that nodes cannot do without, whatever the process is allowed later. Blocks;
-/// not to be called from asynchronous code.
+/// Its threads block all signals that the application might handle, and it uses no descriptor below
+/// 3. Essential threads start up front, so a later thread limit cannot stall a node. This call
+/// blocks: do not make it from async code.
 ///
 /// # Errors
-/// `Unavailable`: the operating system gives no threads (`INTERNAL_THREADS`), or no files (`TOO_MANY_OPEN_FILES`).
-/// Nothing is left behind then.
+/// `Unavailable` if the OS refuses threads (`INTERNAL_THREADS`) or descriptors
+/// (`TOO_MANY_OPEN_FILES`). Nothing is leaked.
 pub fn runtime() -> Result<Runtime> {
     start().map_err(|e| match Cause::of(&e) {
         Cause::TooManyFiles => too_many_files("the runtime cannot be started"),
@@ -101,7 +99,7 @@ pub fn runtime() -> Result<Runtime> {
 
 fn start() -> io::Result<Runtime> {
     let workers = std::thread::available_parallelism().map_or(2, usize::from).clamp(2, 4);
-    // Tokio panics where it cannot start its first threads, and then waits for those that it has started.
+    // If tokio cannot start all its workers, it panics and then waits for those that did start.
     check_room(workers + BLOCKING + OF_A_NODE)?;
     build(workers)
 }
@@ -118,7 +116,7 @@ fn build(workers: usize) -> io::Result<Runtime> {
             .thread_name("quorumlite")
             .thread_keep_alive(FOR_EVER)
             .on_thread_start(move || {
-                // Not always made by a thread of ours, whose mask it would have.
+                // The parent may be an application thread with a different signal mask.
                 threads::block_signals();
                 entering.pass();
             })
@@ -134,10 +132,10 @@ fn build(workers: usize) -> io::Result<Runtime> {
 }
 
 fn no_more() -> io::Error {
-    io::Error::new(io::ErrorKind::WouldBlock, "the operating system gives no more threads")
+    io::Error::new(io::ErrorKind::WouldBlock, "the operating system cannot create more threads")
 }
 
-/// Starts `threads` threads that are there at the same time, and ends them.
+/// Checks that `threads` more threads can exist at once, by starting and joining them.
 fn check_room(threads: usize) -> io::Result<()> {
     let together = Arc::new(Gate::default());
     let mut started = Vec::with_capacity(threads);
@@ -151,7 +149,7 @@ fn check_room(threads: usize) -> io::Result<()> {
     });
     together.open();
     for thread in started {
-        // It only waits.
+        // The thread only waits, so it cannot panic.
         if let Ok(id) = thread.join() {
             threads::wait_for_end(id);
         }
@@ -159,7 +157,7 @@ fn check_room(threads: usize) -> io::Result<()> {
     result
 }
 
-/// Has all blocking threads started, by work that ends when there are that many.
+/// Starts all blocking threads by submitting jobs that wait for each other.
 fn start_blocking(runtime: &tokio::runtime::Runtime) -> bool {
     let all = Arc::new((Mutex::new(0), Condvar::new()));
     let meet = |all: &(Mutex<usize>, Condvar)| {
@@ -178,7 +176,7 @@ fn start_blocking(runtime: &tokio::runtime::Runtime) -> bool {
     meet(&all)
 }
 
-/// Holds threads up until it is known that all could be started.
+/// Blocks new threads until all of them have started.
 #[derive(Default)]
 struct Gate {
     state: Mutex<State>,
@@ -194,7 +192,7 @@ enum State {
 }
 
 impl Gate {
-    /// False where a thread has given up already.
+    /// Returns false if a thread has already timed out.
     fn open(&self) -> bool {
         let mut state = self.state.lock();
         if *state == State::Closed {
@@ -214,8 +212,8 @@ impl Gate {
         *state == State::Open
     }
 
-    /// Ends the calling thread where the gate does not open: then the runtime was given up while it was
-    /// built, and its threads would never end by themselves.
+    /// Exits the calling thread if the gate never opens. Building the runtime has then failed, and
+    /// nothing else would stop the thread.
     fn pass(&self) {
         if !self.wait() {
             resume_unwind(Box::new(()));

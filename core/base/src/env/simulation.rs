@@ -1,7 +1,7 @@
-//! What `core/sim` plugs into: it stands in for the network, is told what each node does, and holds threads up.
+//! Hooks through which `core/sim` replaces the network, observes nodes and delays threads.
 //!
-//! There is no simulator but in a build with the feature `simulation` and with debug assertions. In any other one
-//! `simulator()` is a constant, and the compiler removes all that depends on it.
+//! They need the `simulation` feature and debug assertions. In other builds `simulator()` is a
+//! constant `None`, and the compiler removes the hooks.
 
 #![cfg_attr(not(feature = "simulation"), allow(dead_code, unused_imports))]
 
@@ -20,7 +20,7 @@ static SIMULATOR: OnceLock<&'static dyn Simulator> = OnceLock::new();
 /// A connection that is being made.
 pub type Connecting = Pin<Box<dyn Future<Output = io::Result<Box<dyn Stream>>> + Send>>;
 
-/// The world around all nodes of this process. It knows by the calling thread which node is meant.
+/// The environment of all nodes in this process. The calling thread identifies the node.
 pub trait Simulator: Sync {
     /// In place of TCP's `connect`.
     fn connect(&self, address: SocketAddr) -> Connecting;
@@ -31,85 +31,85 @@ pub trait Simulator: Sync {
     /// The address is in use.
     fn listen(&self, address: SocketAddr) -> io::Result<Box<dyn Listener>>;
 
-    /// The calling node has done something.
+    /// Reports an event on the calling node.
     fn observe(&self, what: Observed);
 
-    /// The calling thread begins to apply a command, which takes as long as this does not return.
+    /// Called before a command is applied. Blocks to simulate a slow command.
     fn apply(&self);
 }
 
 /// One end of a simulated connection.
 pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send + Sync {
-    /// As a read, which leaves the bytes where they are.
+    /// Reads without consuming the bytes.
     fn poll_peek(&mut self, cx: &mut Context<'_>, bytes: &mut [u8]) -> Poll<io::Result<usize>>;
 }
 
-/// Where simulated connections come in, until it is dropped.
+/// Accepts simulated connections until dropped.
 pub trait Listener: Send + Sync {
-    /// The next connection, and where it comes from.
+    /// Accepts a connection and returns it with the peer's address.
     fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<(Box<dyn Stream>, SocketAddr)>;
 
-    /// Where it listens.
+    /// The bound address.
     fn local_addr(&self) -> SocketAddr;
 }
 
-/// An entry of the log, as far as it takes to tell it from others.
+/// Identifies a log entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Entry {
     /// Its log index.
     pub index: u64,
     /// The term of the leader that made it.
     pub term: u64,
-    /// CRC32C of what it carries.
+    /// CRC32C of the payload.
     pub checksum: u32,
 }
 
-/// What a node has done that none of its calls shows.
+/// An internal event that the node's public API does not expose.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Observed {
-    /// It counts on having stored its vote.
+    /// The node considers its vote durable.
     Voted {
-        /// In which term.
+        /// The term of the vote.
         term: u64,
-        /// For whom.
+        /// The node that received the vote.
         candidate: String,
-        /// A majority is known to have voted so.
+        /// Whether the candidate is known to have a majority.
         is_elected: bool,
     },
-    /// It puts an entry into its log.
+    /// The node appends a log entry.
     Appended {
         /// That entry.
         entry: Entry,
         /// The term of the one before it.
         previous_term: Option<u64>,
     },
-    /// It cuts its log.
+    /// The node truncates its log.
     Truncated {
-        /// The first log index that goes.
+        /// The first index removed.
         from: u64,
     },
-    /// It takes its log for committed.
+    /// The node advances its commit index.
     Committed {
         /// Up to this log index.
         index: u64,
         /// The term of the entry there.
         term: u64,
     },
-    /// It hands an entry to SQLite.
+    /// The node passes an entry to SQLite.
     Applying(Entry),
-    /// It has purged its log.
+    /// The node has purged its log.
     Purged {
-        /// The last log index that went.
+        /// The last index removed.
         upto: u64,
     },
-    /// It begins to put a snapshot in the place of its database.
+    /// The node starts installing a snapshot.
     Installing {
         /// The log index of the snapshot.
         index: u64,
     },
 }
 
-/// From here on all nodes of this process live in `simulator`. Only the first call counts.
+/// Installs `simulator` for all nodes in this process. Later calls have no effect.
 pub fn install(simulator: &'static dyn Simulator) {
     _ = SIMULATOR.set(simulator);
 }
@@ -119,7 +119,7 @@ pub fn simulator() -> Option<&'static dyn Simulator> {
     if IS_POSSIBLE { SIMULATOR.get().copied() } else { None }
 }
 
-/// Tells the simulator, if there is one.
+/// Reports an event to the simulator, if one is installed.
 #[inline(always)]
 pub fn observe(what: impl FnOnce() -> Observed) {
     if let Some(simulator) = simulator() {

@@ -1,4 +1,4 @@
-//! TCP: [`Stream`] and [`Listener`], which no child of this process keeps open.
+//! TCP [`Stream`] and [`Listener`] types that forked children do not inherit.
 
 use std::future::poll_fn;
 use std::io;
@@ -19,19 +19,19 @@ pub enum Stream {
     Simulated(Box<dyn simulation::Stream>),
 }
 
-/// Where connections come in.
+/// A listening socket.
 pub enum Listener {
     Tcp(Own<TcpListener>),
     Simulated(Box<dyn simulation::Listener>),
 }
 
-/// The addresses that "host:port" stands for.
+/// Resolves "host:port".
 pub async fn look_up(address: &str) -> io::Result<impl Iterator<Item = SocketAddr>> {
     tokio::net::lookup_host(address).await
 }
 
-/// Connects to `address`. A child that is forked meanwhile has nothing of it: the other side would take the
-/// connection for alive as long as the child is.
+/// Connects to `address`. Forked children do not inherit the socket; otherwise the peer would see a
+/// live connection for as long as a child runs.
 pub async fn connect(address: SocketAddr) -> io::Result<Stream> {
     if let Some(simulator) = simulator() {
         return simulator.connect(address).await.map(Stream::Simulated);
@@ -52,13 +52,12 @@ pub async fn connect(address: SocketAddr) -> io::Result<Stream> {
     }
 }
 
-/// What may wait in a socket beside what is on its way, in bytes. Were it some megabytes, then on a slow link the
-/// socket would take in nothing more for a minute, as if the other side did not.
+/// Limits unsent data in a socket. With megabytes buffered, a slow link would block writes for a
+/// minute and look like a peer that has stopped reading.
 #[cfg(any(target_os = "linux", target_os = "android"))]
 const UNSENT: u32 = 128 << 10;
 
-/// Listens at `address`, the first one that can be had of those that it resolves to. As [`connect`], with regard to
-/// children.
+/// Listens on the first available address that `address` resolves to. Not inherited by forked children.
 pub async fn listen(address: &str) -> io::Result<Listener> {
     let mut refused = io::Error::from(io::ErrorKind::AddrNotAvailable);
     for address in look_up(address).await? {
@@ -76,7 +75,7 @@ fn listen_at(address: SocketAddr) -> io::Result<Listener> {
     }
     let _whole = Whole::new();
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
-    // So that a node can come back at once; on Windows it means something else.
+    // Lets a restarted node bind immediately. The option has a different meaning on Windows.
     #[cfg(unix)]
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
@@ -99,7 +98,7 @@ fn own(stream: TcpStream) -> io::Result<Own<TcpStream>> {
 }
 
 impl Listener {
-    /// The next connection, and where it comes from.
+    /// Accepts a connection and returns it with the peer's address.
     pub async fn accept(&self) -> io::Result<(Stream, SocketAddr)> {
         match self {
             Listener::Tcp(listener) => {
@@ -113,7 +112,7 @@ impl Listener {
         }
     }
 
-    /// Where it listens, with the actual port.
+    /// The bound address, with the actual port.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         match self {
             Listener::Tcp(listener) => listener.local_addr(),
@@ -121,17 +120,17 @@ impl Listener {
         }
     }
 
-    /// Frees the address now. To drop the listener would not, while a child that was just forked has not let go of its copy.
+    /// Frees the address immediately, even if a newly forked child still has a copy of the socket.
     pub fn stop(&self) {
         if let Listener::Tcp(listener) = self {
-            // Not every system does that for a listener.
+            // Some systems do not support shutting down a listener.
             let _ = SockRef::from(&**listener).shutdown(std::net::Shutdown::Both);
         }
     }
 }
 
 impl Stream {
-    /// Suits a connection to messages that somebody waits for. One without that works, only slower.
+    /// Configures the socket for low latency. Errors are ignored, since they only affect speed.
     fn tuned(stream: Own<TcpStream>) -> Stream {
         let _ = stream.set_nodelay(true);
         #[cfg(any(target_os = "linux", target_os = "android"))]
@@ -139,7 +138,7 @@ impl Stream {
         Stream::Tcp(stream)
     }
 
-    /// As a read, which leaves the bytes where they are.
+    /// Reads without consuming the bytes.
     pub async fn peek(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         match self {
             Stream::Tcp(stream) => stream.peek(bytes).await,

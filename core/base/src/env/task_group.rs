@@ -1,8 +1,8 @@
-//! [`TaskGroup`]: tasks that mostly hand work to each other, and so run as one.
+//! [`TaskGroup`]: runs closely cooperating tasks as one tokio task.
 //!
-//! Where a task of tokio's wakes two others, or is woken from outside, tokio wakes another thread in case there is more
-//! to do. That takes longer than all that Raft does for an entry. Within a group a task that is woken runs next on the
-//! same thread; and a thread that has news for the group may run it itself ([`TaskGroup::help`]).
+//! When a task wakes two others or is woken from outside, tokio wakes another worker thread. That
+//! costs more than all of Raft's work for an entry. In a group, a woken task runs next on the same
+//! thread, and an outside thread can run the tasks that it wakes ([`TaskGroup::help`]).
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -17,7 +17,7 @@ use tokio::runtime::Handle;
 use crate::boxed::{Boxed, boxed};
 use crate::sync::{Condvar, Mutex, MutexGuard};
 
-/// How often the tasks that were woken are polled before the thread is given back.
+/// Polling rounds before the group yields its thread.
 const ROUNDS: usize = 8;
 
 thread_local! {
@@ -26,7 +26,7 @@ thread_local! {
 
 type Tasks = FuturesUnordered<Boxed<'static, ()>>;
 
-/// Clones are one. Its tasks end with the runtime, as others do. None of them may block for long, or panic.
+/// Clones share the group. Tasks stop with the runtime, and must not panic or block for long.
 #[derive(Clone)]
 pub struct TaskGroup(Arc<Shared>);
 
@@ -41,10 +41,10 @@ struct Shared {
 struct State {
     /// None while a thread runs them.
     tasks: Option<Tasks>,
-    /// Those that were spawned since.
+    /// Tasks spawned since the last poll.
     new: Vec<Boxed<'static, ()>>,
     is_woken: bool,
-    /// Threads that are about to run them: nobody else need be woken.
+    /// Threads that are about to run the tasks, which makes a wake-up unnecessary.
     helpers: usize,
     /// Whether there is a [`Host`], and what wakes it.
     is_hosted: bool,
@@ -54,13 +54,13 @@ struct State {
 }
 
 impl TaskGroup {
-    /// An empty one, on the runtime of the caller.
+    /// Creates an empty group on the current runtime.
     pub fn new() -> TaskGroup {
         let state = Mutex::new(State { tasks: Some(Tasks::new()), ..State::default() });
         TaskGroup(Arc::new(Shared { state, returned: Condvar::new(), runtime: Handle::current() }))
     }
 
-    /// That of the task that asks, or in whose [`TaskGroup::scope`] it is.
+    /// The group of the calling task, or of the enclosing [`TaskGroup::scope`].
     pub fn current() -> Option<TaskGroup> {
         CURRENT.with_borrow(Option::clone)
     }
@@ -89,8 +89,8 @@ impl TaskGroup {
         }
     }
 
-    /// Calls `tell`, and runs the tasks that this wakes on the calling thread, unless another one is at it. That
-    /// thread must hold no lock, and have nothing else to do for a moment.
+    /// Calls `tell`, then runs the tasks that it woke on this thread, unless another thread is
+    /// running them. The caller must hold no lock and be able to spare the time.
     pub fn help(&self, tell: impl FnOnce()) {
         self.0.state.lock().helpers += 1;
         let _helper = Helper(self);
@@ -131,7 +131,7 @@ impl Wake for Shared {
     }
 }
 
-/// Sees to it that somebody polls the tasks.
+/// Ensures that some thread will poll the tasks.
 fn wake(mut state: MutexGuard<'_, State>) {
     state.is_woken = true;
     let is_seen_to = state.tasks.is_none() || state.helpers > 0;
@@ -185,7 +185,7 @@ impl Drop for Current {
     }
 }
 
-/// The task of tokio's that runs a group where nobody helps, until that is empty.
+/// The tokio task that polls a group when no helper does. Exits when the group is empty.
 struct Host(Option<TaskGroup>);
 
 impl Future for Host {
@@ -197,7 +197,7 @@ impl Future for Host {
         let mut state = group.0.state.lock();
         if state.new.is_empty() && state.tasks.as_ref().is_some_and(Tasks::is_empty) {
             state.is_hosted = false;
-            // The tasks remember their waker, which would keep the group for ever, and that the runtime's descriptors.
+            // The stored wakers form a cycle that would leak the group and the runtime's descriptors.
             let _wakers = (state.tasks.replace(Tasks::new()), state.host.take());
             drop(state);
             self.0 = None;
@@ -212,7 +212,7 @@ impl Future for Host {
 }
 
 impl Drop for Host {
-    /// The runtime ends. Its timers and sockets go next, and a task that met them then would panic.
+    /// The runtime is shutting down. Drop the tasks now: using its timers or sockets later would panic.
     fn drop(&mut self) {
         let Some(TaskGroup(shared)) = &self.0 else { return };
         let mut state = shared.state.lock();

@@ -6,7 +6,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::TaskGroup;
 
 #[tokio::test]
-async fn what_a_task_spawns_is_of_its_group_and_an_empty_group_begins_again() {
+async fn spawned_tasks_inherit_the_group_and_an_empty_group_restarts() {
     let group = TaskGroup::new();
     assert!(TaskGroup::current().is_none());
     for _ in 0..3 {
@@ -24,9 +24,9 @@ async fn what_a_task_spawns_is_of_its_group_and_an_empty_group_begins_again() {
     assert_eq!(std::sync::Arc::strong_count(&group.0), 1, "it keeps itself alive");
 }
 
-/// The runtime has one thread, which waits for the helper: nobody else could have done it.
+/// The runtime's only thread waits for the helper, so only the helper can run the tasks.
 #[tokio::test]
-async fn a_helper_runs_what_it_wakes_and_what_that_wakes() {
+async fn a_helper_runs_transitively_woken_tasks() {
     let group = TaskGroup::new();
     let (news, hears) = oneshot::channel();
     let (passes, gets) = oneshot::channel();
@@ -49,7 +49,7 @@ async fn a_helper_runs_what_it_wakes_and_what_that_wakes() {
 }
 
 #[tokio::test]
-async fn a_task_that_never_rests_keeps_neither_the_helper_nor_the_runtime() {
+async fn a_busy_task_starves_neither_the_helper_nor_the_runtime() {
     let group = TaskGroup::new();
     let (start, starts) = oneshot::channel();
     group.spawn(async move {

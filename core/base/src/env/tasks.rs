@@ -10,7 +10,7 @@ pub fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) 
     tokio::spawn(task)
 }
 
-/// As [`spawn`]; who waits for `tracker` waits for it.
+/// Like [`spawn`], and registers the task with `tracker`.
 #[inline]
 pub fn spawn_tracked<T: Send + 'static>(
     tracker: &TaskTracker,
@@ -19,13 +19,13 @@ pub fn spawn_tracked<T: Send + 'static>(
     tracker.spawn(task)
 }
 
-/// As [`spawn`]; it ends with `set`.
+/// Like [`spawn`], but dropping `set` aborts the task.
 #[inline]
 pub fn spawn_in(set: &mut JoinSet<()>, task: impl Future<Output = ()> + Send + 'static) {
     set.spawn(task);
 }
 
-/// The runtime that a node was opened on, for callers that are on none.
+/// A handle to a node's runtime, for callers outside any runtime.
 #[derive(Debug, Clone)]
 pub struct Spawner(Handle);
 

@@ -1,5 +1,4 @@
-//! Threads of ours: no signal that is meant for the application reaches them, and where none is to be
-//! had, there is an error instead of a panic.
+//! Spawns threads that never receive the application's signals. Failure is an error, not a panic.
 
 #[cfg(windows)]
 #[path = "windows/threads.rs"]
@@ -20,7 +19,7 @@ pub use windows::{ProcessorTime, processor_time};
 use crate::error::{Error, ErrorKind};
 use crate::host::floats::StandardFloats;
 
-/// Signals that a thread causes itself: blocked, they would end the process without a word.
+/// Synchronous signals. Blocking these would make a fault kill the process silently.
 #[cfg(unix)]
 const OWN: [libc::c_int; 7] = [
     libc::SIGSEGV,
@@ -32,14 +31,14 @@ const OWN: [libc::c_int; 7] = [
     libc::SIGABRT,
 ];
 
-/// What the standard library gives a thread.
+/// The standard library's default stack size.
 const STACK: usize = 2 << 20;
 
-/// Starts a thread that blocks all signals but its own faults. All threads of the crate begin here: a
-/// signal that the application has blocked in its threads would otherwise find one of ours.
+/// Starts a thread that blocks all asynchronous signals. All our threads start here; otherwise they
+/// would receive signals that the application has blocked in its own threads.
 ///
 /// # Errors
-/// The operating system gives no more threads.
+/// The OS cannot create another thread.
 pub fn spawn<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
@@ -58,15 +57,15 @@ pub fn start<T: Send + 'static>(
     spawn(name, work).map_err(none_to_be_had)
 }
 
-/// As [`spawn`], with so many bytes for the stack; those that are not used take no memory.
+/// Like [`spawn`], with a stack of `stack` bytes. Untouched stack pages use no memory.
 pub fn spawn_with_stack<T: Send + 'static>(
     name: &str,
     stack: usize,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<JoinHandle<T>> {
-    // A new thread begins with the mask of the one that makes it.
+    // A new thread inherits its creator's signal mask.
     let _blocked = SignalsBlocked::new();
-    // What it logs belongs to what it was started for.
+    // The new thread logs within its creator's span.
     let span = tracing::Span::current();
     #[allow(clippy::disallowed_methods)]
     thread::Builder::new().name(name.to_owned()).stack_size(stack).spawn(move || {
@@ -75,36 +74,35 @@ pub fn spawn_with_stack<T: Send + 'static>(
     })
 }
 
-/// Calls what starts a thread that is not ours: it blocks the signals that ours do.
+/// Calls `start` with signals blocked, so that threads started by a library inherit our mask.
 pub fn starting<T>(start: impl FnOnce() -> T) -> T {
     let _blocked = SignalsBlocked::new();
     start()
 }
 
-/// The error of [`spawn`].
+/// Converts an error from [`spawn`].
 pub fn none_to_be_had(e: io::Error) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "INTERNAL_THREADS",
         format!(
-            "the operating system gives this process no more threads ({e}): raise its limit (ulimit \
+            "this process cannot create more threads ({e}): raise its limit (ulimit \
              -u, or that of its container), or end what uses them"
         ),
     )
     .with_source(e)
 }
 
-/// How much of a processor the calling thread has used: time in which the process is paused, or others run, is none
-/// of it.
+/// CPU time used by the calling thread.
 #[cfg(unix)]
 pub fn processor_time() -> Duration {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: the place is valid for the answer.
+    // SAFETY: the output pointer is valid for writes.
     unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) };
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
-/// How much of a processor a thread has used, for others to see.
+/// A thread's CPU clock, readable from other threads.
 #[cfg(unix)]
 #[derive(Debug, Clone, Copy)]
 pub struct ProcessorTime {
@@ -120,15 +118,15 @@ pub struct ProcessorTime {
 impl ProcessorTime {
     pub fn of_this_thread() -> ProcessorTime {
         let mut clock = 0;
-        // SAFETY: the thread lives, and the place is valid for the answer.
+        // SAFETY: the thread is alive and `clock` is writable.
         unsafe { libc::pthread_getcpuclockid(libc::pthread_self(), &raw mut clock) };
         ProcessorTime { clock }
     }
 
-    /// Nothing once the thread has ended.
+    /// CPU time used, or zero once the thread has exited.
     pub fn used(&self) -> Duration {
         let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-        // SAFETY: the place is valid for the answer; a clock that is gone is an error, and leaves it.
+        // SAFETY: `time` is writable; an invalid clock returns an error and leaves it unchanged.
         unsafe { libc::clock_gettime(self.clock, &raw mut time) };
         Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
     }
@@ -137,15 +135,14 @@ impl ProcessorTime {
 #[cfg(target_vendor = "apple")]
 impl ProcessorTime {
     pub fn of_this_thread() -> ProcessorTime {
-        // SAFETY: the thread lives. The name is only looked up, so there is nothing to give back.
+        // SAFETY: the thread is alive. The call takes no reference on the port, so none must be released.
         ProcessorTime { thread: unsafe { libc::pthread_mach_thread_np(libc::pthread_self()) } }
     }
 
-    /// Nothing once the thread has ended.
+    /// CPU time used, or zero once the thread has exited.
     pub fn used(&self) -> Duration {
         let (wanted, mut words) = (libc::THREAD_BASIC_INFO as u32, libc::THREAD_BASIC_INFO_COUNT);
-        // SAFETY: all fields of the structure may be 0, and it has so many words; a thread that is gone is an
-        // error, and leaves it.
+        // SAFETY: all-zero is valid for the struct and `words` is its size; a dead thread only causes an error.
         let found = unsafe {
             let mut found: libc::thread_basic_info = std::mem::zeroed();
             libc::thread_info(self.thread, wanted, (&raw mut found).cast(), &raw mut words);
@@ -158,7 +155,7 @@ impl ProcessorTime {
     }
 }
 
-/// Where the system does not tell others, a tenth of the time that has passed counts.
+/// Without per-thread CPU clocks, estimates a tenth of the elapsed time.
 #[cfg(not(any(windows, target_os = "linux", target_vendor = "apple")))]
 impl ProcessorTime {
     pub fn of_this_thread() -> ProcessorTime {
@@ -173,13 +170,13 @@ impl ProcessorTime {
 /// The system's id of the calling thread.
 pub(super) fn id() -> i32 {
     #[cfg(target_os = "linux")]
-    // SAFETY: takes nothing. (glibc has a function for it only since 2.30.)
+    // SAFETY: no preconditions. (glibc has a function for it only since 2.30.)
     return unsafe { libc::syscall(libc::SYS_gettid) } as i32;
     #[cfg(not(target_os = "linux"))]
     0
 }
 
-/// A thread that has been joined counts for the limits until the system has cleared it away.
+/// Waits until the kernel has reaped a joined thread, which counts towards limits until then.
 pub(super) fn wait_for_end(id: i32) {
     #[cfg(target_os = "linux")]
     // SAFETY: signal 0 only asks whether there is such a thread in this process.
@@ -190,13 +187,13 @@ pub(super) fn wait_for_end(id: i32) {
     let _ = id;
 }
 
-/// Blocks the signals in the calling thread, for good.
+/// Permanently blocks the signals in the calling thread.
 pub(super) fn block_signals() {
     #[cfg(unix)]
     std::mem::forget(SignalsBlocked::new());
 }
 
-/// Signals are blocked in the thread that made it, until it is dropped there.
+/// Blocks signals in the current thread until dropped.
 #[cfg(unix)]
 pub(super) struct SignalsBlocked {
     before: libc::sigset_t,

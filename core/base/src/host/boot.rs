@@ -1,16 +1,16 @@
-//! What tells one run of the machine from another: any bytes, and none where the system does not say.
+//! The boot ID: opaque bytes that change on every reboot. Empty if the OS provides none.
 
 #[cfg(not(any(windows, target_vendor = "apple")))]
 pub fn id() -> Vec<u8> {
     std::fs::read("/proc/sys/kernel/random/boot_id").unwrap_or_default()
 }
 
-/// Not the time of the start, which changes whenever the clock is set.
+/// Boot time would not work: it changes whenever the clock is set.
 #[cfg(target_vendor = "apple")]
 pub fn id() -> Vec<u8> {
     let mut id = vec![0_u8; 64];
     let (name, mut length) = (c"kern.bootsessionuuid".as_ptr(), id.len());
-    // SAFETY: the name is terminated, there is room for `length` bytes, and nothing is set.
+    // SAFETY: the name is terminated, the buffer holds `length` bytes, and nothing is set.
     let code = unsafe {
         libc::sysctlbyname(name, id.as_mut_ptr().cast(), &raw mut length, std::ptr::null_mut(), 0)
     };
@@ -18,7 +18,7 @@ pub fn id() -> Vec<u8> {
     id
 }
 
-/// Windows counts its starts.
+/// Windows keeps a boot counter.
 #[cfg(windows)]
 pub fn id() -> Vec<u8> {
     use windows_sys::Win32::System::Registry::{
@@ -31,7 +31,7 @@ pub fn id() -> Vec<u8> {
     );
     let (mut id, mut length) = (0_u32, 4);
     let (place, no_type) = ((&raw mut id).cast(), std::ptr::null_mut());
-    // SAFETY: the names are terminated, and there is room for `length` bytes.
+    // SAFETY: the names are terminated, and the buffer holds `length` bytes.
     let code = unsafe {
         RegGetValueW(
             HKEY_LOCAL_MACHINE,

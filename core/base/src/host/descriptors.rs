@@ -1,6 +1,5 @@
-//! Descriptors 0, 1 and 2: what the process prints goes there, whatever they are. Where the application
-//! has closed them, the next file that is opened gets such a number, and the next message destroys it.
-//! So none of ours ever keeps one, which is SQLite's rule for its files too.
+//! Keeps our files off descriptors 0, 1 and 2, as SQLite does. If the application has closed one of them, the
+//! next file opened gets that number, and anything that the process prints corrupts the file.
 
 use std::fs::File;
 use std::io;
@@ -11,11 +10,11 @@ use rustix::fs::{Mode, OFlags};
 
 use crate::host::disk::is_too_many_files;
 
-/// The first number that a file of ours may have.
+/// The lowest descriptor that our files may use.
 const FIRST: i32 = 3;
 
-/// Opens the null device at those of the three numbers that are free. Before anything is opened whose
-/// number we do not choose: a runtime's files, sockets.
+/// Opens `/dev/null` on any of descriptors 0 to 2 that is closed. Call this before a library opens
+/// descriptors that we cannot move, such as a runtime's.
 pub fn fill_standard() -> io::Result<()> {
     // SAFETY: the call takes numbers.
     let is_open = |number| unsafe { libc::fcntl(number, libc::F_GETFD) } != -1;
@@ -24,7 +23,7 @@ pub fn fill_standard() -> io::Result<()> {
         return Ok(());
     }
     loop {
-        // Not closed on exec: the next program is as little prepared for it.
+        // No close-on-exec: the next program also expects these descriptors to be open.
         let null = rustix::fs::open(c"/dev/null", OFlags::RDWR, Mode::empty())?;
         if null.as_raw_fd() >= FIRST {
             return Ok(());
@@ -36,7 +35,7 @@ pub fn fill_standard() -> io::Result<()> {
 /// Whether the process may open `number` more files now.
 pub fn are_free(number: usize) -> bool {
     let pairs = (0..number.div_ceil(2)).map(|_| UnixStream::pair()).collect::<io::Result<Vec<_>>>();
-    // Where there are no such sockets, nothing is known.
+    // Other errors, such as unsupported Unix sockets, say nothing about the limit.
     !pairs.is_err_and(|e| e.raw_os_error().is_some_and(is_too_many_files))
 }
 
@@ -44,18 +43,16 @@ pub(super) fn is_above_standard(opened: &impl AsRawFd) -> bool {
     opened.as_raw_fd() >= FIRST
 }
 
-/// Opens a file that is written to, which has none of the three numbers, not even for the moment until it could get another
-/// one: what somebody prints then would be in it.
+/// Opens a writable file so that it never has descriptor 0, 1 or 2, even briefly.
 pub fn open_above<T: Into<OwnedFd> + From<OwnedFd> + AsRawFd>(
     open: impl FnOnce() -> io::Result<T>,
 ) -> io::Result<T> {
-    // Without a null device it gets another number afterwards.
+    // If `/dev/null` is missing, the descriptor is moved after opening.
     let _ = fill_standard();
     open().and_then(above_standard)
 }
 
-/// `opened`, under another number where it has one of the three: they may have been closed since
-/// [`fill_standard`].
+/// Moves `opened` off descriptors 0 to 2, which may have been closed since [`fill_standard`].
 pub fn above_standard<T: Into<OwnedFd> + From<OwnedFd> + AsRawFd>(opened: T) -> io::Result<T> {
     if is_above_standard(&opened) {
         return Ok(opened);

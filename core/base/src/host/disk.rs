@@ -1,4 +1,4 @@
-//! Why the operating system refuses a file, and what to do about it.
+//! Classifies file system errors and suggests a fix for each.
 
 use std::fmt::Display;
 use std::io::{Error as IoError, ErrorKind as IoKind};
@@ -6,18 +6,18 @@ use std::path::Path;
 
 use crate::error::{Error, ErrorKind};
 
-/// The causes that have an advice of their own.
+/// Causes that need different advice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cause {
-    /// No room, or the user's share of it is used up.
+    /// The disk is full or the user's quota is exhausted.
     Full,
-    /// The file system takes no writes from anybody.
+    /// The file system is read-only.
     ReadOnly,
-    /// The process, or the whole system, has as many files open as it may.
+    /// The process or the system has reached its limit of open files.
     TooManyFiles,
-    /// This user may not.
+    /// Permission denied.
     Permission,
-    /// A file lies where a directory should be.
+    /// A file exists where a directory is expected.
     NoDirectory,
     /// Anything else, a broken disk for example.
     Other,
@@ -35,23 +35,23 @@ impl Cause {
         }
     }
 
-    /// What to do, to go behind the operating system's own words.
+    /// Advice to append to the OS error message.
     pub fn advice(self) -> &'static str {
         match self {
             Cause::Full => "free space on that disk",
             Cause::ReadOnly => "the file system is mounted read-only: mount it writable",
             Cause::TooManyFiles => {
-                "the process has as many files and connections open as it may: raise its limit \
+                "the process has too many open files and connections: raise its limit \
                  (ulimit -n), or open fewer"
             }
             Cause::Permission => "make it readable and writable for the user of this process",
-            Cause::NoDirectory => "a file lies where a directory should be: move it away",
+            Cause::NoDirectory => "a file exists where a directory is expected: move it away",
             Cause::Other => "make sure that the disk is healthy",
         }
     }
 }
 
-/// The error of a file that the caller has asked for: `verb` could not be done to `path`.
+/// The error for failing to `verb` the backup file at `path`.
 pub fn backup_failed(verb: &str, path: &Path, e: IoError) -> Error {
     let cause = Cause::of(&e);
     let text = format!("cannot {verb} {}: {e}; {}", path.display(), cause.advice());
@@ -65,8 +65,8 @@ pub fn backup_failed(verb: &str, path: &Path, e: IoError) -> Error {
     .with_source(e)
 }
 
-/// How many bytes are free on the file system that `file` lies on, if `left` are to stay so, of a small one no more than a
-/// sixteenth. None where it does not say.
+/// Free bytes on the file system of `file`, minus a reserve of `left` bytes (at most a sixteenth of
+/// its size). `None` if unknown.
 pub fn free_bytes(file: &std::fs::File, left: u64) -> Option<u64> {
     let (free, all) = crate::host::system::space(file).ok()?;
     // Some, such as those in memory, have no size.
@@ -74,7 +74,7 @@ pub fn free_bytes(file: &std::fs::File, left: u64) -> Option<u64> {
 }
 
 /// # Errors
-/// There are not `missing` bytes free, as [`free_bytes`] counts them.
+/// [`free_bytes`] reports fewer than `missing` bytes.
 pub fn check_room(file: &std::fs::File, missing: u64, left: u64) -> Result<(), IoError> {
     match free_bytes(file, left) {
         Some(free) if missing > free => {

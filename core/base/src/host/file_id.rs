@@ -8,7 +8,7 @@ use std::{
     path::Path,
 };
 
-/// What distinguishes a file from all others that exist at the same time.
+/// Uniquely identifies a file among those that currently exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FileId {
     pub(super) device: u64,
@@ -24,12 +24,12 @@ impl FileId {
         FileId::of_descriptor(file.as_raw_fd())
     }
 
-    /// Whether `file`, which was this one, still is.
+    /// Whether the descriptor of `file` still refers to this file.
     pub fn is_of(self, file: &File) -> bool {
         FileId::of(file).is_ok_and(|now| now == self)
     }
 
-    /// That of the file to which the descriptor `number` leads.
+    /// The ID of the file that descriptor `number` refers to.
     pub fn of_descriptor(number: std::ffi::c_int) -> io::Result<FileId> {
         #[cfg(all(target_os = "linux", not(miri)))]
         if let Some(id) = FileId::without_times(number) {
@@ -37,21 +37,21 @@ impl FileId {
         }
         // SAFETY: all fields of this structure may be 0.
         let mut found: libc::stat = unsafe { std::mem::zeroed() };
-        // SAFETY: the call writes one such structure; of a number that is no descriptor it only says so.
+        // SAFETY: `found` is writable; an invalid descriptor only causes an error.
         if unsafe { libc::fstat(number, &raw mut found) } == -1 {
             return Err(io::Error::last_os_error());
         }
-        // Of other types on some platforms.
+        // The field types vary by platform.
         #[allow(clippy::unnecessary_cast)]
         Ok(FileId { device: found.st_dev as u64, inode: found.st_ino as u64 })
     }
 
-    /// This is asked before each write. Once somebody has seen the times of a file, Linux gives it new ones at the next write, and
-    /// not only every few milliseconds (<https://docs.kernel.org/filesystems/multigrain-ts.html>): so each write and each sync
-    /// would be one of the inode, too. None where the system does not have the call, or forbids it.
+    /// Avoids reading timestamps, because this runs before every write. After they are read, Linux
+    /// updates them on the next write (<https://docs.kernel.org/filesystems/multigrain-ts.html>),
+    /// so every sync would also write the inode. `None` if `statx` is missing or forbidden.
     #[cfg(all(target_os = "linux", not(miri)))]
     fn without_times(number: std::ffi::c_int) -> Option<FileId> {
-        // That of the crate `libc` is not there for musl.
+        // The `libc` crate does not define this struct for musl.
         const { assert!(size_of::<rustix::fs::Statx>() == 256) };
         // SAFETY: all fields of this structure may be 0.
         let mut found: rustix::fs::Statx = unsafe { std::mem::zeroed() };
@@ -65,17 +65,17 @@ impl FileId {
             .then_some(FileId { device, inode: found.stx_ino })
     }
 
-    /// That of the file to which `path` leads, which a symbolic link is not.
+    /// The ID of the file at `path`, without following a symbolic link.
     pub fn at(path: &Path) -> io::Result<FileId> {
         fs::symlink_metadata(path).map(|found| FileId::from(&found))
     }
 
-    /// That of the file to which `path` leads, also by a symbolic link.
+    /// The ID of the file at `path`, following symbolic links.
     pub fn behind(path: &Path) -> io::Result<FileId> {
         fs::metadata(path).map(|found| FileId::from(&found))
     }
 
-    /// Two numbers that other processes of this machine find too.
+    /// The device and file numbers, which are the same in all processes.
     pub fn numbers(self) -> (u64, u64) {
         (self.device, self.inode)
     }

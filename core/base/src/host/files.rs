@@ -1,4 +1,4 @@
-//! Files by their paths, wherever they are: on a disk, or in a [`MemoryFolder`]. For what a node does with both alike.
+//! File operations that work both on disk and in a [`MemoryFolder`], depending on the path.
 
 use std::fs;
 use std::io::{self, Read, Write};
@@ -12,10 +12,10 @@ use super::memory_folder::MemoryFolder;
 use super::system;
 use crate::host::private;
 
-/// An open file that is read, or written, from its beginning to its end.
+/// An open file for sequential reading or writing.
 pub enum File {
     Disk(fs::File),
-    /// With how far it has come.
+    /// The file and the current offset.
     Memory(Arc<MemoryFile>, AtomicU64),
 }
 
@@ -28,7 +28,7 @@ impl File {
         }
     }
 
-    /// As [`File::open`], for one that is read after its folder is removed.
+    /// Like [`File::open`], for one that is read after its folder is removed.
     pub fn open_last(path: &Path) -> io::Result<File> {
         if MemoryFolder::holds(path) {
             File::open(path)
@@ -37,7 +37,7 @@ impl File {
         }
     }
 
-    /// Makes an empty file to write, for its owner alone.
+    /// Creates an empty, writable file with owner-only permissions.
     pub fn create(path: &Path) -> io::Result<File> {
         match MemoryFolder::around(path) {
             Some(folder) => Ok(File::Memory(folder.create(path), AtomicU64::new(0))),
@@ -98,7 +98,7 @@ impl Write for File {
     }
 }
 
-/// Makes an empty file for its owner alone, unless there is one; says whether it did.
+/// Creates an empty owner-only file. Returns false if it already exists.
 pub fn create_new(path: &Path) -> io::Result<bool> {
     if let Some(folder) = MemoryFolder::around(path) {
         let is_new = folder.open(path).is_err();
@@ -111,7 +111,7 @@ pub fn create_new(path: &Path) -> io::Result<bool> {
     }
 }
 
-/// All that a file holds.
+/// Reads a whole file.
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     let (mut file, mut bytes) = (File::open(path)?, Vec::new());
     bytes.try_reserve_exact(usize::try_from(file.len()?).unwrap_or(usize::MAX))?;
@@ -127,7 +127,7 @@ pub fn len(path: &Path) -> io::Result<u64> {
     }
 }
 
-/// Whether there is a file, or a folder. In memory only those folders are that hold something.
+/// Whether a file or directory exists. In memory, empty directories do not exist.
 pub fn exists(path: &Path) -> bool {
     match MemoryFolder::around(path) {
         Some(folder) => !folder.below(path).is_empty(),
@@ -135,7 +135,7 @@ pub fn exists(path: &Path) -> bool {
     }
 }
 
-/// The paths of what lies in a folder of files.
+/// Lists a directory that contains only files.
 pub fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
     match MemoryFolder::around(path) {
         Some(folder) => Ok(folder.below(path)),
@@ -143,7 +143,7 @@ pub fn list(path: &Path) -> io::Result<Vec<PathBuf>> {
     }
 }
 
-/// Makes durable what a file holds that nobody has open.
+/// Syncs a file that is not open.
 pub fn sync(path: &Path) -> io::Result<()> {
     if MemoryFolder::holds(path) {
         return Ok(());
@@ -156,12 +156,12 @@ pub fn sync_dir(path: &Path) -> io::Result<()> {
     if MemoryFolder::holds(path) { Ok(()) } else { system::sync_dir(path) }
 }
 
-/// As [`private::create_dir_all`].
+/// Like [`private::create_dir_all`].
 pub fn create_dir_all(path: &Path) -> io::Result<()> {
     if MemoryFolder::holds(path) { Ok(()) } else { private::create_dir_all(path) }
 }
 
-/// As [`fs::rename`].
+/// Like [`fs::rename`].
 pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     match MemoryFolder::around(from) {
         Some(folder) => folder.rename(from, to),
@@ -169,7 +169,7 @@ pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     }
 }
 
-/// As [`fs::remove_file`].
+/// Like [`fs::remove_file`].
 pub fn remove_file(path: &Path) -> io::Result<()> {
     match MemoryFolder::around(path) {
         Some(folder) => folder.remove(path),
@@ -181,7 +181,7 @@ pub fn remove_file(path: &Path) -> io::Result<()> {
 pub fn remove_dir_all(path: &Path) -> io::Result<()> {
     let removed = match MemoryFolder::around(path) {
         Some(folder) => folder.remove(path),
-        // It has gone with its node.
+        // The in-memory directory was dropped with its node.
         None if MemoryFolder::holds(path) => Ok(()),
         None => fs::remove_dir_all(path),
     };

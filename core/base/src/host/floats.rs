@@ -1,14 +1,13 @@
-//! [`StandardFloats`]: floating-point numbers as every other node has them.
+//! [`StandardFloats`]: the same floating-point mode on every node.
 //!
-//! A library that was built with `-ffast-math` may have switched the processor to take the smallest numbers for zero,
-//! in the thread that loaded it; and a thread begins with the modes of the one that starts it. Then `x * 0.5` is zero on
-//! this node and on no other.
+//! Loading a library built with `-ffast-math` can make a thread flush subnormal numbers to zero,
+//! and new threads inherit that mode. `x * 0.5` could then be zero on one replica only.
 
 use std::marker::PhantomData;
 
-/// The processor computes as IEEE 754 says in the thread that made it, until it is dropped there.
+/// Puts the current thread in the default IEEE 754 mode until dropped.
 pub struct StandardFloats {
-    /// What the thread had, if that was something else.
+    /// The previous mode, if it differed.
     before: Option<Modes>,
     _this_thread: PhantomData<*const ()>,
 }
@@ -34,7 +33,7 @@ impl Drop for StandardFloats {
 /// MXCSR: all exceptions masked, rounding to nearest, nothing flushed to zero.
 #[cfg(target_arch = "x86_64")]
 const STANDARD: Modes = 0x1F80;
-/// What has happened so far, which is no mode.
+/// The exception status bits, which are not part of the mode.
 #[cfg(target_arch = "x86_64")]
 const FLAGS: Modes = 0x3F;
 #[cfg(target_arch = "x86_64")]
@@ -108,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn threads_of_ours_have_the_smallest_numbers_whoever_starts_them() {
+    fn spawned_threads_do_not_inherit_flush_to_zero() {
         let host = std::thread::spawn(|| {
             set(FAST);
             assert_eq!(half_of_the_smallest(), 0.0, "this processor has no such mode");

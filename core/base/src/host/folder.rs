@@ -1,9 +1,8 @@
-//! [`Folder`]: a directory that is used through its descriptor, whatever becomes of its path.
+//! [`Folder`]: a directory accessed through its descriptor instead of its path.
 //!
-//! The process is the application's: it changes its working directory, switches a symbolic link on the
-//! way, or renames a directory, and the same path leads elsewhere, maybe to another node's data. Names
-//! are looked up in the directory that was opened, and [`Folder::check`] says whether its path still
-//! leads there.
+//! The application may change its working directory, retarget a symbolic link or rename a
+//! directory, so that a path points to another node's data. Names are therefore resolved relative
+//! to the open directory, and [`Folder::check`] verifies that the path still refers to it.
 
 #[cfg(windows)]
 #[path = "windows/folder.rs"]
@@ -27,7 +26,7 @@ use super::system;
 use super::system::open_dir;
 use crate::error::{Error, ErrorKind};
 
-/// A path and the file, or directory, that it must lead to as long as that is in use.
+/// A path together with the ID of the file or directory that it must keep referring to.
 #[derive(Debug)]
 pub struct Place {
     path: PathBuf,
@@ -35,25 +34,23 @@ pub struct Place {
 }
 
 impl Place {
-    /// What distinguishes the file.
     #[cfg(unix)]
     pub fn id(&self) -> FileId {
         self.id
     }
 
-    /// Where it lies.
     #[cfg(unix)]
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// What `path`, an absolute one, leads to now.
+    /// Records which file the absolute `path` currently refers to.
     pub fn of(path: &Path) -> io::Result<Place> {
         Ok(Place { path: path.to_owned(), id: FileId::at(path)? })
     }
 
     /// # Errors
-    /// [`replaced`], where its path does not lead to it any more.
+    /// [`replaced`] if the path no longer refers to the same file.
     pub fn check(&self) -> io::Result<()> {
         check(FileId::at(&self.path), self.id, &self.path)
     }
@@ -70,7 +67,7 @@ impl Folder {
     /// Opens the directory at `path`.
     pub fn open(path: &Path) -> io::Result<Folder> {
         let path = system::canonicalize(path)?;
-        // A child that is forked before it is marked would keep it.
+        // A child forked before the descriptor is registered would inherit it.
         let _whole = Whole::new();
         let handle = Own::new(open_dir(&path)?)?;
         if !handle.metadata()?.is_dir() {
@@ -80,12 +77,11 @@ impl Folder {
         Ok(Folder { place, handle })
     }
 
-    /// Where it was when it was opened: an absolute path without symbolic links.
+    /// The canonical path at the time of opening.
     pub fn path(&self) -> &Path {
         &self.place.path
     }
 
-    /// What distinguishes it.
     pub fn id(&self) -> FileId {
         self.place.id
     }
@@ -96,7 +92,7 @@ impl Folder {
     }
 
     /// # Errors
-    /// [`replaced`], where its path does not lead to it any more, and [`taken`].
+    /// [`replaced`] if the path no longer refers to this directory; [`taken`] if the descriptor does not.
     pub fn check(&self) -> io::Result<()> {
         self.place.check()?;
         check_descriptor(&self.handle, self.place.id, self.path())
@@ -116,13 +112,12 @@ impl Folder {
         self.open_with(name, OFlags::RDWR)
     }
 
-    /// As [`Folder::open_file`], and makes it where it is missing, for its owner alone. What it holds
-    /// stays.
+    /// Like [`Folder::open_file`], but creates a missing file with owner-only permissions. Does not truncate.
     pub fn make_file(&self, name: &str) -> io::Result<Own<File>> {
         self.open_with(name, OFlags::RDWR | OFlags::CREATE)
     }
 
-    /// A new, empty file in the place of one of the same name.
+    /// Creates a file, or truncates an existing one.
     pub fn create_file(&self, name: &str) -> io::Result<Own<File>> {
         self.open_with(name, OFlags::RDWR | OFlags::CREATE | OFlags::TRUNC)
     }
@@ -134,7 +129,7 @@ impl Folder {
         Own::new(open_above(|| Ok(File::from(open()?)))?)
     }
 
-    /// Gives a file another name; durable after [`Folder::sync`].
+    /// Renames a file. Durable after [`Folder::sync`].
     pub fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         Ok(rustix::fs::renameat(self.handle(), from, self.handle(), to)?)
     }
@@ -151,7 +146,7 @@ impl Folder {
 
     fn id_of(&self, name: &str) -> io::Result<FileId> {
         let found = rustix::fs::statat(self.handle(), name, AtFlags::SYMLINK_NOFOLLOW)?;
-        // Of other types on some platforms.
+        // The field types vary by platform.
         #[allow(clippy::unnecessary_cast)]
         Ok(FileId { device: found.st_dev as u64, inode: found.st_ino as u64 })
     }
@@ -160,7 +155,7 @@ impl Folder {
 fn check(found: io::Result<FileId>, id: FileId, path: &Path) -> io::Result<()> {
     match found {
         Ok(found) if found == id => Ok(()),
-        // Neither says that it is gone.
+        // Other errors do not prove that the file is gone.
         Err(e) if !matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
             Err(e)
         }
@@ -168,8 +163,7 @@ fn check(found: io::Result<FileId>, id: FileId, path: &Path) -> io::Result<()> {
     }
 }
 
-/// The error of a file that was removed, moved away or replaced while it was in use: what is written to
-/// it would not be found again.
+/// The error for a file that was removed, moved or replaced while in use, so that writes would be lost.
 pub fn replaced(path: &Path) -> Error {
     Error::new(
         ErrorKind::Unavailable,
@@ -191,14 +185,13 @@ pub fn check_descriptor(file: &File, id: FileId, path: &Path) -> io::Result<()> 
     if id.is_of(file) { Ok(()) } else { Err(io::Error::other(taken(path))) }
 }
 
-/// The error of a file whose descriptor somebody else has closed: what is written there goes nowhere, or into a file of
-/// the application's.
+/// The error for a descriptor that other code closed. Writes would be lost or corrupt another file.
 pub fn taken(path: &Path) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "STORAGE_REPLACED",
         format!(
-            "something in this process has closed the descriptor by which the node writes to {}, or made it lead \
+            "something in this process has closed the descriptor that the node uses for {}, or redirected it \
              elsewhere. Nothing more is acknowledged: start the process again, and look for a descriptor that is closed \
              twice, or for closerange(), close_fds and the like after the node was opened",
             path.display()
@@ -207,7 +200,7 @@ pub fn taken(path: &Path) -> Error {
     .with_retryable(false)
 }
 
-/// The error that [`replaced`] made, where `e` is that.
+/// Extracts a [`replaced`] error from `e`.
 pub fn as_replaced(e: &io::Error) -> Option<Error> {
     let error = e.get_ref()?.downcast_ref::<Error>()?;
     (error.code() == "STORAGE_REPLACED").then(|| error.clone())
@@ -227,7 +220,7 @@ mod tests {
 
     #[cfg(unix)]
     #[test]
-    fn names_are_those_of_the_directory_that_was_opened() {
+    fn names_resolve_in_the_directory_that_was_opened() {
         let dir = tempfile::tempdir().unwrap();
         let (old, moved) = (dir.path().join("data"), dir.path().join("moved"));
         fs::create_dir(&old).unwrap();
@@ -249,7 +242,7 @@ mod tests {
 
     #[cfg(unix)]
     #[test]
-    fn a_link_that_is_switched_leads_elsewhere() {
+    fn a_retargeted_symlink_points_to_another_directory() {
         let dir = tempfile::tempdir().unwrap();
         let (one, two, link) = ["one", "two", "link"].map(|name| dir.path().join(name)).into();
         for folder in [&one, &two] {
@@ -265,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_without_its_name_is_found() {
+    fn an_unlinked_or_replaced_file_is_detected() {
         let dir = tempfile::tempdir().unwrap();
         let folder = Folder::open(dir.path()).unwrap();
         let file = folder.create_file("a").unwrap();

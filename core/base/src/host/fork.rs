@@ -1,11 +1,11 @@
-//! `fork()`: a child gets copies of all descriptors and of all locks, and none of the threads.
+//! Fork safety. A child inherits all descriptors and locks, but no other threads.
 //!
-//! - What would keep a lock, a port, a connection or a removed file alive in a child is an [`Own`]: the child
-//!   gets the null device in its place. (Not a free number: what is copied of us may still close it.)
-//! - What must be whole in a child is done while a [`Whole`] lives: a fork waits for it. So for the static
-//!   mutexes of SQLite. Where one takes too long, the child may open nothing.
-//! - SQLite in the child believes that it has the databases open that were open in its parent, and trusts
-//!   its copy of their state. So a child opens none of their directories: [`OpenDirectory`].
+//! - An [`Own`] descriptor is replaced by `/dev/null` in the child, which then holds none of our locks, ports,
+//!   connections or deleted files. (The number stays in use because inherited objects may still close it.)
+//! - A fork waits for every [`Whole`] and for SQLite's static mutexes, so the child sees consistent
+//!   state. If that wait times out, the child may not open any node.
+//! - SQLite in the child would trust its stale state for the databases open in the parent, so the
+//!   child may not open those directories: see [`OpenDirectory`].
 
 use std::cell::Cell;
 use std::ops::{Deref, DerefMut};
@@ -24,15 +24,15 @@ use crate::sync::Mutex;
 const PATIENCE: Duration = Duration::from_secs(2);
 const LOOK_AGAIN: Duration = Duration::from_micros(50);
 
-/// Descriptors beyond this one are left to the child.
+/// Higher descriptors are not tracked, so children inherit them.
 const NUMBERS: usize = 1 << 17;
 /// One bit a descriptor.
 static OWN: [AtomicU64; NUMBERS / 64] = [const { AtomicU64::new(0) }; NUMBERS / 64];
 
-/// A descriptor that children do not keep.
+/// A descriptor that forked children do not inherit.
 #[derive(Debug)]
 pub struct Own<T> {
-    // Dropped in this order: once it is closed the number may be somebody else's, and no fork may come in between.
+    // Drop order matters: unregister before closing, as the number may be reused, with no fork in between.
     _mark: Mark,
     inner: T,
     _closed: Closed,
@@ -63,15 +63,14 @@ impl<T: AsRawFd> Own<T> {
 }
 
 impl<T: Into<OwnedFd> + From<OwnedFd> + AsRawFd> Own<T> {
-    /// Takes a file, before anything is locked through it; see also [`above_standard`].
+    /// Registers a file. Call this before locking it. See also [`above_standard`].
     pub fn new(opened: T) -> std::io::Result<Own<T>> {
         above_standard(opened).map(Own::keep)
     }
 }
 
 impl<T: AsRawFd> Own<T> {
-    /// As [`Own::new`], for what must be taken `out` of a runtime, and put back `into` it, to get another
-    /// number.
+    /// Like [`Own::new`], for a socket that must be taken `out` of tokio and put back `into` it to be renumbered.
     pub(crate) fn moved<S: Into<OwnedFd> + From<OwnedFd> + AsRawFd>(
         opened: T,
         out: impl FnOnce(T) -> std::io::Result<S>,
@@ -107,17 +106,17 @@ impl<T> DerefMut for Own<T> {
     }
 }
 
-/// Forks that are under way, and what they wait for.
+/// The numbers of forks in progress and of threads that hold a guard.
 static FORKING: AtomicUsize = AtomicUsize::new(0);
 static WHOLE: AtomicUsize = AtomicUsize::new(0);
-/// This process was forked in the middle of something.
+/// This process was forked after the wait for guards and locks timed out.
 static BROKEN: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
     static DEPTH: Cell<usize> = const { Cell::new(0) };
 }
 
-/// No fork comes while it lives. For moments only, and without waiting for anybody.
+/// Delays `fork()` until dropped. Hold it only briefly, and never while blocking.
 pub struct Whole(std::marker::PhantomData<*const ()>);
 
 impl Whole {
@@ -145,7 +144,7 @@ impl Drop for Whole {
     }
 }
 
-/// As `get_or_init`, for what a child must find either made or not begun.
+/// Like `get_or_init`, but a forked child never sees initialization in progress.
 pub fn once<T>(cell: &OnceLock<T>, make: impl FnOnce() -> T) -> &T {
     match cell.get() {
         Some(value) => value,
@@ -159,7 +158,7 @@ pub fn once<T>(cell: &OnceLock<T>, make: impl FnOnce() -> T) -> &T {
 /// The directories that are open, and in which process.
 static DIRECTORIES: Mutex<Vec<(FileId, u32)>> = Mutex::new(Vec::new());
 
-/// A data directory that is open in this process, so in none of its children.
+/// Marks a data directory as open in this process, which forbids opening it in forked children.
 #[derive(Debug)]
 pub struct OpenDirectory(FileId, u32);
 
@@ -184,7 +183,7 @@ impl Drop for OpenDirectory {
     fn drop(&mut self) {
         let _whole = Whole::new();
         let mut open = DIRECTORIES.lock();
-        // Not where it is a parent's, copied.
+        // Keep entries inherited from the parent.
         let mine =
             |entry: &(FileId, u32)| *entry == (self.0, self.1) && self.1 == std::process::id();
         if let Some(at) = open.iter().position(mine) {
@@ -194,7 +193,7 @@ impl Drop for OpenDirectory {
 }
 
 /// # Errors
-/// `CONFIG_FORKED` where this process was forked in the middle of something, and may open nothing.
+/// `CONFIG_FORKED` if this process was forked while a guard or lock was held.
 pub fn check_whole() -> Result<()> {
     if BROKEN.load(Ordering::Relaxed) { Err(forked()) } else { Ok(()) }
 }
@@ -202,13 +201,13 @@ pub fn check_whole() -> Result<()> {
 fn forked() -> Error {
     Error::config(
         "CONFIG_FORKED",
-        "this process was forked while its parent had this directory open, and what it has copied of that \
-         is of no use: open another directory, fork before anything is opened, or start a fresh process \
+        "this process was forked while its parent had this directory open, and the inherited state \
+         is unusable: open another directory, fork before anything is opened, or start a fresh process \
          (exec; in Python multiprocessing's \"spawn\" method)",
     )
 }
 
-/// Locks that are not ours, which opening a database takes: all or none, and how to let go of them.
+/// External locks needed to open a database. `try_all` acquires all of them or none.
 #[derive(Clone, Copy)]
 pub struct Locks {
     pub try_all: fn() -> bool,
@@ -217,17 +216,17 @@ pub struct Locks {
 
 static LOCKS: OnceLock<Locks> = OnceLock::new();
 
-/// Has every fork wait for `locks`. Only the first call counts.
+/// Makes every fork wait for `locks`. Later calls have no effect.
 pub fn wait_for(locks: Locks) {
     let _whole = Whole::new();
     let _first = LOCKS.set(locks);
 }
 
-/// Has forks call what is below. Before that is so, nothing holds one up: a child may find that its parent was
-/// about to, and then does it itself, maybe for the second time.
+/// Registers the fork handlers. A fork can interrupt this; the child then registers them itself,
+/// possibly a second time.
 fn install() {
     const DONE: u32 = u32::MAX;
-    /// Else the process that is about to, or 0.
+    /// `DONE`, the ID of the process that is registering, or 0.
     static INSTALLED: AtomicU32 = AtomicU32::new(0);
     loop {
         let found = INSTALLED.load(Ordering::SeqCst);
@@ -239,7 +238,7 @@ fn install() {
             clock::block_for(LOOK_AGAIN);
         } else if INSTALLED.compare_exchange(found, me, Ordering::SeqCst, Ordering::SeqCst).is_ok()
         {
-            // SAFETY: they live as long as the process. It fails for want of memory only.
+            // SAFETY: the handlers live as long as the process. The call fails only when out of memory.
             unsafe { libc::pthread_atfork(Some(prepare), Some(in_parent), Some(in_child)) };
             return INSTALLED.store(DONE, Ordering::SeqCst);
         }
@@ -247,13 +246,13 @@ fn install() {
 }
 
 thread_local! {
-    /// How often the fork that this thread makes has called [`prepare`], and has yet to call what follows.
+    /// Calls to [`prepare`] in this thread's fork that no parent or child handler has matched yet.
     static CALLED: Cell<u32> = const { Cell::new(0) };
-    /// Whether the fork that this thread makes has all that it waited for.
+    /// Whether this thread's fork finished waiting before the timeout.
     static READY: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Whether this is the last of the calls that make up for those of [`prepare`].
+/// Whether this handler call matches the last outstanding [`prepare`].
 fn is_last_call() -> bool {
     let left = CALLED.get().saturating_sub(1);
     CALLED.set(left);
@@ -297,7 +296,7 @@ unsafe extern "C" fn in_parent() {
     FORKING.fetch_sub(1, Ordering::SeqCst);
 }
 
-/// Only what is allowed in a signal handler is allowed here.
+/// Must be async-signal-safe.
 unsafe extern "C" fn in_child() {
     if !is_last_call() {
         return;
@@ -330,10 +329,10 @@ impl Null {
         if self.0 < 0 {
             self.0 = open();
         }
-        // SAFETY: numbers are all that these take, and this one is ours: its `Own` lives.
+        // SAFETY: the calls take only integers, and a live `Own` owns `number`.
         unsafe {
             if self.0 < 0 {
-                // No number is free; this one will be.
+                // No descriptor is free, so release this one first.
                 libc::close(number);
                 self.0 = open();
             }

@@ -1,4 +1,4 @@
-//! [`MemoryFile`]: bytes on the heap that are read and written at offsets, as those of a file are.
+//! [`MemoryFile`]: a random-access file on the heap.
 
 use std::any::Any;
 use std::io;
@@ -6,20 +6,20 @@ use std::sync::OnceLock;
 
 use crate::sync::RwLock;
 
-/// Bytes are kept in pieces of this size, so that a file that grows is never copied.
+/// Data is stored in chunks of this size, so growing a file never copies it.
 const PIECE: usize = 16 << 10;
 
-/// See the module's documentation. What was never written takes no room, and reads as zeros.
+/// A sparse in-memory file: unwritten ranges use no memory and read as zeros.
 #[derive(Default)]
 pub struct MemoryFile {
     content: RwLock<Content>,
     shared: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
-/// Whatever the pieces have beyond `len` is zero.
+/// Invariant: all bytes beyond `len` are zero.
 #[derive(Default)]
 struct Content {
-    /// Each is empty, or whole.
+    /// Each chunk is either empty or full-sized.
     pieces: Vec<Vec<u8>>,
     len: u64,
 }
@@ -30,7 +30,7 @@ impl MemoryFile {
         self.content.read().len
     }
 
-    /// Cuts it, or adds zeros.
+    /// Truncates the file or extends it with zeros.
     pub fn set_len(&self, len: u64) {
         let mut content = self.content.write();
         if len < content.len {
@@ -43,7 +43,7 @@ impl MemoryFile {
         content.len = len;
     }
 
-    /// Fills `buf` from `offset`, with zeros where the file ends before; says how many bytes were the file's.
+    /// Fills `buf` from `offset`, padding with zeros. Returns the number of bytes within the file.
     pub fn read_at(&self, buf: &mut [u8], offset: u64) -> usize {
         let content = self.content.read();
         let mut done = 0;
@@ -62,7 +62,7 @@ impl MemoryFile {
     /// Writes all of `bytes` at `offset`; the file grows as needed.
     ///
     /// # Errors
-    /// `OutOfMemory` where the process gets no more. A part may be written then.
+    /// `OutOfMemory` if allocation fails, possibly after a partial write.
     pub fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let mut content = self.content.write();
         let mut done = 0;
@@ -76,7 +76,7 @@ impl MemoryFile {
         Ok(())
     }
 
-    /// What those who have it open share beside its bytes, such as locks. None where somebody has asked for another type.
+    /// State shared by all users of the file, such as locks. `None` if it was created with another type.
     pub fn shared<T: Any + Default + Send + Sync>(&self) -> Option<&T> {
         self.shared.get_or_init(|| Box::new(T::default())).downcast_ref()
     }
@@ -97,7 +97,7 @@ impl Content {
     }
 }
 
-/// The piece in which `offset` lies, and where.
+/// The chunk index and the position in that chunk for `offset`.
 fn place(offset: u64) -> (usize, usize) {
     let piece = usize::try_from(offset / PIECE as u64).unwrap_or(usize::MAX / 2);
     (piece, (offset % PIECE as u64) as usize)
@@ -109,10 +109,10 @@ mod tests {
     use crate::host::system::FileExt;
 
     #[test]
-    fn it_holds_what_a_real_file_holds() {
+    fn it_behaves_like_a_real_file() {
         let (ours, real) = (MemoryFile::default(), tempfile::tempfile().unwrap());
         let mut state = 1_u64;
-        // Often at the edge of a piece.
+        // Biased towards chunk boundaries.
         let mut number = |pieces: u64| {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             let within = [0, 1, PIECE as u64 - 1, (state >> 20) % PIECE as u64];
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn zeros_that_nobody_has_written_take_no_room() {
+    fn unwritten_ranges_use_no_memory() {
         let file = MemoryFile::default();
         let held = || file.content.read().pieces.iter().map(Vec::capacity).sum::<usize>();
         file.set_len(16 << 20);

@@ -1,8 +1,8 @@
-//! [`MemoryFolder`]: the directory of a node in memory, of which the operating system knows nothing.
+//! [`MemoryFolder`]: the data directory of an in-memory node.
 //!
-//! Its files have paths like others, so that whatever hands paths on need not know. These lie below [`ROOT`], where no
-//! file can be: what asks the system for one by mistake gets an error, and never touches a disk. The ways to them are
-//! [`files`](super::files), the log's storage and a VFS of SQLite. Folders within it are only the beginnings of names.
+//! Its files have ordinary paths, so most code treats them like files on disk. The paths are under [`ROOT`],
+//! where no real file can exist, so an accidental system call fails. Access goes through
+//! [`files`](super::files), the log's storage and a SQLite VFS. Subdirectories are only path prefixes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,33 +17,33 @@ use crate::sync::Mutex;
 
 const ROOT: &str = if cfg!(windows) { r"\\?\:memory:\" } else { "/dev/null/:memory:/" };
 
-/// Those that are there, by their numbers.
+/// Live directories by number.
 static OPEN: Mutex<BTreeMap<u64, Weak<MemoryFolder>>> = Mutex::new(BTreeMap::new());
-/// Those that have a name, by the process that has given it: a child shares none with its parent.
+/// Named directories by process ID and name, so that a forked child shares none with its parent.
 static NAMED: Mutex<BTreeMap<(u32, String), Weak<Claim>>> = Mutex::new(BTreeMap::new());
 
-/// See the module's documentation. Its files go with it, each once nobody has it open.
+/// An in-memory directory. After it is dropped, each file is freed with its last handle.
 pub struct MemoryFolder {
     number: u64,
     path: PathBuf,
     files: Mutex<BTreeMap<PathBuf, Arc<MemoryFile>>>,
 }
 
-/// A name leads to a folder as long as somebody holds this. The folder itself lives longer, while its node closes.
+/// Keeps a name bound to a directory. The directory outlives the claim while its node closes.
 pub struct Claim(pub Arc<MemoryFolder>);
 
 impl MemoryFolder {
-    /// The directory that `dir` stands for, if it is one of the names that SQLite has for databases in memory
-    /// (<https://www.sqlite.org/inmemorydb.html>): `:memory:`, or `file:name?mode=memory&cache=shared` for one that all
-    /// who use the name share.
+    /// Resolves a SQLite name for an in-memory database (<https://www.sqlite.org/inmemorydb.html>):
+    /// `:memory:` is private, and `file:name?mode=memory&cache=shared` is shared by name. Returns
+    /// `None` for other paths.
     ///
     /// # Errors
-    /// As [`MemoryFolder::new`].
+    /// Like [`MemoryFolder::new`].
     pub fn named(dir: &Path) -> Result<Option<Arc<Claim>>> {
         let Some(name) = Name::of(dir) else { return Ok(None) };
         let new = Arc::new(Claim(MemoryFolder::new()?));
         let Name::Shared(name) = name else { return Ok(Some(new)) };
-        // A child that was forked in between would wait for the list for ever.
+        // A child forked while the lock is held would deadlock on it.
         let _whole = Whole::new();
         let mut named = NAMED.lock();
         named.retain(|_, claim| claim.strong_count() > 0);
@@ -53,10 +53,10 @@ impl MemoryFolder {
         Ok(Some(claim))
     }
 
-    /// An empty one.
+    /// Creates an empty directory.
     ///
     /// # Errors
-    /// `CONFIG_FORKED` in a process that may open nothing.
+    /// `CONFIG_FORKED`: see [`fork::check_whole`].
     pub fn new() -> Result<Arc<MemoryFolder>> {
         static MADE: AtomicU64 = AtomicU64::new(0);
         fork::check_whole()?;
@@ -68,17 +68,17 @@ impl MemoryFolder {
         Ok(folder)
     }
 
-    /// Whether `dir` names such a one.
+    /// Whether `dir` is a SQLite name for an in-memory database.
     pub fn is_named(dir: &Path) -> bool {
         Name::of(dir).is_some()
     }
 
-    /// Whether `path` is that of such a directory, or lies in one.
+    /// Whether `path` is an in-memory path.
     pub fn holds(path: &Path) -> bool {
         path.as_os_str().as_encoded_bytes().starts_with(ROOT.as_bytes())
     }
 
-    /// The one in which `path` lies. None for other paths, and where it is gone.
+    /// The live in-memory directory that contains `path`, if any.
     pub fn around(path: &Path) -> Option<Arc<MemoryFolder>> {
         let number = path
             .to_str()?
@@ -101,19 +101,19 @@ impl MemoryFolder {
         self.files.lock().get(path).cloned().ok_or_else(not_found)
     }
 
-    /// As [`MemoryFolder::open`], and makes the file where it is missing.
+    /// Like [`MemoryFolder::open`], and makes the file where it is missing.
     pub fn make(&self, path: &Path) -> Arc<MemoryFile> {
         self.files.lock().entry(path.to_owned()).or_default().clone()
     }
 
-    /// A new, empty file in the place of one of the same name.
+    /// Creates an empty file, replacing any existing one.
     pub fn create(&self, path: &Path) -> Arc<MemoryFile> {
         let file = Arc::<MemoryFile>::default();
         self.files.lock().insert(path.to_owned(), file.clone());
         file
     }
 
-    /// The paths of the file `path`, or of all that lie below it.
+    /// The paths of all files at or under `path`.
     pub fn below(&self, path: &Path) -> Vec<PathBuf> {
         self.files.lock().keys().filter(|file| file.starts_with(path)).cloned().collect()
     }
@@ -137,7 +137,7 @@ impl MemoryFolder {
         Ok(())
     }
 
-    /// Removes a file, or a folder with all that is in it. Who has one open goes on with it.
+    /// Removes a file or a directory tree. Open handles stay valid.
     ///
     /// # Errors
     /// `NotFound`.
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn its_paths_lead_nowhere_else() {
+    fn in_memory_paths_never_reach_the_disk() {
         let folder = MemoryFolder::new().unwrap();
         let path = folder.path().join("a");
         assert!(Arc::ptr_eq(&folder, &MemoryFolder::around(&path).unwrap()));

@@ -1,7 +1,7 @@
-//! Living in somebody else's process: it forks, changes its working directory, closes descriptors,
-//! blocks signals, and may run out of threads.
+//! Defensive access to the host process, which may fork, change its working directory, close
+//! descriptors, block signals or run out of threads.
 //!
-//! What is different on Windows lies in `windows/`.
+//! The Windows implementations are in `windows/`.
 
 pub mod boot;
 #[cfg_attr(windows, path = "windows/descriptors.rs")]
@@ -23,8 +23,8 @@ pub mod system;
 pub mod user;
 pub mod write_back;
 
-/// `path`, from the root on: the process may change its working directory before the path is used.
+/// Makes `path` absolute, since the working directory may change before it is used.
 pub fn absolute(path: std::path::PathBuf) -> std::path::PathBuf {
-    // An empty one is refused where it is used.
+    // An empty path is rejected later, when it is used.
     std::path::absolute(&path).unwrap_or(path)
 }

@@ -1,12 +1,11 @@
-//! Making files and directories that only their owner may read and write: what lies in them may be
-//! anybody's secrets. What is there already keeps its permissions. On Windows only [`create_dir`] says who may: all
-//! else is as the directory that it is made in.
+//! Creates files and directories with owner-only permissions. Existing ones keep theirs. On Windows
+//! only [`create_dir`] sets an ACL; everything else inherits from its parent directory.
 
 use std::fs::{DirBuilder, OpenOptions};
 use std::io;
 use std::path::Path;
 
-/// Makes the directory `path`, and those above it where they are missing. No error where it is there.
+/// Creates `path` and any missing parents. Succeeds if it exists.
 pub fn create_dir_all(path: &Path) -> io::Result<()> {
     builder().recursive(true).create(path)
 }

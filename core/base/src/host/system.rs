@@ -1,5 +1,4 @@
-//! The calls about files and processes that Unix and Windows spell differently. These are Unix's; `windows/system.rs`
-//! has the same names.
+//! Platform-specific file and process calls for Unix. `windows/system.rs` has the same interface.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -9,7 +8,7 @@ use std::os::unix::ffi::OsStringExt;
 pub use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-/// Opens a directory, to ask about it.
+/// Opens a directory to read its metadata.
 pub fn open_dir(path: &Path) -> io::Result<File> {
     File::open(path)
 }
@@ -24,8 +23,7 @@ pub fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// As [`sync_dir`], of one that is not ours. Who may create a name in it need not be allowed to read it: then it cannot be
-/// synced.
+/// Like [`sync_dir`], but skips a directory that this user may write to and not read.
 pub fn sync_foreign_dir(path: &Path) -> io::Result<()> {
     match File::open(path) {
         Err(e) if e.kind() == io::ErrorKind::PermissionDenied => Ok(()),
@@ -33,7 +31,7 @@ pub fn sync_foreign_dir(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Locks a file against all others who do this, and not against reading; false where another one has.
+/// Takes an exclusive advisory lock. Returns false if the file is already locked.
 pub fn try_lock(file: &File) -> io::Result<bool> {
     match fs4::FileExt::try_lock(file) {
         Ok(()) => Ok(true),
@@ -42,12 +40,12 @@ pub fn try_lock(file: &File) -> io::Result<bool> {
     }
 }
 
-/// Ends what [`try_lock`] has begun.
+/// Releases the lock taken by [`try_lock`].
 pub fn unlock(file: &File) -> io::Result<()> {
     fs4::FileExt::unlock(file)
 }
 
-/// The bytes that are free for this user on the file system of `file`, and all that it has.
+/// The available and total bytes of the file system that holds `file`.
 pub fn space(file: &File) -> io::Result<(u64, u64)> {
     let found = rustix::fs::fstatvfs(file)?;
     let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
@@ -57,11 +55,11 @@ pub fn space(file: &File) -> io::Result<(u64, u64)> {
 /// Whether there is a process with this number.
 pub fn is_alive(process: i32) -> bool {
     let Some(process) = rustix::process::Pid::from_raw(process) else { return false };
-    // One of another user may not be asked, but is there.
+    // Another user's process gives a permission error, but exists.
     rustix::process::test_kill_process(process) != Err(rustix::io::Errno::SRCH)
 }
 
-/// The path whose encoded bytes these are.
+/// Converts encoded bytes to a path.
 pub fn path_of(bytes: Vec<u8>) -> PathBuf {
     OsString::from_vec(bytes).into()
 }

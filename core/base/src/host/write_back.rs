@@ -1,7 +1,7 @@
-//! [`WriteBack`]: sends a large file to the disk piece by piece, while it is written.
+//! [`WriteBack`]: flushes a large file in chunks while it is being written.
 //!
-//! Left to itself the system keeps all of it until it is synced, and then fills the disk's queue: the syncs of the log wait
-//! behind that, and with them every write. Nothing is durable by this; the file still has to be synced.
+//! Otherwise the OS buffers the whole file and floods the disk queue at the final sync, delaying log syncs
+//! and thus every write. Write-back does not make data durable: the file must still be synced.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -9,16 +9,16 @@ use std::time::{Duration, Instant};
 use super::files::File;
 use crate::clock;
 
-/// So many bytes go at once.
+/// Bytes per flush.
 const PIECE: u64 = 1 << 20;
-/// And so many where a log is written meanwhile: they keep a fast disk busy for as long as one of its syncs.
+/// Bytes per flush while the log is active. On a fast disk this takes about as long as a log sync.
 const SMALL_PIECE: u64 = 256 << 10;
-/// After so many bytes that were only handed to the system, the processor is offered to others.
+/// The CPU is yielded after this many bytes of buffered writes.
 const BETWEEN_TURNS: u64 = 32 << 10;
-/// For how long a [`Trickle`] goes on.
+/// How long a [`Trickle`] stays active.
 const TRICKLING: Duration = Duration::from_millis(50);
 
-/// See the module's documentation. For one file, which is written from its beginning on.
+/// Write-back state for one sequentially written file.
 #[derive(Default)]
 pub struct WriteBack {
     written: u64,
@@ -26,11 +26,11 @@ pub struct WriteBack {
 }
 
 impl WriteBack {
-    /// `bytes` more were written to `file`. Where the disk `is_shared` with somebody who waits for it, this returns when
-    /// the disk has nothing of the file left to do; otherwise it works while the caller goes on.
+    /// Records that `bytes` were appended to `file`, and flushes a full chunk. Waits for the flush
+    /// if the disk `is_shared` with latency-sensitive writes.
     ///
     /// # Errors
-    /// The disk has failed, which a later sync would not tell again.
+    /// An I/O error, which a later sync would not report again.
     pub fn wrote(&mut self, file: &File, bytes: usize, is_shared: bool) -> io::Result<()> {
         self.written += bytes as u64;
         let piece = if is_shared { SMALL_PIECE } else { PIECE };
@@ -42,10 +42,10 @@ impl WriteBack {
     }
 }
 
-/// Sends what one task has written to the disk in small pieces, each when the one before is there. Only on Linux: elsewhere
-/// no part of a file can be named. And only for a while: a disk that takes long for each would not keep up.
+/// Flushes one task's writes in small chunks, waiting for each. Linux only, since it needs
+/// `sync_file_range`. Pacing is limited in time because a high-latency disk could not keep up.
 ///
-/// It gives way on the processor too: a write that is woken behind it would wait for the end of its time slice.
+/// It also yields the CPU, so that a foreground write need not wait for the end of its time slice.
 #[derive(Clone, Copy)]
 pub struct Trickle {
     until: Instant,
@@ -68,10 +68,10 @@ impl Trickle {
         }
     }
 
-    /// Sends what is new in the first `len` bytes of `file`.
+    /// Flushes dirty pages in the first `len` bytes of `file`.
     ///
     /// # Errors
-    /// As [`WriteBack::wrote`].
+    /// Like [`WriteBack::wrote`].
     pub fn send_range(&self, file: &std::fs::File, len: u64) -> io::Result<()> {
         let mut pieces = (0..len).step_by(SMALL_PIECE as usize).take_while(|_| self.goes_on());
         pieces.try_for_each(|from| send(file, from, SMALL_PIECE, true))
@@ -87,12 +87,12 @@ impl Trickle {
         unsent >= SMALL_PIECE && self.goes_on()
     }
 
-    /// Sends all that is new in `file`.
+    /// Flushes all dirty pages of `file`.
     ///
     /// # Errors
-    /// As [`WriteBack::wrote`].
+    /// Like [`WriteBack::wrote`].
     pub fn send_all(file: &std::fs::File) -> io::Result<()> {
-        // No length means all.
+        // A length of 0 means the whole file.
         send(file, 0, 0, true)
     }
 }
@@ -111,7 +111,7 @@ fn send(file: &std::fs::File, from: u64, bytes: u64, waits: bool) -> io::Result<
     unless_lacking(io::Error::last_os_error(), || call(0))
 }
 
-/// A sandbox or a file system that does not have the call refuses it without flags, too. A disk may fail with the same numbers.
+/// A failing disk can return the same errors as an unsupported call. Only the latter also fails without flags.
 #[cfg(target_os = "linux")]
 fn unless_lacking(error: io::Error, works_without_flags: impl FnOnce() -> bool) -> io::Result<()> {
     let refusals = [libc::ENOSYS, libc::EPERM, libc::EACCES, libc::EINVAL, libc::EOPNOTSUPP];
@@ -119,7 +119,7 @@ fn unless_lacking(error: io::Error, works_without_flags: impl FnOnce() -> bool) 
     if is_refusal && !works_without_flags() { Ok(()) } else { Err(error) }
 }
 
-/// There a plain fsync is just this: it hands the file to the drive, and does not empty the drive's cache.
+/// On Apple systems a plain fsync writes back without flushing the drive's cache.
 #[cfg(target_vendor = "apple")]
 fn send(file: &std::fs::File, _: u64, _: u64, waits: bool) -> io::Result<()> {
     if waits { Ok(rustix::fs::fsync(file)?) } else { Ok(()) }
@@ -134,13 +134,13 @@ fn send(_: &std::fs::File, _: u64, _: u64, _: bool) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    /// Whatever is sent of it fails.
+    /// A file on which every flush fails.
     fn pipe() -> std::fs::File {
         std::os::fd::OwnedFd::from(io::pipe().unwrap().1).into()
     }
 
     #[test]
-    fn a_trickle_sends_after_each_piece_and_tells_failures_until_its_time_is_over() {
+    fn paced_write_back_flushes_each_chunk_and_reports_errors_until_it_expires() {
         let mut trickle = Trickle { until: clock::now() + Duration::from_secs(3600), unsent: 0 };
         let due = [(); 4].map(|()| trickle.wrote(SMALL_PIECE / 2));
         assert_eq!(due, [false, true, false, true]);
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_call_that_is_not_there_is_no_failure() {
+    fn only_an_unsupported_call_is_ignored() {
         let is_ok =
             |number, works| unless_lacking(io::Error::from_raw_os_error(number), || works).is_ok();
         assert!(is_ok(libc::ENOSYS, false) && is_ok(libc::EPERM, false));

@@ -1,4 +1,4 @@
-//! [`Counters`]: how many calls there were, and how they ended.
+//! [`Counters`]: the numbers of calls by outcome.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -13,7 +13,7 @@ pub struct Counters {
     pub(super) reads: AtomicU64,
     pub(super) read_errors: AtomicU64,
     pub(super) elections: AtomicU64,
-    /// The last term in which somebody was seen to lead.
+    /// The last term in which a leader was seen.
     last_term: AtomicU64,
 }
 
@@ -22,7 +22,7 @@ fn add(counter: &AtomicU64) {
 }
 
 impl Counters {
-    /// A write has ended: each counts once, as what became of it.
+    /// Counts a finished write under its outcome.
     pub fn wrote<T>(&self, result: &Result<T>) {
         add(match result {
             Ok(_) => &self.writes,
@@ -31,12 +31,12 @@ impl Counters {
         });
     }
 
-    /// A read has ended, or a stream of rows has begun.
+    /// Counts a finished read or a newly opened stream.
     pub fn read<T>(&self, result: &Result<T>) {
         add(if result.is_ok() { &self.reads } else { &self.read_errors });
     }
 
-    /// This node has seen somebody lead in `term`.
+    /// Records that `term` has a leader.
     pub fn elected(&self, term: u64) {
         if self.last_term.fetch_max(term, Ordering::Relaxed) < term {
             add(&self.elections);

@@ -1,4 +1,4 @@
-//! [`figures`]: everything that is measured of a node, under its names.
+//! [`figures`]: the names, descriptions and current values of a node's metrics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -8,7 +8,7 @@ use crate::status::Status;
 /// Whether the node serves.
 pub(super) const SERVING: &str = "quorumlite_serving";
 
-/// What the rooms of a node have counted since it was opened.
+/// Totals from a node's components since it was opened.
 pub struct Counted<'a> {
     pub counters: &'a Counters,
     pub sent_bytes: u64,
@@ -29,8 +29,7 @@ pub(super) enum Value {
     Histogram(Buckets),
 }
 
-/// One value, under a name that says its unit, with labels that tell it from others of that name. These follow
-/// each other.
+/// One labelled value of a metric. The name includes the unit. Samples with the same name must be adjacent.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Figure {
     pub(super) name: &'static str,
@@ -39,7 +38,7 @@ pub struct Figure {
     pub(super) value: Value,
 }
 
-/// All that is known of a node. The table in `docs/operations.md` lists them.
+/// Collects all metrics of a node, as listed in `docs/operations.md`.
 pub fn figures(status: &Status, counted: &Counted<'_>) -> Vec<Figure> {
     let mut all = Vec::with_capacity(64);
     let node = || vec![("node", status.node_id.clone())];
@@ -50,15 +49,11 @@ pub fn figures(status: &Status, counted: &Counted<'_>) -> Vec<Figure> {
 
     add(
         SERVING,
-        "1 where writes and all reads are served, else 0.",
+        "1 if writes and all reads are served, else 0.",
         flag(status.not_serving.is_none()),
     );
-    add("quorumlite_leader", "1 on the node that leads.", flag(status.state == "leader"));
-    add(
-        "quorumlite_diverged",
-        "1 where replicas were found different.",
-        flag(status.divergence.is_some()),
-    );
+    add("quorumlite_leader", "1 on the leader.", flag(status.state == "leader"));
+    add("quorumlite_diverged", "1 if replicas have diverged.", flag(status.divergence.is_some()));
     add("quorumlite_term", "The Raft term.", gauge(status.term));
     add(
         "quorumlite_commit_index",
@@ -73,7 +68,7 @@ pub fn figures(status: &Status, counted: &Counted<'_>) -> Vec<Figure> {
     add("quorumlite_log_bytes", "Size of the Raft log on disk.", gauge(status.log_bytes));
     add(
         "quorumlite_waiting_proposals",
-        "Writes that wait for their place in the log.",
+        "Writes waiting to be appended to the log.",
         gauge(status.waiting_proposals),
     );
     add(
@@ -81,12 +76,8 @@ pub fn figures(status: &Status, counted: &Counted<'_>) -> Vec<Figure> {
         "Committed log entries that wait to be applied.",
         gauge(status.waiting_entries),
     );
-    add("quorumlite_running_reads", "Reads and streams that run.", gauge(status.running_reads));
-    add(
-        "quorumlite_waiting_reads",
-        "Reads and streams that wait for their turn.",
-        gauge(status.waiting_reads),
-    );
+    add("quorumlite_running_reads", "Running reads and streams.", gauge(status.running_reads));
+    add("quorumlite_waiting_reads", "Queued reads and streams.", gauge(status.waiting_reads));
 
     let calls = counted.counters;
     add("quorumlite_writes_total", "Writes that were acknowledged.", counter(&calls.writes));
@@ -97,7 +88,7 @@ pub fn figures(status: &Status, counted: &Counted<'_>) -> Vec<Figure> {
     );
     add(
         "quorumlite_conflicts_total",
-        "Transactions that met a conflict.",
+        "Transactions that failed with a conflict.",
         counter(&calls.conflicts),
     );
     add("quorumlite_reads_total", "Reads that were answered.", counter(&calls.reads));
@@ -106,25 +97,29 @@ pub fn figures(status: &Status, counted: &Counted<'_>) -> Vec<Figure> {
         "Reads that ended with an error.",
         counter(&calls.read_errors),
     );
-    add("quorumlite_elections_total", "How often a node began to lead.", counter(&calls.elections));
+    add(
+        "quorumlite_elections_total",
+        "Leader elections seen by this node.",
+        counter(&calls.elections),
+    );
     add(
         "quorumlite_sent_bytes_total",
-        "Sent to other nodes, without what TLS adds.",
+        "Bytes sent to other nodes, excluding TLS overhead.",
         Value::Counter(counted.sent_bytes),
     );
     add(
         "quorumlite_received_bytes_total",
-        "Received from other nodes, without what TLS adds.",
+        "Bytes received from other nodes, excluding TLS overhead.",
         Value::Counter(counted.received_bytes),
     );
     add(
         "quorumlite_snapshots_sent_total",
-        "Copies of the database that others have installed.",
+        "Snapshots sent to and installed by other nodes.",
         Value::Counter(counted.snapshots_sent),
     );
     add(
         "quorumlite_snapshots_installed_total",
-        "Copies of the database that this node installed.",
+        "Snapshots installed by this node.",
         Value::Counter(counted.snapshots_installed),
     );
     add(
@@ -135,7 +130,7 @@ pub fn figures(status: &Status, counted: &Counted<'_>) -> Vec<Figure> {
     peers(status, &mut all);
     all.push(Figure {
         name: "quorumlite_info",
-        help: "Always 1; the labels say what runs.",
+        help: "Always 1; the labels describe the build.",
         labels: vec![
             ("node", status.node_id.clone()),
             ("version", status.version.to_owned()),
@@ -159,7 +154,7 @@ fn peers(status: &Status, all: &mut Vec<Figure>) {
             }
         }
     };
-    add("quorumlite_peer_reachable", "1 where the member answers this node.", &|m| {
+    add("quorumlite_peer_reachable", "1 if the member responds to this node.", &|m| {
         m.reachable.map(|reachable| f64::from(u8::from(reachable)))
     });
     add(

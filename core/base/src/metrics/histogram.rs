@@ -1,4 +1,4 @@
-//! [`Histogram`]: how long something took, in buckets.
+//! [`Histogram`]: counts durations in fixed buckets.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -34,7 +34,7 @@ impl Histogram {
     }
 }
 
-/// What a [`Histogram`] held at a moment.
+/// A snapshot of a [`Histogram`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Buckets {
     counts: [u64; BOUNDS.len() + 1],

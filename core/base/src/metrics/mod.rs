@@ -1,8 +1,7 @@
-//! What a node counts, for machines to read: [`figures`] gathers it, [`text`] writes it for Prometheus, and
-//! [`Recorded`] hands it to the recorder that the application has installed for the crate `metrics`.
+//! Node metrics: [`figures`] collects them, [`text`] formats them for Prometheus, and [`Recorded`]
+//! passes them to the application's recorder for the `metrics` crate.
 //!
-//! Each room counts its own (the log its syncs, the transport its bytes); nothing here is on the way of a call
-//! but one atomic addition.
+//! Each component keeps its own counters. The cost to a call is one atomic addition.
 
 mod counters;
 mod figures;

@@ -1,4 +1,4 @@
-//! [`Recorded`]: hands figures to the recorder of the crate `metrics`, if the application has installed one.
+//! [`Recorded`]: exports to the recorder of the `metrics` crate, if the application has installed one.
 
 use std::cell::Cell;
 use std::collections::{BTreeSet, HashMap};
@@ -10,7 +10,7 @@ use super::histogram::Buckets;
 
 static METADATA: Metadata<'static> = Metadata::new("quorumlite", Level::INFO, Some(module_path!()));
 
-/// What the recorder was told, of one open node: counters there only take what is new.
+/// Remembers a node's last exported values, since the recorder's counters take increments.
 #[derive(Default)]
 pub struct Recorded {
     counters: HashMap<&'static str, u64>,
@@ -27,7 +27,7 @@ fn key(name: &'static str, labels: &Labels) -> Key {
     Key::from_parts(name, labels)
 }
 
-/// Is asked for a number only where somebody takes it.
+/// Detects a recorder: the value is only converted if one is installed.
 struct Probe<'a>(&'a Cell<bool>);
 
 impl IntoF64 for Probe<'_> {
@@ -38,7 +38,7 @@ impl IntoF64 for Probe<'_> {
 }
 
 impl Recorded {
-    /// Says that a node serves nothing yet, and whether there is a recorder that hears it.
+    /// Reports the node as not serving yet. Returns whether a recorder is installed.
     pub fn begin(&mut self, node_id: &str) -> bool {
         let heard = Cell::new(false);
         let key = key(SERVING, &vec![("node", node_id.to_owned())]);
@@ -46,13 +46,13 @@ impl Recorded {
         heard.get()
     }
 
-    /// Whether a recorder was told something.
+    /// Whether anything has been exported.
     pub fn is_heard(&self) -> bool {
         !self.gauges.is_empty()
     }
 
-    /// Tells the recorder what has changed. A gauge that is none any more (of a member that was
-    /// removed, or of a leader that leads no longer) becomes NaN: an old value would look like one of now.
+    /// Exports the changes since the last call. A gauge that no longer exists (for a removed
+    /// member, or on a former leader) is set to NaN, so that its stale value does not look current.
     pub fn tell(&mut self, figures: &[Figure]) {
         let before = std::mem::take(&mut self.gauges);
         with_recorder(|recorder| {
@@ -63,7 +63,7 @@ impl Recorded {
         });
     }
 
-    /// Tells the last of a node that is closed: it has no state any more, but that it serves nothing.
+    /// The final export of a closed node. Clears all gauges except [`SERVING`].
     pub fn end(&mut self, mut figures: Vec<Figure>) {
         figures.retain(|figure| !matches!(figure.value, Value::Gauge(_)) || figure.name == SERVING);
         self.tell(&figures);
@@ -94,8 +94,7 @@ impl Recorded {
                 let before = self.histograms.insert(name, buckets.clone()).unwrap_or_default();
                 let mut longest = 0.0;
                 for ((bound, count), (_, before)) in buckets.iter().zip(before.iter()) {
-                    // The buckets do not say more: a duration counts as the bound that it kept, or as twice
-                    // the last one.
+                    // Record each duration as its bucket's upper bound, or twice the last bound on overflow.
                     longest = if bound.is_finite() { bound } else { longest * 2.0 };
                     let new = count.saturating_sub(before);
                     if new > 0 {

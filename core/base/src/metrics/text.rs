@@ -1,10 +1,10 @@
-//! [`text`]: figures as Prometheus reads them (text format 0.0.4).
+//! [`text`]: the Prometheus text exposition format, version 0.0.4.
 
 use std::fmt::Write;
 
 use super::figures::{Figure, Value};
 
-/// The figures in Prometheus's text format.
+/// Formats samples for Prometheus.
 pub fn text(figures: &[Figure]) -> String {
     let mut out = String::with_capacity(figures.len() * 160);
     let mut last = "";
@@ -42,11 +42,11 @@ pub fn text(figures: &[Figure]) -> String {
 }
 
 fn line(out: &mut String, line: std::fmt::Arguments<'_>) {
-    // A string takes everything.
+    // Writing to a `String` cannot fail.
     let _ = writeln!(out, "{line}");
 }
 
-/// The value of a label, with what would end it written out.
+/// Escapes a label value.
 fn escaped(value: &str) -> String {
     value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
@@ -59,7 +59,7 @@ mod tests {
     use crate::metrics::Histogram;
 
     #[test]
-    fn prometheus_gets_one_head_for_a_name_and_buckets_that_add_up() {
+    fn each_metric_has_one_header_and_cumulative_buckets() {
         let figure = |name, node: &str, value| Figure {
             name,
             help: "Helps.",

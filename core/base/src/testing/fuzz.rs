@@ -1,5 +1,5 @@
-//! What the fuzzers share: random cases from a printed seed, for as long as
-//! `QUORUMLITE_FUZZ_SECONDS` says (a moment otherwise). `QUORUMLITE_FUZZ_SEED` repeats one case.
+//! The fuzzers' driver: runs seeded random cases for `QUORUMLITE_FUZZ_SECONDS` (default 2).
+//! `QUORUMLITE_FUZZ_SEED` replays one case.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::{Duration, Instant};
@@ -28,7 +28,7 @@ impl Random {
         (0..len).map(|_| self.next() as u8).collect()
     }
 
-    /// Changes `bytes` somewhere: bits, bytes, pieces moved, lost, doubled or cut off.
+    /// Randomly changes bits and bytes, and copies, deletes or truncates ranges.
     pub fn mutate(&mut self, bytes: &mut Vec<u8>) {
         for _ in 0..=self.below(4) {
             let len = bytes.len();

@@ -153,7 +153,7 @@ fn truncation_then_other_terms_survive_reopening() {
 }
 
 #[test]
-fn an_index_taken_again_while_the_first_write_is_under_way() {
+fn an_index_can_be_reused_while_its_first_write_is_in_flight() {
     let disk = Disk::default();
     let log = open(&disk);
     disk.hold_syncs();
@@ -291,7 +291,7 @@ fn calls_after_close_fail_clearly() {
 }
 
 #[test]
-fn the_last_handle_may_go_in_a_callback() {
+fn a_callback_may_drop_the_last_handle() {
     let disk = Disk::default();
     let log = open(&disk);
     disk.hold_syncs();
@@ -328,7 +328,7 @@ fn a_panic_in_a_callback_does_not_stop_the_log() {
 }
 
 #[test]
-fn a_place_that_cannot_be_used_is_an_error_that_says_so() {
+fn an_unusable_directory_gives_a_clear_error() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("file");
     std::fs::write(&file, "x").unwrap();
@@ -340,7 +340,7 @@ fn a_place_that_cannot_be_used_is_an_error_that_says_so() {
 
 #[test]
 #[cfg_attr(miri, ignore = "megabytes take hours there")]
-fn the_next_segment_is_made_beforehand_and_nothing_hangs_on_it() {
+fn the_next_segment_is_preallocated_and_losing_it_is_harmless() {
     let options = LogOptions { segment_bytes: 4 << 20, ..LogOptions::default() };
     let dir = tempfile::tempdir().unwrap();
     let log = Log::open(dir.path(), options).unwrap();
@@ -368,7 +368,7 @@ fn the_next_segment_is_made_beforehand_and_nothing_hangs_on_it() {
     let segment = dir.path().join("00000000000000000003.log");
     assert_eq!(quorumlite_base::host::folder::FileId::at(&segment).unwrap(), third);
 
-    // One that somebody has tidied away, one that is too small, and one that is not needed.
+    // Preallocated files that are deleted, too small, or unused.
     (0..4).for_each(|_| write(500_000));
     std::fs::remove_file(wait_for("00000000000000000004.new")).unwrap();
     (0..8).for_each(|_| write(500_000));

@@ -1,4 +1,4 @@
-//! When a callback may be called, how many syncs that takes, and what follows a failure.
+//! Callback timing, group commit, and behavior after a failure.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -33,10 +33,10 @@ fn many_appends_share_one_sync() {
 }
 
 #[test]
-fn another_thread_writes_in_the_place_of_the_writer() {
+fn another_thread_can_write_instead_of_the_writer() {
     let disk = Disk::default();
     let log = open(&disk);
-    // Awake it would take what it finds.
+    // An awake writer would take the queued work itself.
     while !log.0.shared.core.lock().asleep {
         std::thread::yield_now();
     }
@@ -123,7 +123,7 @@ fn callbacks_come_in_order() {
 }
 
 #[test]
-fn a_failed_sync_stops_the_log_for_good() {
+fn a_failed_sync_stops_the_log_permanently() {
     let disk = Disk::default();
     let log = open(&disk);
     append(&log, records(1, 1..=3));
@@ -165,9 +165,9 @@ fn a_failed_sync_stops_the_log_for_good() {
     assert_eq!(all(&log)[..3], records(1, 1..=3));
 }
 
-/// Who copies an old copy of the directory over this one leaves each file what it is.
+/// Copying an old directory over this one keeps the inodes unchanged.
 #[test]
-fn a_log_that_is_written_over_takes_nothing_more() {
+fn an_overwritten_log_rejects_further_appends() {
     let dir = tempfile::tempdir().unwrap();
     let options = LogOptions { segment_bytes: 64 << 20, ..SMALL };
     let log = Log::open(dir.path(), options).unwrap();
@@ -177,7 +177,7 @@ fn a_log_that_is_written_over_takes_nothing_more() {
     let begun = Instant::now();
     let mut written_over = false;
     for index in 2.. {
-        // Looks come with appends, ten times a second, and one must have seen what is lost.
+        // Appends check the file at most ten times a second; one check must have seen the lost data.
         let is_seen = begun.elapsed() > Duration::from_millis(300);
         let (done, outcome) = outcome();
         match log.append(records(1, index..=index), done).and_then(|()| outcome.wait()) {
@@ -213,7 +213,7 @@ fn no_segment_follows_on_one_that_was_replaced() {
         let log = Log::open(dir.path(), SMALL).unwrap();
         append(&log, records(1, 1..=3));
         replace(dir.path(), 1);
-        // Looks come ten times a second, and this is sooner.
+        // This happens before the next periodic check.
         let (done, outcome) = outcome();
         log.append(records(1, 4..=100), done).unwrap();
         assert!(refusal(outcome.wait()).contains("replaced"));
@@ -239,9 +239,9 @@ fn nothing_is_purged_where_a_segment_that_is_needed_was_replaced() {
     assert_eq!(all(&Log::open(dir.path(), SMALL).unwrap()), records(1, 51..=100));
 }
 
-/// By who removes old files called *.log, for example.
+/// For example, by a job that deletes old *.log files.
 #[test]
-fn a_segment_that_somebody_removed_before_it_was_purged_is_not_missed() {
+fn purge_tolerates_an_already_deleted_segment() {
     let dir = tempfile::tempdir().unwrap();
     let log = Log::open(dir.path(), SMALL).unwrap();
     append(&log, records(1, 1..=100));

@@ -8,7 +8,7 @@ use quorumlite_base::testing::fuzz::Random;
 
 use super::*;
 
-/// A log with some life behind it, and every record that was ever appended to it.
+/// A log with a random history, and every record ever appended to it.
 fn lived(random: &mut Random) -> (Disk, HashSet<(u64, u64, Bytes)>) {
     let disk = Disk::default();
     let mut written = HashSet::new();
@@ -83,7 +83,7 @@ fn a_damaged_log_is_refused_or_holds_only_what_was_written() {
                     let key = (record.term, record.index, record.payload.clone());
                     assert!(written.contains(&key), "an invented record: {record:?}");
                 }
-                // It goes on.
+                // The log still accepts appends.
                 let next = log.state().last.map_or(1, |last| last.index + 1);
                 append(&log, vec![record(9, next)]);
             }

@@ -1,5 +1,5 @@
-//! Random operations and crashes, compared with a model: what was acknowledged is there, nothing is
-//! invented, and what a restart has shown is never lost again.
+//! Model-based test with random operations and crashes: acknowledged and recovered data is never
+//! lost, and no other data appears.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -212,7 +212,7 @@ fn run(rounds: &[Round], seed: u64) {
             found.0
         );
         assert!(committed.contains(&found.1), "{:?} not in {committed:?}", found.1);
-        // What the restart has shown must not depend on what was in the page cache.
+        // Recovered data must be durable, not just in the page cache.
         disk.die_after(0);
         drop(log);
         disk.power_cut(&mut random);

@@ -1,4 +1,4 @@
-//! What a crash or a damaged disk leaves: torn tails are cut, damage is refused.
+//! Recovery discards torn tails and reports corruption.
 
 use quorumlite_base::error::ErrorKind;
 
@@ -194,7 +194,7 @@ fn a_payload_that_quotes_the_log_is_not_taken_for_frames() {
 }
 
 #[test]
-fn a_frame_is_valid_in_its_own_place_only() {
+fn a_frame_is_valid_only_at_its_own_offset() {
     let binding = Binding { sequence: 3, salt: 77 };
     let mut bytes = Vec::new();
     encode_frame(&mut bytes, binding, 640, 64, Kind::Vote, &[b"one", b"two"]);

@@ -1,7 +1,6 @@
-//! The system calls by which this process changes files, taken over: the linker finds these
-//! functions before those of the C library, so they lie below the log's storage, below SQLite's VFS
-//! and below everything else that writes. Where a watched directory is concerned, each call is
-//! recorded, and can be made to fail.
+//! Intercepts the C library calls that change files. The linker prefers these definitions, so they
+//! see all writes, including those of the log and SQLite's VFS. Calls under a watched directory are
+//! recorded and can be made to fail.
 
 use std::collections::HashMap;
 use std::ffi::{CStr, OsStr, c_char, c_int, c_long, c_void};
@@ -24,7 +23,7 @@ static WATCHED: [AtomicBool; DESCRIPTORS] = [const { AtomicBool::new(false) }; D
 static OPEN: LazyLock<Mutex<HashMap<c_int, Open>>> = LazyLock::new(Mutex::default);
 static RECORDERS: Mutex<Vec<Arc<Recorder>>> = Mutex::new(Vec::new());
 
-/// Called before a sync below a watched directory takes effect: the time that it takes.
+/// Called before each watched sync, to simulate its latency.
 pub static BEFORE_SYNC: OnceLock<fn()> = OnceLock::new();
 
 #[derive(Clone)]
@@ -68,9 +67,9 @@ struct State {
     syncs: usize,
     written: usize,
     injected: usize,
-    /// What the first call that failed was to change.
+    /// The workload phase and the path of the first failed call.
     failed: Option<(&'static str, PathBuf)>,
-    /// What the script is doing.
+    /// The current workload phase.
     doing: &'static str,
 }
 
@@ -83,15 +82,15 @@ impl Watch {
         Watch::failing(root, None)
     }
 
-    /// As [`Watch::new`], on a disk that fails.
+    /// Like [`Watch::new`], on a disk that fails.
     pub fn failing(root: &Path, fault: Option<Fault>) -> Watch {
         let root = root.canonicalize().expect("the directory to watch");
         let (begin, ids) = Disk::of(&root);
         Watch::from(root, begin, ids, fault)
     }
 
-    /// Lays `disk` down below `root`, an empty directory, and watches that: as a killed process leaves it to the next one,
-    /// with all that was not synced still to be lost.
+    /// Writes `disk` into the empty directory `root` and watches it. As after a process kill,
+    /// unsynced data is visible but can still be lost in a power cut.
     pub fn going_on(root: &Path, mut disk: Disk) -> Watch {
         disk.after_power_cut(Loss::None, &mut Random(0), root);
         let ids = disk.reopen();
@@ -115,7 +114,7 @@ impl Watch {
         Watch(recorder)
     }
 
-    /// Records what the script has reached.
+    /// Records the workload's progress.
     pub fn mark(&self, mark: Mark) {
         lock(&self.0.state).ops.push(Op::Mark(mark));
     }
@@ -131,12 +130,12 @@ impl Watch {
         (state.calls, state.syncs, state.fault) = (0, 0, Some(fault));
     }
 
-    /// Says what the script does from here on.
+    /// Sets the current workload phase.
     pub fn doing(&self, what: &'static str) {
         lock(&self.0.state).doing = what;
     }
 
-    /// What the script did when the first call failed, and which file or folder it was to change.
+    /// The workload phase and the path of the first failed call.
     pub fn failed(&self) -> Option<(&'static str, PathBuf)> {
         lock(&self.0.state).failed.clone()
     }
@@ -247,7 +246,7 @@ fn forget(fd: c_int) {
 }
 
 fn fail(error: c_int) -> c_long {
-    // SAFETY: the place of this thread's errno.
+    // SAFETY: the pointer refers to this thread's errno.
     unsafe { *libc::__errno_location() = error };
     -1
 }
@@ -376,7 +375,7 @@ fn sync_file(fd: c_int, real: c_long) -> c_int {
         (Target::Dir(path), None) => state.ops.push(Op::SyncDir(path)),
         (Target::Dir(path), Some(_)) => state.ops.push(Op::FailedSyncDir(path)),
     }
-    // The power that fails is not that of this machine: its disk need not be waited for.
+    // Power cuts are simulated, so the real disk need not be synced.
     error.map_or(0, |error| fail(error) as c_int)
 }
 

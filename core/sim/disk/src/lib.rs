@@ -1,7 +1,7 @@
-//! A disk that fails and loses power, for the fault walk (`core/tests/fault_walk`) and the simulation (`core/sim`).
+//! Simulates disk errors and power cuts, for `core/tests/crash_points` and `core/sim`.
 //!
-//! A program that uses this crate has its system calls on files taken over ([`calls`]); from what they recorded,
-//! [`model`] lays down what a power cut could leave.
+//! Linking this crate intercepts the program's file system calls ([`calls`]). From the recording,
+//! [`model`] reconstructs the states that a power cut could leave.
 
 #![cfg(target_os = "linux")]
 

@@ -1,5 +1,4 @@
-//! What a disk holds after a power cut: everything that was synced, and of the rest whatever chance
-//! leaves.
+//! The disk after a power cut: all synced data and a random part of the rest.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -29,46 +28,46 @@ pub enum Op {
     FailedSync(FileId),
     /// From, to.
     Rename(PathBuf, PathBuf),
-    /// A name goes.
+    /// A file or directory is removed.
     Remove(PathBuf),
     /// The names in a folder are made durable.
     SyncDir(PathBuf),
-    /// As [`Op::FailedSync`]: no later sync makes these names durable.
+    /// Like [`Op::FailedSync`]: no later sync makes these names durable.
     FailedSyncDir(PathBuf),
-    /// Not of the disk: what the script has reached.
+    /// A progress marker, not a disk operation.
     Mark(Mark),
 }
 
-/// What a script has reached.
+/// The progress of a workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mark {
-    /// The write with this number is handed over.
+    /// The write with this number was submitted.
     Submitted(i64),
     /// It is acknowledged.
     Acknowledged(i64),
-    /// From here on so many copies have what is acknowledged.
+    /// From here on, acknowledged writes are on this many replicas.
     Copies(u8),
     /// A member is about to be removed.
     Removing,
 }
 
 impl Op {
-    /// Whether what came before may matter for what is there after a power cut.
+    /// Whether this is a sync, successful or not.
     pub fn is_sync_point(&self) -> bool {
         matches!(self, Op::Sync(_) | Op::FailedSync(_) | Op::SyncDir(_) | Op::FailedSyncDir(_))
     }
 }
 
-/// What a power cut leaves of what was not synced.
+/// Which unsynced data is lost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Loss {
-    /// Nothing.
+    /// All of it.
     All,
-    /// All of it, but for a part of the last write.
+    /// Only part of the last write.
     LastWriteTorn,
     /// Any part of it, in any order; some sectors torn or garbage.
     Random,
-    /// All of it: not a power cut, but a killed process.
+    /// None of it, as when only the process is killed.
     None,
 }
 
@@ -129,7 +128,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// What lies below `root` now, all of it durable; and the ids given to the files.
+    /// Reads `root` as a fully durable disk, and returns the IDs assigned to its files.
     pub fn of(root: &Path) -> (Disk, BTreeMap<PathBuf, FileId>) {
         let mut disk = Disk::default();
         let mut ids = BTreeMap::new();
@@ -210,7 +209,7 @@ impl Disk {
                 for change in std::mem::take(&mut self.unsynced_names) {
                     if change.concerns(dir) {
                         change.apply(&mut self.names);
-                        // What became of the old name is settled with the new one.
+                        // Syncing a rename also settles pending changes to the old name.
                         if let NameChange::Rename(from, to, _) = &change {
                             later.retain(|earlier| {
                                 !matches!(earlier,
@@ -232,7 +231,7 @@ impl Disk {
         self.files.entry(id).or_default()
     }
 
-    /// Lays down below `target`, an empty directory, what is there after the power has failed.
+    /// Writes the state after a power cut into the empty directory `target`.
     pub fn after_power_cut(&self, loss: Loss, random: &mut Random, target: &Path) {
         let mut names = self.names.clone();
         for change in &self.unsynced_names {
@@ -291,7 +290,7 @@ fn is_reached(names: &BTreeMap<PathBuf, Entry>, path: &Path) -> bool {
     above.all(|dir| names.get(dir) == Some(&Entry::Dir))
 }
 
-/// Shared memory of SQLite's, made anew at each start; it is not written by calls.
+/// SQLite's shared memory file is rebuilt at each start and written through a mapping.
 pub fn is_ignored(path: &Path) -> bool {
     path.to_string_lossy().ends_with("-shm")
 }
@@ -356,8 +355,8 @@ fn apply(bytes: &mut Vec<u8>, change: &Change) {
     }
 }
 
-/// The mark of what a node applies names the run of the machine (`sqlite/apply/halt.rs`), which a power
-/// cut ends: what it leaves is not a process that died over a command.
+/// Changes the boot ID in the apply marker, as a reboot would. The node must not mistake a power
+/// cut for a command that crashed the process.
 fn of_an_earlier_boot(mark: &mut [u8]) {
     const BOOT: std::ops::Range<usize> = 24..32;
     const CHECKED: usize = 56;

@@ -6,7 +6,7 @@ use crate::trace::require;
 use crate::world::who;
 
 pub const ACCOUNTS: usize = 4;
-/// What each of them begins with.
+/// The initial balance of each account.
 pub const BALANCE: i64 = 100;
 
 pub fn check(balances: &[i64]) {

@@ -1,6 +1,5 @@
-//! What a node keeps does not grow with what it has been through: at rest its log, its directory and its memory are within
-//! bounds that follow from its settings and its content (`docs/operations.md`; `ARCHITECTURE.md`, "Nothing holds SQLite's log
-//! up for ever").
+//! Resource use does not grow with history. An idle node's log, directory and memory stay within
+//! bounds set by its options and data (`docs/operations.md`).
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,7 +9,7 @@ use crate::plan::MAX_LOG_BYTES;
 use crate::trace::{broken, note};
 use crate::world::{name, world};
 
-/// How long tidying up may take: a transfer whose sender is gone is given up after two minutes.
+/// Must cover the two-minute timeout of a snapshot transfer whose sender is gone.
 const TIDYING: Duration = Duration::from_secs(130);
 const MIB: u64 = 1 << 20;
 

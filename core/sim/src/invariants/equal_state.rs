@@ -16,7 +16,7 @@ pub fn see_status(status: &Status) {
     }
 }
 
-/// At rest the simulator does, without trusting them.
+/// Once the cluster is idle, the simulator compares the replicas independently.
 pub fn check_all() {
     let mut hashes = BTreeMap::new();
     let have_met = world().wait_until(liveness::BOUND, || {

@@ -1,6 +1,6 @@
-//! A write that was acknowledged is there, once. One whose error says that it was not applied is not there, and never will be.
-//! Any other is there once or not at all (`docs/consistency.md`, "Writes"; Lee et al., "Implementing Linearizability at Large
-//! Scale and Low Latency", SOSP 2015).
+//! An acknowledged write is applied exactly once, a definitely failed write never, and any other
+//! write at most once (`docs/consistency.md`, "Writes"; Lee et al., "Implementing Linearizability
+//! at Large Scale and Low Latency", SOSP 2015).
 
 use std::collections::BTreeSet;
 use std::fmt::{Debug, Display};
@@ -9,7 +9,7 @@ use quorumlite::{Error, ErrorKind};
 
 use crate::trace::broken;
 
-/// What the caller of a write knows of it.
+/// The outcome of a write as known to its caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fate {
     Applied,
@@ -32,7 +32,7 @@ impl Fate {
     }
 }
 
-/// What can be had once (the answer for a key, a job, a name) was given to `earlier`, and now to `now`.
+/// Checks that a unique assignment (a key's result, a job, a name) is the same `now` as `earlier`.
 pub fn check_repeat<T: PartialEq + Debug>(what: impl Display, earlier: Option<T>, now: T) {
     if let Some(earlier) = earlier.filter(|earlier| *earlier != now) {
         broken!("{what} was {earlier:?}, and is {now:?}")
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_write_of_unknown_fate_may_be_there_or_not() {
+    fn only_a_write_with_unknown_outcome_may_be_present_or_absent() {
         let ledger = Ledger(vec![Fate::Applied, Fate::NotApplied, Fate::Unknown]);
         assert_eq!(ledger.compare(&[0]), Ok(()));
         assert_eq!(ledger.compare(&[2, 0]), Ok(()));

@@ -70,7 +70,7 @@ impl History {
         self.events.push((call, Event::Answered(answer)));
     }
 
-    /// It has certainly had no effect.
+    /// Removes a call that certainly had no effect.
     pub fn withdraw(&mut self, call: usize) {
         self.events.retain(|(number, _)| *number != call);
     }

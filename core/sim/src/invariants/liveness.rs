@@ -1,5 +1,5 @@
-//! When all is mended, every node serves again within a bound, with nobody's help but that of whoever restarts a process
-//! (Alpern and Schneider, "Defining Liveness", 1985; `docs/operations.md`).
+//! After all faults are repaired, every node serves again within a bound, with no help except
+//! process restarts (Alpern and Schneider, "Defining Liveness", 1985; `docs/operations.md`).
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ pub fn check() {
     check_on(&world().all().collect::<Vec<_>>());
 }
 
-/// As [`check`], for these.
+/// Like [`check`], for these.
 pub fn check_on(machines: &[usize]) {
     let deadline = kernel::now() + BOUND;
     for machine in machines {
@@ -33,7 +33,7 @@ pub fn check_calls_end() {
     require!(have_ended, "not all calls end: {}", statuses());
 }
 
-/// Has `machine` do `work` until that gives something, which must be within `bound`.
+/// Retries `work` on `machine` until it returns a value, which must happen within `bound`.
 pub fn insist<T: Send + 'static, F: Future<Output = Option<T>> + Send + 'static>(
     machine: usize,
     bound: Duration,

@@ -14,7 +14,7 @@ pub struct Entries(BTreeMap<(u64, u64), (u32, Option<u64>)>);
 impl Entries {
     pub fn see(&mut self, entry: &Entry, previous_term: Option<u64>) {
         let Entry { index, term, checksum } = *entry;
-        // The first one is of no leader's. A founder that lost it in a crash writes another.
+        // Entry 0 has no leader. A bootstrapping node that loses it in a crash writes a new one.
         if index == 0 {
             return;
         }

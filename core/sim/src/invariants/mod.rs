@@ -1,7 +1,7 @@
-//! What must be true, an invariant a file. A run that breaks one ends there, with the name of that file.
+//! One invariant per file. A violation ends the run and reports that file's name.
 //!
-//! Those of Raft follow what each node does to its log, as it happens ([`Invariants`]). Those of the database know only what
-//! clients were told, and are given that by the workloads.
+//! Raft invariants observe each node's log operations ([`Invariants`]). Database invariants see
+//! only the results that clients received, which the workloads pass to them.
 
 mod applied;
 pub mod bank_total;
@@ -38,7 +38,7 @@ pub struct Invariants {
 }
 
 impl Invariants {
-    /// The node on `machine`, which has `received` so many packets, has done something.
+    /// Records an event on `machine`, which has `received` this many packets.
     pub fn observe(&mut self, machine: usize, what: &Observed, received: u64) {
         match what {
             Observed::Voted { term, candidate, is_elected } => {
@@ -62,13 +62,13 @@ impl Invariants {
         }
     }
 
-    /// An open node says this of itself.
+    /// Checks the status of an open node.
     pub fn see_status(&mut self, status: &Status) {
         self.cluster.see(status);
         equal_state::see_status(status);
     }
 
-    /// The disk of `machine` was replaced: it cannot be held to its word.
+    /// Forgets the votes of `machine`, whose disk was replaced.
     pub fn forget(&mut self, machine: usize) {
         self.votes.forget(machine);
     }

@@ -1,5 +1,4 @@
-//! Nodes that begin together, or join each other, are one cluster (`ARCHITECTURE.md`, "Peers that begin together begin one
-//! cluster").
+//! Nodes that bootstrap together or join each other form a single cluster.
 
 use quorumlite::Status;
 

@@ -33,7 +33,7 @@ impl Votes {
         if let Some(last) = self.last.insert(machine, vote) {
             let voter = name(machine);
             require!(last.term <= term, "{voter} goes back from term {} to {term}", last.term);
-            // Who has voted for the loser follows the winner.
+            // A node that voted for the loser may follow the winner.
             require!(
                 last.term < term || last.candidate == candidate || is_elected,
                 "{voter} votes for {} and for {candidate} in term {term}",

@@ -1,5 +1,5 @@
-//! A node that hears nobody does not raise its term, with which it would depose the leader when it is back (Ongaro's thesis,
-//! section 9.6).
+//! An isolated node does not increase its term, which would depose the leader when it reconnects
+//! (Ongaro's thesis, section 9.6).
 
 use std::collections::BTreeMap;
 
@@ -7,8 +7,7 @@ use crate::kernel::{self, Process};
 use crate::trace::require;
 use crate::world::name;
 
-/// So often a node may stand for election on what had reached it before: pre-votes, a transfer, or nothing where it is the
-/// only voter.
+/// Elections allowed without new packets: after earlier pre-votes or a transfer, or as the only voter.
 const ON_OLD_NEWS: u32 = 2;
 
 /// For each machine: its process, how many packets it had received, and how often it has stood since.

@@ -1,9 +1,9 @@
 //! Transactions are strictly serializable: there is an order of them, which agrees with real time, in which each saw all that
 //! came before it and nothing else (Papadimitriou, "The Serializability of Concurrent Database Updates", 1979).
 //!
-//! To search for that order takes too long. But where every write appends a number of its own to a list, the lists tell who
-//! depends on whom, and there is such an order exactly where these dependencies have no cycle (Adya's thesis, 1999, chapter
-//! 3; Kingsbury and Alvaro, "Elle", VLDB 2020). That takes time in proportion to the history.
+//! Searching for that order is too slow. But if every write appends a unique number to a list, the
+//! lists reveal the dependencies, and an order exists exactly if they have no cycle (Adya's thesis,
+//! 1999, chapter 3; Kingsbury and Alvaro, "Elle", VLDB 2020). This check takes linear time.
 
 use std::collections::BTreeMap;
 
@@ -15,15 +15,15 @@ pub type Lists = BTreeMap<i64, Vec<i64>>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// To the list with this key, this number.
+    /// The list's key and the appended number.
     Append(i64, i64),
-    /// Of the list with this key, which was so.
+    /// The list's key and the content read.
     Read(i64, Vec<i64>),
 }
 
 #[derive(Debug, Clone)]
 pub struct Transaction {
-    /// When it began and when its commit was answered, by a count of such moments.
+    /// The logical times of its start and of its commit's response.
     pub began: usize,
     pub ended: Option<usize>,
     pub fate: Fate,
@@ -88,7 +88,7 @@ pub(super) fn anomaly(history: &[Transaction], lists: &Lists) -> Result<(), Stri
     ))
 }
 
-/// Who appended each element of each list.
+/// The transaction that appended each element of each list.
 fn writers(history: &[Transaction], lists: &Lists) -> Result<BTreeMap<i64, Vec<usize>>, String> {
     let mut unseen = BTreeMap::new();
     for (id, transaction) in history.iter().enumerate() {
@@ -152,8 +152,8 @@ impl Graph {
         }
     }
 
-    /// Takes away what nothing comes before (Kahn, 1962). Each node that is left has another one before it, and to follow
-    /// these leads into a cycle.
+    /// Removes nodes without predecessors (Kahn, 1962). Following predecessors from any remaining
+    /// node leads into a cycle.
     fn cycle(&self) -> Option<Vec<usize>> {
         let mut waits: Vec<_> = self.0.iter().map(Vec::len).collect();
         let mut after = vec![Vec::new(); waits.len()];

@@ -1,5 +1,4 @@
-//! The checker of transactions itself: histories that are known to be bad, by the names of Adya's thesis, and good ones that
-//! look much like them.
+//! Tests the serializability checker on known anomalies (named as in Adya's thesis) and on similar valid histories.
 
 use super::exactly_once::Fate::{self, Applied, NotApplied, Unknown};
 use super::serializable::Step::{self, Append};
@@ -112,7 +111,7 @@ fn a_stale_read_is_serializable_but_not_strictly() {
 }
 
 #[test]
-fn a_commit_without_an_answer_takes_effect_whenever_it_likes_but_as_a_whole() {
+fn an_unanswered_commit_takes_effect_atomically_at_any_time() {
     let history = in_turn(&[(Unknown, &[Append(X, 1), Append(Y, 1)]), (Applied, &[read(X, &[])])]);
     assert_eq!(judge(&history, &[], &[]), Ok(()));
     assert_eq!(judge(&history, &[1], &[1]), Ok(()));

@@ -1,6 +1,5 @@
-//! A node ends only where its own disk has failed, and leaves its cluster only where somebody has asked for that. Whatever
-//! else happens gives errors that pass: never `Corruption`, and none that blames the caller (`ARCHITECTURE.md`, "A node fails
-//! as a whole, once, with a cause"; `docs/errors.md`).
+//! A node stops only if its own disk fails, and leaves its cluster only on request. All other faults cause
+//! transient errors: never `Corruption`, and none that blames the caller (`docs/errors.md`).
 
 use quorumlite::{Error, ErrorKind, Status};
 
@@ -14,7 +13,7 @@ pub fn check_error(machine: usize, error: &Error, expected: &[ErrorKind]) {
     let is_excused = match (error.kind(), error.code()) {
         (Corruption, _) | (_, "EXPIRED_IDENTITY") => false,
         (_, "FORBIDDEN_REMOVED") => world().machine(machine).may_be_removed,
-        // Without it the others could raise their level. It is upgraded, as the error advises.
+        // While it was removed, the others could raise their level. Upgrade it, as the error advises.
         (_, "FORBIDDEN_VERSION") if world().plan.is_upgraded => {
             let mut machine = world().machine(machine);
             machine.has_new_build |= machine.may_be_removed;

@@ -1,5 +1,5 @@
-//! The functions of the C library that tell the time, give random bytes, start threads and wait: the linker finds these
-//! first. For a thread that is not simulated they are the library's own.
+//! Intercepts the C library's functions for time, randomness, thread creation and waiting. Threads
+//! outside the simulation get the real functions.
 //!
 //! SAFETY of all: each has the signature of the function of its name, and uses its arguments as that one would. (`syscall`
 //! takes variable arguments; on x86-64 and aarch64 they are passed where these are.)
@@ -184,7 +184,7 @@ unsafe extern "C" fn nanosleep(time: *const timespec, left: *mut timespec) -> c_
 #[unsafe(no_mangle)]
 extern "C" fn sched_yield() -> c_int {
     if !is_simulated() {
-        // SAFETY: it takes nothing.
+        // SAFETY: no preconditions.
         return unsafe { real_syscall()(libc::SYS_sched_yield) } as c_int;
     }
     scheduler::yield_now();
@@ -197,7 +197,7 @@ extern "C" fn getpid() -> libc::pid_t {
     if is_simulated() {
         return 10_000;
     }
-    // SAFETY: it takes nothing.
+    // SAFETY: no preconditions.
     let real = unsafe { real_syscall()(libc::SYS_getpid) };
     real as libc::pid_t
 }
@@ -246,8 +246,8 @@ unsafe extern "C" fn in_turn(start: *mut c_void) -> *mut c_void {
     }
 }
 
-/// A thread keeps its turn until the destructors of its thread-locals have run. The C library calls those of keys in four
-/// rounds: this one sets itself again until the last.
+/// A thread stays scheduled until its thread-local destructors have run. The C library runs key
+/// destructors in four rounds, so this key re-arms itself until the last.
 fn last_words() -> libc::pthread_key_t {
     unsafe extern "C" fn again(round: *mut c_void) {
         if round.addr() == 4 {
@@ -260,7 +260,7 @@ fn last_words() -> libc::pthread_key_t {
     static KEY: OnceLock<libc::pthread_key_t> = OnceLock::new();
     *KEY.get_or_init(|| {
         let mut key = 0;
-        // SAFETY: the place is valid for the answer.
+        // SAFETY: the output pointer is valid for writes.
         unsafe { libc::pthread_key_create(&raw mut key, Some(again)) };
         key
     })

@@ -1,4 +1,4 @@
-//! [`Clocks`]: what one process takes for the time.
+//! [`Clocks`]: the skewed clocks of one simulated process.
 
 use std::time::Duration;
 

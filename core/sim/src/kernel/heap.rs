@@ -1,4 +1,4 @@
-//! Which simulated process has allocated how much. What SQLite allocates does not come through here.
+//! Heap accounting per simulated process. SQLite's allocations are not included.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -15,13 +15,13 @@ pub fn heap_bytes(process: Process) -> usize {
     HELD[process.0 % PROCESSES].load(Relaxed)
 }
 
-/// Writes before each block who has allocated it.
+/// Prefixes each allocation with its owner.
 struct Counting;
 
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
-/// The layout with room for the owner, and where the block begins in it.
+/// The layout including the owner prefix, and the offset of the block in it.
 fn with_owner(layout: Layout) -> (Layout, usize) {
     Layout::new::<usize>().extend(layout).unwrap_or_else(|_| std::process::abort())
 }

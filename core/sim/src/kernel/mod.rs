@@ -1,11 +1,11 @@
-//! Threads, clocks and chance, below the C library.
+//! Deterministic threads, clocks and randomness, implemented by intercepting the C library.
 //!
-//! Threads are the system's, but only one of them runs at any moment: it has the turn, and hands it on where it would wait
-//! (`scheduler.rs`). Whatever waits in Rust does so with a futex or a sleep, which this program takes over (`calls.rs`). So
-//! locks, condition variables, channels and tokio's timers work as they are, in simulated time.
+//! Threads are real, but only one runs at a time, and it yields whenever it would block (`scheduler.rs`). All
+//! blocking in Rust uses a futex or a sleep, which are intercepted (`calls.rs`). Locks, condition variables,
+//! channels and tokio's timers therefore run unmodified in simulated time.
 //!
-//! Threads belong to a [`Process`], which has clocks of its own. To pause one is not to give its threads the turn; to kill
-//! it is never to do so again, so that no destructor runs, as with `kill -9`.
+//! Each thread belongs to a [`Process`] with its own clocks. A paused process is not scheduled. A
+//! killed one is never scheduled again, so no destructor runs, as with `kill -9`.
 
 mod calls;
 mod clocks;

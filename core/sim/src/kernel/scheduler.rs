@@ -1,4 +1,4 @@
-//! Who runs next, and what time it is then.
+//! The scheduler: picks the next thread and advances simulated time.
 
 use std::cell::{Cell, UnsafeCell};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -9,23 +9,23 @@ use fastrand::Rng;
 use super::calls::{wait_for_turn, wake_for_turn};
 use super::clocks::Clocks;
 
-/// A thread that asks for the time so often without waiting is spinning until it has passed.
+/// A thread that reads the clock this often without blocking is busy-waiting.
 const SPINNING: u32 = 20_000;
-/// The most that it takes to go on with another thread, in nanoseconds.
+/// The maximum simulated cost of a context switch, in nanoseconds.
 const SWITCH_NS: u64 = 20_000;
-/// A thread that wakes another one loses its turn once in so many times.
+/// A thread that wakes another is preempted with a probability of one in this number.
 const PREEMPTED: u32 = 16;
 
 /// Threads that are paused and killed together, and share their clocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Process(pub(super) usize);
 
-/// That of the simulator's own threads.
+/// The process of the simulator's own threads.
 const SIMULATOR: Process = Process(0);
 
 /// A thread. It is never freed, so its address names it.
 pub(super) struct Thread {
-    /// 1 from when it is given the turn until it has seen that.
+    /// Set to 1 to schedule the thread, which resets it.
     pub(super) turn: AtomicU32,
     process: Process,
 }
@@ -59,7 +59,7 @@ struct Kernel {
 
 struct Shared(UnsafeCell<Option<Kernel>>);
 
-// SAFETY: only the thread that has the turn touches it, and the turn is handed on with release and acquire.
+// SAFETY: only the scheduled thread accesses it, and switches use release and acquire ordering.
 unsafe impl Sync for Shared {}
 
 static KERNEL: Shared = Shared(UnsafeCell::new(None));
@@ -70,10 +70,10 @@ thread_local! {
     static STARTS: Cell<Option<Process>> = const { Cell::new(None) };
 }
 
-/// `work` must neither wait nor come here again.
+/// `work` must not block or call this function again.
 fn kernel<T>(work: impl FnOnce(&mut Kernel) -> T) -> T {
     assert!(is_simulated(), "this thread is not simulated");
-    // SAFETY: a simulated thread that runs has the turn, and holds no other reference.
+    // SAFETY: a running simulated thread is the only one scheduled, and holds no other reference.
     work(unsafe { &mut *KERNEL.0.get() }.as_mut().expect("the kernel is started"))
 }
 
@@ -98,22 +98,22 @@ pub(super) fn is_simulated() -> bool {
     ME.get().is_some()
 }
 
-/// That of the calling thread.
+/// The process of the calling thread.
 pub fn this_process() -> Process {
     ME.get().map_or(SIMULATOR, |me| me.process)
 }
 
-/// How long the run has truly lasted.
+/// Simulated time since the start of the run, without clock skew.
 pub fn now() -> Duration {
     kernel(|kernel| kernel.now)
 }
 
-/// The one source of chance. `draw` must not wait.
+/// The only source of randomness. `draw` must not block.
 pub fn with_random<T>(draw: impl FnOnce(&mut Rng) -> T) -> T {
     kernel(|kernel| draw(&mut kernel.random))
 }
 
-/// How often the turn was handed on, and the state of chance: two runs that differ in anything soon differ in this.
+/// The context switch count and generator state. Runs that diverge soon differ in these.
 pub fn fingerprint() -> (u64, u64) {
     kernel(|kernel| (kernel.switches, kernel.random.get_seed()))
 }
@@ -134,8 +134,8 @@ pub fn jump_wall_clock(process: Process, ahead_ms: i64) {
     kernel(|kernel| kernel.clocks[process.0].ahead_ms = ahead_ms);
 }
 
-/// Returns when all other threads wait. None of them is then between two steps of something that takes no time, such as
-/// holding a lock that all processes share.
+/// Returns when all other threads are blocked, so that none is in a short critical section such as
+/// holding a lock shared by all simulated processes.
 pub fn settle() {
     hand_on(State::Settling);
 }
@@ -160,7 +160,7 @@ pub(super) fn clocks() -> (Clocks, Duration) {
     kernel(|kernel| (kernel.clocks[this_process().0], kernel.now))
 }
 
-/// As [`clocks`], for the simulated program.
+/// Like [`clocks`], for the simulated program.
 pub(super) fn look_at_clocks() -> (Clocks, Duration) {
     let looks = kernel(|kernel| {
         kernel.looks_at_the_clock += 1;
@@ -268,7 +268,7 @@ impl Kernel {
             .count()
     }
 
-    /// Any thread that is ready; or else one that waits for that; or else the one whose time comes first.
+    /// Picks a ready thread, or else one in [`settle`], or else the one with the earliest deadline.
     fn next(&mut self) -> &'static Thread {
         self.switches += 1;
         self.looks_at_the_clock = 0;

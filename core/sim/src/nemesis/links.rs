@@ -9,7 +9,7 @@ use crate::network::Link;
 use crate::trace::note;
 use crate::world::{name, world};
 
-/// Does `spoil` to the links that are `hit` (from, to), and `mend` after `time`.
+/// Applies `spoil` to the links selected by `hit` (from, to), and `mend` after `time`.
 fn spoil_links(
     what: String,
     time: Duration,
@@ -28,14 +28,14 @@ fn spoil_links(
     change_all(&spoil);
     sleep(time);
     change_all(&mend);
-    note!("MENDED {what}");
+    note!("REPAIRED {what}");
 }
 
 fn cut(what: String, time: Duration, hit: impl Fn(usize, usize) -> bool) {
     spoil_links(what, time, hit, |link| link.cuts += 1, |link| link.cuts -= 1);
 }
 
-/// As [`spoil_links`], for all links of some machines.
+/// Like [`spoil_links`], for all links of some machines.
 fn spoil_some(what: String, spoil: impl Fn(&mut Link), mend: impl Fn(&mut Link)) {
     let machines = victims();
     let hit = |from, to| machines.contains(&from) || machines.contains(&to);
@@ -101,7 +101,7 @@ pub fn slow_down() {
 pub fn reset() {
     for _ in 0..chance::within(1..=5) {
         let appends = |what: &_| matches!(what, quorumlite::simulation::Observed::Appended { .. });
-        // Right after an append somebody waits for an answer.
+        // A request is likely to be in flight just after an append.
         world().ambush(appends, chance::millis(0..=300));
         let machine = victim();
         note!("FAULT the connections of {} are reset", name(machine));

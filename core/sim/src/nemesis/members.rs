@@ -1,4 +1,4 @@
-//! Changes of who belongs to the cluster.
+//! Membership changes and disk replacements.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -16,15 +16,15 @@ use crate::world::{Locked, name, world};
 /// How long an operator waits for an answer.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// A run has one kind of these at most, one after the other. Together they could rightly end a cluster: a disk that is lost
-/// while a removal is on its way may be that of one of two voters.
+/// A run uses at most one kind, sequentially. Combined, they can legitimately destroy a cluster: a
+/// disk lost during a removal may belong to one of only two voters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MemberFault {
     /// Members leave or are removed, and join again with their data.
     Removal,
     /// Members are promoted and demoted, by calls and by the cluster itself.
     Roles,
-    /// A member comes back with nothing; and later, for a while, with the disk that this has replaced.
+    /// A member restarts with an empty disk, and later briefly with the old one.
     EmptyDisk,
     /// A member comes back with a copy of what it had earlier.
     OldDisk,
@@ -105,7 +105,7 @@ fn change_role() {
     }
 }
 
-/// Whether all nodes are open, and know of three voters: so one of them may forget.
+/// Whether all nodes are open and see three voters, so that one may lose its data.
 fn is_whole() -> bool {
     world().all().all(|machine| {
         world().status(machine).is_some_and(|status| {
@@ -134,7 +134,7 @@ fn empty_disk() {
     if chance::one_in(3) {
         links::isolate(machine, lasting());
     }
-    // Somebody mounts the old volume again, and after a while notices.
+    // An operator mounts the old volume by mistake, and later corrects that.
     if chance::one_in(3) && world().wait_until(PATIENCE, is_whole) {
         for is_replaced in [true, false] {
             keep_down(&[machine], false, || {
@@ -151,8 +151,8 @@ fn empty_disk() {
     }
 }
 
-/// Raft trusts each member to remember what it has acknowledged. So nothing else may go wrong until this one has been told
-/// again: what happens then is in `docs/operations.md`, and not simulated.
+/// Raft assumes that members keep acknowledged data, so no other fault may occur until this one has
+/// caught up. That case is described in `docs/operations.md` and not simulated.
 fn old_disk() {
     let machine = victim();
     let mut copy = Default::default();

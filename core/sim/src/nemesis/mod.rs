@@ -1,4 +1,4 @@
-//! What is done to the cluster. Each fault is a function that breaks something, waits, and mends it.
+//! Fault injection. Each fault is a function that breaks something, waits, and repairs it.
 
 mod links;
 mod members;
@@ -22,7 +22,7 @@ pub enum Fault {
     Isolation,
     /// Two groups are cut off from each other.
     Partition,
-    /// A machine hears nobody, or is not heard.
+    /// A machine can send but not receive, or the reverse.
     OneWay,
     /// Two groups reach each other only through one machine.
     Bridge,
@@ -120,7 +120,7 @@ impl Fault {
 /// Held for reading by each fault; for writing by one that must be alone.
 static FAULTS: RwLock<()> = RwLock::new(());
 
-/// Does what the plan says. All is mended when it returns.
+/// Injects the planned faults. All are repaired when this returns.
 pub fn run() {
     let plan = &world().plan;
     let end = kernel::now() + plan.duration;
@@ -146,7 +146,7 @@ pub fn run() {
     });
 }
 
-/// The leader, as often as not.
+/// The leader half of the time, otherwise a random machine.
 fn victim() -> usize {
     if chance::one_in(2) { world().leader() } else { chance::below(world().plan.machines) }
 }

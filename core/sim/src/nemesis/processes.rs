@@ -81,7 +81,7 @@ pub fn pause() {
     note!("FAULT {} is paused", name(machine));
     sleep(lasting());
     kernel::resume(process);
-    note!("MENDED {} goes on", name(machine));
+    note!("REPAIRED {} goes on", name(machine));
 }
 
 pub fn jump_clock() {
@@ -138,7 +138,7 @@ pub fn fail_disk() {
     note!("FAULT the disk of {} fails: {fault:?}", name(machine));
     world().machine(machine).running.iter().for_each(|running| running.watch.arm(fault));
     sleep(lasting());
-    // The next process finds the disk mended.
+    // The disk works again for the next process.
     if process_of(machine) == Some(process) {
         keep_down(&[machine], chance::one_in(2), || ());
     }

@@ -1,4 +1,4 @@
-//! What makes nodes purge their logs and send each other snapshots, and what gets in the way of that.
+//! Triggers log purges and snapshot transfers, and interrupts them.
 
 use std::thread::{scope, sleep};
 use std::time::Duration;
@@ -35,7 +35,7 @@ fn overflow() {
     world().wait_until(PATIENCE / 2, || purged() != before);
 }
 
-/// Crashes the next node that comes to `moment`, within so many syncs after it.
+/// Crashes the next node with an event that matches `moment`, within `syncs` syncs after it.
 fn crash_after(moment: Moment, syncs: usize) {
     if let Some(machine) = world().ambush(moment, PATIENCE) {
         sleep(chance::up_to(world().plan.sync * syncs as u32));
@@ -74,5 +74,5 @@ pub fn snapshot() {
         1 => long_statement(),
         _ => _ = world().ambush(installs, PATIENCE),
     }
-    note!("MENDED the snapshot had {:.3?}", kernel::now() - began);
+    note!("REPAIRED the snapshot had {:.3?}", kernel::now() - began);
 }

@@ -1,27 +1,27 @@
-//! [`Link`]: the way from one machine to another.
+//! [`Link`]: the network path from one machine to another.
 
 use std::time::Duration;
 
 use crate::{chance, kernel};
 
-/// Bytes a second of a link that is well: a gigabit.
+/// The bandwidth of a healthy link in bytes per second (1 Gbit/s).
 const FAST: u64 = 125_000_000;
 
 /// One direction between two machines, shared by all their connections.
 #[derive(Debug, Clone)]
 pub struct Link {
     latency: Duration,
-    /// So many partitions lie across it.
+    /// The number of partitions that currently cut this link.
     pub cuts: u32,
     /// Each packet takes up to so much longer.
     pub delay: Duration,
-    /// One packet in so many is dropped.
+    /// One packet in this many is dropped.
     pub drops: Option<usize>,
-    /// One message in so many arrives once more, later.
+    /// One message in this many is delivered again later.
     pub repeats: Option<usize>,
     /// Bytes a second, where it is slow.
     pub rate: Option<u64>,
-    /// What was handed to it is sent by then.
+    /// When all queued bytes will have been sent.
     busy_until: Duration,
 }
 
@@ -31,7 +31,7 @@ impl Link {
         Link { latency, cuts: 0, delay, drops: None, repeats: None, rate: None, busy_until }
     }
 
-    /// When so many bytes arrive that are sent now.
+    /// The arrival time of `bytes` bytes sent now.
     pub(super) fn arrival(&mut self, bytes: usize) -> Duration {
         let sending =
             Duration::from_nanos(bytes as u64 * 1_000_000_000 / self.rate.unwrap_or(FAST));

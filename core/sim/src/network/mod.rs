@@ -1,8 +1,8 @@
-//! TCP between machines, as far as a program can tell it from the real one.
+//! Simulated TCP between machines.
 //!
-//! Bytes arrive in order or not at all. So a packet that is dropped, or meets a partition, shows as a delay: it is sent again
-//! after pauses that double (RFC 6298). The one liberty is that messages can be repeated, which TCP never does and whoever
-//! retries does all the time.
+//! Bytes arrive in order or not at all. A dropped or partitioned packet is retransmitted with
+//! exponential backoff (RFC 6298), so it appears as a delay. Unlike TCP, whole messages can be
+//! duplicated, to model retries.
 
 mod link;
 mod pipe;
@@ -57,7 +57,7 @@ fn back(pipe: usize) -> usize {
 }
 
 impl Network {
-    /// So many machines, all `latency` apart.
+    /// A network of `machines` machines with equal `latency`.
     pub fn new(machines: usize, latency: Duration) -> Network {
         let state = State {
             links: vec![vec![Link::new(latency); machines]; machines],
@@ -124,7 +124,7 @@ impl Network {
         });
     }
 
-    /// `machine` loses its power. Nobody is told, until somebody sends to it when it is back.
+    /// Cuts the power of `machine`. Peers only notice when they send to it after its restart.
     pub fn switch_off(&self, machine: usize, process: Process) {
         self.change(|state| {
             state.is_on[machine] = false;
@@ -136,8 +136,8 @@ impl Network {
         });
     }
 
-    /// Something on the way resets the connections of `machine`: it learns that at once, the other side after what is
-    /// under way. So requests are carried out whose answers are lost.
+    /// Resets the connections of `machine`. It notices immediately, and its peers after the packets
+    /// in flight, so some requests execute but lose their responses.
     pub fn reset(&self, machine: usize) {
         self.change(|state| {
             for pipe in 0..state.pipes.len() {
@@ -156,7 +156,7 @@ impl Network {
 }
 
 impl State {
-    /// Those that `process` writes to.
+    /// The pipes that `process` writes to.
     fn pipes_of(&self, process: Process) -> Vec<usize> {
         (0..self.pipes.len()).filter(|pipe| self.pipes[*pipe].writer == process).collect()
     }

@@ -8,9 +8,9 @@ use std::time::Duration;
 use crate::chance;
 use crate::kernel::{self, Process};
 
-/// So many bytes may be on their way and unread before the writer waits.
+/// The writer blocks when this many bytes are in flight or unread.
 const WINDOW: usize = 256 << 10;
-/// The most that travels as one.
+/// The maximum packet size.
 const PACKET: usize = 32 << 10;
 /// The first and the longest pause before a packet is sent again. Linux goes up to two minutes.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_millis(3200));
@@ -83,7 +83,7 @@ impl Pipe {
         matches!(self.reading, End::Open | End::Finished)
     }
 
-    /// Takes what there is room for, and gives it as a packet: how much that was, and the bytes to send.
+    /// Accepts as much as fits in the window. Returns that count and the bytes to send.
     pub(super) fn write(
         &mut self,
         cx: &Context<'_>,
@@ -133,7 +133,7 @@ impl Pipe {
         Poll::Ready(Ok(read))
     }
 
-    /// Whether it is the only one under way.
+    /// Queues a packet. Returns whether it is the only one in flight.
     pub(super) fn push(&mut self, due: Duration, packet: Packet) -> bool {
         self.under_way.push_back((due, packet));
         self.under_way.len() == 1
@@ -146,7 +146,7 @@ impl Pipe {
         (first, self.under_way.front().map(|(due, _)| *due))
     }
 
-    /// The first packet was lost: when it is due again, if anybody is there to send it.
+    /// Schedules retransmission of the first packet, if its sender still exists.
     pub(super) fn try_again(&mut self) -> Option<Duration> {
         if self.writing == End::Gone {
             self.under_way.clear();
@@ -169,7 +169,7 @@ impl Pipe {
         }
     }
 
-    /// Whether the reader is still to be told.
+    /// Shuts down writing. Returns whether a FIN must be sent.
     pub(super) fn finish(&mut self) -> bool {
         let was_open = self.has_writer();
         if was_open {
@@ -215,7 +215,7 @@ fn wake(waiting: &mut Option<Waker>) {
 struct Messages {
     /// The bytes of the next length that were seen.
     length: Vec<u8>,
-    /// What is missing of the message under way.
+    /// The remaining bytes of the current message.
     missing: usize,
     /// The first one is the hello, which is not repeated.
     has_greeted: bool,
@@ -247,7 +247,7 @@ impl Messages {
         }
     }
 
-    /// Those that are to go before what is written now.
+    /// The duplicates to send before the current write.
     fn due_again(&mut self) -> Vec<u8> {
         let (is_between, now) = (self.missing == 0 && self.length.is_empty(), kernel::now());
         let due = self.again.extract_if(.., |(due, _)| is_between && *due <= now);

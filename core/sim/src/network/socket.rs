@@ -15,7 +15,7 @@ use super::pipe::Pipe;
 use super::{Backlog, Network, State, back};
 use crate::kernel;
 
-/// The pause before a connection is first asked for again.
+/// The initial SYN retransmission timeout.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 
 /// Connects `machine` to `address`, for as long as the caller waits.
@@ -53,7 +53,7 @@ pub fn listen(network: &'static Network, address: SocketAddr) -> io::Result<Box<
 }
 
 impl State {
-    /// Who answers at `address`, and after how long.
+    /// The machine that responds at `address`, and the delay.
     fn reach(&mut self, machine: usize, address: SocketAddr) -> Option<(usize, Duration)> {
         let other = *self.addresses.get(&address.ip())?;
         let mut round_trip = Duration::ZERO;

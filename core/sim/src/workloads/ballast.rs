@@ -1,5 +1,5 @@
-//! Large values, which fill the log until it is purged. Few are kept, so that the database stays small; but not so small
-//! that a snapshot would not be compared with it page by page.
+//! Large values that fill the log to force purges. Few are kept, so the database stays small, yet
+//! large enough for incremental snapshots.
 
 use quorumlite::{Node, Statement, params};
 
@@ -9,7 +9,7 @@ use crate::chance;
 pub const SCHEMA: &[&str] =
     &["CREATE TABLE IF NOT EXISTS ballast(slot INTEGER PRIMARY KEY, bytes)"];
 
-/// Puts about so many `bytes` into the log, unless a write fails.
+/// Writes about `bytes` bytes to the log, unless a write fails.
 pub async fn write(machine: usize, node: Node, bytes: usize) -> Option<()> {
     let client = Client::new(machine, node);
     super::create_schema(&client).await?;

@@ -1,4 +1,4 @@
-//! [`Client`]: a handle of a node whose calls are traced, and whose errors are judged.
+//! [`Client`]: a node handle that traces its calls and validates their errors.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ pub fn numbers(rows: &Rows) -> Vec<i64> {
     rows.values().iter().map(|row| row[0].as_i64().expect("a number")).collect()
 }
 
-/// A client does something else for a moment.
+/// Sleeps for a short random time.
 pub async fn hesitate() {
     tokio::time::sleep(chance::millis(0..=chance::pick(&[0, 20, 200]))).await;
 }
@@ -57,7 +57,7 @@ impl Client {
         Client { node, seen: Arc::default(), machine, expected: &[] }
     }
 
-    /// The same client, for statements that may well fail so.
+    /// A clone of this client that also accepts the `expected` errors.
     pub fn expecting(&self, expected: &'static [ErrorKind]) -> Client {
         Client { expected, ..self.clone() }
     }

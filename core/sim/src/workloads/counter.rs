@@ -1,4 +1,4 @@
-//! A counter that only rises, read at the level of the session after whatever else has shown it to the same handle.
+//! A monotonic counter that checks session consistency after other reads and writes on the same handle.
 
 use quorumlite::Consistency;
 
@@ -20,7 +20,7 @@ pub async fn step(client: &Client) -> Option<()> {
     } else {
         let level = client::consistency();
         let count = client.numbers(READ, level).await?[0];
-        // At `none` it may be old itself, and binds the session all the same.
+        // A read at `none` may be stale, but later session reads must not be older.
         client.seen.check(if level == Consistency::None { 0 } else { floor }, count);
     }
     let floor = client.seen.floor();

@@ -15,7 +15,7 @@ use crate::world::world;
 pub const SCHEMA: &[&str] =
     &["CREATE TABLE IF NOT EXISTS lists(id INTEGER PRIMARY KEY, items TEXT)"];
 
-/// So many lists are in use at a time; after so many appends one of them gives way to a new one.
+/// The number of active lists, and the number of appends after which one is replaced.
 const IN_USE: usize = 3;
 const APPENDS: i64 = 12;
 
@@ -109,7 +109,8 @@ pub async fn step(client: &Client) -> Option<()> {
     Some(())
 }
 
-/// All but the commit. One that may write does so: one that wrote nothing would be as fresh as its session, and no more.
+/// Runs a transaction up to its commit. A read-write one always writes; otherwise it would only have session
+/// consistency.
 async fn prepare(client: &Client, id: usize) -> Result<Open> {
     let only_reads = chance::one_in(4);
     let open = Open::begin(client, only_reads).await?;

@@ -1,5 +1,5 @@
-//! What clients do, through the public API and nothing else. Each file has a `SCHEMA`, a `step` that makes a call or a few,
-//! and a `verify` for the end.
+//! Client workloads, which use only the public API. Each has a `SCHEMA`, a `step` that makes a few
+//! calls, and a final `verify`.
 
 pub mod ballast;
 mod bank;
@@ -37,7 +37,7 @@ pub enum Workload {
     Search,
 }
 
-/// What the clients of all machines have asked, and been told.
+/// The requests and responses of all clients.
 #[derive(Default)]
 pub struct Histories {
     registers: registers::Registers,
@@ -102,7 +102,7 @@ impl Workload {
     }
 }
 
-/// Runs the clients of `machine`, until the world rests.
+/// Runs the clients of `machine` until the run quiesces.
 pub async fn run_clients(machine: usize, node: Node) {
     let (client, plan) = (Client::new(machine, node), &world().plan);
     while create_schema(&client).await.is_none() {

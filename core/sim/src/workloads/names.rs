@@ -1,5 +1,5 @@
-//! Names that several want at once. No constraint keeps them unique: each transaction looks whether its name is free, and
-//! takes it. That is write skew, unless transactions are serializable.
+//! Clients compete for names. No constraint enforces uniqueness: each transaction checks that a
+//! name is free and then takes it, which causes write skew unless transactions are serializable.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::invariants::exactly_once::{Fate, Ledger, check_repeat};
 
 pub const SCHEMA: &[&str] = &["CREATE TABLE IF NOT EXISTS names(name, claim)"];
 
-/// So many claims are for one name.
+/// The number of competing claims per name.
 const RIVALS: i64 = 4;
 
 #[derive(Default)]

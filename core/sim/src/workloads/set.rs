@@ -1,5 +1,5 @@
-//! Numbers that are added to a table which would take each any number of times. Some have idempotency keys, and are asked
-//! for again by any client. Each row gets the time and a random number, on which replicas must agree.
+//! Inserts numbers into a table that allows duplicates. Some inserts have idempotency keys and are retried by
+//! any client. Each row also stores the time and a random number, on which replicas must agree.
 
 use std::collections::BTreeMap;
 

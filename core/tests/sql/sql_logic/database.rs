@@ -24,7 +24,7 @@ pub enum Database {
 
 impl Database {
     pub async fn standalone() -> Database {
-        // Thousands of writes, none of which anybody wants on a disk.
+        // Thousands of writes that need no durability.
         let config = Config::new(":memory:").timeout(Duration::from_secs(60));
         Database::Standalone(Node::open(config).await.expect("a node opens"))
     }
@@ -58,7 +58,7 @@ impl Database {
         node.query_with(statement, options).await.map_err(judged)
     }
 
-    /// What SQLite makes of one value: `expression` names it `?`.
+    /// Evaluates `expression` in SQLite with `value` bound to `?`.
     pub async fn convert(&mut self, expression: &str, value: &Value) -> Value {
         let statement = Statement::new(format!("SELECT {expression}"), [value.clone()]);
         let rows = self.query_with(statement).await.expect("a conversion");

@@ -1,4 +1,4 @@
-//! What ends at once runs where it is asked for, and nothing else does.
+//! Only statements that finish quickly run inline on the caller's thread.
 
 use futures_util::FutureExt;
 
@@ -8,7 +8,7 @@ const COUNT: &str =
     "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c LIMIT ?) SELECT max(i) FROM c";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn statements_that_go_by_keys_need_no_other_thread_once_they_are_known() {
+async fn known_key_lookups_run_inline() {
     let (_dir, node) =
         alone(&["CREATE TABLE t(k INTEGER PRIMARY KEY, v)", "INSERT INTO t VALUES (1, 0)"]).await;
     let transaction = begin(&node);
@@ -26,7 +26,7 @@ async fn statements_that_go_by_keys_need_no_other_thread_once_they_are_known() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_has_always_been_quick_and_now_is_not_holds_up_no_task() {
+async fn a_usually_fast_statement_that_turns_slow_blocks_no_task() {
     let (_dir, node) = alone(&["CREATE TABLE t(a)"]).await;
     let transaction = begin(&node);
     for limit in [100_000, -1] {
@@ -44,7 +44,7 @@ async fn what_has_always_been_quick_and_now_is_not_holds_up_no_task() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn neither_does_one_instruction_that_takes_long() {
+async fn a_slow_instruction_blocks_no_task() {
     let fill =
         "INSERT INTO t VALUES ('a'), (printf('%.*c', 50000, 'a')), (printf('%.*c', 4000000, 'a'))";
     let (_dir, node) = alone(&["CREATE TABLE t(v)", fill]).await;
@@ -59,9 +59,9 @@ async fn neither_does_one_instruction_that_takes_long() {
     node.close().await.unwrap();
 }
 
-/// Whether a statement ends at once is looked at when it comes for the second time.
+/// A statement is analyzed for inline execution on its second use.
 #[tokio::test(flavor = "multi_thread")]
-async fn to_look_at_a_write_leaves_its_changes_as_they_are() {
+async fn analyzing_a_write_preserves_its_changes() {
     let (_dir, node) = alone(&["CREATE TABLE t(v)", "INSERT INTO t VALUES (0), (0), (0)"]).await;
     let transaction = begin(&node);
     for _ in 0..4 {

@@ -1,4 +1,4 @@
-//! What of a transaction is compared when it commits.
+//! Conflict detection at commit.
 
 use quorumlite::{TransactionOptions, params};
 
@@ -6,7 +6,7 @@ use super::{alone, begin, conflict, read, write};
 use crate::support::integer;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_read_and_is_another_value_now_is_a_conflict_and_an_equal_one_is_none() {
+async fn a_read_conflicts_only_if_its_value_changed() {
     let (_dir, node) =
         alone(&["CREATE TABLE t(k INTEGER PRIMARY KEY, v)", "INSERT INTO t VALUES (1, 5)"]).await;
     for (written, conflicts) in [("5", false), ("6", true)] {
@@ -59,7 +59,7 @@ async fn write_skew_and_phantoms_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn inserts_into_one_table_do_not_conflict_while_nobody_asks_for_their_rowids() {
+async fn inserts_do_not_conflict_unless_their_rowids_are_read() {
     let (_dir, node) =
         alone(&["CREATE TABLE t(id INTEGER PRIMARY KEY, a)", "CREATE TABLE u(t, a)"]).await;
     let mut callers = Vec::new();
@@ -93,7 +93,7 @@ async fn inserts_into_one_table_do_not_conflict_while_nobody_asks_for_their_rowi
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_read_of_a_result_after_the_commit_is_what_was_committed() {
+async fn a_result_read_after_commit_has_the_committed_values() {
     let (_dir, node) = alone(&["CREATE TABLE t(id INTEGER PRIMARY KEY, a)"]).await;
     let transactions = [begin(&node), begin(&node)];
     let mut results = Vec::new();
@@ -120,7 +120,7 @@ async fn what_is_read_of_a_result_after_the_commit_is_what_was_committed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_order_of_the_rows_is_a_conflict_where_one_was_asked_for() {
+async fn a_changed_row_order_conflicts_if_an_order_was_requested() {
     let (_dir, node) = alone(&[
         "CREATE TABLE job(id INTEGER PRIMARY KEY, priority INTEGER)",
         "INSERT INTO job VALUES (1, 1), (2, 2)",

@@ -1,4 +1,4 @@
-//! Writes that call functions of the application: what these answer goes through the log.
+//! Writes that call user-defined functions. The results are replicated through the log.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -69,7 +69,7 @@ async fn nodes_without_the_function_apply_its_answers_also_when_they_catch_up() 
     assert_eq!(text(node, "SELECT group_concat(a) FROM copy").await, "2,16");
     let checked = calling(node).execute("PRAGMA integrity_check", ()).await.unwrap();
     assert_eq!(checked.rows().values(), [[Value::from("ok")]]);
-    // As in SQLite, who lacks the function cannot write what is indexed by it.
+    // As in SQLite, a table with an index on a function cannot be written without that function.
     let error = node.execute("UPDATE t SET a = 5", ()).await.unwrap_err();
     assert!(error.message().contains("unknown function"), "{error}");
     equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
@@ -77,7 +77,7 @@ async fn nodes_without_the_function_apply_its_answers_also_when_they_catch_up() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn other_arguments_at_the_commit_are_a_conflict_and_other_rows_are_none() {
+async fn changed_arguments_conflict_at_commit_but_changed_rows_do_not() {
     let (_dir, node) =
         alone(&["CREATE TABLE t(k, v)", "INSERT INTO t VALUES (1, 1), (2, 2)"]).await;
     let session = calling(&node);
@@ -106,7 +106,7 @@ async fn other_arguments_at_the_commit_are_a_conflict_and_other_rows_are_none() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_fails_has_no_effect_and_virtual_tables_let_the_functions_go() {
+async fn failed_calls_have_no_effect_and_virtual_tables_release_functions() {
     let (_dir, node) = alone(&[
         "CREATE TABLE t(a UNIQUE)",
         "CREATE VIRTUAL TABLE docs USING fts5(a)",
@@ -134,7 +134,7 @@ async fn what_fails_has_no_effect_and_virtual_tables_let_the_functions_go() {
     assert_eq!(text(&node, "SELECT group_concat(a) FROM docs").await, "2,4,10");
     assert_eq!(text(&node, "SELECT group_concat(id) FROM boxes").await, "2,4,10");
 
-    // On trial it succeeds; when it is applied it fails half way, or takes the writer's transaction along.
+    // Speculative execution succeeds. Applying then fails midway, or rolls back the writer's transaction.
     for (how, n) in [("ABORT", 20), ("ROLLBACK", 30)] {
         let sql = format!("INSERT OR {how} INTO t VALUES (twice({n})), (twice({n} + 1))");
         run(&session, &["BEGIN", &sql]).await;

@@ -1,4 +1,4 @@
-//! Interactive transactions: they see what they wrote, commit what they saw, and hold nobody up.
+//! Interactive transactions read their own writes, validate their reads at commit, and block no other caller.
 
 mod at_once;
 mod compared;
@@ -43,7 +43,7 @@ fn conflict(result: Result<u64>) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_transaction_sees_its_own_writes_and_nobody_else_does_before_the_commit() {
+async fn uncommitted_writes_are_visible_only_to_their_transaction() {
     let (_dir, node) = alone(&["CREATE TABLE t(a INTEGER PRIMARY KEY, b)"]).await;
     let transaction = begin(&node);
     let inserted = transaction.execute("INSERT INTO t(b) VALUES (7)", ()).await.unwrap();
@@ -67,7 +67,7 @@ async fn a_transaction_sees_its_own_writes_and_nobody_else_does_before_the_commi
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_that_is_rolled_back_or_dropped_leaves_nothing() {
     let (_dir, node) = alone(&["CREATE TABLE t(a)"]).await;
-    // What Raft says of its log may lag behind an answer.
+    // Raft's reported log position may lag behind a response.
     let before = node.status().unwrap().applied_index;
     for dropped in [false, true] {
         let transaction = begin(&node);
@@ -114,7 +114,7 @@ async fn an_error_of_a_statement_leaves_the_transaction_as_it_was() {
     node.execute("DELETE FROM t WHERE a = 1", ()).await.unwrap();
     assert!(conflict(transaction.commit().await).contains("succeed"));
 
-    // This takes all with it, as in SQLite.
+    // This rolls back the whole transaction, as in SQLite.
     let transaction = begin(&node);
     write(&transaction, "INSERT INTO t VALUES (200)").await;
     let error = transaction.execute("INSERT OR ROLLBACK INTO t VALUES (2)", ()).await.unwrap_err();
@@ -125,7 +125,7 @@ async fn an_error_of_a_statement_leaves_the_transaction_as_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_state_that_was_given_up_ends_the_statements_and_not_the_work() {
+async fn an_expired_snapshot_fails_statements_but_not_the_commit() {
     let (_dir, node) = alone(&["CREATE TABLE t(a)"]).await;
     let options = TransactionOptions {
         idle_timeout: Duration::from_millis(50),
@@ -174,7 +174,7 @@ async fn no_update_is_lost_where_sixteen_callers_on_three_nodes_add_to_one_count
         let node = cluster.nodes[i as usize % 3].clone();
         callers.push(tokio::spawn(async move {
             for _ in 0..EACH {
-                // With the few retries that there are by default: turns see to it that they are enough.
+                // Write reservations make the default number of retries sufficient.
                 node.transaction(|tx| async move {
                     let n = read(&tx, "SELECT n FROM counter").await;
                     tx.execute("UPDATE counter SET n = ?", params![n + 1]).await?;
@@ -202,7 +202,7 @@ fn immediate(node: &Node) -> Transaction {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn in_its_turn_a_transaction_is_not_disturbed_on_any_node() {
+async fn a_write_reservation_prevents_conflicts_on_any_node() {
     let cluster = Cluster::start().await;
     let schema = ["CREATE TABLE t(n INTEGER)", "INSERT INTO t VALUES (0)"];
     cluster.nodes[0].execute_batch(schema).await.unwrap();
@@ -220,7 +220,7 @@ async fn in_its_turn_a_transaction_is_not_disturbed_on_any_node() {
             let waits = !writes.is_finished();
             transaction.execute("UPDATE t SET n = ?", params![n + 1]).await.unwrap();
             let committed = transaction.commit().await;
-            // On a busy machine the turn may be over before that.
+            // On a busy machine the reservation may expire first.
             let in_time = begun.elapsed() < Duration::from_millis(200);
             writes.await.unwrap().unwrap();
             expected += 1 + i64::from(committed.is_ok());
@@ -237,7 +237,7 @@ async fn in_its_turn_a_transaction_is_not_disturbed_on_any_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_turn_ends_with_its_transaction_and_by_itself() {
+async fn a_write_reservation_ends_with_its_transaction_or_expires() {
     let cluster = Cluster::start().await;
     cluster.nodes[0].execute("CREATE TABLE t(n INTEGER)", ()).await.unwrap();
     for node in &cluster.nodes {
@@ -261,9 +261,9 @@ async fn a_turn_ends_with_its_transaction_and_by_itself() {
     cluster.close().await;
 }
 
-/// Each of them has its turn for as long as it may.
+/// Each transaction holds its reservation until it expires.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_waits_for_one_turn_and_not_for_all_that_are_wanted() {
+async fn a_write_waits_for_at_most_one_reservation() {
     const WANTED: usize = 24;
     let (_dir, node) = alone(&["CREATE TABLE t(n INTEGER)"]).await;
     let (has_turn, mut turns) = tokio::sync::mpsc::unbounded_channel();
@@ -288,9 +288,9 @@ async fn a_write_waits_for_one_turn_and_not_for_all_that_are_wanted() {
     }
 }
 
-/// Whatever transactions draw, ask the clock for or leave to triggers and indexes, all replicas have the same of it.
+/// Random values, timestamps and the effects of triggers and indexes are equal on all replicas.
 #[tokio::test(flavor = "multi_thread")]
-async fn replicas_are_equal_after_transactions_with_chance_time_triggers_and_full_text() {
+async fn replicas_are_equal_after_transactions_with_randomness_time_triggers_and_full_text() {
     let mut cluster = Cluster::start().await;
     let schema = [
         "CREATE TABLE t(id INTEGER PRIMARY KEY, at TEXT DEFAULT CURRENT_TIMESTAMP, r DEFAULT (random()), u)",
@@ -355,7 +355,7 @@ async fn closing_a_node_ends_its_transactions_and_waits_for_none() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_statement_that_nobody_waits_for_any_more_ends_its_transaction() {
+async fn abandoning_a_statement_ends_its_transaction() {
     let (_dir, node) = alone(&["CREATE TABLE t(a)"]).await;
     let transaction = begin(&node);
     write(&transaction, "INSERT INTO t VALUES (1)").await;
@@ -379,7 +379,7 @@ async fn a_statement_that_nobody_waits_for_any_more_ends_its_transaction() {
 /// explains all of it, every list that was read is the beginning of the list at the end; and there can be no other
 /// order than that of the lists.
 #[tokio::test(flavor = "multi_thread")]
-async fn some_order_explains_all_that_was_read_while_the_leadership_moves() {
+async fn reads_are_serializable_while_leadership_moves() {
     const LISTS: i64 = 4;
     let cluster = Cluster::start().await;
     cluster.nodes[0]
@@ -418,7 +418,7 @@ async fn some_order_explains_all_that_was_read_while_the_leadership_moves() {
                 .await;
             match read {
                 Ok(read) => done.push((name, read)),
-                // It met others more often than it may: nothing of it was applied.
+                // It ran out of retries, so nothing was applied.
                 Err(error) => assert_eq!(error.code(), "CONFLICT", "{error}"),
             }
         }

@@ -1,4 +1,4 @@
-//! Blocks of calls that are kept or taken back as a whole, as the bindings make them.
+//! Savepoint blocks, as used by the bindings for nested transactions.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use super::{alone, begin, write};
 use crate::support::integer;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_block_is_kept_or_taken_back_whole() {
+async fn a_block_is_released_or_rolled_back_atomically() {
     let (_dir, node) = alone(&["CREATE TABLE t(a)"]).await;
     let transaction = begin(&node);
     let outer = transaction.begin_savepoint().await.unwrap();
@@ -38,9 +38,9 @@ async fn blocks_that_overlap_end_the_transaction() {
     node.close().await.unwrap();
 }
 
-/// Otherwise the commit, which a state that was given up does not hinder, would hold what was to be taken back.
+/// An expired snapshot does not prevent a commit, which would otherwise include the rolled-back writes.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_taken_back_is_not_committed() {
+async fn a_failed_rollback_prevents_the_commit() {
     let (_dir, node) = alone(&["CREATE TABLE t(a)"]).await;
     for block in [false, true] {
         let idle_timeout = Duration::from_millis(50);

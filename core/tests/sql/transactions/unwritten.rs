@@ -1,5 +1,5 @@
-//! Reads are not run again where nobody has written their tables. One that calls a function of its session shows that: no
-//! replica could run it.
+//! Reads are not repeated at commit if their tables are unchanged. The tests detect this with a
+//! user-defined function, which no replica could run.
 
 use quorumlite::{Callbacks, Session};
 
@@ -31,7 +31,7 @@ async fn begun(node: &Node, statements: &str) -> Session {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_way_to_a_table_counts_and_no_other_table_does() {
+async fn the_read_set_has_exactly_the_tables_that_were_accessed() {
     let long = format!("UPDATE t SET v = 2 /*{}*/", " ".repeat(20_000));
     for (ours, theirs, commits) in [
         ("SELECT own(v) FROM t", "INSERT INTO other VALUES (1)", true),
@@ -71,7 +71,7 @@ async fn every_way_to_a_table_counts_and_no_other_table_does() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_that_was_loaded_meanwhile_has_written_every_table() {
+async fn a_concurrent_load_invalidates_every_table() {
     let ((_dir, node), beside) = (alone(SCHEMA).await, tempfile::tempdir().unwrap());
     let file = beside.path().join("copy.db");
     node.backup(&file, Default::default()).await.unwrap();

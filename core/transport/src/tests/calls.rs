@@ -1,4 +1,4 @@
-//! Requests and responses between nodes that agree.
+//! Requests and responses between compatible nodes.
 
 use super::*;
 
@@ -71,7 +71,7 @@ async fn requests_are_pipelined() {
         let send = client.send(&address, None, Lane::Data, HOLD, numbered(n), FAILED);
         pending.push(soon("send", send).await.unwrap());
     }
-    // All are in the handler's hands before the first is answered.
+    // All requests reach the handler before the first response.
     probe.arrived(100).await;
     probe.gate.add_permits(100);
     for (n, pending) in (0..).zip(pending) {
@@ -99,7 +99,7 @@ async fn many_concurrent_callers_each_get_their_own_answer() {
 }
 
 #[tokio::test]
-async fn concurrency_of_a_connection_is_bounded_and_other_lanes_go_on() {
+async fn concurrency_is_bounded_per_connection_and_other_lanes_continue() {
     let probe = probe();
     let server = serve(None, node("n1"), &probe).await;
     let address = server.local_addr().to_string();
@@ -123,7 +123,7 @@ async fn concurrency_of_a_connection_is_bounded_and_other_lanes_go_on() {
 }
 
 #[tokio::test]
-async fn an_error_of_the_handler_is_carried_over_whole() {
+async fn a_handler_error_reaches_the_caller_unchanged() {
     let server = serve(secret("s"), node("n1"), &probe()).await;
     let client = client(secret("s"));
     match call(&client, server.local_addr(), FAIL, Bytes::new()).await {
@@ -165,7 +165,7 @@ async fn a_call_without_an_answer_times_out_and_the_connection_stays() {
         }
         other => panic!("{other:?}"),
     }
-    // The late answer finds nobody and disturbs nobody.
+    // The late response is ignored.
     probe.gate.add_permits(1);
     assert_serves(&client, server.local_addr()).await;
 }

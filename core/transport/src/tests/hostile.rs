@@ -1,4 +1,4 @@
-//! Whatever comes to the port stops nobody and reaches no handler.
+//! Malicious traffic neither stops the server nor reaches the handler.
 
 use prost::Message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -69,7 +69,7 @@ async fn closed(tcp: &mut TcpStream) {
     soon("the server closes the connection", end).await;
 }
 
-/// For a server with an ordinary client, whose pings are too rare for a hasty one.
+/// Keeps a long silence timeout, because a default client pings too rarely for a short one.
 fn hasty_but_for_silence() -> Limits {
     Limits { silence: FAILED * 2, ..hasty() }
 }
@@ -226,7 +226,7 @@ async fn connections_without_a_hello_are_bounded() {
     }
 }
 
-/// The first message of TLS, as `tls` says it or as somebody has who does not know the secret.
+/// A TLS ClientHello that offers `protocols`, with or without a valid token.
 fn client_hello(tls: &Tls, protocols: Vec<Vec<u8>>) -> Vec<u8> {
     let name = tls.server_name("127.0.0.1:1").unwrap();
     let mut client =
@@ -237,7 +237,7 @@ fn client_hello(tls: &Tls, protocols: Vec<Vec<u8>>) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn nodes_get_in_while_strangers_hold_every_place() {
+async fn nodes_connect_while_unauthenticated_connections_hold_every_permit() {
     let authority = super::security::authority("ours");
     for tls in [None, secret("s"), authority.tls("node", "127.0.0.1")] {
         let limits = Limits { max_strangers: 4, hello: FAILED * 2, ..Limits::default() };
@@ -245,14 +245,14 @@ async fn nodes_get_in_while_strangers_hold_every_place() {
         let mut beginnings: Vec<Vec<u8>> =
             [&b""[..], b"\0", b"\0\0\0\x40", b"\x16\x03\x01\x02\0\x01"].map(Vec::from).into();
         if let Some(tls) = &tls {
-            // The second is what somebody has heard a node say.
+            // The second one replays a captured token.
             beginnings.extend([vec![], tls.protocols()].map(|names| client_hello(tls, names)));
         }
         let mut held = Vec::new();
         for beginning in beginnings {
             for _ in 0..8 {
                 let mut tcp = connect(&server).await;
-                // It may have lost its place already.
+                // The connection may already have been evicted.
                 let _ = tcp.write_all(&beginning).await;
                 held.push(tcp);
             }
@@ -263,13 +263,13 @@ async fn nodes_get_in_while_strangers_hold_every_place() {
 }
 
 #[tokio::test]
-async fn a_connection_that_has_said_hello_makes_room_for_the_next() {
+async fn a_completed_handshake_releases_its_permit() {
     let limits = Limits { max_strangers: 1, ..Limits::default() };
     let server = serve_with(None, node("n1"), &probe(), limits).await;
     let mut open = Vec::new();
     for _ in 0..3 {
         let client = client(None);
-        // The place is given back just after the reply to the hello before.
+        // The previous permit is released just after its hello is answered.
         let served = async {
             while call(&client, server.local_addr(), ECHO, Bytes::new()).await.is_err() {}
         };
@@ -331,7 +331,7 @@ async fn a_peer_that_never_reads_is_disconnected_and_blocks_nobody() {
     // All responses that were not written are dropped with their connection.
     let mut received = 0;
     let disconnected = async {
-        // It goes on sending pings, so that only its deafness can end the connection.
+        // It keeps sending pings, so only its failure to read can close the connection.
         let ping = request_ping();
         while deaf.write_all(&ping).await.is_ok() {
             assert_serves(&client, server.local_addr()).await;
@@ -353,7 +353,7 @@ fn request_ping() -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_client_survives_servers_that_talk_nonsense() {
+async fn a_client_survives_servers_that_send_garbage() {
     let answers: [&[u8]; 5] =
         [b"", b"HTTP/1.1 400 Bad Request\r\n\r\n", b"\0\0\0\x02\xff\xff", b"\0\0\0\0", &[0xff; 64]];
     for tls in [None, secret("s")] {
@@ -381,7 +381,7 @@ async fn a_client_survives_servers_that_talk_nonsense() {
 }
 
 #[tokio::test]
-async fn a_server_that_accepts_and_says_nothing_is_given_up() {
+async fn a_silent_server_times_out() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     for tls in [None, secret("s")] {
@@ -395,7 +395,7 @@ async fn a_server_that_accepts_and_says_nothing_is_given_up() {
 }
 
 #[tokio::test]
-async fn a_nonsense_frame_ends_the_connection_of_the_client_not_the_client() {
+async fn an_invalid_frame_closes_the_connection_but_not_the_client() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let client = client(None);
@@ -404,7 +404,7 @@ async fn a_nonsense_frame_ends_the_connection_of_the_client_not_the_client() {
         let mut reader = FrameReader::new(&mut tcp, 1 << 16);
         let frame = reader.next_frame(FAILED).await.unwrap().unwrap();
         assert_eq!(frame.kind(), FrameKind::Request);
-        // An answer to a question that was never asked is ignored; a request is out of place.
+        // A response to an unknown request is ignored; a request from the server is a protocol error.
         let mut bytes = bytes::BytesMut::new();
         Frame::response(frame.id + 1000, Ok(Bytes::new())).encode_head(&mut bytes);
         bytes.extend_from_slice(&request(1, ECHO, numbered(1)));

@@ -1,4 +1,4 @@
-//! Connections that come, go and come back; starting and stopping.
+//! Connecting, reconnecting, startup and shutdown.
 
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
@@ -47,7 +47,7 @@ async fn a_client_reconnects_to_a_server_that_came_back_on_the_same_port() {
 }
 
 #[tokio::test]
-async fn nobody_waits_for_the_end_of_a_pause_once_the_peer_is_back() {
+async fn backoff_ends_as_soon_as_the_peer_is_back() {
     let first = serve_to_come_back(None).await;
     let address = first.local_addr();
     first.shutdown().await;
@@ -121,7 +121,7 @@ async fn shutdown_is_bounded_when_requests_never_finish() {
     server.shutdown().await;
     assert!(started.elapsed() < Duration::from_secs(10), "{:?}", started.elapsed());
     assert!(matches!(soon("wait", pending.wait()).await, Err(CallError::Lost(_))));
-    // Again is harmless.
+    // Shutdown is idempotent.
     server.shutdown().await;
 }
 
@@ -187,7 +187,7 @@ async fn an_address_in_use_or_elsewhere_is_a_config_error() {
 }
 
 #[tokio::test]
-async fn hello_tells_what_the_peer_says_now() {
+async fn hello_returns_current_peer_details() {
     let joining = node("n1");
     let server = serve(None, joining.clone(), &probe()).await;
     let address = server.local_addr().to_string();
@@ -202,7 +202,7 @@ async fn hello_tells_what_the_peer_says_now() {
 
 #[tokio::test]
 async fn an_idle_connection_is_kept_alive_by_pings() {
-    // Nobody pings while the machine holds this thread up, which it does not each time.
+    // A stall of this thread also stops the pings, so allow several attempts.
     for _ in 0..3 {
         if outlasts_the_silence().await {
             return;
@@ -230,7 +230,7 @@ async fn outlasts_the_silence() -> bool {
 }
 
 #[tokio::test]
-async fn accepting_goes_on_after_the_process_ran_out_of_descriptors() {
+async fn accepting_resumes_after_descriptor_exhaustion() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let failures = AtomicUsize::new(0);
@@ -262,7 +262,7 @@ async fn accepting_goes_on_after_the_process_ran_out_of_descriptors() {
 }
 
 #[tokio::test]
-async fn requests_that_are_only_for_their_answer_end_with_their_connection() {
+async fn side_effect_free_requests_are_cancelled_on_disconnect() {
     let probe = probe();
     let server = serve(None, node("n1"), &probe).await;
     let address = server.local_addr().to_string();
@@ -280,7 +280,7 @@ async fn requests_that_are_only_for_their_answer_end_with_their_connection() {
         }
     };
     soon("the end of one", ended).await;
-    // The other one goes on: it may be a write.
+    // The other request keeps running, since it may be a write.
     assert_eq!(probe.running.load(Ordering::SeqCst), 1);
     probe.gate.add_permits(1);
     let done = async {

@@ -1,4 +1,4 @@
-//! What a transport promises, by concern. Waits are for conditions; `soon` only bounds a failure.
+//! Helpers shared by the transport tests. Tests wait for conditions; `soon` only bounds a failure.
 
 mod calls;
 mod fuzz;
@@ -67,7 +67,7 @@ impl Local for Node {
 const ECHO: u32 = 1;
 /// Answers with the body once the gate has a permit for it.
 const HOLD: u32 = 2;
-/// Waits until the gate gives a permit; only for its answer.
+/// Waits for a permit from the gate. Cancelled on disconnect.
 const ASK: u32 = 6;
 /// Answers with `whole_error()`.
 const FAIL: u32 = 3;
@@ -101,7 +101,7 @@ impl Probe {
     }
 }
 
-/// A request in the handler's hands, also one that is dropped there.
+/// Counts a running request until it finishes or is cancelled.
 struct Running(Arc<Probe>);
 
 impl Drop for Running {
@@ -162,7 +162,7 @@ fn secret(secret: &str) -> Option<Arc<Tls>> {
     Tls::from_config(&Security::Secret(secret.to_owned())).unwrap()
 }
 
-/// Short where a test waits for the limit itself; a test of something else never meets it.
+/// Short timeouts, for tests that wait for one to expire.
 fn hasty() -> Limits {
     Limits {
         hello: Duration::from_millis(700),

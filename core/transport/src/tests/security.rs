@@ -1,4 +1,4 @@
-//! Who may talk to whom, and what the others are told.
+//! Authentication, admission, and the errors that refused peers receive.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -76,10 +76,9 @@ async fn a_secret_is_not_mistaken_for_a_similar_one() {
     }
 }
 
-/// The certificate alone would do, but the server signs nothing for who does not show at once that he knows the
-/// secret.
+/// The client's certificate is valid, but the server requires a token first.
 #[tokio::test]
-async fn who_shows_no_pass_is_refused_before_the_server_signs_anything() {
+async fn a_client_without_a_token_is_refused_before_the_server_signs() {
     let tls = secret("s").unwrap();
     let server = serve(Some(tls.clone()), node("n1"), &probe()).await;
     let address = server.local_addr().to_string();
@@ -330,7 +329,7 @@ fn plain_is_no_tls() {
 }
 
 #[tokio::test]
-async fn who_does_not_know_a_level_that_came_into_force_is_sent_nothing_more() {
+async fn a_peer_that_lacks_the_new_level_is_sent_nothing_more() {
     let probe = probe();
     let server = serve(None, node("n1"), &probe).await;
     let local = node("n2");

@@ -1,4 +1,4 @@
-//! The bytes: compatible with protobuf and with what earlier releases wrote.
+//! The wire format is compatible with protobuf and with earlier releases.
 
 use bytes::{BufMut, BytesMut};
 use proptest::prelude::*;

@@ -1,6 +1,6 @@
-//! What Windows has in the place of a socket in a directory: a named pipe that is called after the directory.
+//! Local sockets on Windows: named pipes whose names derive from the directory.
 //!
-//! Anybody can make a pipe of any name. So both ends look at who owns it, and use none that is another user's.
+//! Any user can create a pipe of any name, so both ends check that the current user owns it.
 
 use std::convert::Infallible;
 use std::io;
@@ -20,10 +20,10 @@ use crate::host::user::{Access, check_owner};
 /// A connection that has come in.
 pub type Stream = NamedPipeServer;
 
-/// A pipe for the user of this process alone, on this machine.
+/// A local pipe that only the current user can open.
 pub struct Listener {
     address: String,
-    /// That end which the next one connects to.
+    /// The pipe instance for the next client.
     next: Mutex<NamedPipeServer>,
 }
 
@@ -38,7 +38,7 @@ impl Listener {
     pub async fn accept(&self) -> io::Result<Own<Stream>> {
         let mut next = self.next.lock().await;
         let connected = next.connect().await;
-        // Also where that failed: such an end is of no more use.
+        // Replace the instance even after a failure, which leaves it unusable.
         let stream = std::mem::replace(&mut *next, create(&self.address)?);
         connected.and_then(|()| Own::new(stream))
     }
@@ -53,7 +53,7 @@ fn create(address: &str) -> io::Result<NamedPipeServer> {
             .reject_remote_clients(true)
             .create_with_security_attributes_raw(address, (&raw mut attributes).cast())
     }?;
-    // Where there was a pipe of this name, this is one more end of that one.
+    // If the name existed, this is a new instance of that pipe, which another user may own.
     check_owner(&pipe).map(|()| pipe)
 }
 
@@ -63,7 +63,7 @@ fn address(dir: &Path, name: &str) -> io::Result<String> {
     Ok(format!(r"\\.\pipe\{name}-{volume:x}-{number:x}"))
 }
 
-/// A pipe goes with its process, however that ends.
+/// Does nothing: a pipe disappears when its process exits.
 pub fn remove_stale(_: &Path, _: &str) -> io::Result<()> {
     Ok(())
 }
@@ -77,7 +77,7 @@ pub async fn connect(dir: &Path, name: &str) -> io::Result<NamedPipeClient> {
     }
 }
 
-/// There is none, and no need for it: a pipe is in the way of nobody who copies the directory.
+/// Not needed on Windows, where the pipe is not a file that could break a copy of the directory.
 pub struct Bell(Infallible);
 
 impl Bell {

@@ -1,4 +1,4 @@
-//! Threads on Windows: no signal reaches them, and their time goes on in steps of the system's clock, 16 ms.
+//! Threads on Windows: there are no signals, and CPU time has a resolution of 16 ms.
 
 use std::os::windows::io::{AsRawHandle, FromRawHandle, OwnedHandle};
 use std::time::Duration;
@@ -9,13 +9,13 @@ use windows_sys::Win32::System::Threading::{
     THREAD_QUERY_LIMITED_INFORMATION,
 };
 
-/// How much of a processor the calling thread has used.
+/// CPU time used by the calling thread.
 pub fn processor_time() -> Duration {
-    // SAFETY: takes nothing.
+    // SAFETY: no preconditions.
     used_by(unsafe { GetCurrentThread() })
 }
 
-/// How much of a processor a thread has used, for others to see.
+/// A thread's CPU clock, readable from other threads.
 #[derive(Debug)]
 pub struct ProcessorTime(Option<OwnedHandle>);
 
@@ -35,7 +35,7 @@ impl ProcessorTime {
 
 fn used_by(thread: HANDLE) -> Duration {
     let [mut begun, mut ended, mut kernel, mut user] = [FILETIME::default(); 4];
-    // SAFETY: the places are valid for the answers; an error leaves them.
+    // SAFETY: the output pointers are valid for writes; an error leaves the values unchanged.
     unsafe {
         GetThreadTimes(thread, &raw mut begun, &raw mut ended, &raw mut kernel, &raw mut user)
     };

@@ -1,5 +1,4 @@
-//! Windows gives the handles of what a process prints to no other file, and has no small limit to their number: of
-//! `../descriptors.rs` only the names are left.
+//! No-op version of `../descriptors.rs`: Windows does not reuse standard handles and has no low handle limit.
 
 use std::io;
 

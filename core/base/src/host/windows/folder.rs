@@ -1,5 +1,5 @@
-//! What [`Folder`] and [`FileId`] are on Windows. Names are not looked up through a handle there; instead nobody can
-//! move or remove a directory that is open, nor one above it, so its path goes on leading to it.
+//! [`Folder`] and [`FileId`] on Windows. Names are resolved by path, which stays valid because an
+//! open directory and its ancestors cannot be moved or removed.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -19,7 +19,7 @@ use crate::host::system::{self, done};
 
 /// Others may do all but rename or remove it.
 const STAYS: u32 = FILE_SHARE_READ | FILE_SHARE_WRITE;
-/// What the name of a file ends with that is about to go.
+/// The suffix of files that await deletion.
 const REMOVED: &str = ".quorumlite-removed";
 
 impl FileId {
@@ -27,7 +27,7 @@ impl FileId {
         let (handle, mut long) = (file.as_raw_handle(), FILE_ID_INFO::default());
         let (place, room) = ((&raw mut long).cast(), size_of::<FILE_ID_INFO>() as u32);
         // Only this one is unique on ReFS, and not every file system has it.
-        // SAFETY: the handle is open, and the place is valid for the answer.
+        // SAFETY: the handle is open, and the output pointer is valid.
         if unsafe { GetFileInformationByHandleEx(handle, FileIdInfo, place, room) } != 0 {
             let inode = u128::from_le_bytes(long.FileId.Identifier);
             return Ok(FileId { device: long.VolumeSerialNumber, inode });
@@ -44,23 +44,23 @@ impl FileId {
         FileId::of(file).is_ok_and(|now| now.inode == self.inode)
     }
 
-    /// That of the file to which `path` leads, which a symbolic link is not.
+    /// The ID of the file at `path`, without following a symbolic link.
     pub fn at(path: &Path) -> io::Result<FileId> {
         FileId::asked(path, FILE_FLAG_OPEN_REPARSE_POINT)
     }
 
-    /// That of the file to which `path` leads, also by a symbolic link.
+    /// The ID of the file at `path`, following symbolic links.
     pub fn behind(path: &Path) -> io::Result<FileId> {
         FileId::asked(path, 0)
     }
 
-    /// Opened for neither reading nor writing, which is in nobody's way.
+    /// Opens without read or write access, which cannot cause a sharing violation.
     fn asked(path: &Path, flags: u32) -> io::Result<FileId> {
         let flags = flags | FILE_FLAG_BACKUP_SEMANTICS;
         FileId::of(&File::options().access_mode(0).custom_flags(flags).open(path)?)
     }
 
-    /// Two numbers that other processes of this machine find too.
+    /// The device and file numbers, which are the same in all processes.
     pub fn numbers(self) -> (u64, u64) {
         (self.device, self.inode as u64 ^ ((self.inode >> 64) as u64).rotate_left(32))
     }
@@ -77,13 +77,13 @@ impl Folder {
         self.open_with(name, &mut File::options())
     }
 
-    /// As [`Folder::open_file`], and makes it where it is missing. What it holds stays, and so does its name while it
-    /// is open: it is the only lock, as a directory takes none.
+    /// Like [`Folder::open_file`], but creates a missing file. It cannot be renamed or removed
+    /// while open, because directories cannot be locked and this file is the only lock.
     pub fn make_file(&self, name: &str) -> io::Result<Own<File>> {
         self.open_with(name, File::options().create(true).share_mode(STAYS))
     }
 
-    /// A new, empty file in the place of one of the same name.
+    /// Creates an empty file, replacing any existing one.
     pub fn create_file(&self, name: &str) -> io::Result<Own<File>> {
         self.open_with(name, File::options().create(true).truncate(true))
     }
@@ -92,19 +92,19 @@ impl Folder {
         Own::new(options.read(true).write(true).open(self.path().join(name))?)
     }
 
-    /// Gives a file another name; durable after [`Folder::sync`].
+    /// Renames a file. Durable after [`Folder::sync`].
     pub fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         system::rename(self.path().join(from), self.path().join(to))
     }
 
     /// Removes a file; durable after [`Folder::sync`].
     ///
-    /// One that is open may keep its name until it is closed: no other could get that, and after a power cut it would
-    /// be back. So it first gets a name that means nothing.
+    /// An open file may keep its name until it is closed, which blocks reuse of the name and lets
+    /// the file reappear after a power cut. It is therefore renamed first.
     pub fn remove(&self, name: &str) -> io::Result<()> {
         let (_, number) = self.id_of(name)?.numbers();
         self.rename(name, &format!("{number:x}{REMOVED}"))?;
-        // With those that were left before. What does not go now goes the next time.
+        // Also delete earlier leftovers. Failures are retried on the next call.
         for entry in fs::read_dir(self.path())?.flatten() {
             if entry.file_name().as_encoded_bytes().ends_with(REMOVED.as_bytes()) {
                 let _ = fs::remove_file(entry.path());

@@ -1,4 +1,4 @@
-//! Windows has no `fork()`, and no handle of ours is one that children inherit: of `../fork.rs` only the names are left.
+//! No-op version of `../fork.rs`: Windows has no `fork()`, and our handles are not inheritable.
 
 use std::io;
 use std::ops::{Deref, DerefMut};

@@ -1,5 +1,4 @@
-//! The calls about files and processes that Unix and Windows spell differently. These are Windows's; `../system.rs`
-//! has the same names.
+//! Platform-specific file and process calls for Windows. `../system.rs` has the same interface.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -29,25 +28,26 @@ use windows_sys::Win32::System::Threading::{
 
 use crate::clock;
 
-/// Paths up to this length leave room for our names within `MAX_PATH`, beyond which SQLite needs `\\?\` before them.
+/// Our file names fit within `MAX_PATH` under paths up to this length. Longer paths need the `\\?\` prefix for
+/// SQLite.
 const SHORT: usize = 160;
-/// What [`try_lock`] locks. Nobody reads what another one has locked, so it lies beyond the end of every file.
+/// The byte that [`try_lock`] locks. Windows locks block reads, so it is past the end of any file.
 const LOCK_BYTE: u64 = 1 << 62;
-/// Virus scanners and indexers open what has changed, for a moment. So long they are waited for.
+/// Retries while a virus scanner or indexer briefly has the file open.
 const ATTEMPTS: u32 = 100;
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// The result of a call that says 0 where it has failed.
+/// Converts a Win32 result, in which 0 means failure.
 pub fn done(success: i32) -> io::Result<()> {
     if success == 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
 }
 
-/// Whether the system gave one of these numbers.
+/// Whether `e` has one of these OS error codes.
 pub fn is_one_of(e: &io::Error, numbers: &[u32]) -> bool {
     e.raw_os_error().is_some_and(|number| numbers.contains(&number.cast_unsigned()))
 }
 
-/// A path as the system takes it, of whatever length.
+/// Converts a path of any length to a Win32 wide string.
 pub fn wide(path: &Path) -> io::Result<Vec<u16>> {
     let path = std::path::absolute(path)?;
     let (before, skipped) = match path.components().next() {
@@ -67,7 +67,7 @@ pub fn wide(path: &Path) -> io::Result<Vec<u16>> {
     Ok(wide)
 }
 
-/// As [`fs::canonicalize`], and without `\\?\` where that means the same: people read these paths.
+/// Like [`fs::canonicalize`], and without `\\?\` where that means the same: people read these paths.
 pub fn canonicalize(path: impl AsRef<Path>) -> io::Result<PathBuf> {
     let real = fs::canonicalize(path)?;
     let plain = real.to_str().and_then(|real| real.strip_prefix(r"\\?\")).filter(|plain| {
@@ -76,7 +76,7 @@ pub fn canonicalize(path: impl AsRef<Path>) -> io::Result<PathBuf> {
     Ok(plain.map(PathBuf::from).unwrap_or(real))
 }
 
-/// Does `act` again while it fails as it does where somebody else has the file open.
+/// Retries `act` while it fails because the file is open elsewhere.
 fn patiently<T>(mut act: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     for _ in 1..ATTEMPTS {
         match act() {
@@ -106,13 +106,13 @@ pub fn remove_file(path: &Path) -> io::Result<()> {
     patiently(|| fs::remove_file(path))
 }
 
-/// Opens a directory, to ask about it.
+/// Opens a directory to read its metadata.
 pub fn open_dir(path: &Path) -> io::Result<File> {
     File::options().read(true).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(path)
 }
 
-/// Opens a file that is read after its folder is removed. It might keep that from going, so it is put beside it, and
-/// goes when it is closed, however the process ends.
+/// Opens a file that is read after its directory is removed. An open file could block the removal,
+/// so it is moved next to the directory and marked delete-on-close.
 pub fn open_last(path: &Path) -> io::Result<File> {
     let mut beside = path.parent().ok_or(io::ErrorKind::InvalidInput)?.as_os_str().to_owned();
     beside.push(".last");
@@ -126,7 +126,7 @@ pub fn sync_dir(path: &Path) -> io::Result<()> {
     flush_dir(&patiently(|| open_dir_to_flush(path))?)
 }
 
-/// As [`sync_dir`], of one that is not ours, and that this user may not be allowed to open.
+/// Like [`sync_dir`], of one that is not ours, and that this user may not be allowed to open.
 pub fn sync_foreign_dir(path: &Path) -> io::Result<()> {
     match open_dir_to_flush(path) {
         Err(e) if is_one_of(&e, &[ERROR_ACCESS_DENIED, ERROR_SHARING_VIOLATION]) => Ok(()),
@@ -147,10 +147,10 @@ fn flush_dir(dir: &File) -> io::Result<()> {
     }
 }
 
-/// Keeps all other handles from `length` bytes at `start`. `WouldBlock` where one has locked any of them.
+/// Locks `length` bytes at `start` exclusively. Fails with `WouldBlock` on a conflict.
 pub fn lock_bytes(file: &File, start: u64, length: u32) -> io::Result<()> {
     let (low, high) = (start as u32, (start >> 32) as u32);
-    // SAFETY: the handle is open, and no memory is named.
+    // SAFETY: the handle is open and the call takes no pointers.
     match done(unsafe { LockFile(file.as_raw_handle(), low, high, length, 0) }) {
         Err(e) if is_one_of(&e, &[ERROR_LOCK_VIOLATION]) => Err(io::ErrorKind::WouldBlock.into()),
         locked => locked,
@@ -159,11 +159,11 @@ pub fn lock_bytes(file: &File, start: u64, length: u32) -> io::Result<()> {
 
 /// Ends one [`lock_bytes`], of the very same bytes.
 pub fn unlock_bytes(file: &File, start: u64, length: u32) -> io::Result<()> {
-    // SAFETY: the handle is open, and no memory is named.
+    // SAFETY: the handle is open and the call takes no pointers.
     done(unsafe { UnlockFile(file.as_raw_handle(), start as u32, (start >> 32) as u32, length, 0) })
 }
 
-/// Locks a file against all others who do this, and not against reading; false where another one has.
+/// Takes an exclusive advisory lock. Returns false if the file is already locked.
 pub fn try_lock(file: &File) -> io::Result<bool> {
     match lock_bytes(file, LOCK_BYTE, 1) {
         Err(e) if e.kind() == io::ErrorKind::WouldBlock => Ok(false),
@@ -171,15 +171,15 @@ pub fn try_lock(file: &File) -> io::Result<bool> {
     }
 }
 
-/// Ends what [`try_lock`] has begun.
+/// Releases the lock taken by [`try_lock`].
 pub fn unlock(file: &File) -> io::Result<()> {
     unlock_bytes(file, LOCK_BYTE, 1)
 }
 
-/// The bytes that are free for this user on the file system of `file`, and all that it has.
+/// The available and total bytes of the file system that holds `file`.
 pub fn space(file: &File) -> io::Result<(u64, u64)> {
     let mut name = vec![0; 1 << 15];
-    // SAFETY: the handle is open, and there is room for so many characters.
+    // SAFETY: the handle is open, and the buffer has the stated length.
     let length =
         unsafe { GetFinalPathNameByHandleW(file.as_raw_handle(), name.as_mut_ptr(), 1 << 15, 0) };
     let name = name.get(..length as usize).filter(|name| !name.is_empty());
@@ -187,9 +187,9 @@ pub fn space(file: &File) -> io::Result<(u64, u64)> {
     if !file.metadata()?.is_dir() {
         dir.pop();
     }
-    // That of a share must end with a backslash.
+    // The path of a network share must end with a backslash.
     let (dir, mut free, mut all) = (wide(&dir.join(""))?, 0, 0);
-    // SAFETY: the name is terminated, and the places are valid for the answers.
+    // SAFETY: the name is terminated, and the output pointers are valid.
     done(unsafe { GetDiskFreeSpaceExW(dir.as_ptr(), &raw mut free, &raw mut all, null_mut()) })?;
     Ok((free, all))
 }
@@ -200,7 +200,7 @@ pub fn is_alive(process: i32) -> bool {
     unsafe {
         let handle = OpenProcess(PROCESS_SYNCHRONIZE, 0, process.cast_unsigned());
         if handle.is_null() {
-            // One of another user may not be asked, but is there.
+            // Another user's process gives a permission error, but exists.
             return is_one_of(&io::Error::last_os_error(), &[ERROR_ACCESS_DENIED]);
         }
         let handle = OwnedHandle::from_raw_handle(handle);
@@ -213,12 +213,12 @@ pub fn path_of(bytes: Vec<u8>) -> PathBuf {
     String::from_utf8_lossy(&bytes).into_owned().into()
 }
 
-/// Keeps this library in the process for ever, as its threads are: Node.js unloads one with the worker that has loaded it.
+/// Pins this library, whose threads never exit. Node.js would unload it with the worker that loaded it.
 pub(crate) fn stay_loaded() {
     static WITHIN: u16 = 0;
     let flags = GET_MODULE_HANDLE_EX_FLAG_FROM_ADDRESS | GET_MODULE_HANDLE_EX_FLAG_PIN;
     let mut module = null_mut();
-    // SAFETY: with these flags the name is any address in the library; the place is valid for the answer.
+    // SAFETY: with these flags the name is any address in the library; the output pointer is valid.
     unsafe { GetModuleHandleExW(flags, &raw const WITHIN, &raw mut module) };
 }
 

@@ -1,4 +1,4 @@
-//! The user of this process, and [`Access`]: what Windows has in the place of the modes 0600 and 0700.
+//! The current user, and [`Access`]: the Windows equivalent of modes 0600 and 0700.
 
 use std::ffi::c_void;
 use std::io;
@@ -30,11 +30,11 @@ impl Drop for Local {
     }
 }
 
-/// Who may use something that is about to be made.
+/// A security descriptor for a new object.
 pub struct Access(Local);
 
 impl Access {
-    /// It belongs to this user, and nobody else may open it.
+    /// Owned by the current user and accessible to no other.
     pub(crate) fn of_user_alone() -> io::Result<Access> {
         let me = me()?;
         Access::parse(&format!("O:{me}D:P(A;;GA;;;{me})"))
@@ -44,7 +44,7 @@ impl Access {
     fn parse(text: &str) -> io::Result<Access> {
         let text: Vec<u16> = text.encode_utf16().chain([0]).collect();
         let mut made = Local(null_mut());
-        // SAFETY: the text is terminated, and the place is valid for the answer.
+        // SAFETY: the text is terminated, and the output pointer is valid.
         done(unsafe {
             let parse = ConvertStringSecurityDescriptorToSecurityDescriptorW;
             parse(text.as_ptr(), SDDL_REVISION_1, &raw mut made.0, null_mut())
@@ -52,7 +52,7 @@ impl Access {
         Ok(Access(made))
     }
 
-    /// For the call that makes it; valid as long as this is.
+    /// Attributes for the creating call, valid while `self` is alive.
     pub(crate) fn attributes(&self) -> SECURITY_ATTRIBUTES {
         let length = size_of::<SECURITY_ATTRIBUTES>() as u32;
         SECURITY_ATTRIBUTES { nLength: length, lpSecurityDescriptor: self.0.0, bInheritHandle: 0 }
@@ -71,7 +71,7 @@ pub fn create_dir(path: &Path) -> io::Result<()> {
 /// `PermissionDenied` where what `opened` leads to belongs to another user.
 pub(crate) fn check_owner(opened: &impl AsRawHandle) -> io::Result<()> {
     let (mut owner, mut all) = (null_mut(), Local(null_mut()));
-    // SAFETY: the handle is open, and the places are valid for the answers.
+    // SAFETY: the handle is open, and the output pointers are valid.
     let code = unsafe {
         GetSecurityInfo(
             opened.as_raw_handle(),
@@ -98,7 +98,7 @@ pub(crate) fn check_owner(opened: &impl AsRawHandle) -> io::Result<()> {
 fn me() -> io::Result<String> {
     // A TOKEN_USER and the identifier that it points to, which has 68 bytes at most.
     let (mut token, mut user, mut length) = (null_mut(), [0_u64; 16], 0);
-    // SAFETY: the places are valid for the answers, and the token is ours to close.
+    // SAFETY: the output pointers are valid, and the token is ours to close.
     unsafe {
         done(OpenProcessToken(GetCurrentProcess(), TOKEN_QUERY, &raw mut token))?;
         let _closed = OwnedHandle::from_raw_handle(token);
