@@ -12,9 +12,9 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 use crate::args::BenchArgs;
+use crate::connect::NodeConnection;
 use crate::failure::Failure;
-use crate::reach::Reached;
-use crate::run::check_there;
+use crate::run::require_database;
 
 #[derive(Clone, Copy)]
 enum Work {
@@ -24,10 +24,10 @@ enum Work {
 
 /// Runs `quorumlite bench`.
 pub fn bench(args: BenchArgs, json: bool) -> Result<(), Failure> {
-    check_there(&args.dir)?;
+    require_database(&args.dir)?;
     let write = Statement::new("SELECT length(?)", [Value::Blob(noise(args.bytes as usize))]);
     let read = Statement::from(args.query.as_str());
-    let (reads, writes) = Reached::new(&args.dir, &args.node)?.once(async |client| {
+    let (reads, writes) = NodeConnection::new(&args.dir, &args.node)?.once(async |client| {
         // Reads come first, since the user's query may be rejected.
         let reads = measure(client, &args, Work::Read, &read).await?;
         Ok((reads, measure(client, &args, Work::Write, &write).await?))
@@ -43,9 +43,9 @@ pub fn bench(args: BenchArgs, json: bool) -> Result<(), Failure> {
         "{:6} {:>10} {:>10} {:>9} {:>9} {:>9}",
         "", "count", "a second", "p50 ms", "p99 ms", "max ms"
     )?;
-    for (name, figures) in [("reads", reads), ("writes", writes)] {
-        let (count, rate) = (figures.times.len(), figures.rate());
-        let [p50, p99, max] = [50, 99, 100].map(|percent| figures.milliseconds(percent));
+    for (name, latencies) in [("reads", reads), ("writes", writes)] {
+        let (count, rate) = (latencies.times.len(), latencies.rate());
+        let [p50, p99, max] = [50, 99, 100].map(|percent| latencies.milliseconds(percent));
         writeln!(out, "{name:6} {count:>10} {rate:>10.0} {p50:>9.3} {p99:>9.3} {max:>9.3}")?;
     }
     Ok(())
@@ -57,7 +57,7 @@ async fn measure(
     args: &BenchArgs,
     work: Work,
     statement: &Statement,
-) -> Result<Figures, Failure> {
+) -> Result<Latencies, Failure> {
     let (consistency, timeout) = (args.node.consistency, args.node.timeout);
     let options = SessionOptions { consistency, timeout, ..SessionOptions::default() };
     let mut sessions = Vec::new();
@@ -86,7 +86,7 @@ async fn measure(
     }
     let took = begun.elapsed();
     times.sort();
-    Ok(Figures { times, took })
+    Ok(Latencies { times, took })
 }
 
 /// Incompressible bytes (Marsaglia's xorshift).
@@ -99,13 +99,13 @@ fn noise(bytes: usize) -> Vec<u8> {
     std::iter::successors(Some(1), next).map(|x| x.to_le_bytes()[1]).take(bytes).collect()
 }
 
-struct Figures {
+struct Latencies {
     /// Sorted and non-empty.
     times: Vec<Duration>,
     took: Duration,
 }
 
-impl Figures {
+impl Latencies {
     fn rate(&self) -> f64 {
         self.times.len() as f64 / self.took.as_secs_f64()
     }

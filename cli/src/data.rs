@@ -11,9 +11,9 @@ use serde_json::json;
 use tokio::runtime::Handle;
 
 use crate::args::{BackupArgs, LoadArgs, NodeArgs};
-use crate::failure::{Failure, complain};
-use crate::reach::Reached;
-use crate::run::{check_there, with_node};
+use crate::connect::NodeConnection;
+use crate::failure::{Failure, print_error};
+use crate::run::{require_database, with_node};
 use crate::shell::output::Output;
 
 /// The magic bytes of a SQLite file.
@@ -21,33 +21,35 @@ const DATABASE: &[u8] = b"SQLite format 3\0";
 /// Stands for standard input, or output.
 const STANDARD: &str = "-";
 /// The minimum time between progress lines for the same stage.
-const TELL_AGAIN: Duration = Duration::from_secs(1);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 type Content = Box<dyn Read + Send>;
 
 /// Runs `quorumlite backup`.
 pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
-    check_there(&args.dir)?;
+    require_database(&args.dir)?;
     let BackupArgs { overwrite, vacuum, format, compress, after, ref file, .. } = args;
     let options =
         BackupOptions { overwrite, vacuum, format, compress, after, ..Default::default() };
     let mut told = ("", Instant::now());
     let progress = |BackupProgress { stage, done, total }| {
-        if args.progress && (stage != told.0 || done == total || told.1.elapsed() >= TELL_AGAIN) {
+        if args.progress
+            && (stage != told.0 || done == total || told.1.elapsed() >= PROGRESS_INTERVAL)
+        {
             told = (stage, Instant::now());
             match json {
-                true => complain(json!({ "stage": stage, "done": done, "total": total })),
-                false => complain(format_args!("{stage}: {done} of {total} bytes")),
+                true => print_error(json!({ "stage": stage, "done": done, "total": total })),
+                false => print_error(format_args!("{stage}: {done} of {total} bytes")),
             }
         }
     };
     if file != Path::new(STANDARD) {
-        let reached = Reached::new(&args.dir, &args.node)?;
+        let reached = NodeConnection::new(&args.dir, &args.node)?;
         let made = reached.once(async |node| Ok(node.backup(file, options, progress).await?))?;
-        return tell(file, made, json, io::stdout());
+        return report(file, made, json, io::stdout());
     }
     if io::stdout().is_terminal() {
-        return Err(Failure::wrong(
+        return Err(Failure::usage(
             "cannot write a backup to a terminal: send it to a file or a pipe",
         ));
     }
@@ -56,13 +58,18 @@ pub fn backup(args: BackupArgs, json: bool) -> Result<(), Failure> {
         let write = move || io::stdout().write_all(&bytes).and_then(|()| io::stdout().flush());
         Ok(tokio::task::spawn_blocking(write).await.map_err(io::Error::other)??)
     };
-    let reached = Reached::new(&args.dir, &args.node)?;
+    let reached = NodeConnection::new(&args.dir, &args.node)?;
     let made = reached.once(async |node| node.backup_to(&options, progress, write).await)?;
-    tell(file, made, json, io::stderr())
+    report(file, made, json, io::stderr())
 }
 
 /// Prints the size and log index of the backup.
-fn tell(file: &Path, done: BackupSummary, json: bool, mut out: impl Write) -> Result<(), Failure> {
+fn report(
+    file: &Path,
+    done: BackupSummary,
+    json: bool,
+    mut out: impl Write,
+) -> Result<(), Failure> {
     let BackupSummary { index, bytes } = done;
     if json {
         return Ok(writeln!(out, "{}", json!({ "index": index, "bytes": bytes }))?);
@@ -72,8 +79,8 @@ fn tell(file: &Path, done: BackupSummary, json: bool, mut out: impl Write) -> Re
 
 /// Runs `quorumlite dump`.
 pub fn dump(args: NodeArgs, json: bool) -> Result<(), Failure> {
-    check_there(&args.dir)?;
-    Reached::new(&args.dir, &args.node)?.once(async |node| {
+    require_database(&args.dir)?;
+    NodeConnection::new(&args.dir, &args.node)?.once(async |node| {
         let (dump, index) = make_dump(node, Vec::new()).await?;
         let threads = Handle::current();
         // Write on a thread that Ctrl-C can abandon, since the reader may have stalled.
@@ -118,7 +125,7 @@ async fn copy(dump: File, out: &mut Output) -> Result<(), Failure> {
 
 fn unusable(error: io::Error) -> Failure {
     let folder = std::env::temp_dir();
-    Failure::wrong(format!(
+    Failure::usage(format!(
         "no temporary file can be used in {}: {error}; {} names another directory",
         folder.display(),
         if cfg!(windows) { "TMP" } else { "TMPDIR" }
@@ -150,9 +157,9 @@ pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
         let message = format!(
             "{file} is not an SQLite file, which --replace requires: a script adds to the existing data"
         );
-        return Err(Failure::wrong(message));
+        return Err(Failure::usage(message));
     }
-    let reached = Reached::new(&args.dir, &args.node)?;
+    let reached = NodeConnection::new(&args.dir, &args.node)?;
     let done = reached.once(async |node| Ok(node.execute_script(content).await?))?;
     let mut out = io::stdout();
     if json {
@@ -171,14 +178,14 @@ pub fn load(args: LoadArgs, json: bool) -> Result<(), Failure> {
 
 /// Loads a database from `stream` or else the file. Replacing existing content requires `--replace`.
 fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Result<(), Failure> {
-    let is_new = check_there(&args.dir).is_err() && args.node.flags.listen.is_none();
+    let is_new = require_database(&args.dir).is_err() && args.node.flags.listen.is_none();
     if is_new && stream.is_none() {
         // If this fails, the directory stays empty.
         args.node.flags.boot = Some(args.file.clone());
         let opened = async |node: &Node| Ok(node.status()?.applied_index);
         let index = with_node(&args.dir, &args.node, opened)?;
         let bytes = std::fs::metadata(&args.file).map_or(0, |file| file.len());
-        return tell(&args.file, BackupSummary { index, bytes }, json, io::stdout());
+        return report(&args.file, BackupSummary { index, bytes }, json, io::stdout());
     }
     let LoadArgs { dir, file, replace, node } = &args;
     if !replace && !is_new {
@@ -187,19 +194,19 @@ fn load_database(mut args: LoadArgs, stream: Option<Content>, json: bool) -> Res
             "{file} is a database: loading it replaces all data in {dir} and its cluster. Pass --replace if that \
              is intended; `sqlite3 {file} .dump | quorumlite load {dir} -` adds to what is there"
         );
-        return Err(Failure::wrong(message));
+        return Err(Failure::usage(message));
     }
-    let done = Reached::new(dir, node)?.once(async |node| match stream {
+    let done = NodeConnection::new(dir, node)?.once(async |node| match stream {
         Some(stream) => Ok(node.load_from(stream).await?),
         None => Ok(node.load(file).await?),
     })?;
-    tell(file, done, json, io::stdout())
+    report(file, done, json, io::stdout())
 }
 
 /// Returns whether the file is a database, and its decompressed content.
 fn open_content(file: &Path) -> Result<(bool, Content), Failure> {
     let unreadable =
-        |e: io::Error| Failure::wrong(format!("{} cannot be read: {e}", file.display()));
+        |e: io::Error| Failure::usage(format!("{} cannot be read: {e}", file.display()));
     let opened: Content = match file == Path::new(STANDARD) {
         true => Box::new(io::stdin()),
         false => Box::new(File::open(file).map_err(unreadable)?),

@@ -24,13 +24,13 @@ pub enum Failure {
 /// The code of errors that originate in this tool.
 const COMMAND: &str = "CONFIG_COMMAND";
 /// The exit status if a retry may succeed.
-pub const NOT_NOW: i32 = 3;
+pub const RETRY_LATER: i32 = 3;
 /// The exit status where data is damaged.
 pub const DAMAGED: i32 = 4;
 
 impl Failure {
     /// An error for an invalid command or argument.
-    pub fn wrong(message: impl Into<String>) -> Failure {
+    pub fn usage(message: impl Into<String>) -> Failure {
         Error::config(COMMAND, message).into()
     }
 
@@ -42,7 +42,7 @@ impl Failure {
                 ErrorKind::Conflict
                 | ErrorKind::Unavailable
                 | ErrorKind::Timeout
-                | ErrorKind::Busy => NOT_NOW,
+                | ErrorKind::Busy => RETRY_LATER,
                 ErrorKind::Corruption => DAMAGED,
                 _ => 1,
             },
@@ -54,20 +54,20 @@ impl Failure {
     }
 
     /// Prints the failure on standard error, unless it is a silent one.
-    pub fn tell(&self, json: bool) {
-        self.tell_at(json, None);
+    pub fn report(&self, json: bool) {
+        self.report_at(json, None);
     }
 
-    /// Like [`Failure::tell`], with the line of the script to which it belongs.
-    pub fn tell_at(&self, json: bool, line: Option<u64>) {
+    /// Like [`Failure::report`], with the line of the script to which it belongs.
+    pub fn report_at(&self, json: bool, line: Option<u64>) {
         let silent = matches!(self.status(), 141) || matches!(self, Failure::Ended(_));
         if silent {
             return;
         }
         if !json {
             return match line {
-                Some(line) => complain(format_args!("Error near line {line}: {self}")),
-                None => complain(format_args!("Error: {self}")),
+                Some(line) => print_error(format_args!("Error near line {line}: {self}")),
+                None => print_error(format_args!("Error: {self}")),
             };
         }
         let mut error = match self {
@@ -82,12 +82,12 @@ impl Failure {
         if let Some(line) = line {
             error["line"] = line.into();
         }
-        complain(json!({ "error": error }));
+        print_error(json!({ "error": error }));
     }
 }
 
 /// Writes a line to standard error, ignoring failure.
-pub fn complain(line: impl fmt::Display) {
+pub fn print_error(line: impl fmt::Display) {
     let mut errors = Output::errors();
     _ = writeln!(errors, "{line}").and_then(|()| errors.flush());
 }

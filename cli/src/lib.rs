@@ -1,11 +1,12 @@
 //! Quorumlite's command line tool. See `quorumlite --help` and `docs/shell.md`.
 //!
-//! `args` parses the command line, `reach` opens or attaches to the node, and `failure` maps errors
+//! `args` parses the command line, `connect` opens or attaches to the node, and `failure` maps errors
 //! to exit statuses. The other modules implement the commands.
 
 mod args;
 mod bench;
 mod check;
+mod connect;
 mod data;
 mod failure;
 mod generated;
@@ -13,7 +14,6 @@ mod manual;
 mod membership;
 mod node_options;
 mod overview;
-mod reach;
 mod recover;
 mod run;
 mod serve;
@@ -36,21 +36,22 @@ use failure::Failure;
 pub fn main(arguments: impl IntoIterator<Item = OsString>) -> i32 {
     let arguments: Vec<_> = std::iter::once("quorumlite".into()).chain(arguments).collect();
     let json = arguments.iter().take_while(|a| *a != "--").any(|a| a == "--json");
-    let done =
-        std::panic::catch_unwind(|| match Cli::try_parse_from(shell::flags::as_ours(arguments)) {
-            Ok(cli) => carry_out(cli),
+    let done = std::panic::catch_unwind(|| {
+        match Cli::try_parse_from(shell::flags::normalize(arguments)) {
+            Ok(cli) => dispatch(cli),
             Err(wrong) if json && wrong.use_stderr() => {
-                Err(Failure::wrong(wrong.to_string().trim_start_matches("error: ").trim_end()))
+                Err(Failure::usage(wrong.to_string().trim_start_matches("error: ").trim_end()))
             }
             Err(said) => {
                 _ = said.print();
                 Err(Failure::Ended(said.exit_code()))
             }
-        });
+        }
+    });
     match done.unwrap_or(Err(Failure::Ended(PANIC))) {
         Ok(()) => 0,
         Err(failure) => {
-            failure.tell(json);
+            failure.report(json);
             failure.status()
         }
     }
@@ -59,7 +60,7 @@ pub fn main(arguments: impl IntoIterator<Item = OsString>) -> i32 {
 /// The exit status of a program in Rust that has panicked.
 const PANIC: i32 = 101;
 
-fn carry_out(cli: Cli) -> Result<(), Failure> {
+fn dispatch(cli: Cli) -> Result<(), Failure> {
     let json = cli.json;
     match cli.command {
         Command::Shell(shell) => shell::start(shell, json),

@@ -29,7 +29,7 @@ pub fn man(dir: Option<&Path>, json: bool) -> Result<(), Failure> {
     let written =
         std::fs::create_dir_all(dir).and_then(|()| clap_mangen::generate_to(command, dir));
     let dir = dir.display().to_string();
-    written.map_err(|e| Failure::wrong(format!("{dir} cannot be written: {e}")))?;
+    written.map_err(|e| Failure::usage(format!("{dir} cannot be written: {e}")))?;
     let said = if json {
         json!({ "directory": dir }).to_string()
     } else {

@@ -6,9 +6,9 @@ use quorumlite::AdminCommand;
 use serde_json::json;
 
 use crate::args::MemberArgs;
+use crate::connect::NodeConnection;
 use crate::failure::Failure;
-use crate::reach::Reached;
-use crate::run::check_there;
+use crate::run::require_database;
 
 /// Removes a member from its cluster.
 pub fn remove(args: MemberArgs, force: bool, json: bool) -> Result<(), Failure> {
@@ -27,7 +27,8 @@ pub fn transfer(args: MemberArgs, json: bool) -> Result<(), Failure> {
 }
 
 fn admin(name: &str, args: &MemberArgs, force: bool) -> Result<(), Failure> {
-    check_there(&args.dir)?;
+    require_database(&args.dir)?;
     let command = AdminCommand { name: name.into(), node_id: args.member.clone(), index: 0, force };
-    Reached::new(&args.dir, &args.node)?.once(async |client| Ok(client.admin(command).await?))
+    NodeConnection::new(&args.dir, &args.node)?
+        .once(async |client| Ok(client.admin(command).await?))
 }

@@ -7,17 +7,17 @@ use serde_json::json;
 
 use crate::args::NodeArgs;
 use crate::check::refuse_damage;
+use crate::connect::NodeConnection;
 use crate::failure::Failure;
 use crate::generated;
-use crate::reach::Reached;
-use crate::run::check_there;
+use crate::run::require_database;
 use crate::shell::output::Output;
 
 /// Runs `quorumlite status`.
 pub fn status(args: NodeArgs, json: bool) -> Result<(), Failure> {
-    check_there(&args.dir)?;
+    require_database(&args.dir)?;
     let status =
-        Reached::new(&args.dir, &args.node)?.once(async |node| Ok(node.status().await?))?;
+        NodeConnection::new(&args.dir, &args.node)?.once(async |node| Ok(node.status().await?))?;
     let mut out = Output::standard();
     write_status(&status, json, &mut out)?;
     Ok(out.flush()?)
@@ -25,11 +25,11 @@ pub fn status(args: NodeArgs, json: bool) -> Result<(), Failure> {
 
 /// Runs `quorumlite members`.
 pub fn members(args: NodeArgs, json: bool) -> Result<(), Failure> {
-    check_there(&args.dir)?;
-    let ask = |reached: Reached| reached.once(async |node| Ok(node.members().await?));
+    require_database(&args.dir)?;
+    let ask = |reached: NodeConnection| reached.once(async |node| Ok(node.members().await?));
     let members = match args.node.flags.listen.is_none().then(|| quorumlite::check(&args.dir)) {
-        None => ask(Reached::new(&args.dir, &args.node)?)?,
-        Some(Err(error)) => ask(Reached::instead(error.into(), &args.dir, &args.node)?)?,
+        None => ask(NodeConnection::new(&args.dir, &args.node)?)?,
+        Some(Err(error)) => ask(NodeConnection::instead(error.into(), &args.dir, &args.node)?)?,
         Some(Ok(report)) => {
             refuse_damage(&report, &[])?;
             report.members

@@ -17,7 +17,7 @@ Are all other nodes of the old cluster stopped permanently, do you have a copy o
 one more recent (a higher term, or in the same term a higher index, above)? Type yes to go on: ";
 
 /// The findings of `check` that recovery fixes.
-const MENDED: [&str; 2] = ["CONFIG_RECOVERY", "CORRUPTION_HISTORY"];
+const FIXED_BY_RECOVERY: [&str; 2] = ["CONFIG_RECOVERY", "CORRUPTION_HISTORY"];
 
 /// Recovers `dir`. `yes` skips the confirmation.
 pub fn recover(dir: &Path, yes: bool, json: bool) -> Result<(), Failure> {
@@ -26,7 +26,7 @@ pub fn recover(dir: &Path, yes: bool, json: bool) -> Result<(), Failure> {
         return Err(Error::config("CONFIG_RECOVERY", message).into());
     }
     let report = quorumlite::check(dir)?;
-    refuse_damage(&report, &MENDED).map_err(|error| {
+    refuse_damage(&report, &FIXED_BY_RECOVERY).map_err(|error| {
         error.context(
             "nothing was changed: a new cluster needs a sound copy, and this one is damaged",
         )

@@ -37,7 +37,7 @@ impl Opened {
                 "{file} is a file, and Quorumlite keeps a database in a directory: \
                  `quorumlite load DIR {file}` makes one with what is in an SQLite file"
             );
-            return Err(Failure::wrong(message));
+            return Err(Failure::usage(message));
         }
         let config = options.config(dir)?;
         let threads = threads()?;
@@ -68,7 +68,7 @@ pub fn with_node<T>(
 
 /// # Errors
 /// `Config` if `dir` has no database. Opening it would create one by accident.
-pub fn check_there(dir: &Path) -> Result<(), Failure> {
+pub fn require_database(dir: &Path) -> Result<(), Failure> {
     if dir.join("node").is_file() {
         return Ok(());
     }

@@ -15,7 +15,7 @@ use crate::shell::output::Output;
 use crate::system;
 
 /// Long enough for an operator to start the other nodes by hand.
-const PATIENCE: Duration = Duration::from_secs(60);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum number of buffered output lines. Further lines are dropped.
 const LINES: usize = 1000;
 /// How long to wait at exit for buffered lines to be written.
@@ -23,20 +23,20 @@ const LAST_LINES: Duration = Duration::from_secs(1);
 
 /// Runs the node and prints its events until a shutdown signal arrives.
 pub fn serve(mut args: NodeArgs, json: bool) -> Result<(), Failure> {
-    args.node.timeout.get_or_insert(PATIENCE);
+    args.node.timeout.get_or_insert(DEFAULT_TIMEOUT);
     args.node.role.get_or_insert(Role::Voter);
     let config = args.node.config(&args.dir)?;
     let lines = Lines::new()?;
     let served: Result<(), Failure> = threads()?.block_on(async {
-        let told_to_end = system::told_to_end()?;
-        tokio::pin!(told_to_end);
+        let shutdown_signal = system::shutdown_signal()?;
+        tokio::pin!(shutdown_signal);
         let node = tokio::select! {
             node = Node::open(config) => node?,
-            () = &mut told_to_end => return Ok(()),
+            () = &mut shutdown_signal => return Ok(()),
         };
         let served = tokio::select! {
-            ended = tell_events(&node, &lines, json) => ended,
-            () = &mut told_to_end => Ok(()),
+            ended = report_events(&node, &lines, json) => ended,
+            () = &mut shutdown_signal => Ok(()),
         };
         node.close().await?;
         served
@@ -66,7 +66,7 @@ impl Lines {
         Ok(Lines { waiting, written })
     }
 
-    fn tell(&self, line: impl Display) {
+    fn report(&self, line: impl Display) {
         _ = self.waiting.try_send(line.to_string());
     }
 
@@ -78,7 +78,7 @@ impl Lines {
 }
 
 /// Ends when the node does.
-async fn tell_events(node: &Node, lines: &Lines, json: bool) -> Result<(), Failure> {
+async fn report_events(node: &Node, lines: &Lines, json: bool) -> Result<(), Failure> {
     let events: EventStream = node.events()?;
     let status = node.status()?;
     let address = status.address.as_deref().unwrap_or("no address: it is standalone");
@@ -87,12 +87,12 @@ async fn tell_events(node: &Node, lines: &Lines, json: bool) -> Result<(), Failu
     } else {
         format!("{} is ready at {address}", status.node_id)
     };
-    lines.tell(ready);
+    lines.report(ready);
     while let Some(event) = events.next().await {
         if json {
-            lines.tell(event_json(&event))
+            lines.report(event_json(&event))
         } else {
-            lines.tell(&event)
+            lines.report(&event)
         }
         if event.kind == EventKind::Stopped {
             // Exit with an error, so that a supervisor can restart the process.

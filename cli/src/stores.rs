@@ -154,7 +154,7 @@ pub fn restore(args: RestoreArgs, json: bool) -> Result<(), Failure> {
         |identity: String| identity.lines().any(|line| line.starts_with("booting"));
     if std::fs::read_to_string(dir.join("node")).is_ok_and(|identity| !is_interrupted(identity)) {
         let dir = dir.display();
-        return Err(Failure::wrong(format!("{dir} has a database already: name a new directory")));
+        return Err(Failure::usage(format!("{dir} has a database already: name a new directory")));
     }
     node.stores.asked = Some(restore);
     let opened = async |node: &Node| Ok((node.restored()?, node.status()?.cluster_id));

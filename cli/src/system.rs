@@ -12,7 +12,7 @@ pub fn interrupts() -> io::Result<Signal> {
 }
 
 /// Installs the signal handlers and returns a future that completes on a shutdown signal.
-pub fn told_to_end() -> io::Result<impl Future<Output = ()>> {
+pub fn shutdown_signal() -> io::Result<impl Future<Output = ()>> {
     let (mut interrupt, mut terminate) = (interrupts()?, signal(SignalKind::terminate())?);
     Ok(async move {
         tokio::select! {
@@ -23,13 +23,13 @@ pub fn told_to_end() -> io::Result<impl Future<Output = ()>> {
 }
 
 /// Skips exit handlers, which in Node.js or Python would free state that other threads still use.
-pub fn end_now(status: i32) -> ! {
+pub fn exit_now(status: i32) -> ! {
     // SAFETY: it has no precondition.
     unsafe { nix::libc::_exit(status) }
 }
 
 /// Discards unread terminal input.
-pub fn forget_input() {
+pub fn discard_input() {
     _ = tcflush(io::stdin(), FlushArg::TCIFLUSH);
 }
 

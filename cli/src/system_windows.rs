@@ -15,7 +15,7 @@ pub fn interrupts() -> io::Result<CtrlC> {
 }
 
 /// Installs the signal handlers and returns a future that completes on a shutdown signal.
-pub fn told_to_end() -> io::Result<impl Future<Output = ()>> {
+pub fn shutdown_signal() -> io::Result<impl Future<Output = ()>> {
     let (mut interrupt, mut broken) = (ctrl_c()?, ctrl_break()?);
     let (mut closed, mut shut_down) = (ctrl_close()?, ctrl_shutdown()?);
     Ok(async move {
@@ -29,14 +29,14 @@ pub fn told_to_end() -> io::Result<impl Future<Output = ()>> {
 }
 
 /// Skips exit handlers, which in Node.js or Python would free state that other threads still use.
-pub fn end_now(status: i32) -> ! {
+pub fn exit_now(status: i32) -> ! {
     // SAFETY: neither has a precondition.
     unsafe { TerminateProcess(GetCurrentProcess(), status.cast_unsigned()) };
     std::process::abort()
 }
 
 /// Discards unread terminal input.
-pub fn forget_input() {
+pub fn discard_input() {
     // SAFETY: a handle that is not a console only causes an error.
     unsafe { FlushConsoleInputBuffer(io::stdin().as_raw_handle()) };
 }

@@ -69,7 +69,7 @@ pub const COMMANDS: [Command; 33] = [
 ];
 
 /// Alternative names that `sqlite3` accepts.
-const OTHER_NAMES: [(&str, &str); 5] = [
+const ALIASES: [(&str, &str); 5] = [
     ("fullschema", "schema"),
     ("indices", "indexes"),
     ("m", "mode"),
@@ -78,7 +78,7 @@ const OTHER_NAMES: [(&str, &str); 5] = [
 ];
 
 /// The nesting limit for `.read`.
-const DEEPEST: usize = 25;
+const MAX_READ_DEPTH: usize = 25;
 
 impl Shell {
     /// Runs a line that begins with a dot. One that begins with `#` is a comment.
@@ -133,7 +133,7 @@ impl Shell {
                 writeln!(self.output, "current output mode: {}", self.style.mode.as_str())?;
             }
             ("mode", [mode, table @ ..]) if table.len() <= 1 => {
-                self.style.change(mode.parse().map_err(Failure::wrong)?);
+                self.style.change(mode.parse().map_err(Failure::usage)?);
                 self.style.table = table.first().unwrap_or(&"table").to_string();
             }
             ("nullvalue", [text]) => self.style.null = text.to_string(),
@@ -195,7 +195,7 @@ impl Shell {
             ["--overwrite", _] => true,
             // The `sqlite3` shell takes the name of a database here.
             [_] | ["main", _] => false,
-            _ => return Err(Failure::wrong("the database is called main")),
+            _ => return Err(Failure::usage("the database is called main")),
         };
         let options = BackupOptions { overwrite, ..BackupOptions::default() };
         self.wait(self.node.client.backup(file.as_ref(), options, |_| {})).map(|_| ())
@@ -203,10 +203,10 @@ impl Shell {
 
     fn restore(&mut self, file: &str, replace: bool) -> Result<(), Failure> {
         if self.wait(self.session.in_transaction())? {
-            return Err(Failure::wrong("cannot restore within a transaction: end it first"));
+            return Err(Failure::usage("cannot restore within a transaction: end it first"));
         }
         if !replace && !self.texts(schema::TABLES, "%")?.is_empty() {
-            return Err(Failure::wrong(
+            return Err(Failure::usage(
                 "this replaces all data in the whole cluster: use .restore --replace FILE to confirm",
             ));
         }
@@ -217,8 +217,8 @@ impl Shell {
         self.output.flush()?;
         match crate::system::shell(command).status() {
             Ok(status) if status.success() => Ok(()),
-            Ok(status) => Err(Failure::wrong(format!("the command has ended with {status}"))),
-            Err(e) => Err(Failure::wrong(format!("cannot run the command: {e}"))),
+            Ok(status) => Err(Failure::usage(format!("the command has ended with {status}"))),
+            Err(e) => Err(Failure::usage(format!("cannot run the command: {e}"))),
         }
     }
 
@@ -226,7 +226,7 @@ impl Shell {
     fn set_consistency(&mut self, level: &str) -> Result<(), Failure> {
         let level = level.parse()?;
         if self.wait(self.session.in_transaction())? {
-            return Err(Failure::wrong(
+            return Err(Failure::usage(
                 "cannot change consistency within a transaction: end it first",
             ));
         }
@@ -236,13 +236,13 @@ impl Shell {
     }
 
     pub fn read(&mut self, file: &str) -> Result<(), Failure> {
-        if self.depth >= DEEPEST {
-            return Err(Failure::wrong(format!(
-                "more than {DEEPEST} files read each other: \"{file}\""
+        if self.depth >= MAX_READ_DEPTH {
+            return Err(Failure::usage(format!(
+                "more than {MAX_READ_DEPTH} files read each other: \"{file}\""
             )));
         }
         let opened =
-            File::open(file).map_err(|e| Failure::wrong(format!("cannot open \"{file}\": {e}")))?;
+            File::open(file).map_err(|e| Failure::usage(format!("cannot open \"{file}\": {e}")))?;
         self.depth += 1;
         let done = self.run(Input::Text(Box::new(BufReader::new(opened))));
         self.depth -= 1;
@@ -274,7 +274,7 @@ impl Shell {
 }
 
 fn find(name: &str) -> Result<&'static Command, Failure> {
-    let name = OTHER_NAMES.iter().find(|(other, _)| *other == name).map_or(name, |(_, ours)| ours);
+    let name = ALIASES.iter().find(|(other, _)| *other == name).map_or(name, |(_, ours)| ours);
     if let Some(command) = COMMANDS.iter().find(|command| command.name == name) {
         return Ok(command);
     }
@@ -321,21 +321,21 @@ fn switch(word: &str) -> Result<bool, Failure> {
     match word.to_ascii_lowercase().as_str() {
         "on" | "yes" | "true" | "1" => Ok(true),
         "off" | "no" | "false" | "0" => Ok(false),
-        _ => Err(Failure::wrong(format!("\"{word}\" is neither on nor off"))),
+        _ => Err(Failure::usage(format!("\"{word}\" is neither on nor off"))),
     }
 }
 
 fn unknown(name: &str) -> Failure {
     if name == "open" {
-        return Failure::wrong(
+        return Failure::usage(
             "a shell cannot switch databases: .restore FILE fills it from an SQLite file, `quorumlite shell DIR` opens another",
         );
     }
-    Failure::wrong(format!("unknown command: \".{name}\". Enter \".help\" for help"))
+    Failure::usage(format!("unknown command: \".{name}\". Enter \".help\" for help"))
 }
 
 fn usage(command: &Command) -> Failure {
-    Failure::wrong(format!("usage: .{} {}", command.name, command.arguments))
+    Failure::usage(format!("usage: .{} {}", command.name, command.arguments))
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ use super::keywords::KEYWORDS;
 use crate::failure::Failure;
 
 const PROMPT: &str = "quorumlite> ";
-const GOES_ON: &str = "       ...> ";
+const CONTINUATION_PROMPT: &str = "       ...> ";
 /// Overrides the history file. An empty value disables it.
 const HISTORY: &str = "QUORUMLITE_HISTORY";
 const HISTORY_FILE: &str = ".quorumlite_history";
@@ -54,11 +54,11 @@ impl Editor {
         Ok(Editor { lines, history, rest: VecDeque::new() })
     }
 
-    pub fn next(&mut self, goes_on: bool) -> Result<Next, Failure> {
+    pub fn next(&mut self, is_continuation: bool) -> Result<Next, Failure> {
         if let Some(text) = self.rest.pop_front() {
             return Ok(Next::Line { text, is_text: true });
         }
-        match self.lines.readline(if goes_on { GOES_ON } else { PROMPT }) {
+        match self.lines.readline(if is_continuation { CONTINUATION_PROMPT } else { PROMPT }) {
             Ok(text) => {
                 // Several where they were pasted, or come from the history.
                 let mut lines = text.split('\n').map(String::from);
@@ -68,8 +68,8 @@ impl Editor {
             }
             Err(ReadlineError::Io(e)) if e.kind() == io::ErrorKind::InvalidData => {
                 // Discard the remaining input, whose meaning could change without this part.
-                crate::system::forget_input();
-                Failure::wrong("this is not UTF-8 text, and was ignored").tell(false);
+                crate::system::discard_input();
+                Failure::usage("this is not UTF-8 text, and was ignored").report(false);
                 Ok(Next::Cleared)
             }
             Err(ReadlineError::Interrupted) => Ok(Next::Cleared),
@@ -112,7 +112,7 @@ struct Completion {
 }
 
 /// Commands whose arguments are files.
-const OF_FILES: [&str; 7] =
+const FILE_COMMANDS: [&str; 7] =
     [".backup", ".import", ".once", ".output", ".read", ".restore", ".save"];
 
 impl Completer for Completion {
@@ -132,7 +132,7 @@ impl Completer for Completion {
             let names = COMMANDS.iter().map(|command| command.name);
             return Ok((start, matching(names, word)));
         }
-        if OF_FILES.iter().any(|command| before.starts_with(command)) {
+        if FILE_COMMANDS.iter().any(|command| before.starts_with(command)) {
             return self.files.complete_path(line, position);
         }
         if word.is_empty() {

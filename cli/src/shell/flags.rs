@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use super::format::Mode;
 
 /// Rewrites `sqlite3`-style options for clap, which would parse `-header` as six short flags.
-pub fn as_ours(arguments: Vec<OsString>) -> Vec<OsString> {
+pub fn normalize(arguments: Vec<OsString>) -> Vec<OsString> {
     let command = arguments.iter().skip(1).find(|argument| *argument != "--json");
     if command.is_none_or(|command| command != "shell") {
         return arguments;

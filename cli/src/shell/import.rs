@@ -9,13 +9,13 @@ use quorumlite::{Statement, Value};
 use super::Shell;
 use super::format::identifier;
 use super::separated::Separated;
-use crate::failure::{Failure, complain};
+use crate::failure::{Failure, print_error};
 
 /// The limits of one atomic write. A small file fits in one.
 const ROWS: usize = 50_000;
 const BYTES: usize = 8 << 20;
 /// The bytes that a value adds to a write in addition to its text.
-const OF_A_VALUE: usize = 12;
+const VALUE_OVERHEAD: usize = 12;
 
 impl Shell {
     /// Runs `.import [--csv] [--skip N] FILE TABLE`.
@@ -28,14 +28,14 @@ impl Shell {
                 ["--skip", count, others @ ..] => {
                     let count = count.parse();
                     (skip, rest) =
-                        (count.map_err(|_| Failure::wrong("--skip takes a number"))?, others);
+                        (count.map_err(|_| Failure::usage("--skip takes a number"))?, others);
                 }
                 [file, table] => break (*file, *table),
-                _ => return Err(Failure::wrong("usage: .import [--csv] [--skip N] FILE TABLE")),
+                _ => return Err(Failure::usage("usage: .import [--csv] [--skip N] FILE TABLE")),
             }
         };
         let delimiter = self.delimiter(name, is_csv)?;
-        let unreadable = |e: io::Error| Failure::wrong(format!("{name} cannot be read: {e}"));
+        let unreadable = |e: io::Error| Failure::usage(format!("{name} cannot be read: {e}"));
         let file = File::open(name).map_err(unreadable)?;
         let mut rows = Separated::new(file, delimiter).map_err(unreadable)?;
         for _ in 0..skip {
@@ -57,7 +57,7 @@ impl Shell {
         loop {
             let row = rows.next().map_err(|e| after(inserted, unreadable(e)))?;
             let size = row.as_ref().map_or(0, |row| {
-                insert.len() + columns * OF_A_VALUE + row.iter().map(String::len).sum::<usize>()
+                insert.len() + columns * VALUE_OVERHEAD + row.iter().map(String::len).sum::<usize>()
             });
             let is_full = batch.len() > ROWS || (bytes > 0 && bytes + size > BYTES);
             if (is_full || row.is_none()) && !batch.is_empty() {
@@ -71,7 +71,7 @@ impl Shell {
             batch.push(Statement::new(&*insert, values(row, columns)));
         }
         if uneven > 0 {
-            complain(format_args!(
+            print_error(format_args!(
                 "{name}: {uneven} rows do not have the {columns} values of the table: missing ones are NULL, others \
                  were left out"
             ));
@@ -86,7 +86,7 @@ impl Shell {
             _ if is_csv || ending.eq_ignore_ascii_case("csv") => Ok(b','),
             _ if ending.eq_ignore_ascii_case("tsv") => Ok(b'\t'),
             [separator] => Ok(*separator),
-            _ => Err(Failure::wrong(
+            _ => Err(Failure::usage(
                 "the separator must be one character: use --csv, or set it with .separator",
             )),
         }

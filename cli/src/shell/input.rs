@@ -29,16 +29,16 @@ pub enum Next {
 }
 
 impl Input {
-    /// Waits for the next line. `goes_on`: a statement has begun and not ended.
-    pub fn next(&mut self, goes_on: bool) -> Result<Next, Failure> {
+    /// Waits for the next line. `is_continuation`: a statement has begun and not ended.
+    pub fn next(&mut self, is_continuation: bool) -> Result<Next, Failure> {
         let source: &mut dyn BufRead = match self {
-            Input::Terminal(editor) => return editor.next(goes_on),
+            Input::Terminal(editor) => return editor.next(is_continuation),
             Input::Text(source) => source,
             Input::Argument(source) => source,
         };
         let mut line = Vec::new();
         let read = source.take(LONGEST as u64).read_until(b'\n', &mut line);
-        read.map_err(|e| Failure::wrong(format!("the input cannot be read: {e}")))?;
+        read.map_err(|e| Failure::usage(format!("the input cannot be read: {e}")))?;
         if line.is_empty() {
             return Ok(Next::End);
         }

@@ -7,14 +7,14 @@ use crate::system;
 
 /// What the process does, as far as Ctrl-C is concerned.
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Now {
+enum Activity {
     Idle,
     Running,
     Interrupted,
 }
 
 /// Tracks whether a command is running or interrupted.
-pub struct Interrupts(watch::Sender<Now>);
+pub struct Interrupts(watch::Sender<Activity>);
 
 impl Interrupts {
     /// Listens from now on. Called on a runtime.
@@ -23,12 +23,12 @@ impl Interrupts {
     /// The signal handler cannot be installed.
     pub fn new() -> Result<Interrupts, Failure> {
         let mut signals = system::interrupts()?;
-        let now = watch::Sender::new(Now::Idle);
+        let now = watch::Sender::new(Activity::Idle);
         let heard = now.clone();
         tokio::spawn(async move {
             while signals.recv().await.is_some() {
-                if heard.send_replace(Now::Interrupted) != Now::Running {
-                    system::end_now(Failure::Interrupted.status());
+                if heard.send_replace(Activity::Interrupted) != Activity::Running {
+                    system::exit_now(Failure::Interrupted.status());
                 }
             }
         });
@@ -46,7 +46,7 @@ impl Interrupts {
         let mut heard = self.0.subscribe();
         tokio::select! {
             biased;
-            _ = heard.wait_for(|now| *now == Now::Interrupted) => Err(Failure::Interrupted),
+            _ = heard.wait_for(|now| *now == Activity::Interrupted) => Err(Failure::Interrupted),
             done = work => done.map_err(Into::into),
         }
     }
@@ -56,16 +56,16 @@ impl Interrupts {
     /// # Errors
     /// `Interrupted`: then it did.
     pub fn check(&self) -> Result<(), Failure> {
-        if *self.0.borrow() == Now::Interrupted { Err(Failure::Interrupted) } else { Ok(()) }
+        if *self.0.borrow() == Activity::Interrupted { Err(Failure::Interrupted) } else { Ok(()) }
     }
 
     /// A command begins.
     pub fn begin(&self) {
-        self.0.send_replace(Now::Running);
+        self.0.send_replace(Activity::Running);
     }
 
     /// It has ended.
     pub fn end(&self) {
-        self.0.send_replace(Now::Idle);
+        self.0.send_replace(Activity::Idle);
     }
 }

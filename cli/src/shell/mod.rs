@@ -28,11 +28,11 @@ use self::input::{Input, LONGEST, Next};
 use self::interrupts::Interrupts;
 use self::output::Output;
 use crate::args::ShellArgs;
-use crate::failure::{DAMAGED, Failure, NOT_NOW};
-use crate::reach::Reached;
+use crate::connect::NodeConnection;
+use crate::failure::{DAMAGED, Failure, RETRY_LATER};
 
 /// Effectively no timeout: a standalone node has no other users, and Ctrl-C cancels a statement.
-const AS_LONG_AS_IT_TAKES: Duration = Duration::from_secs(24 * 60 * 60);
+const STANDALONE_TIMEOUT: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Runs `quorumlite shell`.
 pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
@@ -52,11 +52,11 @@ pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
     style.null = args.nullvalue.unwrap_or_default();
     let (consistency, timeout) = (args.node.consistency, args.node.timeout);
     let mut options = SessionOptions { consistency, timeout, ..SessionOptions::default() };
-    let node = Reached::new(&args.dir, &args.node)?;
+    let node = NodeConnection::new(&args.dir, &args.node)?;
     if args.node.flags.listen.is_none() && !node.is_attached() {
-        options.timeout.get_or_insert(AS_LONG_AS_IT_TAKES);
-        options.idle_timeout = AS_LONG_AS_IT_TAKES;
-        options.total_timeout = AS_LONG_AS_IT_TAKES;
+        options.timeout.get_or_insert(STANDALONE_TIMEOUT);
+        options.idle_timeout = STANDALONE_TIMEOUT;
+        options.total_timeout = STANDALONE_TIMEOUT;
     }
     let interrupts = node.threads.block_on(async { Interrupts::new() })?;
     let session = node.threads.block_on(node.client.session(&options))?;
@@ -93,7 +93,7 @@ pub fn start(args: ShellArgs, json: bool) -> Result<(), Failure> {
 }
 
 struct Shell {
-    node: Reached,
+    node: NodeConnection,
     session: ClientSession,
     options: SessionOptions,
     consistency: Consistency,
@@ -259,13 +259,13 @@ impl Shell {
             _ => self.output.settle().map_err(Failure::Output),
         };
         for failure in std::iter::once(failure).chain(settled.err()) {
-            let failure = self.outlive(failure, input)?;
+            let failure = self.recover_from(failure, input)?;
             self.errors += 1;
             self.status = match failure.status() {
-                status @ (NOT_NOW | DAMAGED) => status,
+                status @ (RETRY_LATER | DAMAGED) => status,
                 _ => 1,
             };
-            failure.tell_at(self.json, line.filter(|_| matches!(input, Input::Text(_))));
+            failure.report_at(self.json, line.filter(|_| matches!(input, Input::Text(_))));
         }
         Ok(())
     }
@@ -274,7 +274,7 @@ impl Shell {
     ///
     /// # Errors
     /// Failures that end the shell.
-    fn outlive(&mut self, failure: Failure, input: &mut Input) -> Result<Failure, Failure> {
+    fn recover_from(&mut self, failure: Failure, input: &mut Input) -> Result<Failure, Failure> {
         match failure {
             Failure::Node(ref error) if error.code() == "ATTACH_FAILED" => Err(failure),
             Failure::Node(_) => Ok(failure),
@@ -283,7 +283,7 @@ impl Shell {
                 Ok(failure)
             }
             Failure::Output(error) => match self.output.give_up() {
-                Some(name) => Ok(Failure::wrong(format!(
+                Some(name) => Ok(Failure::usage(format!(
                     "\"{name}\" cannot be written, and what follows is shown here: {error}"
                 ))),
                 None => Err(Failure::Output(error)),

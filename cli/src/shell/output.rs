@@ -41,13 +41,13 @@ impl Output {
             "stderr" => Output::errors(),
             "off" => Output::new(io::sink(), false),
             _ if name.starts_with(['|', '-']) => {
-                return Err(Failure::wrong(format!(
+                return Err(Failure::usage(format!(
                     "pipes and options are not supported: \"./{name}\" is the file of that name"
                 )));
             }
             _ => {
                 let file = File::create(name)
-                    .map_err(|e| Failure::wrong(format!("cannot open \"{name}\" to write: {e}")))?;
+                    .map_err(|e| Failure::usage(format!("cannot open \"{name}\" to write: {e}")))?;
                 let is_terminal = file.is_terminal();
                 Output::new(file, is_terminal)
             }

@@ -6,7 +6,7 @@ use std::iter::Peekable;
 
 use super::input::LONGEST;
 
-const MARK: &[u8] = b"\xef\xbb\xbf";
+const BOM: &[u8] = b"\xef\xbb\xbf";
 
 /// The bytes read while checking for a byte order mark, then the rest.
 type Input<R> = io::Chain<Cursor<Vec<u8>>, R>;
@@ -25,8 +25,8 @@ impl<R: Read> Separated<R> {
     /// Rows from `source`, whose byte order mark is left out.
     pub fn new(mut source: R, separator: u8) -> io::Result<Separated<R>> {
         let mut head = Vec::new();
-        source.by_ref().take(MARK.len() as u64).read_to_end(&mut head)?;
-        if head == MARK {
+        source.by_ref().take(BOM.len() as u64).read_to_end(&mut head)?;
+        if head == BOM {
             head.clear();
         }
         let bytes = BufReader::new(Cursor::new(head).chain(source)).bytes().peekable();

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::commands::{json, on};
 use super::serve::{Served, free_address};
-use super::{Lines, PATIENCE, ask, end, run, told};
+use super::{Lines, TEST_TIMEOUT, ask, end, outcome, run};
 
 fn serve(dir: &Path, options: &str) -> Served {
     let mut served = Served::start(dir, options);
@@ -32,7 +32,7 @@ fn shell(dir: &Path, script: &str) -> (Child, ChildStdin) {
 fn wait_for(dir: &Path, field: &str, wanted: impl Into<Value>) {
     let (begun, wanted) = (Instant::now(), wanted.into());
     while json(on("status --json", dir, ""))[field] != wanted {
-        assert!(begun.elapsed() < PATIENCE, "{field} is not {wanted}");
+        assert!(begun.elapsed() < TEST_TIMEOUT, "{field} is not {wanted}");
     }
 }
 
@@ -42,42 +42,42 @@ fn export_and_import_work_on_a_running_node() {
     let data = home.path().join("long".repeat(30));
     let served = serve(&data, "--node-id app");
     let script = "CREATE TABLE t(a);\nINSERT INTO t VALUES (1), ('two\n\"');\n";
-    assert_eq!(told(&run(on("load", &data, "-"), script)).1, "2 statements, 2 rows\n");
+    assert_eq!(outcome(&run(on("load", &data, "-"), script)).1, "2 statements, 2 rows\n");
     assert_eq!(json(on("members --json", &data, ""))[0]["node_id"], "app");
-    let dump = told(&run(on("dump", &data, ""), "")).1;
+    let dump = outcome(&run(on("dump", &data, ""), "")).1;
     assert!(dump.contains("CREATE TABLE t(a);"), "{dump}");
     assert_eq!(json(on("dump --json", &data, ""))["sql"], dump);
 
     let copy = home.path().join("copy.gz").display().to_string();
     let (status, out, err) =
-        told(&run(on("backup --compress --progress --json", &data, &copy), ""));
+        outcome(&run(on("backup --compress --progress --json", &data, &copy), ""));
     assert!(
         status == Some(0) && out.contains("\"bytes\"") && err.contains("\"stage\":\"compress\""),
         "{err}"
     );
-    assert_eq!(told(&run(on("backup", &data, &copy), "")).0, Some(2), "it is there");
+    assert_eq!(outcome(&run(on("backup", &data, &copy), "")).0, Some(2), "it is there");
     let streamed = run(on("backup", &data, "-"), "").stdout;
     assert!(streamed.starts_with(b"SQLite format 3"));
     for (file, input) in [(&*copy, &[][..]), ("-", &streamed)] {
         ask(&data, "DROP TABLE t");
-        assert_eq!(told(&run(on("load", &data, file), input)).0, Some(2), "without --replace");
-        let (status, _, err) = told(&run(on("load --replace", &data, file), input));
+        assert_eq!(outcome(&run(on("load", &data, file), input)).0, Some(2), "without --replace");
+        let (status, _, err) = outcome(&run(on("load --replace", &data, file), input));
         assert_eq!((status, &*err), (Some(0), ""));
-        assert_eq!(told(&run(on("dump", &data, ""), "")).1, dump);
+        assert_eq!(outcome(&run(on("dump", &data, ""), "")).1, dump);
     }
 
     let before = json(on("status --json", &data, ""))["applied_index"].as_u64();
-    let figures = json(on("bench --json --seconds 0.1 --clients 3", &data, ""));
+    let stats = json(on("bench --json --seconds 0.1 --clients 3", &data, ""));
     assert!(
-        figures["writes"]["count"].as_u64() >= Some(3)
-            && figures["reads"]["p99_ms"].as_f64() > Some(0.0)
+        stats["writes"]["count"].as_u64() >= Some(3)
+            && stats["reads"]["p99_ms"].as_f64() > Some(0.0)
     );
     assert!(json(on("status --json", &data, ""))["applied_index"].as_u64() > before);
-    assert_eq!(told(&run(on("bench --query DELETE/**/FROM/**/t", &data, ""), "")).0, Some(1));
-    assert_eq!(told(&run(on("dump", &data, ""), "")).1, dump);
+    assert_eq!(outcome(&run(on("bench --query DELETE/**/FROM/**/t", &data, ""), "")).0, Some(1));
+    assert_eq!(outcome(&run(on("dump", &data, ""), "")).1, dump);
 
     for refused in ["check", "shell --node-id other", "serve"] {
-        let (status, _, err) = told(&run(on(refused, &data, ""), ""));
+        let (status, _, err) = outcome(&run(on(refused, &data, ""), ""));
         assert!(status == Some(2) && err.contains("CONFIG_IN_USE"), "{refused}: {err}");
     }
     assert_eq!(served.end(Signal::SIGTERM), Some(0));
@@ -103,7 +103,7 @@ fn either_side_may_end_at_any_time() {
     let (left, mut input) = shell(home.path(), "BEGIN; INSERT INTO t VALUES (2);");
     assert_eq!(served.end(Signal::SIGKILL), None);
     writeln!(input, "COMMIT;").expect("it reads");
-    let (status, _, err) = told(&left.wait_with_output().expect("it ends"));
+    let (status, _, err) = outcome(&left.wait_with_output().expect("it ends"));
     assert!(status == Some(3) && err.contains("ATTACH_FAILED"), "{err}");
     // A stale socket does not prevent a restart.
     let served = serve(home.path(), "--node-id app");
@@ -118,16 +118,16 @@ fn an_operator_moves_the_leader_and_removes_a_member() {
     let [first, second] = [(); 2].map(|()| free_address());
     let _n1 = serve(&n1, &format!("--node-id n1 --listen {first}"));
     let _n2 = serve(&n2, &format!("--node-id n2 --listen {second} --join {first}"));
-    let (status, _, err) = told(&run(on("transfer", &n1, "nobody"), ""));
+    let (status, _, err) = outcome(&run(on("transfer", &n1, "nobody"), ""));
     assert!(status == Some(2) && err.contains("CONFIG_MEMBER"), "{err}");
     let begun = Instant::now();
     // It is refused until the other one has all of the log.
-    while told(&run(on("transfer --json", &n1, "n2"), "")).1 != "{\"leader_id\":\"n2\"}\n" {
-        assert!(begun.elapsed() < PATIENCE);
+    while outcome(&run(on("transfer --json", &n1, "n2"), "")).1 != "{\"leader_id\":\"n2\"}\n" {
+        assert!(begun.elapsed() < TEST_TIMEOUT);
     }
     wait_for(&n1, "leader_id", "n2");
     assert_eq!(json(on("remove --json --force", &n2, "n1"))["removed"], "n1");
     while json(on("members --json", &n2, "")).as_array().map(Vec::len) != Some(1) {
-        assert!(begun.elapsed() < 2 * PATIENCE);
+        assert!(begun.elapsed() < 2 * TEST_TIMEOUT);
     }
 }

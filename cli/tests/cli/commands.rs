@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use super::{ask, end, quorumlite, run, told};
+use super::{ask, end, outcome, quorumlite, run};
 
 /// A command on `dir`, with what follows it.
 pub fn on(command: &str, dir: &Path, rest: &str) -> Command {
@@ -17,7 +17,7 @@ pub fn on(command: &str, dir: &Path, rest: &str) -> Command {
 }
 
 pub fn json(command: Command) -> Value {
-    let (status, out, err) = told(&run(command, ""));
+    let (status, out, err) = outcome(&run(command, ""));
     assert_eq!((status, &*err), (Some(0), ""));
     serde_json::from_str(&out).expect("JSON")
 }
@@ -28,26 +28,26 @@ fn export_and_import_round_trip() {
     let [first, second, third] = ["first", "second", "third"].map(|name| home.path().join(name));
     let script = "CREATE TABLE t(a);\nINSERT INTO t VALUES (1), ('two');\n";
     let loaded = run(on("load --json", &first, "-"), script);
-    let (status, out, err) = told(&loaded);
+    let (status, out, err) = outcome(&loaded);
     assert_eq!((status, &*err), (Some(0), ""));
     assert!(out.contains("\"rows_affected\":2"), "{out}");
 
-    let (status, dump, _) = told(&run(on("dump", &first, ""), ""));
+    let (status, dump, _) = outcome(&run(on("dump", &first, ""), ""));
     assert_eq!(status, Some(0));
-    assert_eq!(told(&run(on("load", &second, "-"), dump)).0, Some(0));
+    assert_eq!(outcome(&run(on("load", &second, "-"), dump)).0, Some(0));
     assert_eq!(ask(&second, "SELECT * FROM t"), "1\ntwo\n");
 
     let copy = home.path().join("copy.db").display().to_string();
     assert!(json(on("backup --json", &first, &copy))["bytes"].as_u64() > Some(0));
-    let (status, _, err) = told(&run(on("backup", &first, &copy), ""));
+    let (status, _, err) = outcome(&run(on("backup", &first, &copy), ""));
     assert_eq!(status, Some(2), "{err}");
-    assert_eq!(told(&run(on("backup --overwrite --vacuum", &first, &copy), "")).0, Some(0));
+    assert_eq!(outcome(&run(on("backup --overwrite --vacuum", &first, &copy), "")).0, Some(0));
     let boot = format!("--boot {copy} SELECT/**/count(*)FROM/**/t");
-    assert_eq!(told(&run(on("shell", &third, &boot), "")).1, "2\n");
+    assert_eq!(outcome(&run(on("shell", &third, &boot), "")).1, "2\n");
 
     // Loading a database replaces everything, so it requires --replace.
     ask(&third, "DELETE FROM t");
-    let (status, _, err) = told(&run(on("load", &third, &copy), ""));
+    let (status, _, err) = outcome(&run(on("load", &third, &copy), ""));
     assert!(status == Some(2) && err.contains("--replace"), "{err}");
     assert_eq!(ask(&third, "SELECT count(*) FROM t"), "0\n");
     assert!(json(on("load --json --replace", &third, &copy))["index"].as_u64() > Some(0));
@@ -56,9 +56,9 @@ fn export_and_import_round_trip() {
     // A new directory needs no --replace, even after a rejected file.
     let (fourth, damaged) = (home.path().join("fourth"), home.path().join("damaged.db"));
     std::fs::write(&damaged, b"SQLite format 3\0 and nothing else").expect("a file");
-    let (status, _, err) = told(&run(on("load", &fourth, &damaged.display().to_string()), ""));
+    let (status, _, err) = outcome(&run(on("load", &fourth, &damaged.display().to_string()), ""));
     assert_eq!(status, Some(2), "{err}");
-    let (status, out, err) = told(&run(on("load", &fourth, &copy), ""));
+    let (status, out, err) = outcome(&run(on("load", &fourth, &copy), ""));
     assert_eq!((status, &*err), (Some(0), ""));
     assert!(out.starts_with(&format!("{copy}: ")), "{out}");
     assert_eq!(ask(&fourth, "SELECT count(*) FROM t"), "2\n");
@@ -87,7 +87,7 @@ fn a_directory_reports_its_state() {
     for command in ["status", "members", "check", "dump", "backup", "recover --yes"] {
         let file = home.path().join("copy.db").display().to_string();
         let rest = if command == "backup" { &*file } else { "" };
-        let (status, _, err) = told(&run(on(command, &data, rest), ""));
+        let (status, _, err) = outcome(&run(on(command, &data, rest), ""));
         assert_eq!(status, Some(2), "{command}: {err}");
         assert!(err.contains("CONFIG_DIRECTORY") && !data.exists(), "{command}: {err}");
     }
@@ -100,18 +100,18 @@ fn a_directory_reports_its_state() {
     assert_eq!(json(on("members --json", &data, ""))[0]["node_id"], status["node_id"]);
     let report = json(on("check --json", &data, ""));
     assert_eq!((&report["ok"], &report["node_id"]), (&true.into(), &status["node_id"]));
-    assert_eq!(told(&run(on("recover", &data, ""), "yes\n")).0, Some(2), "it asks a person");
+    assert_eq!(outcome(&run(on("recover", &data, ""), "yes\n")).0, Some(2), "it asks a person");
     let recovered = json(on("recover --yes --json", &data, ""));
     assert_eq!(recovered["node_id"], status["node_id"]);
     assert_eq!(ask(&data, "SELECT count(*) FROM t"), "0\n");
 
     let log = std::fs::read_dir(data.join("log")).expect("a log").next().expect("a file");
     std::fs::write(log.expect("a file").path(), "damaged").expect("it is damaged");
-    let (status, out, _) = told(&run(on("check", &data, ""), ""));
+    let (status, out, _) = outcome(&run(on("check", &data, ""), ""));
     assert_eq!(status, Some(4), "{out}");
     assert!(out.contains("error CORRUPTION_"), "{out}");
     for command in ["members", "recover --yes"] {
-        let (status, out, err) = told(&run(on(command, &data, ""), ""));
+        let (status, out, err) = outcome(&run(on(command, &data, ""), ""));
         assert_eq!((status, &*out), (Some(4), ""), "{command}: {err}");
         assert!(err.contains("CORRUPTION_"), "{command}: {err}");
     }
@@ -127,7 +127,7 @@ fn a_directory_that_is_in_use_without_a_socket_is_left_alone() {
     input.write_all(b"SELECT 'open';\n").expect("it reads");
     let mut lines = BufReader::new(holder.stdout.take().expect("a pipe")).lines();
     assert_eq!(lines.next().expect("a line").expect("text"), "open");
-    let (status, out, err) = told(&run(on("shell --json", home.path(), ""), "SELECT 1;"));
+    let (status, out, err) = outcome(&run(on("shell --json", home.path(), ""), "SELECT 1;"));
     assert_eq!((status, &*out), (Some(2), ""));
     let error: Value = serde_json::from_str(&err).expect("JSON");
     assert_eq!(error["error"]["code"], "CONFIG_IN_USE");
@@ -139,7 +139,7 @@ fn a_directory_that_is_in_use_without_a_socket_is_left_alone() {
 
 #[test]
 fn every_command_has_help() {
-    let (status, help, _) = told(&run(quorumlite("--help"), ""));
+    let (status, help, _) = outcome(&run(quorumlite("--help"), ""));
     assert_eq!(status, Some(0));
     let commands = help.lines().skip_while(|line| !line.starts_with("Commands:")).skip(1);
     let mut count = 0;
@@ -148,7 +148,7 @@ fn every_command_has_help() {
         if command == "help" {
             continue;
         }
-        let (status, help, _) = told(&run(quorumlite(&format!("{command} --help")), ""));
+        let (status, help, _) = outcome(&run(quorumlite(&format!("{command} --help")), ""));
         assert_eq!(status, Some(0), "{command}");
         assert!(
             help.contains("Example") && help.contains(&format!("quorumlite {command}")),
@@ -160,12 +160,14 @@ fn every_command_has_help() {
     let pages = tempfile::tempdir().expect("a directory");
     json(on("man --json", pages.path(), ""));
     assert_eq!(std::fs::read_dir(pages.path()).expect("pages").count(), count + 1);
-    assert!(told(&run(quorumlite("man"), "")).1.contains("Exit status"));
-    let (status, _, err) = told(&run(quorumlite("status --json"), ""));
+    assert!(outcome(&run(quorumlite("man"), "")).1.contains("Exit status"));
+    let (status, _, err) = outcome(&run(quorumlite("status --json"), ""));
     let error: Value = serde_json::from_str(&err).expect("JSON");
     assert_eq!((status, &error["error"]["code"]), (Some(2), &"CONFIG_COMMAND".into()));
     for shell in ["bash", "zsh", "fish"] {
-        assert!(told(&run(quorumlite(&format!("completions {shell}")), "")).1.contains("recover"));
+        assert!(
+            outcome(&run(quorumlite(&format!("completions {shell}")), "")).1.contains("recover")
+        );
     }
-    assert_eq!(told(&run(quorumlite("shell --no-such-option"), "")).0, Some(2));
+    assert_eq!(outcome(&run(quorumlite("shell --no-such-option"), "")).0, Some(2));
 }

@@ -19,7 +19,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 /// How long anything may take before the test fails.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The program, with arguments that are separated by blanks.
 fn quorumlite(arguments: &str) -> Command {
@@ -39,7 +39,7 @@ fn run(mut command: Command, input: impl AsRef<[u8]>) -> Output {
 }
 
 /// Its exit status, and what it wrote.
-fn told(output: &Output) -> (Option<i32>, String, String) {
+fn outcome(output: &Output) -> (Option<i32>, String, String) {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     (output.status.code(), text(&output.stdout), text(&output.stderr))
 }
@@ -59,7 +59,7 @@ impl Lines {
 
     /// The next one, which must come.
     fn next(&self) -> String {
-        self.0.recv_timeout(PATIENCE).expect("another line")
+        self.0.recv_timeout(TEST_TIMEOUT).expect("another line")
     }
 }
 
@@ -68,7 +68,7 @@ fn end(process: &mut Child, signal: Signal) -> Option<i32> {
     let id = i32::try_from(process.id()).expect("an id");
     kill(Pid::from_raw(id), signal).expect("it is there");
     let begun = Instant::now();
-    while begun.elapsed() < PATIENCE {
+    while begun.elapsed() < TEST_TIMEOUT {
         if let Some(status) = process.try_wait().expect("a status") {
             return status.code();
         }
@@ -82,7 +82,7 @@ fn end(process: &mut Child, signal: Signal) -> Option<i32> {
 fn ask(dir: &Path, sql: &str) -> String {
     let mut command = quorumlite("shell");
     command.arg(dir).arg(sql);
-    let (status, out, err) = told(&run(command, ""));
+    let (status, out, err) = outcome(&run(command, ""));
     assert_eq!((status, &*err), (Some(0), ""), "{sql}");
     out
 }

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{ask, quorumlite, run, told};
+use super::{ask, outcome, quorumlite, run};
 
 #[test]
 fn automatic_backups_can_be_listed_and_restored() {
@@ -10,7 +10,7 @@ fn automatic_backups_can_be_listed_and_restored() {
     let say = |arguments: &str, input: &str| {
         let mut command = quorumlite(arguments);
         command.current_dir(&dir).env("QUORUMLITE_BACKUP_KEY", "a key that nobody guesses");
-        told(&run(command, input))
+        outcome(&run(command, input))
     };
     let json = |arguments: &str| -> Value {
         let (status, out, err) = say(arguments, "");

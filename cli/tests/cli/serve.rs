@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 pub use quorumlite_base::testing::free_address;
 use serde_json::Value;
 
-use super::{Lines, PATIENCE, ask, end, quorumlite, run, told};
+use super::{Lines, TEST_TIMEOUT, ask, end, outcome, quorumlite, run};
 
 /// A command for the member in `dir`.
 fn member(command: &str, dir: &Path, options: &str) -> Command {
@@ -95,7 +95,7 @@ fn three_served_nodes_form_a_cluster_and_stop_on_a_signal() {
         {
             break;
         }
-        assert!(begun.elapsed() < PATIENCE, "{members}");
+        assert!(begun.elapsed() < TEST_TIMEOUT, "{members}");
     }
     drop(input);
     assert_eq!(shell.wait().expect("it ends").code(), Some(0));
@@ -103,7 +103,7 @@ fn three_served_nodes_form_a_cluster_and_stop_on_a_signal() {
     assert_eq!(n1.end(Signal::SIGTERM), Some(0));
     let mut members = quorumlite("members");
     members.arg(&dirs[2]);
-    assert_eq!(told(&run(members, "")).1.lines().count(), 3);
+    assert_eq!(outcome(&run(members, "")).1.lines().count(), 3);
 }
 
 /// As a voter it would weaken the quorum when it exits.
@@ -121,7 +121,7 @@ fn a_shell_that_joins_gets_no_vote() {
 
     for options in [format!("--listen {second} --join {first}"), format!("--listen {second}")] {
         let output = run(member("shell", &dirs[1], &options), "SELECT 'in';\n.status\n");
-        let (status, out, err) = told(&output);
+        let (status, out, err) = outcome(&output);
         assert_eq!((status, &*err), (Some(0), ""));
         assert!(out.starts_with("in\n") && out.contains(&format!("{second} learner")), "{out}");
     }

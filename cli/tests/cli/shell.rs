@@ -5,13 +5,13 @@ use std::process::Stdio;
 
 use serde_json::Value;
 
-use super::{ask, quorumlite, run, told};
+use super::{ask, outcome, quorumlite, run};
 
 /// The expected output comes from the `sqlite3` shell (3.40.1), except where noted.
 #[test]
 fn a_script_is_answered_as_sqlite3_answers_it() {
     let output = run(quorumlite("shell"), include_str!("session.sql"));
-    let (status, out, err) = told(&output);
+    let (status, out, err) = outcome(&output);
     assert_eq!(out, include_str!("session.expected"));
     assert_eq!((status, &*err), (Some(0), ""));
 }
@@ -19,7 +19,7 @@ fn a_script_is_answered_as_sqlite3_answers_it() {
 #[test]
 fn errors_report_their_line_and_the_script_continues() {
     let script = "SELECT 1;\nSELECT\n  x;\n.nonsense\nSELECT 2; SELECT y; SELECT 3;\nSELECT 4";
-    let (status, out, err) = told(&run(quorumlite("shell"), script));
+    let (status, out, err) = outcome(&run(quorumlite("shell"), script));
     assert_eq!((status, &*out), (Some(1), "1\n2\n4\n"));
     let lines: Vec<&str> = err.lines().collect();
     assert_eq!(lines.len(), 3, "{err}");
@@ -27,7 +27,7 @@ fn errors_report_their_line_and_the_script_continues() {
     assert!(lines[1].starts_with("Error: unknown command: \".nonsense\""), "{err}");
     assert_eq!(lines[2], "Error near line 5: no such column: y");
 
-    let (status, out, _) = told(&run(quorumlite("shell --bail"), script));
+    let (status, out, _) = outcome(&run(quorumlite("shell --bail"), script));
     assert_eq!((status, &*out), (Some(1), "1\n"));
 }
 
@@ -39,7 +39,7 @@ fn an_argument_ends_at_its_first_error() {
     let on = |arguments: &[&str]| {
         let mut command = quorumlite("shell --json");
         command.arg(dir.path()).args(arguments);
-        let (status, out, err) = told(&run(command, ""));
+        let (status, out, err) = outcome(&run(command, ""));
         let error: Value = serde_json::from_str(&err).expect("JSON");
         (status, out, error["error"]["kind"].as_str().map(String::from))
     };
@@ -57,19 +57,21 @@ fn an_argument_ends_at_its_first_error() {
 fn transactions_belong_to_the_whole_script() {
     let script = "CREATE TABLE t(a);\nBEGIN;\nINSERT INTO t VALUES (1);\nSAVEPOINT s;\nDELETE FROM t;\n\
                   ROLLBACK TO s;\nCOMMIT;\nBEGIN;\nDELETE FROM t;\nROLLBACK;\nSELECT count(*), changes() FROM t;";
-    assert_eq!(told(&run(quorumlite("shell"), script)).1, "1|1\n");
+    assert_eq!(outcome(&run(quorumlite("shell"), script)).1, "1|1\n");
 }
 
 #[test]
 fn hostile_input_is_an_error_and_nothing_else() {
-    let (status, out, err) =
-        told(&run(quorumlite("shell"), b"SELECT 'a\xff\n;b'; SELECT 1;\n.print \xff\nSELECT 2;"));
+    let (status, out, err) = outcome(&run(
+        quorumlite("shell"),
+        b"SELECT 'a\xff\n;b'; SELECT 1;\n.print \xff\nSELECT 2;",
+    ));
     assert_eq!((status, &*out), (Some(1), "2\n"));
     assert!(err.contains("near line 1") && err.contains("UTF-8"), "{err}");
 
     let long = |length| format!("SELECT length('{}');\nSELECT 1;", "x".repeat(length));
-    assert_eq!(told(&run(quorumlite("shell"), long(1_000_000))).1, "1000000\n1\n");
-    let (status, out, err) = told(&run(quorumlite("shell"), long(2_000_000)));
+    assert_eq!(outcome(&run(quorumlite("shell"), long(1_000_000))).1, "1000000\n1\n");
+    let (status, out, err) = outcome(&run(quorumlite("shell"), long(2_000_000)));
     assert_eq!((status, &*out), (Some(1), "1\n"));
     assert!(err.contains("SQLITE_TOOBIG"), "{err}");
     let name = "n".repeat(70_000);
@@ -77,9 +79,9 @@ fn hostile_input_is_an_error_and_nothing_else() {
         format!("CREATE TABLE {name}(a);\n.tables\n.mode line\nSELECT 1 AS {name}, 2 AS b;");
     let blanks = " ".repeat(name.len() - 1);
     let shown = format!("{name}\n{name} = 1\n{blanks}b = 2\n");
-    assert!(told(&run(quorumlite("shell"), script)) == (Some(0), shown, String::new()));
+    assert!(outcome(&run(quorumlite("shell"), script)) == (Some(0), shown, String::new()));
     for nothing in ["", "\n\n", "-- a comment", "/* open", ";;;", "."] {
-        let (_, out, err) = told(&run(quorumlite("shell"), nothing));
+        let (_, out, err) = outcome(&run(quorumlite("shell"), nothing));
         assert!(out.is_empty() && !err.contains("panicked"), "{nothing}: {err}");
     }
 }
@@ -118,7 +120,7 @@ fn files_come_in_and_go_out() {
     );
     let mut command = quorumlite("shell");
     command.arg(&data);
-    let (status, shown, err) = told(&run(command, script));
+    let (status, shown, err) = outcome(&run(command, script));
     assert_eq!((status, &*shown), (Some(1), "4\n"), "{err}");
     assert!(err.contains("1 rows") && err.contains("CONFIG_BACKUP_EXISTS"), "{err}");
     let rows: Value =
@@ -142,7 +144,7 @@ fn an_import_takes_empty_rows_and_leaves_nothing_where_it_fails() {
         "CREATE TABLE t(a);\n.import {empty} t\nSELECT count(*), count(nullif(a, '')) FROM t;\n\
          .import {damaged} damaged\n.tables\n"
     );
-    let (status, out, err) = told(&run(quorumlite("shell"), script));
+    let (status, out, err) = outcome(&run(quorumlite("shell"), script));
     assert_eq!((status, &*out), (Some(1), "3|2\nt\n"), "{err}");
     assert!(err.contains("line 3") && err.lines().count() == 1, "{err}");
 }
@@ -151,7 +153,7 @@ fn an_import_takes_empty_rows_and_leaves_nothing_where_it_fails() {
 fn output_is_redirected_and_falls_back_on_failure() {
     let script = ".output off\nSELECT 1;\n.output stderr\nSELECT 2;\n.output |cat\nSELECT 3;\n.once -x\n\
                   SELECT 4;\n.output /no/such/file\nSELECT 5;\n";
-    let (status, out, err) = told(&run(quorumlite("shell"), script));
+    let (status, out, err) = outcome(&run(quorumlite("shell"), script));
     assert_eq!((status, &*out), (Some(1), "3\n4\n5\n"), "{err}");
     assert!(err.starts_with("2\n") && err.lines().count() == 4, "{err}");
 }
@@ -160,14 +162,14 @@ fn output_is_redirected_and_falls_back_on_failure() {
 #[cfg(target_os = "linux")]
 fn a_full_disk_does_not_end_the_shell() {
     let script = ".output /dev/full\nSELECT 1;\nSELECT 2;\n.once /dev/full\nSELECT 3;\nSELECT 4;\n";
-    let (status, out, err) = told(&run(quorumlite("shell"), script));
+    let (status, out, err) = outcome(&run(quorumlite("shell"), script));
     assert_eq!((status, &*out), (Some(1), "2\n4\n"), "{err}");
     assert_eq!(err.matches("\"/dev/full\" cannot be written").count(), 2, "{err}");
 }
 
 /// What the shell shows for `script`, which must have no error.
 fn shown(arguments: &str, script: &str) -> String {
-    let (status, out, err) = told(&run(quorumlite(arguments), script));
+    let (status, out, err) = outcome(&run(quorumlite(arguments), script));
     assert_eq!((status, &*err), (Some(0), ""), "{arguments}: {script}");
     out
 }
@@ -184,8 +186,8 @@ fn options_may_be_written_as_those_of_sqlite3() {
         assert_eq!(shown(&format!("shell {options}"), script), wanted);
     }
     // A typo must not be parsed as `-h`, which exits with status 0.
-    assert_eq!(told(&run(quorumlite("shell -heder"), script)).0, Some(2));
-    let (status, out, _) = told(&run(quorumlite("shell -cmd .nonsense"), script));
+    assert_eq!(outcome(&run(quorumlite("shell -heder"), script)).0, Some(2));
+    let (status, out, _) = outcome(&run(quorumlite("shell -cmd .nonsense"), script));
     assert_eq!((status, &*out), (Some(1), ""));
 }
 
@@ -224,7 +226,7 @@ fn a_dump_of_some_tables_adds_just_those_to_another_database() {
     );
     let mut load = quorumlite("load");
     load.arg(dir.path()).arg("-");
-    assert_eq!(told(&run(load, dump)).2, "");
+    assert_eq!(outcome(&run(load, dump)).2, "");
     let look = "SELECT * FROM sqlite_sequence ORDER BY 1; SELECT * FROM f('word'); PRAGMA user_version;\n.indexes";
     assert_eq!(ask(dir.path(), look), "t|7\nu|5\nword\n0\ni\n");
 }
@@ -238,7 +240,7 @@ fn restoring_over_existing_tables_requires_replace() {
     let script = format!(
         "CREATE TABLE u(a);\n.restore '{file}'\n.tables\n.restore --replace '{file}'\n.tables"
     );
-    let (status, out, err) = told(&run(quorumlite("shell"), script));
+    let (status, out, err) = outcome(&run(quorumlite("shell"), script));
     assert_eq!((status, &*out), (Some(1), "u\nt\n"));
     assert!(err.contains("--replace"), "{err}");
 }

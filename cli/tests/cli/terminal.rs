@@ -13,7 +13,7 @@ use nix::pty::{Winsize, openpty};
 use super::quorumlite;
 
 /// How long an answer may take before the test fails.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// What the editor sends when it is ready for another line.
 const READY: &str = "\x1b[?2004h";
 
@@ -68,7 +68,7 @@ impl Terminal {
             }
             // Its beginning may be there already.
             searched = (self.rest.len() + 1).saturating_sub(text.len()).max(searched);
-            match self.screen.recv_timeout(PATIENCE) {
+            match self.screen.recv_timeout(TEST_TIMEOUT) {
                 Ok(bytes) => self.rest.extend(bytes),
                 Err(_) => panic!("no {text:?} in {:?}", String::from_utf8_lossy(&self.rest)),
             }

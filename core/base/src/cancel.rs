@@ -39,7 +39,7 @@ struct Listeners {
     by_id: BTreeMap<u64, Listener>,
 }
 
-const GOES_ON: u8 = 0;
+const ACTIVE: u8 = 0;
 const CANCELLED: u8 = 1;
 const CLOSED: u8 = 2;
 const FAILED: u8 = 3;
@@ -50,10 +50,10 @@ impl Cancel {
         Cancel::default()
     }
 
-    /// Creates a token that calls `go_on` about 20 times a second on the thread running the read,
+    /// Creates a token that calls `should_continue` about 20 times a second on the thread running the read,
     /// and cancels when it returns false. For languages that must poll for signals.
-    pub fn asking(go_on: impl Fn() -> bool + Send + Sync + 'static) -> Self {
-        Cancel(Arc::new(Inner { check: Some(Box::new(go_on)), ..Default::default() }))
+    pub fn asking(should_continue: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+        Cancel(Arc::new(Inner { check: Some(Box::new(should_continue)), ..Default::default() }))
     }
 
     /// Cancels all current and future reads that use this token.
@@ -88,7 +88,7 @@ impl Cancel {
     }
 
     fn end(&self, state: u8) {
-        let _ = self.0.state.compare_exchange(GOES_ON, state, Ordering::AcqRel, Ordering::Acquire);
+        let _ = self.0.state.compare_exchange(ACTIVE, state, Ordering::AcqRel, Ordering::Acquire);
         // Call listeners without the lock: one may wake a thread that unregisters immediately.
         let listeners: Vec<_> = self.0.listeners.lock().by_id.values().cloned().collect();
         for listener in listeners {
@@ -98,17 +98,17 @@ impl Cancel {
 
     fn state(&self) -> u8 {
         match self.0.state.load(Ordering::Acquire) {
-            GOES_ON => self.0.parents.iter().map(Cancel::state).find(|s| *s != GOES_ON),
+            ACTIVE => self.0.parents.iter().map(Cancel::state).find(|s| *s != ACTIVE),
             state => Some(state),
         }
-        .unwrap_or(GOES_ON)
+        .unwrap_or(ACTIVE)
     }
 
     /// The error that cancelled reads return, or `None` if not cancelled.
     #[doc(hidden)]
     pub fn why(&self) -> Option<Error> {
         match self.0.state.load(Ordering::Acquire) {
-            GOES_ON => self.0.parents.iter().find_map(Cancel::why),
+            ACTIVE => self.0.parents.iter().find_map(Cancel::why),
             CLOSED => Some(Error::closed()),
             FAILED => self.0.cause.get().cloned(),
             _ => Some(Error::new(
@@ -122,7 +122,7 @@ impl Cancel {
     /// Whether the token is cancelled. Cheaper than [`Cancel::why`].
     #[doc(hidden)]
     pub fn ended(&self) -> bool {
-        self.state() != GOES_ON
+        self.state() != ACTIVE
     }
 
     /// Whether [`Cancel::ask`] does anything.
@@ -134,7 +134,7 @@ impl Cancel {
     /// Runs the check callbacks of this token and its parents, which are application code.
     #[doc(hidden)]
     pub fn ask(&self) {
-        if self.0.check.as_ref().is_some_and(|go_on| !go_on()) {
+        if self.0.check.as_ref().is_some_and(|should_continue| !should_continue()) {
             self.cancel();
         }
         self.0.parents.iter().for_each(Cancel::ask);

@@ -77,7 +77,7 @@ pub fn block_for(duration: Duration) {
 
 /// Yields the CPU to other runnable threads.
 #[inline]
-pub(crate) fn let_others_run() {
+pub(crate) fn yield_cpu() {
     std::thread::yield_now();
 }
 

@@ -13,7 +13,7 @@ use crate::cancel::{Cancel, Listening};
 use crate::sync::Mutex;
 
 /// Events buffered per stream. On overflow the oldest are dropped.
-const KEPT: usize = 256;
+const CAPACITY: usize = 256;
 
 /// The type of an event. Later releases may add types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -200,7 +200,7 @@ impl Waiting {
 impl Queue {
     fn push(&self, event: Event) {
         self.change(|waiting| {
-            if waiting.events.len() >= KEPT {
+            if waiting.events.len() >= CAPACITY {
                 waiting.events.pop_front();
                 waiting.missed += 1;
             }
@@ -309,7 +309,7 @@ mod tests {
     async fn a_slow_consumer_does_not_block_and_learns_how_many_events_it_missed() {
         let (events, closing) = (Events::default(), Cancel::new());
         let stream = events.subscribe(vec![event(0)], &closing);
-        let sent = KEPT as u64 + 44;
+        let sent = CAPACITY as u64 + 44;
         (1..=sent).for_each(|index| events.send(event(index)));
         let missed = stream.next().await.unwrap();
         assert_eq!((missed.kind, missed.missed), (EventKind::Missed, 45));

@@ -24,7 +24,7 @@ use crate::host::fork::Whole;
 use crate::sync::Mutex;
 
 /// Maximum queued records. Further records are dropped and counted.
-const KEPT: usize = 1024;
+const CAPACITY: usize = 1024;
 /// The prefix of our `tracing` targets, which are module paths.
 const TARGET: &str = "quorumlite";
 
@@ -55,14 +55,19 @@ struct Queue {
     records: VecDeque<LogRecord>,
     lost: u64,
     /// Identifies the newest delivery thread. Older ones exit.
-    turn: u64,
+    generation: u64,
     reader: Option<Thread>,
     /// Lets a forked child discard its parent's records.
     process: u32,
 }
 
-static QUEUE: Mutex<Queue> =
-    Mutex::new(Queue { records: VecDeque::new(), lost: 0, turn: 0, reader: None, process: 0 });
+static QUEUE: Mutex<Queue> = Mutex::new(Queue {
+    records: VecDeque::new(),
+    lost: 0,
+    generation: 0,
+    reader: None,
+    process: 0,
+});
 /// How many of [`LEVELS`] are logged.
 static LEVEL: AtomicU8 = AtomicU8::new(0);
 
@@ -87,11 +92,11 @@ pub fn start_logging(
         }
     };
     install()?;
-    let turn = Queue::with(Queue::begin);
+    let generation = Queue::with(Queue::begin);
     if levels > 0 {
         let work = move || {
             Queue::with(|queue| queue.reader = Some(std::thread::current()));
-            while let Some(records) = Queue::with(|queue| queue.take(turn)) {
+            while let Some(records) = Queue::with(|queue| queue.take(generation)) {
                 match records.is_empty() {
                     true => std::thread::park(),
                     false => sink(records),
@@ -130,15 +135,15 @@ impl Queue {
         if std::mem::replace(&mut self.process, me) != me {
             (self.records, self.lost) = Default::default();
         }
-        self.turn += 1;
+        self.generation += 1;
         if let Some(before) = self.reader.take() {
             before.unpark();
         }
-        self.turn
+        self.generation
     }
 
     fn add(&mut self, record: LogRecord) {
-        if self.records.len() < KEPT {
+        if self.records.len() < CAPACITY {
             self.records.push_back(record);
         } else {
             self.lost += 1;
@@ -149,8 +154,9 @@ impl Queue {
     }
 
     /// Drains the queue, or returns `None` if a newer thread has taken over.
-    fn take(&mut self, turn: u64) -> Option<Vec<LogRecord>> {
-        let mut records: Vec<_> = (self.turn == turn).then(|| self.records.drain(..))?.collect();
+    fn take(&mut self, generation: u64) -> Option<Vec<LogRecord>> {
+        let mut records: Vec<_> =
+            (self.generation == generation).then(|| self.records.drain(..))?.collect();
         let lost = std::mem::take(&mut self.lost);
         if lost > 0 {
             records.push(LogRecord {
@@ -192,7 +198,7 @@ fn entered<T>(work: impl FnOnce(&mut Vec<Id>) -> T) -> Option<T> {
 }
 
 /// The one-based index of an item in an append-only list. Adds the item if it is missing.
-fn place<T>(list: &Mutex<Vec<T>>, is: impl Fn(&T) -> bool, make: impl FnOnce() -> T) -> usize {
+fn intern<T>(list: &Mutex<Vec<T>>, is: impl Fn(&T) -> bool, make: impl FnOnce() -> T) -> usize {
     let _whole = Whole::new();
     let mut list = list.lock();
     if let Some(at) = list.iter().position(is) {
@@ -239,7 +245,7 @@ impl Visit for Context {
 
     fn record_str(&mut self, field: &Field, value: &str) {
         if field.name() == "node" {
-            let node = place(&NODES, |known| known == value, || value.to_owned());
+            let node = intern(&NODES, |known| known == value, || value.to_owned());
             self.node = u16::try_from(node).unwrap_or(0);
         }
     }
@@ -293,7 +299,7 @@ impl Subscriber for Hook {
     fn new_span(&self, span: &Attributes<'_>) -> Id {
         let mut context = Context::around(span.parent(), span.is_contextual());
         let metadata = span.metadata();
-        let at = place(&SPANS, |known| std::ptr::eq(*known, metadata), || metadata);
+        let at = intern(&SPANS, |known| std::ptr::eq(*known, metadata), || metadata);
         // There is one entry per call site, and there are few of those.
         context.span = u8::try_from(at).unwrap_or(u8::MAX);
         span.record(&mut context);

@@ -207,12 +207,12 @@ pub struct DeclaredTypes(pub String);
 
 impl DeclaredTypes {
     /// Types can be arbitrary text and do not count towards result limits, so those beyond this size are omitted.
-    const MOST: usize = 16 << 10;
+    const MAX_BYTES: usize = 16 << 10;
 
     /// Adds the type of `column`. Columns must be added in order.
     pub fn add(&mut self, column: usize, declared: Option<&str>) {
         let all = &mut self.0;
-        match declared.filter(|declared| all.len() + declared.len() <= Self::MOST) {
+        match declared.filter(|declared| all.len() + declared.len() <= Self::MAX_BYTES) {
             None if all.is_empty() => return,
             None => {}
             Some(declared) => {
@@ -291,7 +291,7 @@ mod tests {
         ] {
             assert_eq!(rows(types).declared_types().collect::<Vec<_>>(), types);
         }
-        let long = "x".repeat(DeclaredTypes::MOST);
+        let long = "x".repeat(DeclaredTypes::MAX_BYTES);
         let found = rows(&[Some("TEXT"), Some(&long), Some("BLOB")]);
         assert_eq!(found.declared_types().collect::<Vec<_>>(), [Some("TEXT"), None, Some("BLOB")]);
         let made = Rows::new(vec!["c".to_string()], Vec::new());

@@ -12,9 +12,9 @@ use std::time::{Duration, Instant};
 use crate::clock;
 
 /// How often [`Mutex::try_lock_for`] retries.
-const LOOK_AGAIN: Duration = Duration::from_micros(20);
+const POLL_INTERVAL: Duration = Duration::from_micros(20);
 /// How long [`Mutex::lock`] yields to a thread in [`Mutex::try_lock_for`].
-const GIVE_WAY: Duration = Duration::from_micros(100);
+const BACKOFF: Duration = Duration::from_micros(100);
 
 /// See [`sync::Mutex`].
 #[derive(Default)]
@@ -31,7 +31,7 @@ impl<T> Mutex<T> {
 
     pub fn lock(&self) -> MutexGuard<'_, T> {
         if self.bounded.load(Ordering::Relaxed) > 0 {
-            clock::block_for(GIVE_WAY);
+            clock::block_for(BACKOFF);
         }
         self.guard(self.inner.lock().unwrap_or_else(PoisonError::into_inner))
     }
@@ -52,7 +52,7 @@ impl<T> Mutex<T> {
         let deadline = clock::now() + bound;
         self.bounded.fetch_add(1, Ordering::Relaxed);
         let guard = loop {
-            clock::block_for(LOOK_AGAIN);
+            clock::block_for(POLL_INTERVAL);
             let guard = self.try_lock();
             if guard.is_some() || clock::now() >= deadline {
                 break guard;

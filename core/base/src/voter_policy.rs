@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::error::{Error, Result};
 
 /// The most voters that a cluster keeps: each write waits for a majority of them.
-const MOST_VOTERS: u32 = 9;
+const MAX_VOTERS: u32 = 9;
 /// A member that is unreachable for less than this may just be restarting.
 const SHORTEST: Duration = Duration::from_secs(1);
 /// As for all durations that the API takes: a day.
@@ -47,9 +47,9 @@ impl VoterPolicy {
     /// `Config` (`CONFIG_VOTERS`).
     #[doc(hidden)]
     pub fn validate(&self) -> Result<()> {
-        if self.voters.is_multiple_of(2) || !(3..=MOST_VOTERS).contains(&self.voters) {
+        if self.voters.is_multiple_of(2) || !(3..=MAX_VOTERS).contains(&self.voters) {
             return Err(refused(format!(
-                "a cluster keeps 3, 5, 7 or {MOST_VOTERS} voters, not {}: an even number survives no \
+                "a cluster keeps 3, 5, 7 or {MAX_VOTERS} voters, not {}: an even number survives no \
                  more failures than the odd one below it",
                 self.voters
             )));

@@ -19,7 +19,7 @@ pub(super) struct Index {
 pub(super) struct Entry {
     pub term: u64,
     /// The segment's sequence once written, the record's ticket before.
-    place: u64,
+    location: u64,
     /// The frame's offset in the segment, or 0 until it is written.
     offset: u32,
     pub payload_len: u32,
@@ -28,7 +28,7 @@ pub(super) struct Entry {
 impl Entry {
     /// Segment and offset of the record, once it is written.
     pub(super) fn written(&self) -> Option<(u64, u64)> {
-        (self.offset != 0).then_some((self.place, u64::from(self.offset)))
+        (self.offset != 0).then_some((self.location, u64::from(self.offset)))
     }
 
     fn frame_len(&self) -> u64 {
@@ -43,19 +43,19 @@ impl Index {
         if self.entries.is_empty() {
             self.first = index;
         }
-        let entry = Entry { term, place: ticket, offset: 0, payload_len };
+        let entry = Entry { term, location: ticket, offset: 0, payload_len };
         self.bytes += entry.frame_len();
         self.entries.push_back(entry);
     }
 
     /// Notes where the record with this ticket was written, if it is still alive.
-    pub(super) fn place(&mut self, index: u64, ticket: u64, segment: u64, offset: u32) {
+    pub(super) fn set_location(&mut self, index: u64, ticket: u64, segment: u64, offset: u32) {
         let entry = self
             .slot(index)
             .and_then(|slot| self.entries.get_mut(slot))
-            .filter(|entry| entry.offset == 0 && entry.place == ticket);
+            .filter(|entry| entry.offset == 0 && entry.location == ticket);
         if let Some(entry) = entry {
-            entry.place = segment;
+            entry.location = segment;
             entry.offset = offset;
         }
     }

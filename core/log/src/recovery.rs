@@ -9,8 +9,8 @@ use quorumlite_base::error::Error;
 
 use crate::format::{HEADER_LEN, Header, HeaderError, Kind};
 use crate::index::Index;
-use crate::segment::{FIRST_SEGMENT_BYTES, RecordPlace, Segment, file_name, sequence_of};
-use crate::spare::draft_name;
+use crate::preallocation::temp_name;
+use crate::segment::{FIRST_SEGMENT_BYTES, RecordLocation, Segment, file_name, sequence_of};
 use crate::state::{HardState, decode_purge, decode_truncate};
 use crate::storage::Storage;
 use crate::{LogOptions, LogPosition, Owner, damage, format, segment, storage_failed};
@@ -32,7 +32,7 @@ pub(super) struct Recovered {
 
 /// A decoded frame.
 enum Found {
-    Record(RecordPlace),
+    Record(RecordLocation),
     Vote(Bytes),
     Committed(Bytes),
     Truncate(Option<u64>),
@@ -59,7 +59,7 @@ pub(super) fn recover(storage: &dyn Storage, options: LogOptions) -> Result<Reco
     // Remove temporary segments left by a crash.
     for name in &names {
         if let Some(stem) = name.strip_suffix(".new")
-            && stem.parse().is_ok_and(|sequence| draft_name(sequence) == *name)
+            && stem.parse().is_ok_and(|sequence| temp_name(sequence) == *name)
         {
             storage.remove(name).map_err(failed)?;
         }
@@ -221,7 +221,7 @@ fn decode(kind: Kind, offset: u64, body: &[u8]) -> Option<Found> {
         Kind::Record => {
             let (term, index) = segment::record_head(body)?;
             let payload_len = u32::try_from(body.len() as u64 - format::RECORD_HEAD_LEN).ok()?;
-            Found::Record(RecordPlace { index, term, offset, payload_len })
+            Found::Record(RecordLocation { index, term, offset, payload_len })
         }
         Kind::Vote => Found::Vote(Bytes::copy_from_slice(body)),
         Kind::Committed => Found::Committed(Bytes::copy_from_slice(body)),
@@ -258,9 +258,9 @@ fn replay(scans: Vec<Scan>) -> Result<Recovered, Error> {
                     if last.is_some_and(|last| last.checked_add(1) != Some(record.index)) {
                         return Err(damaged("a record does not follow the one before it"));
                     }
-                    let place = u32::try_from(offset).map_err(|_| damaged("it is too long"))?;
+                    let location = u32::try_from(offset).map_err(|_| damaged("it is too long"))?;
                     index.push(record.term, record.index, 0, record.payload_len);
-                    index.place(record.index, 0, sequence, place);
+                    index.set_location(record.index, 0, sequence, location);
                     last_indexes.insert(sequence, Some(record.index));
                 }
                 Found::Vote(vote) => state.vote = Some(vote),

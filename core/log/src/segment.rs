@@ -11,7 +11,7 @@ use quorumlite_base::host::folder::FileId;
 use crate::format::{
     Binding, FRAME_HEAD_LEN, HEADER_LEN, Header, Kind, RECORD_HEAD_LEN, encode_frame,
 };
-use crate::spare::{Spare, draft_name};
+use crate::preallocation::{Preallocation, temp_name};
 use crate::state::{HardState, purge_body};
 use crate::storage::{SegmentFile, Storage};
 use crate::{Record, format};
@@ -40,7 +40,7 @@ pub(super) struct Segment {
 
 /// The location of a record in a segment.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct RecordPlace {
+pub(super) struct RecordLocation {
     pub index: u64,
     pub term: u64,
     /// Offset of the frame.
@@ -50,7 +50,7 @@ pub(super) struct RecordPlace {
 
 impl Segment {
     /// Atomically and durably creates a segment of at least `capacity` bytes, starting with `state` and with
-    /// space for a frame of `frame_len` bytes. Uses the file from `spare` if its size matches.
+    /// space for a frame of `frame_len` bytes. Uses the file from `preallocation` if its size matches.
     pub(super) fn create(
         storage: &dyn Storage,
         sequence: u64,
@@ -58,7 +58,7 @@ impl Segment {
         capacity: u64,
         frame_len: u64,
         state: &HardState,
-        spare: Option<Spare>,
+        preallocation: Option<Preallocation>,
     ) -> io::Result<Segment> {
         let salt = random_salt()?;
         let binding = Binding { sequence, salt };
@@ -90,14 +90,15 @@ impl Segment {
         };
         bytes[..HEADER_LEN as usize].copy_from_slice(&header.encode());
 
-        let (draft, name) = (draft_name(sequence), file_name(sequence));
-        let file = match spare.and_then(|spare| spare.take(header.capacity)) {
+        let (temp, name) = (temp_name(sequence), file_name(sequence));
+        let file = match preallocation.and_then(|preallocation| preallocation.take(header.capacity))
+        {
             Some(file) => file,
-            None => storage.create(&draft, header.capacity)?,
+            None => storage.create(&temp, header.capacity)?,
         };
         file.write_at(&bytes, 0)?;
         file.sync()?;
-        storage.rename(&draft, &name)?;
+        storage.rename(&temp, &name)?;
         storage.sync()?;
         Ok(Segment { header, file, path: storage.path(&name).display().to_string() })
     }
@@ -111,31 +112,32 @@ impl Segment {
         self.file.id().is_none_or(|id| FileId::at(Path::new(&self.path)).is_ok_and(|at| at == id))
     }
 
-    /// Reads the records at `places`, which must be ascending, in one read of the file.
-    pub(super) fn read_records(&self, places: &[RecordPlace]) -> io::Result<Vec<Record>> {
-        let (Some(first), Some(last)) = (places.first(), places.last()) else {
+    /// Reads the records at `locations`, which must be ascending, in one read of the file.
+    pub(super) fn read_records(&self, locations: &[RecordLocation]) -> io::Result<Vec<Record>> {
+        let (Some(first), Some(last)) = (locations.first(), locations.last()) else {
             return Ok(Vec::new());
         };
         let end = last.offset + format::record_frame_len(last.payload_len as usize);
         let mut bytes = vec![0; (end - first.offset) as usize];
         self.file.read_at(&mut bytes, first.offset)?;
         let bytes = Bytes::from(bytes);
-        let mut records = Vec::with_capacity(places.len());
-        for place in places {
-            let at = (place.offset - first.offset) as usize;
-            let frame = format::decode_frame(self.binding(), place.offset, &bytes[at..]);
+        let mut records = Vec::with_capacity(locations.len());
+        for location in locations {
+            let at = (location.offset - first.offset) as usize;
+            let frame = format::decode_frame(self.binding(), location.offset, &bytes[at..]);
             let payload = frame.and_then(|(head, body)| {
                 let (term, index) = record_head(body)?;
-                let same = head.kind == Kind::Record && (term, index) == (place.term, place.index);
+                let same =
+                    head.kind == Kind::Record && (term, index) == (location.term, location.index);
                 same.then(|| bytes.slice_ref(&body[RECORD_HEAD_LEN as usize..]))
             });
             let Some(payload) = payload else {
                 return Err(io::Error::new(
                     io::ErrorKind::InvalidData,
-                    crate::damage(&self.path, place.offset, "a record cannot be read back"),
+                    crate::damage(&self.path, location.offset, "a record cannot be read back"),
                 ));
             };
-            records.push(Record { term: place.term, index: place.index, payload });
+            records.push(Record { term: location.term, index: location.index, payload });
         }
         Ok(records)
     }

@@ -18,7 +18,7 @@ use crate::cache::Cache;
 use crate::format::record_frame_len;
 use crate::index::Index;
 use crate::recovery::Recovered;
-use crate::segment::{RecordPlace, Segment};
+use crate::segment::{RecordLocation, Segment};
 use crate::{
     Done, LogOptions, LogPosition, LogState, MAX_PAYLOAD_BYTES, Owner, Record, storage_failed,
 };
@@ -26,7 +26,7 @@ use crate::{
 /// How long a committed position waits to be batched before it is written alone.
 const COMMITTED_DELAY: Duration = Duration::from_millis(10);
 /// The maximum size of one disk read of adjacent records.
-const READ_PIECE_BYTES: u64 = 1 << 20;
+const READ_CHUNK_BYTES: u64 = 1 << 20;
 
 pub(super) struct Shared {
     pub core: Mutex<Core>,
@@ -259,7 +259,7 @@ impl Shared {
         let mut records = Vec::new();
         // Old records lie before the cached ones. They are collected under the lock, then read
         // without it: a segment that is purged meanwhile stays readable through its open file.
-        let mut pieces: Vec<(Arc<Segment>, Vec<RecordPlace>)> = Vec::new();
+        let mut chunks: Vec<(Arc<Segment>, Vec<RecordLocation>)> = Vec::new();
         {
             let core = self.core.lock();
             if core.closing {
@@ -271,7 +271,7 @@ impl Shared {
             let mut bytes = 0_usize;
             for index in range.start.max(first)..range.end.min(last.index + 1) {
                 let Some(entry) = core.index.get(index) else { break };
-                let none_yet = records.is_empty() && pieces.is_empty();
+                let none_yet = records.is_empty() && chunks.is_empty();
                 bytes = bytes.saturating_add(entry.payload_len as usize);
                 if bytes > max_bytes && !none_yet {
                     break;
@@ -280,36 +280,36 @@ impl Shared {
                     records.push(record.clone());
                     continue;
                 }
-                let place = entry.written().and_then(|(sequence, offset)| {
-                    let place = RecordPlace {
+                let location = entry.written().and_then(|(sequence, offset)| {
+                    let location = RecordLocation {
                         index,
                         term: entry.term,
                         offset,
                         payload_len: entry.payload_len,
                     };
-                    Some((core.segments.get(&sequence)?, place))
+                    Some((core.segments.get(&sequence)?, location))
                 });
-                let Some((segment, place)) = place else {
+                let Some((segment, location)) = location else {
                     return Err(io::Error::other(format!("record {index} is in no segment")));
                 };
-                let end = place.offset + record_frame_len(place.payload_len as usize);
-                match pieces.last_mut() {
-                    Some((same, places))
+                let end = location.offset + record_frame_len(location.payload_len as usize);
+                match chunks.last_mut() {
+                    Some((same, locations))
                         if Arc::ptr_eq(same, segment)
-                            && end - places[0].offset <= READ_PIECE_BYTES =>
+                            && end - locations[0].offset <= READ_CHUNK_BYTES =>
                     {
-                        places.push(place);
+                        locations.push(location);
                     }
-                    _ => pieces.push((segment.clone(), vec![place])),
+                    _ => chunks.push((segment.clone(), vec![location])),
                 }
             }
         }
-        if pieces.is_empty() {
+        if chunks.is_empty() {
             return Ok(records);
         }
-        let mut all = Vec::with_capacity(pieces.iter().map(|(_, places)| places.len()).sum());
-        for (segment, places) in pieces {
-            all.append(&mut segment.read_records(&places)?);
+        let mut all = Vec::with_capacity(chunks.iter().map(|(_, locations)| locations.len()).sum());
+        for (segment, locations) in chunks {
+            all.append(&mut segment.read_records(&locations)?);
         }
         all.append(&mut records);
         Ok(all)
@@ -354,10 +354,10 @@ impl Shared {
     }
 
     /// Records the locations of written records: index, ticket, segment, offset.
-    pub(super) fn place(&self, placed: &mut Vec<(u64, u64, u64, u32)>) {
+    pub(super) fn set_location(&self, placed: &mut Vec<(u64, u64, u64, u32)>) {
         let mut core = self.core.lock();
         for (index, ticket, segment, offset) in placed.drain(..) {
-            core.index.place(index, ticket, segment, offset);
+            core.index.set_location(index, ticket, segment, offset);
         }
         self.evict(&mut core);
     }

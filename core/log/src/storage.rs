@@ -91,9 +91,9 @@ impl Storage for Directory {
         let zeros = vec![0; len.min(ZEROS) as usize];
         let (mut offset, filling) = (0, Trickle::begin());
         while offset < len {
-            let piece = &zeros[..(len - offset).min(zeros.len() as u64) as usize];
-            file.write_all_at(piece, offset)?;
-            offset += piece.len() as u64;
+            let chunk = &zeros[..(len - offset).min(zeros.len() as u64) as usize];
+            file.write_all_at(chunk, offset)?;
+            offset += chunk.len() as u64;
             filling.give_way();
         }
         Trickle::begin().send_range(&file, len)?;

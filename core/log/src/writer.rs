@@ -15,24 +15,24 @@ use quorumlite_base::host::folder::replaced;
 use quorumlite_base::sync::Mutex;
 
 use crate::format::{FRAME_HEAD_LEN, Kind, encode_frame, frame_len};
+use crate::preallocation::Preallocation;
 use crate::recovery::Recovered;
 use crate::segment::{FIRST_SEGMENT_BYTES, Segment, file_name};
 use crate::shared::{Batch, Shared, Work, copy};
-use crate::spare::Spare;
 use crate::state::{HardState, pair, purge_body, truncate_body};
 use crate::storage::Storage;
 use crate::{Done, LogOptions, LogPosition, Record};
 
 /// Segments of at least this size are preallocated.
-const SPARE_BYTES: u64 = 4 << 20;
+const PREALLOCATE_BYTES: u64 = 4 << 20;
 /// More than this is handed to the operating system before the rest of the batch is encoded.
 const BUFFER_BYTES: usize = 4 << 20;
 
 /// How often to check that the segment was not replaced. Checking on every sync would add 10% to a fast one.
-const LOOK: Duration = Duration::from_millis(100);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a new segment waits for a free descriptor.
-const PATIENCE: Duration = Duration::from_secs(10);
+const DESCRIPTOR_TIMEOUT: Duration = Duration::from_secs(10);
 /// How many of the last written bytes that check reads back.
 const TAIL: usize = 64;
 
@@ -70,13 +70,13 @@ pub(super) struct Writer {
     /// The segment that is appended to.
     active: Arc<Segment>,
     /// The next segment, started when the active one is half full.
-    spare: Option<Spare>,
+    preallocation: Option<Preallocation>,
     /// Where the next frame goes, counting what is still in the buffer.
     end: u64,
     /// Up to here the active segment is synced.
     synced: u64,
     /// When the active segment was last checked for replacement.
-    looked: Instant,
+    last_check: Instant,
     /// The offset and content of the last bytes written: now, and at the last check.
     tail: (u64, Vec<u8>),
     seen: (u64, Vec<u8>),
@@ -109,10 +109,10 @@ impl Writer {
             storage,
             options,
             active: recovered.active,
-            spare: None,
+            preallocation: None,
             end: recovered.end,
             synced: recovered.end,
-            looked: env::now(),
+            last_check: env::now(),
             tail: Default::default(),
             seen: Default::default(),
             buffer: Vec::new(),
@@ -251,8 +251,11 @@ impl Writer {
 
     fn prepare_segment(&mut self) {
         let (sequence, len) = (self.active.header.sequence + 1, self.next_capacity());
-        if self.spare.is_none() && len >= SPARE_BYTES && self.end > self.capacity() / 2 {
-            self.spare = Some(Spare::begin(self.storage.clone(), sequence, len));
+        if self.preallocation.is_none()
+            && len >= PREALLOCATE_BYTES
+            && self.end > self.capacity() / 2
+        {
+            self.preallocation = Some(Preallocation::begin(self.storage.clone(), sequence, len));
         }
     }
 
@@ -264,14 +267,23 @@ impl Writer {
         let capacity = self.next_capacity();
         let begun = env::now();
         let segment = loop {
-            let (storage, end, spare) = (&*self.storage, self.end, self.spare.take());
-            match Segment::create(storage, sequence, end, capacity, frame_len, &self.state, spare) {
+            let (storage, end, preallocation) =
+                (&*self.storage, self.end, self.preallocation.take());
+            match Segment::create(
+                storage,
+                sequence,
+                end,
+                capacity,
+                frame_len,
+                &self.state,
+                preallocation,
+            ) {
                 // Descriptors may be exhausted only briefly, and nothing depends on this file yet.
                 Err(e)
                     if e.raw_os_error().is_some_and(is_too_many_files)
-                        && env::since(begun) < PATIENCE =>
+                        && env::since(begun) < DESCRIPTOR_TIMEOUT =>
                 {
-                    env::block_for(LOOK);
+                    env::block_for(CHECK_INTERVAL);
                 }
                 made => break Arc::new(made?),
             }
@@ -319,14 +331,14 @@ impl Writer {
             }
             self.shared.synced(env::since(begun));
         }
-        if last || self.synced < self.end && env::since(self.looked) >= LOOK {
+        if last || self.synced < self.end && env::since(self.last_check) >= CHECK_INTERVAL {
             self.check_name(&self.active)?;
             self.check_content()?;
-            self.looked = env::now();
+            self.last_check = env::now();
         }
         self.synced = self.end;
         if !self.placed.is_empty() {
-            self.shared.place(&mut self.placed);
+            self.shared.set_location(&mut self.placed);
         }
         while self.complete > 0
             && let Some((_, removes_files)) = self.waiting.front()

@@ -12,12 +12,12 @@ use crate::plan::MAX_LOG_BYTES;
 use crate::trace::note;
 use crate::workloads;
 use crate::world::{Locked, name, world};
-use crate::{chance, kernel};
+use crate::{kernel, rng};
 
 /// How often the application polls its node's status.
-const LOOK: Duration = Duration::from_millis(150);
+const POLL_INTERVAL: Duration = Duration::from_millis(150);
 /// How long a node that may have been removed is left without a leader.
-const FORGOTTEN: Duration = Duration::from_secs(10);
+const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The apply levels of the old build, and of the new one, in which commands see another time.
 const BUILDS: [std::ops::RangeInclusive<u32>; 2] = [5..=5, 5..=6];
 
@@ -55,7 +55,7 @@ async fn serve(machine: usize) {
         if world().machine(machine).has_disk_failed() {
             return;
         }
-        sleep(chance::millis(50..=500)).await;
+        sleep(rng::millis(50..=500)).await;
     };
     note!("is open");
     world().machine(machine).has_opened = true;
@@ -78,20 +78,22 @@ async fn watch(machine: usize, node: &Node, clients: &tokio::task::JoinHandle<()
     loop {
         let status = node.status().expect("it is open");
         world().invariants.locked().see_status(&status);
-        if !stays_up::goes_on(machine, &status) {
+        if !stays_up::is_usable(machine, &status) {
             return note!("has ended: {}", status.not_serving.unwrap_or_default());
         }
         // A node only learns of its removal by asking. If all its known peers have moved, it needs an operator.
         if status.leader_id.is_some() {
             led = kernel::now();
-        } else if kernel::now() > led + FORGOTTEN && world().machine(machine).may_be_removed {
+        } else if kernel::now() > led + LEADERLESS_TIMEOUT
+            && world().machine(machine).may_be_removed
+        {
             return note!("is restarted, with the addresses that the others have now");
         }
         running(machine, |running| {
             running.status = Some(status);
             running.is_idle = clients.is_finished();
         });
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -113,8 +115,8 @@ fn config(machine: usize) -> Config {
     if plan.has_learner && machine == plan.machines - 1 {
         config = config.role(Role::Learner);
     }
-    if plan.founders > 1 && machine < plan.founders {
-        config.peers((0..plan.founders).map(address))
+    if plan.initial_peers > 1 && machine < plan.initial_peers {
+        config.peers((0..plan.initial_peers).map(address))
     } else if machine > 0 || world.is_formed() {
         config.join(world.all().filter(|other| *other != machine).map(address))
     } else {

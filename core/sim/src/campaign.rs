@@ -17,7 +17,7 @@ use crate::trace::{FAILED, PASSED};
 use crate::world::Locked;
 
 /// A seed only takes this long if a thread spins or blocks outside the simulated kernel.
-const HANGS: Duration = Duration::from_secs(300);
+const HANG_TIMEOUT: Duration = Duration::from_secs(300);
 
 const MALLOC: &str = "glibc.malloc.arena_max=1:glibc.malloc.hugetlb=1:glibc.malloc.top_pad=8388608:\
     glibc.malloc.mmap_threshold=33554432:glibc.malloc.trim_threshold=1073741824";
@@ -62,8 +62,8 @@ impl Campaign {
         failed == 0
     }
 
-    /// Passes each verdict to `goes_on`. If that returns false, running seeds finish and no more start.
-    fn run(&self, mut goes_on: impl FnMut(u64, Result<String, String>) -> bool) {
+    /// Passes each verdict to `should_continue`. If that returns false, running seeds finish and no more start.
+    fn run(&self, mut should_continue: impl FnMut(u64, Result<String, String>) -> bool) {
         let seeds = Mutex::new(self.seeds.clone());
         let (verdict, verdicts) = mpsc::channel();
         thread::scope(|threads| {
@@ -77,7 +77,7 @@ impl Campaign {
             }
             drop(verdict);
             for (seed, verdict) in verdicts {
-                if !goes_on(seed, verdict) {
+                if !should_continue(seed, verdict) {
                     *seeds.locked() = 0..0;
                 }
             }
@@ -132,7 +132,8 @@ fn process(seed: u64, core: usize, bug: Option<Mistake>) -> (Command, TempDir) {
     let mut folder = tempfile::Builder::new();
     folder.prefix("quorumlite-sim-");
     // Prefer a RAM disk for speed, unless it is too small (64 MB in a container).
-    let in_memory = has_room("/dev/shm").then(|| folder.tempdir_in("/dev/shm").ok()).flatten();
+    let in_memory =
+        has_free_space("/dev/shm").then(|| folder.tempdir_in("/dev/shm").ok()).flatten();
     let root = in_memory.unwrap_or_else(|| folder.tempdir().expect("a temporary folder"));
     let mut command = Command::new("/proc/self/exe");
     command.arg0("quorumlite-sim").arg("seed").arg(seed.to_string());
@@ -143,7 +144,7 @@ fn process(seed: u64, core: usize, bug: Option<Mistake>) -> (Command, TempDir) {
     (command, root)
 }
 
-fn has_room(folder: &str) -> bool {
+fn has_free_space(folder: &str) -> bool {
     let folder = std::ffi::CString::new(folder).expect("a name");
     // SAFETY: the name is a C string, and the output pointer is valid.
     unsafe {
@@ -164,9 +165,9 @@ fn verdict(seed: u64, core: usize, bug: Option<Mistake>) -> Result<String, Strin
         _ = output.read_to_string(&mut text);
         _ = said.send(text);
     });
-    let text = heard.recv_timeout(HANGS).inspect_err(|_| _ = child.kill());
+    let text = heard.recv_timeout(HANG_TIMEOUT).inspect_err(|_| _ = child.kill());
     let status = child.wait().expect("it has started");
-    let text = text.map_err(|_| format!("hang: no end after {HANGS:?} of real time"))?;
+    let text = text.map_err(|_| format!("hang: no end after {HANG_TIMEOUT:?} of real time"))?;
     let text = text.replace(&root.path().display().to_string(), "");
     match text.lines().last().and_then(|line| line.split_once(' ')) {
         Some((PASSED, summary)) if status.success() => Ok(summary.to_owned()),

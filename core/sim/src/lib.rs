@@ -15,7 +15,6 @@
 
 mod application;
 mod campaign;
-mod chance;
 mod command;
 mod invariants;
 mod kernel;
@@ -23,6 +22,7 @@ mod machine;
 mod nemesis;
 mod network;
 mod plan;
+mod rng;
 mod run;
 mod trace;
 mod workloads;

@@ -18,7 +18,7 @@ use crate::kernel::{self, Process};
 use crate::plan::Plan;
 use crate::trace::note;
 use crate::world::{name, world};
-use crate::{application, chance};
+use crate::{application, rng};
 
 /// The state that survives process restarts.
 pub struct Machine {
@@ -67,7 +67,7 @@ impl Machine {
             address: SocketAddr::from(([10, 0, machine as u8 + 1, 1], 7000)),
             running: None,
             disk: Default::default(),
-            down_until: chance::millis(0..=chance::pick(&[0, 100, 1000])),
+            down_until: rng::millis(0..=rng::pick(&[0, 100, 1000])),
             holds: 0,
             lives: 0,
             has_opened: false,
@@ -87,7 +87,7 @@ impl Machine {
 }
 
 /// Acts as a service manager: cleans up an exited process and starts a new one when due.
-pub fn look_after(machine: usize) {
+pub fn supervise(machine: usize) {
     if world().machine(machine).running.as_ref().is_some_and(|running| running.has_exited) {
         stop(machine, None);
     }
@@ -102,9 +102,9 @@ pub fn look_after(machine: usize) {
     let root = world().root.join(format!("{}-{}", name(machine), this.lives));
     std::fs::create_dir(&root).expect("a folder");
     let watch = match std::mem::take(&mut this.disk) {
-        (disk, None) => Watch::going_on(&root, disk),
+        (disk, None) => Watch::resume(&root, disk),
         (disk, Some(loss)) => {
-            disk.after_power_cut(loss, &mut Random(chance::below(usize::MAX) as u64), &root);
+            disk.after_power_cut(loss, &mut Random(rng::below(usize::MAX) as u64), &root);
             Watch::new(&root)
         }
     };
@@ -112,7 +112,7 @@ pub fn look_after(machine: usize) {
     world().count("starts");
     world().network.switch_on(machine, this.address.ip());
     let drift = world().plan.drift;
-    let rate = chance::within(1_000_000 - drift..=1_000_000 + drift) as u32;
+    let rate = rng::within(1_000_000 - drift..=1_000_000 + drift) as u32;
     let process = kernel::spawn(rate, this.clock_ahead_ms, move || application::main(machine));
     this.running = Some(Running {
         process,

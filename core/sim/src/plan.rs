@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::chance::{self, one_in, pick};
 use crate::nemesis::{Fault, MemberFault};
+use crate::rng::{self, one_in, pick};
 use crate::workloads::Workload;
 
 /// The size at which nodes purge their logs, in bytes: the least that they take.
@@ -14,7 +14,7 @@ pub const MAX_LOG_BYTES: u64 = 1 << 20;
 pub struct Plan {
     pub machines: usize,
     /// The number of machines that bootstrap with `peers`. If it is 1, the others join that one.
-    pub founders: usize,
+    pub initial_peers: usize,
     /// The last machine is opened as a learner.
     pub has_learner: bool,
     /// Each runtime has two threads, and not one.
@@ -30,7 +30,7 @@ pub struct Plan {
     /// On each machine.
     pub clients: usize,
     /// The longest that a client waits between two calls.
-    pub thinking: Duration,
+    pub think_time: Duration,
     pub workloads: Vec<Workload>,
     /// Some transactions read for long enough to have these reads left out of their commits.
     pub has_long_reads: bool,
@@ -39,7 +39,7 @@ pub struct Plan {
     /// The maximum number of concurrent faults, not counting a membership fault.
     pub overlap: usize,
     /// Faults may start before the cluster has formed.
-    pub spoils_founding: bool,
+    pub faults_during_bootstrap: bool,
     /// For how long new faults begin.
     pub duration: Duration,
     /// When all has healed, all machines lose their power at once.
@@ -55,7 +55,7 @@ impl Plan {
         let seconds = pick(&[1, 1, 1, 2, 2, 2, 2, 2, 3, 3, 4, 10]);
         Plan {
             machines,
-            founders: pick(&[1, voters.min(3), voters]),
+            initial_peers: pick(&[1, voters.min(3), voters]),
             has_learner,
             has_workers: one_in(8),
             is_upgraded: one_in(8),
@@ -63,13 +63,13 @@ impl Plan {
             latency: Duration::from_micros(pick(&[50, 50, 500, 500, 2000, 2000, 20_000, 150_000])),
             sync: Duration::from_micros(pick(&[200, 2000, 2000, 20_000])),
             clients: pick(&[1, 1, 1, 1, 2, 3]),
-            thinking: Duration::from_millis(pick(&[200, 500, 1000, 1000])),
-            workloads: chance::some_of(Workload::ALL, 5),
+            think_time: Duration::from_millis(pick(&[200, 500, 1000, 1000])),
+            workloads: rng::some_of(Workload::ALL, 5),
             has_long_reads: one_in(12),
-            faults: chance::some_of(Fault::ALL, 6),
+            faults: rng::some_of(Fault::ALL, 6),
             member_fault: (voters >= 3 && one_in(3)).then(|| pick(MemberFault::ALL)),
             overlap: pick(&[1, 2, 2, 3]),
-            spoils_founding: one_in(4),
+            faults_during_bootstrap: one_in(4),
             duration: Duration::from_secs(seconds),
             ends_in_blackout: one_in(6),
         }

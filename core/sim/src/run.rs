@@ -28,14 +28,14 @@ pub struct Run {
 impl Run {
     /// Ends this process, which must have no other thread, with the verdict.
     pub fn start(self) -> ! {
-        suit_process(self.core);
+        configure_process(self.core);
         Mistake::choose(self.bug);
         kernel::start(self.seed);
         trace::start(self.root.display().to_string(), self.shows_trace, self.log);
         let world = World::create(Plan::draw(), self.root);
         note!("seed {}: {:?}", self.seed, world.plan);
 
-        if !world.plan.spoils_founding {
+        if !world.plan.faults_during_bootstrap {
             liveness::check();
         }
         nemesis::run();
@@ -44,12 +44,12 @@ impl Run {
         if world.plan.ends_in_blackout {
             nemesis::blackout();
         }
-        world.is_resting.store(true, Ordering::Relaxed);
+        world.is_quiescing.store(true, Ordering::Relaxed);
         liveness::check_calls_end();
         liveness::check();
 
         note!("ALL IS AT REST");
-        liveness::insist(world.leader(), Duration::from_secs(60), workloads::verify);
+        liveness::retry_until(world.leader(), Duration::from_secs(60), workloads::verify);
         equal_state::check_all();
         bounds::check();
         trace::pass(&format!("{} seconds={}", world.counts(), kernel::now().as_secs()))
@@ -57,7 +57,7 @@ impl Run {
 }
 
 /// Tunes the process. Only the CPU affinity affects results, since nodes size their pools by core count.
-fn suit_process(core: usize) {
+fn configure_process(core: usize) {
     // SAFETY: each call gets valid output pointers, with their sizes.
     unsafe {
         let mut cores: libc::cpu_set_t = std::mem::zeroed();

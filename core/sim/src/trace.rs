@@ -75,8 +75,8 @@ pub fn line(text: String, counts: bool) {
 /// Ends the run, in which all was well.
 pub fn pass(summary: &str) -> ! {
     let digest = TRACE.locked().as_ref().map_or(0, |trace| trace.digest.finish());
-    let (switches, chance) = kernel::fingerprint();
-    exit(0, format_args!("{PASSED} {summary} switches={switches} trace:{:016x}", digest ^ chance))
+    let (switches, rng) = kernel::fingerprint();
+    exit(0, format_args!("{PASSED} {summary} switches={switches} trace:{:016x}", digest ^ rng))
 }
 
 /// See [`broken`].

@@ -15,22 +15,22 @@ use quorumlite::simulation::{self, Connecting, Listener, Observed, Simulator};
 use quorumlite::{Node, Status};
 use quorumlite_sim_disk::calls::BEFORE_SYNC;
 
-use crate::chance;
 use crate::invariants::Invariants;
 use crate::kernel::{self, Process};
 use crate::machine::Machine;
 use crate::network::{self, Network};
 use crate::plan::Plan;
+use crate::rng;
 use crate::trace::note;
 use crate::workloads::Histories;
 
 /// How often the simulator polls a condition.
-const LOOK: Duration = Duration::from_millis(25);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
 static WORLD: OnceLock<World> = OnceLock::new();
 
 /// Selects the events to wait for.
-pub type Moment = fn(&Observed) -> bool;
+pub type EventFilter = fn(&Observed) -> bool;
 
 /// The machines, what is between them, and what is known of them.
 pub struct World {
@@ -41,11 +41,11 @@ pub struct World {
     pub histories: Mutex<Histories>,
     pub invariants: Mutex<Invariants>,
     /// Clients begin no more calls.
-    pub is_resting: AtomicBool,
+    pub is_quiescing: AtomicBool,
     machines: Vec<Mutex<Machine>>,
     /// The machine of each process that there has been.
     processes: Mutex<Vec<(Process, usize)>>,
-    ambushes: Mutex<Vec<(Moment, Sender<usize>)>>,
+    event_waiters: Mutex<Vec<(EventFilter, Sender<usize>)>>,
     /// Event counts, which show whether runs reach the intended states.
     counts: Mutex<BTreeMap<&'static str, u64>>,
 }
@@ -98,10 +98,10 @@ impl World {
             network: Network::new(plan.machines, plan.latency),
             histories: Mutex::default(),
             invariants: Mutex::default(),
-            is_resting: AtomicBool::new(false),
+            is_quiescing: AtomicBool::new(false),
             machines: (0..plan.machines).map(|i| Mutex::new(Machine::new(i, &plan))).collect(),
             processes: Mutex::default(),
-            ambushes: Mutex::default(),
+            event_waiters: Mutex::default(),
             counts: Mutex::default(),
             plan,
         });
@@ -110,8 +110,8 @@ impl World {
         std::thread::spawn(|| world.network.run());
         std::thread::spawn(|| {
             loop {
-                world.all().for_each(crate::machine::look_after);
-                sleep(LOOK);
+                world.all().for_each(crate::machine::supervise);
+                sleep(POLL_INTERVAL);
             }
         });
         world
@@ -131,8 +131,8 @@ impl World {
         self.processes.locked().push((kernel::this_process(), machine));
     }
 
-    pub fn is_resting(&self) -> bool {
-        self.is_resting.load(Ordering::Relaxed)
+    pub fn is_quiescing(&self) -> bool {
+        self.is_quiescing.load(Ordering::Relaxed)
     }
 
     /// Whether each machine has been a member.
@@ -150,37 +150,37 @@ impl World {
         let statuses = self.all().filter_map(|machine| Some((self.status(machine)?, machine)));
         let leaders = statuses.filter(|(status, _)| status.state == "leader");
         let leader = leaders.max_by_key(|(status, _)| status.term);
-        leader.map_or_else(|| chance::below(self.plan.machines), |(_, machine)| machine)
+        leader.map_or_else(|| rng::below(self.plan.machines), |(_, machine)| machine)
     }
 
-    /// Has the application on `machine` do `work`. None where its node is not open, or there is no result within `patience`.
+    /// Has the application on `machine` do `work`. None where its node is not open, or there is no result within `timeout`.
     pub fn call<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &self,
         machine: usize,
-        patience: Duration,
+        timeout: Duration,
         work: impl FnOnce(Node) -> F + Send + 'static,
     ) -> Option<T> {
         let (runtime, node) = self.machine(machine).running.as_ref()?.open.clone()?;
         let (result, results) = mpsc::channel();
         runtime.spawn(async move { _ = result.send(work(node).await) });
-        results.recv_timeout(patience).ok()
+        results.recv_timeout(timeout).ok()
     }
 
-    /// Waits up to `patience` for an event that matches `moment`, and returns its machine.
-    pub fn ambush(&self, moment: Moment, patience: Duration) -> Option<usize> {
+    /// Waits up to `timeout` for an event that matches `moment`, and returns its machine.
+    pub fn wait_for_event(&self, moment: EventFilter, timeout: Duration) -> Option<usize> {
         let (machine, machines) = mpsc::channel();
-        self.ambushes.locked().push((moment, machine));
-        machines.recv_timeout(patience).ok()
+        self.event_waiters.locked().push((moment, machine));
+        machines.recv_timeout(timeout).ok()
     }
 
-    /// Waits until `holds`, at most for `patience`; says whether it does.
-    pub fn wait_until(&self, patience: Duration, mut holds: impl FnMut() -> bool) -> bool {
-        let deadline = kernel::now() + patience;
+    /// Waits until `holds`, at most for `timeout`; says whether it does.
+    pub fn wait_until(&self, timeout: Duration, mut holds: impl FnMut() -> bool) -> bool {
+        let deadline = kernel::now() + timeout;
         while !holds() {
             if kernel::now() >= deadline {
                 return false;
             }
-            sleep(LOOK);
+            sleep(POLL_INTERVAL);
         }
         true
     }
@@ -198,7 +198,7 @@ impl World {
 
 fn sync() {
     let stalled_until = world().machine(caller()).disk_stalls_until;
-    sleep(stalled_until.saturating_sub(kernel::now()) + chance::up_to(world().plan.sync));
+    sleep(stalled_until.saturating_sub(kernel::now()) + rng::up_to(world().plan.sync));
 }
 
 impl Simulator for World {
@@ -248,8 +248,10 @@ impl Simulator for World {
         }
         let received = self.network.received(machine);
         self.invariants.locked().observe(machine, &what, received);
-        for (_, ambush) in self.ambushes.locked().extract_if(.., |(moment, _)| moment(&what)) {
-            _ = ambush.send(machine);
+        for (_, wait_for_event) in
+            self.event_waiters.locked().extract_if(.., |(moment, _)| moment(&what))
+        {
+            _ = wait_for_event.send(machine);
         }
     }
 

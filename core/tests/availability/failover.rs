@@ -128,7 +128,7 @@ impl Process {
 impl Processes {
     /// Waits until writes succeed on all running nodes. Returns the time from `from` to the first
     /// success, and the results of all calls since `since`.
-    fn go_on(&mut self, since: u64, from: u64) -> (Duration, Vec<Seen>) {
+    fn wait_for_progress(&mut self, since: u64, from: u64) -> (Duration, Vec<Seen>) {
         let first = |process: &mut Process| {
             eventually_sync("writes flow again", || {
                 Some(process.seen(&format!("report {from}")).first).filter(|first| *first > 0)
@@ -176,7 +176,7 @@ fn writes_resume_quickly_after_the_leader_is_killed() {
         std::thread::sleep(BEFORE);
         let killed = now();
         all.kill(leader);
-        let (pause, seen) = all.go_on(since, killed);
+        let (pause, seen) = all.wait_for_progress(since, killed);
         assert_no_failure(&seen);
         pauses.push(pause);
         waits.push(longest(&seen));
@@ -198,7 +198,7 @@ fn a_rolling_restart_fails_no_call() {
         let own = closed.seen("close");
         drop(closed);
         all.open(i);
-        let (_, mut seen) = all.go_on(since, now());
+        let (_, mut seen) = all.wait_for_progress(since, now());
         seen.push(own);
         assert_no_failure(&seen);
         waits.push(longest(&seen));
@@ -216,7 +216,7 @@ fn a_call_in_flight_fails_over_when_its_leader_is_suspended() {
         std::thread::sleep(BEFORE);
         let suspended = all.members[leader].take().expect("it runs");
         suspended.signal(Signal::STOP);
-        let (_, seen) = all.go_on(since, now());
+        let (_, seen) = all.wait_for_progress(since, now());
         assert_no_failure(&seen);
         waits.push(longest(&seen));
         suspended.signal(Signal::CONT);
@@ -241,13 +241,13 @@ fn five_nodes_survive_any_two_kills() {
         let killed = now();
         all.kill(first);
         all.kill((leader + second) % 5);
-        let (_, seen) = all.go_on(since, killed);
+        let (_, seen) = all.wait_for_progress(since, killed);
         assert_eq!(seen.len(), 3);
         assert_no_failure(&seen);
         all.open(first);
         all.open((leader + second) % 5);
     }
-    all.go_on(now(), now());
+    all.wait_for_progress(now(), now());
 }
 
 #[test]
@@ -255,7 +255,7 @@ fn a_minority_node_reports_it_and_serves_reads_until_quorum_returns() {
     let mut all = Processes::start(MEMBER, 3);
     let leader = all.leader();
     let left = (leader + 1) % 3;
-    all.go_on(now(), now());
+    all.wait_for_progress(now(), now());
     all.kill(leader);
     all.kill((leader + 2) % 3);
     let alone = all.members[left].as_mut().expect("it runs");
@@ -265,7 +265,7 @@ fn a_minority_node_reports_it_and_serves_reads_until_quorum_returns() {
     let read = alone.ask("read");
     assert!(read.split(' ').all(|count| count.parse::<i64>().is_ok_and(|n| n > 0)), "{read}");
     all.open(leader);
-    all.go_on(now(), now());
+    all.wait_for_progress(now(), now());
     assert_eq!(all.members[left].as_mut().expect("it runs").ask("write 20000"), "written");
 }
 
@@ -285,7 +285,7 @@ fn only_the_failure_of_the_leader_makes_others_wait() {
         suspended.signal(Signal::CONT);
         drop(suspended);
         std::thread::sleep(BEFORE);
-        let (_, seen) = all.go_on(since, now());
+        let (_, seen) = all.wait_for_progress(since, now());
         assert_no_failure(&seen);
         waits.push(longest(&seen));
         all.open(follower);

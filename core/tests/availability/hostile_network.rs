@@ -79,7 +79,7 @@ impl Target {
         let (term, leader) = (status.term, status.leader_id);
         let mut target =
             Target { dir, form, addresses, nodes, paces, writers, stop, term, leader, memory: 0 };
-        target.assert_goes_on("the start", 20).await;
+        target.assert_progress("the start", 20).await;
         target.memory = resident_bytes();
         target
     }
@@ -90,7 +90,7 @@ impl Target {
     }
 
     /// From now on each node carries out some more writes; nothing has changed.
-    async fn assert_goes_on(&self, after: &str, writes: i64) {
+    async fn assert_progress(&self, after: &str, writes: i64) {
         let count = || self.paces.iter().map(|pace| pace.writes.load(Ordering::SeqCst));
         let before: Vec<i64> = count().collect();
         eventually(&format!("writes on all nodes after {after}"), || async {
@@ -111,7 +111,7 @@ impl Target {
 
     /// Ends the writers; every node then holds every write once.
     async fn finish(mut self) {
-        self.assert_goes_on("everything", 10).await;
+        self.assert_progress("everything", 10).await;
         self.stop.send_replace(true);
         for writer in self.writers.drain(..) {
             writer.await.unwrap();
@@ -426,7 +426,7 @@ async fn falling_silent(addresses: &[String], cluster_id: &[u8]) -> Vec<TcpStrea
 }
 
 /// A node joins while idle connections hold all permits for unauthenticated connections.
-async fn join_through_a_crowd(target: &mut Target) {
+async fn join_during_flood(target: &mut Target) {
     let crowd = idle(&target.addresses).await;
     let address = free_address();
     let join = [target.addresses[0].as_str(), target.addresses[1].as_str()];
@@ -444,15 +444,15 @@ async fn a_cluster_with_a_secret_stays_available_under_attack() {
     let mut target = Target::start(member).await;
     let ports = target.addresses.clone();
     let held = half_open(&ports).await;
-    target.assert_goes_on("half-open connections", 5).await;
+    target.assert_progress("half-open connections", 5).await;
     garbage(&ports, 1).await;
-    target.assert_goes_on("garbage", 5).await;
+    target.assert_progress("garbage", 5).await;
     client_hellos(&ports).await;
-    target.assert_goes_on("broken TLS", 5).await;
+    target.assert_progress("broken TLS", 5).await;
     come_and_go(&ports).await;
-    target.assert_goes_on("connections that come and go", 5).await;
-    join_through_a_crowd(&mut target).await;
-    target.assert_goes_on("a crowd of idle connections", 5).await;
+    target.assert_progress("connections that come and go", 5).await;
+    join_during_flood(&mut target).await;
+    target.assert_progress("a crowd of idle connections", 5).await;
     assert_cut_off(held).await;
     target.finish().await;
 }
@@ -462,19 +462,19 @@ async fn a_cluster_without_tls_stays_available_under_attack() {
     let target = Target::start(plain).await;
     let (ports, cluster_id) = (target.addresses.clone(), target.cluster_id());
     let mut held = half_open(&ports).await;
-    target.assert_goes_on("half-open connections", 5).await;
+    target.assert_progress("half-open connections", 5).await;
     held.extend(falling_silent(&ports, &cluster_id).await);
-    target.assert_goes_on("peers that fall silent", 5).await;
+    target.assert_progress("peers that fall silent", 5).await;
     let deaf = never_reading(&ports, &cluster_id).await;
-    target.assert_goes_on("peers that never read", 5).await;
+    target.assert_progress("peers that never read", 5).await;
     garbage(&ports, 2).await;
-    target.assert_goes_on("garbage", 5).await;
+    target.assert_progress("garbage", 5).await;
     client_hellos(&ports).await;
-    target.assert_goes_on("TLS where none is spoken", 5).await;
+    target.assert_progress("TLS where none is spoken", 5).await;
     bad_frames(&ports, &cluster_id).await;
-    target.assert_goes_on("bad frames", 5).await;
+    target.assert_progress("bad frames", 5).await;
     bad_requests(&ports, &cluster_id).await;
-    target.assert_goes_on("bad requests", 5).await;
+    target.assert_progress("bad requests", 5).await;
     assert_cut_off(held).await;
     drop(deaf);
     target.finish().await;

@@ -109,14 +109,14 @@ async fn write_on(node: Node, stop: Arc<AtomicBool>) -> (i64, i64) {
     (acknowledged, unknown)
 }
 
-struct Phone {
+struct Learner {
     child: Child,
     stdin: Option<ChildStdin>,
     lines: mpsc::Receiver<String>,
 }
 
-impl Phone {
-    fn start(cluster: &Cluster, log_bytes: u64) -> Phone {
+impl Learner {
+    fn start(cluster: &Cluster, log_bytes: u64) -> Learner {
         let (dir, join) = (cluster.dir.path().display(), &cluster.addresses[1]);
         let mut child = Command::new(std::env::current_exe().expect("this executable"))
             .args(["suspended_learner::child_node", "--exact", "--nocapture", "--test-threads=1"])
@@ -135,9 +135,9 @@ impl Phone {
                 }
             }
         });
-        let phone = Phone { child, stdin, lines };
-        assert_eq!(phone.line(), "open");
-        phone
+        let learner = Learner { child, stdin, lines };
+        assert_eq!(learner.line(), "open");
+        learner
     }
 
     fn line(&self) -> String {
@@ -168,7 +168,7 @@ impl Phone {
     }
 }
 
-impl Drop for Phone {
+impl Drop for Learner {
     fn drop(&mut self) {
         // After a failure; what has ended already is left alone.
         let _ = self.child.kill();
@@ -260,11 +260,11 @@ async fn suspend(name: &str, log_bytes: u64, ballast: usize, purged: bool) {
     let create = "CREATE TABLE t(writer TEXT, seq INTEGER, ballast BLOB, PRIMARY KEY(writer, seq))";
     cluster.nodes[0].execute(create, ()).await.expect("a table");
     let leader = &cluster.nodes[cluster.leader().await];
-    let mut phone = Phone::start(&cluster, log_bytes);
+    let mut learner = Learner::start(&cluster, log_bytes);
     let others = Others::start(&cluster.nodes, ballast);
-    let seen: u64 = phone.ask("index").parse().expect("an index");
+    let seen: u64 = learner.ask("index").parse().expect("an index");
 
-    phone.signal("STOP");
+    learner.signal("STOP");
     let began = Instant::now();
     tokio::time::sleep(suspension() / 2).await;
     let long_ago = others.acknowledged.load(Ordering::Relaxed);
@@ -279,14 +279,14 @@ async fn suspend(name: &str, log_bytes: u64, ballast: usize, purged: bool) {
     let missed = leader.status().expect("a status").commit_index - seen;
     let acknowledged = others.acknowledged.load(Ordering::Relaxed);
     let was_away = began.elapsed();
-    phone.tell("fresh count");
-    phone.signal("CONT");
+    learner.tell("fresh count");
+    learner.signal("CONT");
     let resumed = Instant::now();
     // Stale messages in its socket buffers must not count as recent contact with the leader.
-    let fresh: i64 = phone.line().parse().expect("a count");
+    let fresh: i64 = learner.line().parse().expect("a count");
     assert!(fresh >= long_ago, "{fresh} of {long_ago}");
     // The first read sees all earlier writes, without a retry.
-    let counted: i64 = phone.ask("count").parse().expect("a count");
+    let counted: i64 = learner.ask("count").parse().expect("a count");
     let caught_up = resumed.elapsed();
     assert!(counted >= acknowledged, "{counted} of {acknowledged}");
     if !purged {
@@ -302,12 +302,12 @@ async fn suspend(name: &str, log_bytes: u64, ballast: usize, purged: bool) {
         (others.acknowledged.load(Ordering::Relaxed) >= later).then_some(())
     })
     .await;
-    let counted: i64 = phone.ask("count").parse().expect("a count");
+    let counted: i64 = learner.ask("count").parse().expect("a count");
     assert!(counted >= later, "{counted} of {later}");
 
-    let answer = phone.ask("stop writing");
-    let (by_phone, unknown) = answer.split_once(' ').expect("two numbers");
-    let (by_phone, unknown): (i64, i64) = (by_phone.parse().unwrap(), unknown.parse().unwrap());
+    let answer = learner.ask("stop writing");
+    let (by_learner, unknown) = answer.split_once(' ').expect("two numbers");
+    let (by_learner, unknown): (i64, i64) = (by_learner.parse().unwrap(), unknown.parse().unwrap());
     let (acknowledged, longest, led) = others.stop().await;
     assert_eq!(led.len(), 1, "it disturbed the others: {led:?}");
     let metrics = leader.metrics_text().expect("metrics");
@@ -319,15 +319,15 @@ async fn suspend(name: &str, log_bytes: u64, ballast: usize, purged: bool) {
     };
     assert_eq!(count("<>").await, acknowledged);
     // Only what it waited for when it was suspended may have an unknown end.
-    assert!((by_phone..=by_phone + unknown).contains(&count("=").await) && unknown <= 1);
+    assert!((by_learner..=by_learner + unknown).contains(&count("=").await) && unknown <= 1);
     let equal = equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;
-    assert_eq!(phone.ask("hash"), format!("{} {}", equal.index, equal.hash));
+    assert_eq!(learner.ask("hash"), format!("{} {}", equal.index, equal.hash));
     println!(
         "{name}: suspended for {was_away:.1?}, {missed} entries missed; all of them read {caught_up:.2?} \
          after it went on; {acknowledged} writes of the others, none failed, the longest took \
-         {longest:.0?}; {by_phone} of its own, {unknown} unknown; led: {led:?}"
+         {longest:.0?}; {by_learner} of its own, {unknown} unknown; led: {led:?}"
     );
-    phone.close();
+    learner.close();
     cluster.close().await;
 }
 

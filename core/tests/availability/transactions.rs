@@ -231,7 +231,7 @@ impl Work<'_> {
 // ---- the parent --------------------------------------------------------------------------------
 
 /// Waits until the callers of all that run have committed some more.
-fn go_on(all: &mut Processes) {
+fn wait_for_progress(all: &mut Processes) {
     for member in all.others() {
         let mut committed = || member.ask("committed").parse::<u64>().expect("a number");
         let before = committed();
@@ -245,17 +245,17 @@ fn transactions_are_serializable_while_leaders_are_killed_and_suspended() {
     all.others().next().expect("it runs").ask("create");
     all.others().for_each(|member| _ = member.ask("go"));
     for round in 0..KILLS + PAUSES {
-        go_on(&mut all);
+        wait_for_progress(&mut all);
         let leader = all.leader();
         if round % 4 == 3 {
             let suspended = all.members[leader].take().expect("it runs");
             suspended.signal(Signal::STOP);
-            go_on(&mut all);
+            wait_for_progress(&mut all);
             suspended.signal(Signal::CONT);
             all.members[leader] = Some(suspended);
         } else {
             all.kill(leader);
-            go_on(&mut all);
+            wait_for_progress(&mut all);
             all.open(leader);
             all.members[leader].as_mut().expect("it runs").ask("go");
         }

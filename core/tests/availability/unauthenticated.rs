@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 use quorumlite::{Node, params};
 use tokio::task::JoinHandle;
 
-use crate::support::unauthenticated::{Crowd, Strangers};
+use crate::support::unauthenticated::{ConnectionFlood, FloodSize};
 use crate::support::{self, Cluster, equal_content, eventually};
 
 /// More connections per port than a node has permits for.
-const CROWD: Crowd = Crowd { silent: 600, talking: 100, dials_per_second: 1000 };
-const LARGE_CROWD: Crowd = Crowd { silent: 1000, talking: 1000, dials_per_second: 1000 };
+const FLOOD: FloodSize = FloodSize { silent: 600, talking: 100, dials_per_second: 1000 };
+const LARGE_FLOOD: FloodSize = FloodSize { silent: 1000, talking: 1000, dials_per_second: 1000 };
 /// Ample for a normal call, but too short to succeed just by waiting for a free permit.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// On each node.
@@ -28,7 +28,7 @@ const SOME: u64 = 20;
 
 /// The entry point of the flooding process, not a test.
 #[test]
-fn strangers_process() {
+fn flood_process() {
     support::unauthenticated::run();
 }
 
@@ -61,7 +61,7 @@ impl Writers {
         Writers { written, longest_us, stop, tasks }
     }
 
-    async fn go_on(&self, when: &str) {
+    async fn wait_for_progress(&self, when: &str) {
         let enough = self.written.load(Ordering::Relaxed) + SOME;
         eventually(&format!("writes {when}"), || async {
             (self.written.load(Ordering::Relaxed) >= enough).then_some(())
@@ -104,7 +104,7 @@ impl Busy {
         let away = began.elapsed();
         self.writers.insert(i, Writers::start(&self.cluster.nodes[i]));
         for writers in &self.writers {
-            writers.go_on("after a restart").await;
+            writers.wait_for_progress("after a restart").await;
         }
         away
     }
@@ -152,23 +152,23 @@ impl Busy {
 async fn members_restart_and_write_during_a_connection_flood() {
     let seconds = std::env::var("QUORUMLITE_FLOOD_SECONDS").ok();
     let seconds = seconds.map(|seconds| seconds.parse::<u32>().expect("a number of seconds"));
-    let (crowd, time) = match seconds {
-        Some(seconds) => (LARGE_CROWD, Duration::from_secs(1) * seconds),
-        None => (CROWD, Duration::from_secs(3)),
+    let (size, time) = match seconds {
+        Some(seconds) => (LARGE_FLOOD, Duration::from_secs(1) * seconds),
+        None => (FLOOD, Duration::from_secs(3)),
     };
     let mut busy = Busy::start().await;
     let mut alone = Vec::new();
     if seconds.is_some() {
         alone.push(busy.measure("without the flood", time / 6).await);
     }
-    let mut strangers = Strangers::start(&busy.cluster.addresses, crowd);
-    let before = strangers.connections();
-    let rate = busy.measure(&format!("with {crowd:?}"), time).await;
+    let mut flood = ConnectionFlood::start(&busy.cluster.addresses, size);
+    let before = flood.connections();
+    let rate = busy.measure(&format!("with {size:?}"), time).await;
     // They were dropped, and came again.
-    let connections = strangers.connections();
+    let connections = flood.connections();
     println!("the flood connected {connections} times");
     assert!(connections > before, "{before}, then {connections}");
-    drop(strangers);
+    drop(flood);
     if seconds.is_some() {
         alone.push(busy.measure("without them again", time / 6).await);
         // The machine may have other work at times.

@@ -22,16 +22,16 @@ const CUT: Duration = Duration::from_millis(500);
 
 /// The results that one writer received.
 #[derive(Default)]
-struct Told {
+struct Acknowledged {
     sequences: Vec<i64>,
     /// What its increments of the shared counter returned.
     counts: Vec<i64>,
 }
 
-async fn write(node: Node, writer: i64, stopped: watch::Receiver<bool>) -> Told {
+async fn write(node: Node, writer: i64, stopped: watch::Receiver<bool>) -> Acknowledged {
     const INSERT: &str = "INSERT INTO t VALUES (?, ?)";
     let batches = writer % 2 == 1;
-    let mut told = Told::default();
+    let mut told = Acknowledged::default();
     let mut sequence = 0;
     while !*stopped.borrow() {
         sequence += 1;

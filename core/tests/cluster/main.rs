@@ -3,6 +3,7 @@
 mod clocks;
 mod divergence;
 mod exactly_once;
+mod halted_commands;
 mod linearizability;
 mod locks;
 mod members;
@@ -14,4 +15,3 @@ mod runaway;
 #[path = "../support/mod.rs"]
 mod support;
 mod versions;
-mod way_out;

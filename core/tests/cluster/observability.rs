@@ -146,7 +146,7 @@ async fn a_snapshot_transfer_is_observable() {
 }
 
 /// The value of a metric in Prometheus text.
-fn figure(text: &str, name: &str) -> f64 {
+fn metric(text: &str, name: &str) -> f64 {
     let line = text.lines().find(|line| line.starts_with(&format!("{name}{{")));
     let line = line.unwrap_or_else(|| panic!("no {name} in {text}"));
     line.rsplit(' ').next().unwrap().parse().unwrap()
@@ -191,9 +191,9 @@ type Values = HashMap<(String, String), Arc<Value>>;
 
 /// The recorder of an application.
 #[derive(Clone, Default)]
-struct Recorded(Arc<Mutex<Values>>);
+struct TestRecorder(Arc<Mutex<Values>>);
 
-impl Recorded {
+impl TestRecorder {
     fn value(&self, key: &Key) -> Arc<Value> {
         let node = key.labels().find(|label| label.key() == "node").expect("the node's id");
         let key = (key.name().to_owned(), node.value().to_owned());
@@ -206,7 +206,7 @@ impl Recorded {
     }
 }
 
-impl Recorder for Recorded {
+impl Recorder for TestRecorder {
     fn describe_counter(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
     fn describe_gauge(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
     fn describe_histogram(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
@@ -226,7 +226,7 @@ impl Recorder for Recorded {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_are_counted_in_text_and_for_the_applications_recorder() {
-    let recorded = Recorded::default();
+    let recorded = TestRecorder::default();
     metrics::set_global_recorder(recorded.clone()).map_err(|_| "one test installs it").unwrap();
     let dir = tempfile::tempdir().unwrap();
     let config = Config::new(dir.path()).node_id("counted");
@@ -241,7 +241,7 @@ async fn calls_are_counted_in_text_and_for_the_applications_recorder() {
     // Another task counts that.
     let text = eventually("the election", || async {
         let text = node.metrics_text().unwrap();
-        (figure(&text, "quorumlite_elections_total") > 0.0).then_some(text)
+        (metric(&text, "quorumlite_elections_total") > 0.0).then_some(text)
     })
     .await;
     for (name, value) in [
@@ -254,10 +254,10 @@ async fn calls_are_counted_in_text_and_for_the_applications_recorder() {
         ("quorumlite_leader", 1.0),
         ("quorumlite_applied_index", node.status().unwrap().applied_index as f64),
     ] {
-        assert_eq!(figure(&text, name), value, "{name}");
+        assert_eq!(metric(&text, name), value, "{name}");
     }
-    assert!(figure(&text, "quorumlite_log_sync_seconds_count") >= 3.0, "{text}");
-    assert!(figure(&text, "quorumlite_log_sync_seconds_sum") > 0.0, "{text}");
+    assert!(metric(&text, "quorumlite_log_sync_seconds_count") >= 3.0, "{text}");
+    assert!(metric(&text, "quorumlite_log_sync_seconds_sum") > 0.0, "{text}");
     node.close().await.unwrap();
     // Closing exports the final values, and counters continue after reopening.
     assert_eq!(recorded.get("quorumlite_writes_total", "counted"), Some(2.0));

@@ -225,7 +225,7 @@ async fn a_new_database_begins_at_the_newest_level() {
 }
 
 /// Nodes with the same `peers`, one for each range of levels, opened side by side.
-async fn found(dir: &Path, levels: &[RangeInclusive<u32>]) -> Vec<Node> {
+async fn bootstrap(dir: &Path, levels: &[RangeInclusive<u32>]) -> Vec<Node> {
     let addresses: Vec<_> = levels.iter().map(|_| free_address()).collect();
     let opened = levels.iter().zip(&addresses).enumerate().map(|(i, (levels, address))| {
         let config = member(dir, &format!("n{}", i + 1), address, &[]);
@@ -248,7 +248,7 @@ async fn a_cluster_bootstraps_at_the_newest_level_that_all_peers_support() {
     ] {
         let expected = *levels.iter().map(RangeInclusive::end).min().expect("three");
         let dir = dir.path().join(expected.to_string());
-        let nodes = found(&dir, &levels).await;
+        let nodes = bootstrap(&dir, &levels).await;
         nodes[2].execute("CREATE TABLE t(v)", ()).await.expect("a write");
         equal_content(&nodes.iter().collect::<Vec<_>>()).await;
         for node in &nodes {

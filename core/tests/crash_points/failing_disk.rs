@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use quorumlite::{Error, ErrorKind, Node};
 
 use crate::calls::{Fault, Watch};
-use crate::ledger::{self, Ledger, Reached};
+use crate::ledger::{self, Ledger, Progress};
 use crate::model::{Loss, Random};
 use crate::power_cut::{Tally, after};
 use crate::support::eventually;
@@ -94,7 +94,7 @@ async fn wait_for_checkpoint(node: &Node, watch: &Watch, index: u64) {
 }
 
 /// Fails at each call in turn, as `fault` makes it of the call's number.
-async fn walk(name: &str, seed: u64, numbers: Vec<usize>, fault: fn(usize) -> Fault) {
+async fn fail_at_each(name: &str, seed: u64, numbers: Vec<usize>, fault: fn(usize) -> Fault) {
     let tally = Tally::default();
     let mut codes = BTreeMap::<String, usize>::new();
     let mut silent = BTreeMap::<String, usize>::new();
@@ -127,7 +127,7 @@ async fn walk(name: &str, seed: u64, numbers: Vec<usize>, fault: fn(usize) -> Fa
         let (disk, ops) = watch.recorded();
         drop(watch);
         let disk = after(&disk, &ops);
-        let reached = Reached::of(&ops);
+        let progress = Progress::of(&ops);
         for loss in [Loss::None, Loss::All, Loss::Random] {
             let healed = temporary();
             disk.after_power_cut(loss, &mut random, healed.path());
@@ -135,7 +135,7 @@ async fn walk(name: &str, seed: u64, numbers: Vec<usize>, fault: fn(usize) -> Fa
             match Node::open(ledger::config(healed.path())).await {
                 Ok(node) => {
                     let consistency = quorumlite::Consistency::Session;
-                    match ledger::verify(&node, consistency, reached, None).await {
+                    match ledger::verify(&node, consistency, progress, None).await {
                         Ok(_) => {
                             tally.opened.fetch_add(1, Ordering::Relaxed);
                         }
@@ -171,19 +171,19 @@ fn chosen(seed: u64, end: usize) -> Vec<usize> {
 async fn a_failed_sync_stops_the_node_and_loses_nothing() {
     let seed = seed();
     let (_, syncs) = counts().await;
-    walk("sync", seed, chosen(seed, syncs), Fault::Sync).await;
+    fail_at_each("sync", seed, chosen(seed, syncs), Fault::Sync).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_input_output_error_stops_the_node_and_loses_nothing() {
     let seed = seed();
     let (calls, _) = counts().await;
-    walk("call", seed, chosen(seed, calls), Fault::Io).await;
+    fail_at_each("call", seed, chosen(seed, calls), Fault::Io).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_stops_the_node_and_loses_nothing() {
     let seed = seed();
     let (calls, _) = counts().await;
-    walk("space", seed, chosen(seed, calls), Fault::Space).await;
+    fail_at_each("space", seed, chosen(seed, calls), Fault::Space).await;
 }

@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 
 use crate::calls::{Fault, Watch};
 use crate::failing_disk::may_be_silent;
-use crate::ledger::{self, Ledger, Reached};
+use crate::ledger::{self, Ledger, Progress};
 use crate::model::{Loss, Random};
 use crate::power_cut::after;
 use crate::support::{Cluster, equal_content, eventually};
@@ -105,9 +105,9 @@ async fn fail_and_heal(
     after(&disk, &ops).after_power_cut(loss, random, &dir);
     cluster.nodes[at] =
         cluster.open(at).await.unwrap_or_else(|e| panic!("{what}, {loss:?} lost: {e:?}"));
-    let reached = Reached { submitted: last, acknowledged: last, ..Reached::default() };
+    let progress = Progress { submitted: last, acknowledged: last, ..Progress::default() };
     for node in &cluster.nodes {
-        let count = ledger::verify(node, Consistency::Linearizable, reached, None).await;
+        let count = ledger::verify(node, Consistency::Linearizable, progress, None).await;
         assert_eq!(count, Ok(last), "{what}, {loss:?} lost");
     }
     equal_content(&cluster.nodes.iter().collect::<Vec<_>>()).await;

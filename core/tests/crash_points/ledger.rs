@@ -92,7 +92,7 @@ impl<'a> Ledger<'a> {
 
 /// A workload's progress at one point in the recording.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Reached {
+pub struct Progress {
     /// The last row that was handed over.
     pub submitted: i64,
     /// The last row that was acknowledged.
@@ -103,13 +103,13 @@ pub struct Reached {
     pub removing: bool,
 }
 
-impl Default for Reached {
+impl Default for Progress {
     fn default() -> Self {
-        Reached { submitted: 0, acknowledged: 0, copies: 1, removing: false }
+        Progress { submitted: 0, acknowledged: 0, copies: 1, removing: false }
     }
 }
 
-impl Reached {
+impl Progress {
     pub fn note(&mut self, op: &Op) {
         match op {
             Op::Mark(Mark::Submitted(seq)) => self.submitted = *seq,
@@ -120,10 +120,10 @@ impl Reached {
         }
     }
 
-    pub fn of(ops: &[Op]) -> Reached {
-        let mut reached = Reached::default();
-        ops.iter().for_each(|op| reached.note(op));
-        reached
+    pub fn of(ops: &[Op]) -> Progress {
+        let mut progress = Progress::default();
+        ops.iter().for_each(|op| progress.note(op));
+        progress
     }
 }
 
@@ -150,21 +150,21 @@ pub async fn rows(node: &Node, consistency: Consistency) -> Result<Vec<Vec<Value
 pub async fn verify(
     node: &Node,
     consistency: Consistency,
-    reached: Reached,
-    story: Option<&[Vec<Value>]>,
+    progress: Progress,
+    expected_rows: Option<&[Vec<Value>]>,
 ) -> std::result::Result<i64, String> {
     let found = rows(node, consistency).await.map_err(|e| format!("reading the ledger: {e}"))?;
     let count = found.len() as i64;
-    if count < reached.acknowledged {
-        return Err(format!("{} rows were acknowledged, {count} are left", reached.acknowledged));
+    if count < progress.acknowledged {
+        return Err(format!("{} rows were acknowledged, {count} are left", progress.acknowledged));
     }
-    if count > reached.submitted {
-        return Err(format!("{} rows were handed over, {count} are there", reached.submitted));
+    if count > progress.submitted {
+        return Err(format!("{} rows were handed over, {count} are there", progress.submitted));
     }
-    if let Some(story) = story
-        && let Some(at) = (0..found.len()).find(|at| found[*at] != story[*at])
+    if let Some(expected_rows) = expected_rows
+        && let Some(at) = (0..found.len()).find(|at| found[*at] != expected_rows[*at])
     {
-        return Err(format!("row {} is {:?}, it was {:?}", at + 1, found[at], story[at]));
+        return Err(format!("row {} is {:?}, it was {:?}", at + 1, found[at], expected_rows[at]));
     }
     if found.iter().zip(1..).any(|(row, seq)| row[0].as_i64() != Some(seq)) {
         return Err("the numbers have a gap".into());

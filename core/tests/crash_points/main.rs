@@ -10,15 +10,15 @@
 
 #![cfg(target_os = "linux")]
 
-mod cluster_walk;
-mod copies;
-mod cut_transaction;
+mod backups;
+mod cluster_power_cut;
 mod failing_disk;
 mod failing_member;
 mod ledger;
 mod power_cut;
 #[path = "../support/mod.rs"]
 mod support;
+mod torn_transaction;
 
 use std::path::Path;
 

@@ -9,13 +9,13 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use crate::calls::Watch;
-use crate::ledger::{self, Ledger, Reached};
+use crate::ledger::{self, Ledger, Progress};
 use crate::model::{Disk, Loss, Mark, Op, Random};
 use crate::support::eventually;
 use crate::{number, seed, temporary};
 
 /// States that are opened at the same time.
-const TOGETHER: usize = 4;
+const BATCH_SIZE: usize = 4;
 /// The power is also cut between writes, at one in this many.
 const WRITES: u64 = 12;
 
@@ -42,9 +42,9 @@ async fn script(dir: &Path, watch: &Watch) -> Vec<Vec<Value>> {
     .await;
     ledger.batch(&node).await.expect("written");
     ledger.small(&node, 3).await.expect("written");
-    let story = ledger::rows(&node, Consistency::None).await.expect("read");
+    let expected_rows = ledger::rows(&node, Consistency::None).await.expect("read");
     node.close().await.expect("closed");
-    story
+    expected_rows
 }
 
 /// The results for all crash states.
@@ -79,15 +79,16 @@ impl Tally {
 async fn survive(
     dir: tempfile::TempDir,
     state: String,
-    reached: Reached,
-    story: Arc<Vec<Vec<Value>>>,
+    progress: Progress,
+    expected_rows: Arc<Vec<Vec<Value>>>,
     again: Option<u64>,
     tally: Arc<Tally>,
 ) {
     let watch = Watch::new(dir.path());
-    watch.mark(Mark::Submitted(reached.submitted));
-    watch.mark(Mark::Acknowledged(reached.acknowledged));
-    let Some(count) = reopen(dir.path(), &state, reached, Some(&story), &watch, &tally).await
+    watch.mark(Mark::Submitted(progress.submitted));
+    watch.mark(Mark::Acknowledged(progress.acknowledged));
+    let Some(count) =
+        reopen(dir.path(), &state, progress, Some(&expected_rows), &watch, &tally).await
     else {
         return;
     };
@@ -101,19 +102,19 @@ async fn survive(
     done.iter().for_each(|op| disk.perform(op));
     let second = temporary();
     disk.after_power_cut(Loss::Random, &mut random, second.path());
-    let reached = Reached::of(done);
+    let progress = Progress::of(done);
     // Recovered rows should not be lost either, but they were never acknowledged.
     let state = format!("{state}, and again at operation {at} of the recovery ({count} rows)");
     let watch = Watch::new(second.path());
-    reopen(second.path(), &state, reached, None, &watch, &tally).await;
+    reopen(second.path(), &state, progress, None, &watch, &tally).await;
 }
 
 /// Reopens a crashed directory, verifies it and writes one more row.
 async fn reopen(
     dir: &Path,
     state: &str,
-    reached: Reached,
-    story: Option<&[Vec<Value>]>,
+    progress: Progress,
+    expected_rows: Option<&[Vec<Value>]>,
     watch: &Watch,
     tally: &Tally,
 ) -> Option<i64> {
@@ -135,7 +136,7 @@ async fn reopen(
             return None;
         }
     };
-    let count = match ledger::verify(&node, Consistency::Session, reached, story).await {
+    let count = match ledger::verify(&node, Consistency::Session, progress, expected_rows).await {
         Ok(count) => count,
         Err(what) => {
             tally.fail(state, what);
@@ -161,7 +162,7 @@ async fn nothing_acknowledged_is_lost_wherever_the_power_fails() {
     let rounds = number("QUORUMLITE_FAULT_ROUNDS").unwrap_or(1);
     let dir = temporary();
     let watch = Watch::new(dir.path());
-    let story = Arc::new(script(dir.path(), &watch).await);
+    let expected_rows = Arc::new(script(dir.path(), &watch).await);
     let (mut disk, ops) = watch.recorded();
     drop(watch);
     let mut whole = disk.clone();
@@ -170,9 +171,9 @@ async fn nothing_acknowledged_is_lost_wherever_the_power_fails() {
 
     let mut random = Random(seed);
     let tally = Arc::new(Tally::default());
-    let room = Arc::new(Semaphore::new(TOGETHER));
+    let permits = Arc::new(Semaphore::new(BATCH_SIZE));
     let mut running = JoinSet::new();
-    let mut reached = Reached::default();
+    let mut progress = Progress::default();
     let (mut points, mut states) = (0, 0);
     for (at, op) in ops.iter().enumerate() {
         points += usize::from(op.is_sync_point());
@@ -189,9 +190,10 @@ async fn nothing_acknowledged_is_lost_wherever_the_power_fails() {
             let state = temporary();
             disk.after_power_cut(loss, &mut random, state.path());
             let name = format!("{loss:?} at operation {at} of {}", ops.len());
-            let permit = room.clone().acquire_owned().await.expect("open");
+            let permit = permits.clone().acquire_owned().await.expect("open");
             let again = (loss == Loss::Random).then(|| random.any());
-            let surviving = survive(state, name, reached, story.clone(), again, tally.clone());
+            let surviving =
+                survive(state, name, progress, expected_rows.clone(), again, tally.clone());
             running.spawn(async move {
                 surviving.await;
                 drop(permit);
@@ -199,7 +201,7 @@ async fn nothing_acknowledged_is_lost_wherever_the_power_fails() {
             states += 1;
         }
         disk.perform(op);
-        reached.note(op);
+        progress.note(op);
     }
     running.join_all().await;
     println!(

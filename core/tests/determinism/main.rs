@@ -251,14 +251,14 @@ async fn fuzz(default_seconds: u64) {
         history: Arc::default(),
         dir: tempfile::tempdir().expect("a directory"),
     };
-    let mut chance = Random::new(seed ^ 1);
+    let mut rng = Random::new(seed ^ 1);
     let (begin, mut restarts, mut comparisons) = (Instant::now(), 0, 0);
     let sent = |fuzzer: &Fuzzer| fuzzer.statements.load(Ordering::Relaxed);
     let done = |fuzzer: &Fuzzer| begin.elapsed() >= time || sent(fuzzer) >= limit;
     loop {
         // In a quiet round the node that is started again is the only one to compile anything.
         let quiet = match Kind::only() {
-            None | Some(Kind::Plain) => chance.below(5) < 2,
+            None | Some(Kind::Plain) => rng.below(5) < 2,
             Some(kind) => matches!(kind, Kind::Plans | Kind::Options),
         };
         if quiet {
@@ -267,18 +267,18 @@ async fn fuzz(default_seconds: u64) {
             fuzzer.nodes[0].execute_batch(fill.statements).await.expect("the table for plans");
         }
         fuzzer.write_until(Instant::now() + ROUND.mul_f64(0.5), limit).await;
-        if quiet || chance.one_in(2) {
+        if quiet || rng.one_in(2) {
             // It misses some entries, and then applies them in batches of its own.
             if let Some(child) = fuzzer.child.take() {
                 child.kill();
             }
             restarts += 1;
-            let pause = ROUND.mul_f64(chance.below(50) as f64 / 100.0);
+            let pause = ROUND.mul_f64(rng.below(50) as f64 / 100.0);
             fuzzer.write_until(Instant::now() + pause, limit).await;
-            let zone = chance.pick(&["JST-9", "EST5EDT,M3.2.0,M11.1.0", "NPT-5:45"]);
+            let zone = rng.pick(&["JST-9", "EST5EDT,M3.2.0,M11.1.0", "NPT-5:45"]);
             fuzzer.child = Some(start_child(zone));
         }
-        if chance.one_in(4) {
+        if rng.one_in(4) {
             // It compiles everything anew, and reads what else it knows from the file.
             fuzzer.nodes[1].close().await.expect("a node closes");
             fuzzer.nodes[1] = open_second().await;

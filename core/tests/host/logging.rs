@@ -21,9 +21,9 @@ async fn records_name_their_node_and_logging_never_blocks() {
     let dir = tempfile::tempdir().unwrap();
     let address = free_address();
     let one = Node::open(member(dir.path(), "one", &address, &[])).await.unwrap();
-    let stranger = member(dir.path(), "two", &free_address(), &[&address]);
-    let stranger = stranger.secret("not the secret of that cluster");
-    Node::open(stranger).await.unwrap_err();
+    let outsider = member(dir.path(), "two", &free_address(), &[&address]);
+    let outsider = outsider.secret("not the secret of that cluster");
+    Node::open(outsider).await.unwrap_err();
     let refused = std::iter::from_fn(|| taken.recv_timeout(PATIENCE).ok())
         .find(|r| r.message.starts_with("refused a peer (address="))
         .expect("it is logged");

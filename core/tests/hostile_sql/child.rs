@@ -22,7 +22,7 @@ pub const WRITE_DEADLINE: Duration = Duration::from_secs(20);
 /// How much later than at its deadline a read may come back, on a machine that does other things.
 pub const READ_SLACK: Duration = Duration::from_secs(8);
 /// How long the parent waits for an answer before it calls the child hung.
-const PATIENCE: Duration = Duration::from_secs(60);
+const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The entry point of the child process, not a test.
 #[test]
@@ -38,7 +38,7 @@ fn child_nodes() {
         .enable_all()
         .build()
         .expect("a runtime");
-    runtime.block_on(obey(Path::new(&dir)));
+    runtime.block_on(handle_command(Path::new(&dir)));
 }
 
 fn second(dir: &Path, addresses: &[&str]) -> Config {
@@ -47,7 +47,7 @@ fn second(dir: &Path, addresses: &[&str]) -> Config {
         .transaction_entries(1)
 }
 
-async fn obey(dir: &Path) {
+async fn handle_command(dir: &Path) {
     // The addresses are kept, since the nodes may be started again.
     let file = dir.join("addresses");
     if !file.exists() {
@@ -121,7 +121,7 @@ async fn check(first: &Node, second: &Node) -> String {
             return format!("{:?} {} a read afterwards: {e}", e.kind(), e.code());
         }
     }
-    let deadline = Instant::now() + PATIENCE / 2;
+    let deadline = Instant::now() + HANG_TIMEOUT / 2;
     loop {
         let (one, two) = match (first.content_hash().await, second.content_hash().await) {
             (Ok(one), Ok(two)) => (one, two),
@@ -190,7 +190,7 @@ impl Process {
 
     fn answer(&mut self) -> Answer {
         let own = |kind: &str, rest: String| Answer { milliseconds: 0, kind: kind.into(), rest };
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + HANG_TIMEOUT;
         loop {
             match self.lines.recv_timeout(end.saturating_duration_since(Instant::now())) {
                 Ok(line) => {

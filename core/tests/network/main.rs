@@ -1,7 +1,7 @@
 //! Network tests: discovery, authentication, high latency and low bandwidth.
 
+mod address_changes;
 mod local_network;
-mod moved;
 mod peers;
 mod round_trips;
 mod security;

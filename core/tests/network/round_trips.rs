@@ -26,7 +26,7 @@ async fn open(dir: &tempfile::TempDir, round_trip: Duration) -> (Vec<Node>, Vec<
     (nodes, proxies)
 }
 
-async fn goes_on_at(round_trip_ms: u64) {
+async fn assert_progress_at(round_trip_ms: u64) {
     let round_trip = Duration::from_millis(round_trip_ms);
     let dir = tempfile::tempdir().expect("a directory");
     let began = Instant::now();
@@ -77,20 +77,20 @@ async fn goes_on_at(round_trip_ms: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_millisecond() {
-    goes_on_at(1).await;
+    assert_progress_at(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fifty_milliseconds() {
-    goes_on_at(50).await;
+    assert_progress_at(50).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hundred_and_fifty_milliseconds() {
-    goes_on_at(150).await;
+    assert_progress_at(150).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn four_hundred_milliseconds() {
-    goes_on_at(400).await;
+    assert_progress_at(400).await;
 }

@@ -47,7 +47,7 @@ async fn last_refusal(member: &Node, reason: &str) -> String {
 }
 
 /// All nodes are members, and each writes what all others then read.
-async fn assert_goes_on(nodes: &[Node]) {
+async fn assert_progress(nodes: &[Node]) {
     for node in nodes {
         node.execute("CREATE TABLE IF NOT EXISTS goes_on(a)", ()).await.unwrap();
         node.execute("INSERT INTO goes_on VALUES (1)", ()).await.unwrap();
@@ -76,13 +76,13 @@ async fn a_wrong_secret_is_refused_and_reported_on_both_sides() {
     for text in [e.message(), &told, &format!("{config:?}")] {
         assert!(!text.contains("battery") && !text.contains(SECRET), "{text}");
     }
-    assert_goes_on(&cluster.nodes).await;
+    assert_progress(&cluster.nodes).await;
 
     // With the right one the same directory joins.
     let fourth = Node::open(config).await.unwrap();
     let mut all = cluster.nodes.clone();
     all.push(fourth.clone());
-    assert_goes_on(&all).await;
+    assert_progress(&all).await;
     fourth.close().await.unwrap();
     cluster.close().await;
 }
@@ -99,7 +99,7 @@ async fn a_member_that_comes_back_with_a_wrong_secret_is_refused() {
         member.execute("CREATE TABLE IF NOT EXISTS t(a)", ()).await.unwrap();
     }
     let back = cluster.open(2).await.unwrap();
-    assert_goes_on(&[cluster.nodes[0].clone(), cluster.nodes[1].clone(), back.clone()]).await;
+    assert_progress(&[cluster.nodes[0].clone(), cluster.nodes[1].clone(), back.clone()]).await;
     back.close().await.unwrap();
     close(&cluster.nodes[..2]).await;
 }
@@ -114,7 +114,7 @@ async fn a_node_without_a_secret_is_refused_by_a_cluster_that_has_one() {
     assert!(e.message().contains("this node has no secret or certificates"), "{e}");
     let told = last_refusal(&cluster.nodes[0], "does not use TLS").await;
     assert!(told.starts_with("127.0.0.1:"), "{told}");
-    assert_goes_on(&cluster.nodes).await;
+    assert_progress(&cluster.nodes).await;
     cluster.close().await;
 }
 
@@ -132,7 +132,7 @@ async fn a_node_with_a_secret_is_refused_by_a_cluster_that_has_none() {
     assert!(e.message().contains("does not use TLS but this node does"), "{e}");
     let told = last_refusal(&nodes[0], "uses TLS").await;
     assert!(told.starts_with("127.0.0.1:"), "{told}");
-    assert_goes_on(&nodes).await;
+    assert_progress(&nodes).await;
     close(&nodes).await;
 }
 
@@ -183,7 +183,7 @@ async fn a_node_of_another_cluster_is_refused_and_keeps_its_data() {
         node.execute("INSERT INTO mine VALUES (43)", ()).await.unwrap();
         node.close().await.unwrap();
     }
-    assert_goes_on(&cluster.nodes).await;
+    assert_progress(&cluster.nodes).await;
     cluster.close().await;
 }
 
@@ -239,8 +239,8 @@ async fn plain_tcp_beyond_loopback_needs_to_be_asked_for() {
     let config = unprotected(dir.path(), "n1", &format!("0.0.0.0:{port}"), &[]).advertise(&address);
     let e = Node::open(config.clone()).await.unwrap_err();
     assert_eq!((e.kind(), e.code()), (ErrorKind::Config, "CONFIG_INSECURE"), "{e:?}");
-    for mend in ["secret=", "ca, cert and", "insecure=True"] {
-        assert!(e.message().contains(mend), "{e}");
+    for advice in ["secret=", "ca, cert and", "insecure=True"] {
+        assert!(e.message().contains(advice), "{e}");
     }
     assert!(!config.dir().exists(), "a refused configuration must not leave a directory");
 
@@ -250,7 +250,7 @@ async fn plain_tcp_beyond_loopback_needs_to_be_asked_for() {
     let first = Node::open(config.insecure(true)).await.unwrap();
     let second = unprotected(dir.path(), "n2", &free_address(), &[&address]);
     let second = Node::open(second).await.unwrap();
-    assert_goes_on(&[first.clone(), second.clone()]).await;
+    assert_progress(&[first.clone(), second.clone()]).await;
     close(&[second, first]).await;
 }
 
@@ -319,7 +319,7 @@ async fn own_certificates_make_a_cluster_and_a_foreign_authority_is_refused() {
         let config = certified(&ours, id, &free_address(), &[&first]);
         nodes.push(Node::open(config).await.unwrap());
     }
-    assert_goes_on(&nodes).await;
+    assert_progress(&nodes).await;
 
     // By the joiner: the members' certificates are not from its own authority.
     let foreign = Authority::new("theirs");
@@ -342,7 +342,7 @@ async fn own_certificates_make_a_cluster_and_a_foreign_authority_is_refused() {
     // By secret.
     let config = member(dir.path(), "n4", &free_address(), &[&first]);
     refused(config, "FORBIDDEN_SECRET").await;
-    assert_goes_on(&nodes).await;
+    assert_progress(&nodes).await;
     close(&nodes).await;
 }
 
@@ -459,10 +459,10 @@ async fn every_invalid_option_is_refused_with_advice() {
         // A first node that could never serve.
         (node().listen(free_address()).role(Role::Learner), "CONFIG_ROLE", "give it join, or leave role out"),
     ];
-    for (config, code, mend) in table {
-        let e = Node::open(config.clone()).await.expect_err(mend);
+    for (config, code, advice) in table {
+        let e = Node::open(config.clone()).await.expect_err(advice);
         assert_eq!((e.kind(), e.code()), (ErrorKind::Config, code), "{config:?}: {e:?}");
-        assert!(e.message().contains(mend), "{config:?}: {e}");
+        assert!(e.message().contains(advice), "{config:?}: {e}");
         assert!(!e.retryable(), "{e:?}");
     }
     for (name, code) in [("eventual", "CONFIG_CONSISTENCY"), ("", "CONFIG_CONSISTENCY")] {

@@ -28,8 +28,8 @@ async fn a_large_write_reaches_nodes_behind_a_slow_link() {
     // It goes to the leader first, and from there to both others.
     let follower = nodes.iter().find(|n| n.status().unwrap().state == "follower").unwrap();
     let large = Statement::new("INSERT INTO t VALUES (?)", params![vec![7u8; 12_000_000]]);
-    let patience = WriteOptions { timeout: Some(Duration::from_secs(90)), ..Default::default() };
-    follower.execute_with(large, patience).await.unwrap();
+    let time_limit = WriteOptions { timeout: Some(Duration::from_secs(90)), ..Default::default() };
+    follower.execute_with(large, time_limit).await.unwrap();
     follower.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
     equal_content(&nodes.iter().collect::<Vec<_>>()).await;
     for node in &nodes {

@@ -182,7 +182,9 @@ async fn a_cancelled_backup_leaves_no_files() {
 async fn a_full_disk_is_reported_and_keeps_the_previous_backup() {
     let (dir, node) = alone().await;
     let small = dir.path().join("small");
-    let Some(_mounted) = crate::support::small_disk::Small::mount(small.clone(), 4) else { return };
+    let Some(_mounted) = crate::support::small_disk::SmallDisk::mount(small.clone(), 4) else {
+        return;
+    };
     let path = small.join("backup.db");
     node.backup(&path, BackupOptions::default()).await.unwrap();
     node.execute("INSERT INTO t VALUES (zeroblob(8000000))", ()).await.unwrap();

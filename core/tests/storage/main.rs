@@ -5,16 +5,16 @@ mod backup_streams;
 mod boot;
 mod check_and_recover;
 mod crash_recovery;
+mod disk_faults;
 mod disk_use;
-mod fault_disk;
 mod fixtures;
 mod load;
 mod memory;
 mod random_kills;
-mod refused_starts;
 mod restored;
 mod snapshots;
 mod standalone;
+mod startup_errors;
 mod stores;
 mod stores_failing;
 #[path = "../support/mod.rs"]

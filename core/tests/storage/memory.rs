@@ -229,8 +229,8 @@ async fn hundreds_are_open_at_once_and_hold_no_descriptor() {
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 fn allocated() -> usize {
     // SAFETY: it has no precondition.
-    let figures = unsafe { libc::mallinfo2() };
-    figures.uordblks + figures.hblkhd
+    let stats = unsafe { libc::mallinfo2() };
+    stats.uordblks + stats.hblkhd
 }
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]

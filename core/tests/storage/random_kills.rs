@@ -21,7 +21,7 @@ const CHILD: &str = "QUORUMLITE_KILLS_CHILD";
 /// How many processes are killed where no more are asked for.
 const KILLS: usize = 40;
 /// Sequences that are looked at with one read.
-const TOGETHER: usize = 20_000;
+const BATCH_SIZE: usize = 20_000;
 /// Writers of one process.
 const WRITERS: usize = 3;
 /// The longest that a process lives, counted from when it is open.
@@ -81,7 +81,7 @@ async fn write(node: Node, writer: String, first: i64) {
 
 /// The children's reports by writer and sequence, across all restarts of one node.
 #[derive(Default)]
-struct Said {
+struct ChildOutput {
     acked: BTreeMap<(String, i64), ()>,
     highest: i64,
     open: bool,
@@ -90,11 +90,11 @@ struct Said {
 
 struct Process {
     child: Child,
-    said: Arc<Mutex<Said>>,
+    said: Arc<Mutex<ChildOutput>>,
 }
 
 impl Process {
-    fn start(setup: &str, said: Arc<Mutex<Said>>) -> Process {
+    fn start(setup: &str, said: Arc<Mutex<ChildOutput>>) -> Process {
         let mut child = Command::new(std::env::current_exe().expect("this executable"))
             .args(["random_kills::child_node", "--exact", "--nocapture", "--test-threads=1"])
             .env(CHILD, setup)
@@ -144,7 +144,7 @@ impl Drop for Process {
     }
 }
 
-impl Said {
+impl ChildOutput {
     fn line(&mut self, line: &str) {
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             ["open"] => self.open = true,
@@ -164,10 +164,10 @@ async fn verify(node: &Node, acked: &BTreeMap<(String, i64), ()>) -> usize {
     let highest = integer(&highest);
     let mut found = BTreeMap::new();
     // Thousands of kills leave more than one result can hold.
-    for from in (0..=highest).step_by(TOGETHER) {
+    for from in (0..=highest).step_by(BATCH_SIZE) {
         let sql = format!(
             "SELECT writer, seq, count(*) FROM ledger WHERE seq BETWEEN {from} AND {} GROUP BY 1, 2",
-            from + TOGETHER as i64 - 1
+            from + BATCH_SIZE as i64 - 1
         );
         let rows = query(node, &sql, Consistency::None).await.expect("the ledger");
         for row in rows.iter() {
@@ -223,7 +223,7 @@ const CHECK_EVERY: usize = 200;
 async fn a_node_that_is_killed_at_any_moment_loses_nothing() {
     let (kills, mut random) = (kills(), Random::new());
     let dir = tempfile::tempdir().expect("a directory");
-    let said = Arc::new(Mutex::new(Said::default()));
+    let said = Arc::new(Mutex::new(ChildOutput::default()));
     let started = Instant::now();
     for kill in 1..=kills {
         let first = said.lock().expect("no panic").highest + 1;
@@ -257,7 +257,7 @@ async fn members_that_are_killed_together_at_any_moment_lose_nothing() {
     let (kills, mut random) = (kills(), Random::new());
     let dir = tempfile::tempdir().expect("a directory");
     let addresses: Vec<String> = (0..3).map(|_| free_address()).collect();
-    let said: Vec<_> = (0..3).map(|_| Arc::new(Mutex::new(Said::default()))).collect();
+    let said: Vec<_> = (0..3).map(|_| Arc::new(Mutex::new(ChildOutput::default()))).collect();
     let start = |i: usize| {
         let first = said[i].lock().expect("no panic").highest + 1;
         let join = if i == 0 { "" } else { &addresses[0] };

@@ -121,10 +121,10 @@ async fn an_unfinished_join_does_not_bootstrap_a_second_cluster() {
     let second = Node::open(member(dir.path(), "n2", &b, &[&a])).await.unwrap();
     second.close().await.unwrap();
     // One voter of two can report the cluster ID, but cannot admit a node.
-    let patience = Duration::from_secs(3);
-    let joining = member(dir.path(), "n3", &c, &[&a]).timeout(patience);
+    let time_limit = Duration::from_secs(3);
+    let joining = member(dir.path(), "n3", &c, &[&a]).timeout(time_limit);
     Node::open(joining).await.expect_err("nobody can let it in");
-    let alone = member(dir.path(), "n3", &c, &[]).timeout(patience);
+    let alone = member(dir.path(), "n3", &c, &[]).timeout(time_limit);
     for _ in 0..2 {
         let refused = Node::open(alone.clone()).await.expect_err("it is refused");
         assert_eq!((refused.kind(), refused.code()), (ErrorKind::Config, "CONFIG_NEEDS_JOIN"));

@@ -187,11 +187,11 @@ async fn a_long_write_while_a_member_needs_a_snapshot_stops_no_node() {
         let sql = "INSERT INTO t SELECT -1, count(*) FROM (WITH RECURSIVE n(i) AS \
                    (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 12000000) SELECT i FROM n)";
         let statement = quorumlite::Statement::new(sql, ());
-        let patience = quorumlite::WriteOptions {
+        let time_limit = quorumlite::WriteOptions {
             timeout: Some(Duration::from_secs(120)),
             ..Default::default()
         };
-        writer.execute_with(statement, patience).await
+        writer.execute_with(statement, time_limit).await
     });
     eventually("the long write under way", || async {
         (leader.status().ok()?.commit_index > before.commit_index).then_some(())

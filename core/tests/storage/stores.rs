@@ -191,9 +191,9 @@ async fn backups_continue_across_leaders_and_restore_as_a_new_cluster() {
     assert_eq!(restored(named.clone()).await.unwrap().hash, content.hash);
 
     // An unrelated cluster's backup is not mistaken for the latest.
-    let stranger = open(dir, quick(dir)).await;
-    backed_up(&stranger).await;
-    stranger.close().await.unwrap();
+    let outsider = open(dir, quick(dir)).await;
+    backed_up(&outsider).await;
+    outsider.close().await.unwrap();
     assert_eq!(restored(Restore::new(url(dir))).await.unwrap_err().code(), "CONFIG_RESTORE");
     assert_eq!(restored(named).await.unwrap().hash, content.hash);
 }

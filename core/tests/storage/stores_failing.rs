@@ -17,7 +17,7 @@ async fn failure(node: &Node) -> String {
     eventually("a failure", || async { node.status().unwrap().backup_error }).await
 }
 
-async fn mended(node: &Node) {
+async fn wait_for_recovery(node: &Node) {
     let is_well = || async { node.status().unwrap().backup_error.is_none().then_some(()) };
     eventually("no failure any more", is_well).await;
 }
@@ -46,7 +46,7 @@ async fn a_missing_store_is_reported_and_refilled() {
     }
     std::fs::remove_file(dir.join("store")).unwrap();
     let content = backed_up(&node).await;
-    mended(&node).await;
+    wait_for_recovery(&node).await;
     node.close().await.unwrap();
     assert_eq!(restored(Restore::new(url(dir))).await.unwrap(), content);
 }
@@ -213,11 +213,11 @@ async fn damage_is_seen_and_leaves_the_directory_empty() {
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_is_reported_and_backups_recover() {
-    use crate::support::small_disk::Small;
+    use crate::support::small_disk::SmallDisk;
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     let (Some(store), Some(_small)) =
-        (Small::mount(dir.join("store"), 8), Small::mount(dir.join("small"), 8))
+        (SmallDisk::mount(dir.join("store"), 8), SmallDisk::mount(dir.join("small"), 8))
     else {
         return;
     };
@@ -230,7 +230,7 @@ async fn a_full_disk_is_reported_and_backups_recover() {
     run(&node, "CREATE TABLE t(a)").await;
     store.set("size=32m", 0).unwrap();
     backed_up(&node).await;
-    mended(&node).await;
+    wait_for_recovery(&node).await;
     node.close().await.unwrap();
     let config = patient(dir.join("small")).restore(Restore::new(url(dir)));
     assert_eq!(Node::open(config).await.unwrap_err().code(), "BACKUP_FAILED");

@@ -31,11 +31,11 @@ pub fn setup() -> Option<Config> {
     Some(member(Path::new(dir), id, listen, &join))
 }
 
-/// Answers `open`, and then each line as `obey` says, until the input ends.
-pub fn serve(mut obey: impl FnMut(&[&str]) -> String) {
+/// Answers `open`, and then each line as `handle_command` says, until the input ends.
+pub fn serve(mut handle_command: impl FnMut(&[&str]) -> String) {
     println!("\n= open");
     for line in std::io::stdin().lock().lines().map_while(Result::ok) {
-        println!("= {}", obey(&line.split_whitespace().collect::<Vec<_>>()));
+        println!("= {}", handle_command(&line.split_whitespace().collect::<Vec<_>>()));
     }
 }
 

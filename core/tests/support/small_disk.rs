@@ -5,16 +5,16 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 /// A small file system in memory, unmounted when dropped.
-pub struct Small {
+pub struct SmallDisk {
     path: PathBuf,
 }
 
-impl Small {
+impl SmallDisk {
     /// None where this user may not mount.
-    pub fn mount(path: PathBuf, megabytes: u32) -> Option<Small> {
+    pub fn mount(path: PathBuf, megabytes: u32) -> Option<SmallDisk> {
         std::fs::create_dir_all(&path).expect("a mount point");
         match mount(&path, &format!("size={megabytes}m"), 0) {
-            Ok(()) => Some(Small { path }),
+            Ok(()) => Some(SmallDisk { path }),
             Err(e) => {
                 quorumlite_base::testing::report_skipped(&format!(
                     "a full disk (cannot mount a tmpfs: {e})"
@@ -29,7 +29,7 @@ impl Small {
     }
 }
 
-impl Drop for Small {
+impl Drop for SmallDisk {
     fn drop(&mut self) {
         let path = c_string(self.path.as_os_str().as_bytes());
         // SAFETY: a C string is all that it takes.

@@ -1,7 +1,7 @@
 //! Floods a node's port from a process without the secret. Its connections send nothing or garbage,
 //! and reconnect when dropped.
 //!
-//! It is the test executable itself, started with an environment variable; its test `strangers_process` has to
+//! It is the test executable itself, started with an environment variable; its test `flood_process` has to
 //! call [`run`].
 
 use std::io::{BufRead, BufReader, Write};
@@ -20,38 +20,33 @@ const CHILD: &str = "QUORUMLITE_UNAUTHENTICATED_PROCESS";
 
 /// The numbers of connections and their combined dial rate.
 #[derive(Debug, Clone, Copy)]
-pub struct Crowd {
+pub struct FloodSize {
     pub silent: usize,
     pub talking: usize,
     pub dials_per_second: u32,
 }
 
 /// A running flood, which stops on drop.
-pub struct Strangers {
+pub struct ConnectionFlood {
     child: Child,
     output: BufReader<ChildStdout>,
 }
 
-impl Strangers {
+impl ConnectionFlood {
     /// Starts them, spread over `addresses`, and returns when each has been connected once.
-    pub fn start(addresses: &[String], crowd: Crowd) -> Strangers {
-        let Crowd { silent, talking, dials_per_second } = crowd;
+    pub fn start(addresses: &[String], size: FloodSize) -> ConnectionFlood {
+        let FloodSize { silent, talking, dials_per_second } = size;
         let mut child = Command::new(std::env::current_exe().expect("this executable"))
-            .args([
-                "unauthenticated::strangers_process",
-                "--exact",
-                "--nocapture",
-                "--test-threads=1",
-            ])
+            .args(["unauthenticated::flood_process", "--exact", "--nocapture", "--test-threads=1"])
             .env(CHILD, format!("{silent}|{talking}|{dials_per_second}|{}", addresses.join(",")))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()
             .expect("a child process");
         let output = BufReader::new(child.stdout.take().expect("its output"));
-        let mut strangers = Strangers { child, output };
-        strangers.connections();
-        strangers
+        let mut flood = ConnectionFlood { child, output };
+        flood.connections();
+        flood
     }
 
     /// How many connections they have had until now.
@@ -69,14 +64,14 @@ impl Strangers {
     }
 }
 
-impl Drop for Strangers {
+impl Drop for ConnectionFlood {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// Runs the flood in a process started by [`Strangers::start`]. Otherwise does nothing.
+/// Runs the flood in a process started by [`ConnectionFlood::start`]. Otherwise does nothing.
 pub fn run() {
     let Ok(setup) = std::env::var(CHILD) else { return };
     let setup: Vec<&str> = setup.split('|').collect();
@@ -96,7 +91,7 @@ pub fn run() {
     for i in 0..silent + talking {
         let address = addresses[i % addresses.len()].to_owned();
         let says = if i < silent { Vec::new() } else { words[i % words.len()].clone() };
-        runtime.spawn(come_again(address, says, pace.clone(), connections.clone()));
+        runtime.spawn(keep_reconnecting(address, says, pace.clone(), connections.clone()));
     }
     runtime.block_on(async {
         while connections.load(Ordering::Relaxed) < (silent + talking) as u64 {
@@ -114,7 +109,7 @@ pub fn run() {
     runtime.block_on(std::future::pending::<()>());
 }
 
-async fn come_again(
+async fn keep_reconnecting(
     address: String,
     says: Vec<u8>,
     pace: Arc<Mutex<Interval>>,

@@ -45,7 +45,7 @@ impl fmt::Display for Build {
 }
 
 /// The check that both sides make: builds that may compute different rows must not replicate.
-pub(super) fn same_meaning(local: &dyn Local, peer: &Peer) -> Result<()> {
+pub(super) fn check_compatible(local: &dyn Local, peer: &Peer) -> Result<()> {
     let ours = local.build();
     let (me, node) = (local.node_id(), &peer.node_id);
     let Some(advice) = advice((&me, &ours), (node, &peer.build)) else { return Ok(()) };
@@ -63,11 +63,11 @@ pub(super) fn same_meaning(local: &dyn Local, peer: &Peer) -> Result<()> {
     Err(refusal)
 }
 
-/// Repeats [`same_meaning`] for an accepted peer, since the cluster's level may have risen.
+/// Repeats [`check_compatible`] for an accepted peer, since the cluster's level may have risen.
 pub fn still_same_meaning(local: &dyn Local, peer: &Peer) -> Result<()> {
     match peer.build.knows(local.level()) {
         true => Ok(()),
-        false => same_meaning(local, peer),
+        false => check_compatible(local, peer),
     }
 }
 

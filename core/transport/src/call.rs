@@ -55,7 +55,7 @@ impl fmt::Display for CallError {
 impl std::error::Error for CallError {}
 
 /// The answer to a call.
-pub(super) type Answer = Result<Bytes, CallError>;
+pub(super) type Response = Result<Bytes, CallError>;
 
 /// The calls of one connection that wait for their answers.
 #[derive(Default)]
@@ -64,14 +64,14 @@ pub(super) struct Calls(Mutex<Waiting>);
 #[derive(Default)]
 struct Waiting {
     next_id: u64,
-    answers: HashMap<u64, oneshot::Sender<Answer>>,
+    answers: HashMap<u64, oneshot::Sender<Response>>,
     /// Set once; from then on nothing waits.
     closed: Option<Error>,
 }
 
 impl Calls {
     /// Allocates a request ID and a receiver for its response. Fails if the connection is closed.
-    pub(super) fn register(&self) -> Result<(u64, oneshot::Receiver<Answer>), Error> {
+    pub(super) fn register(&self) -> Result<(u64, oneshot::Receiver<Response>), Error> {
         let mut waiting = self.0.lock();
         if let Some(error) = &waiting.closed {
             return Err(error.clone());
@@ -84,7 +84,7 @@ impl Calls {
     }
 
     /// Delivers a response. The caller may have stopped waiting.
-    pub(super) fn answer(&self, id: u64, answer: Answer) {
+    pub(super) fn answer(&self, id: u64, answer: Response) {
         let sender = self.0.lock().answers.remove(&id);
         if let Some(sender) = sender {
             let _ = sender.send(answer);
@@ -124,7 +124,7 @@ impl Calls {
 pub struct PendingCall {
     id: u64,
     calls: Arc<Calls>,
-    answer: oneshot::Receiver<Answer>,
+    answer: oneshot::Receiver<Response>,
     address: Arc<str>,
     deadline: Instant,
 }
@@ -133,7 +133,7 @@ impl PendingCall {
     pub(super) fn new(
         id: u64,
         calls: Arc<Calls>,
-        answer: oneshot::Receiver<Answer>,
+        answer: oneshot::Receiver<Response>,
         address: Arc<str>,
         deadline: Instant,
     ) -> Self {

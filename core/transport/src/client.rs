@@ -52,7 +52,7 @@ struct SlotState {
     /// Why the last of them failed.
     last_error: Option<Error>,
     /// Ends the backoff before the current attempt.
-    hurry: CancellationToken,
+    skip_backoff: CancellationToken,
 }
 
 #[derive(Default)]
@@ -74,7 +74,7 @@ struct Connection {
 }
 
 /// A connection that breaks sooner than this counts as a failed attempt.
-const SETTLED: Duration = Duration::from_secs(1);
+const MIN_LIFETIME: Duration = Duration::from_secs(1);
 
 impl Client {
     /// Creates a client that identifies itself as `local`. Opens no connection yet.
@@ -212,7 +212,7 @@ impl Client {
         for (_, slot) in slots.iter().filter(|((known, _), _)| **known == *address) {
             let mut state = slot.0.lock();
             state.failures = 0;
-            state.hurry.cancel();
+            state.skip_backoff.cancel();
         }
     }
 
@@ -276,7 +276,7 @@ impl Pool {
                     return Ok(connection.clone());
                 }
                 Phase::Open(connection) => {
-                    state.failures = if env::since(connection.opened) < SETTLED {
+                    state.failures = if env::since(connection.opened) < MIN_LIFETIME {
                         state.failures.saturating_add(1)
                     } else {
                         0
@@ -303,9 +303,9 @@ impl Pool {
         lane: Lane,
     ) -> Attempt {
         let (done, result) = oneshot::channel();
-        state.hurry = CancellationToken::new();
+        state.skip_backoff = CancellationToken::new();
         let pause = self.limits.back_off(state.failures);
-        let pause = state.hurry.clone().run_until_cancelled_owned(env::sleep(pause));
+        let pause = state.skip_backoff.clone().run_until_cancelled_owned(env::sleep(pause));
         let attempt: Attempt =
             async move { result.await.unwrap_or_else(|_| Err(Error::closed())) }.boxed().shared();
         state.phase = Phase::Connecting(attempt.clone());

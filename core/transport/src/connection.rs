@@ -111,7 +111,7 @@ const UNCOPIED_BODY: usize = 16 * 1024;
 /// A frame that waits to be written, with its share of the queue's bytes.
 pub(super) struct Queued {
     frame: Frame,
-    _room: OwnedSemaphorePermit,
+    _bytes: OwnedSemaphorePermit,
 }
 
 impl Queued {
@@ -124,7 +124,7 @@ impl Queued {
 #[derive(Clone)]
 pub(super) struct Outbox {
     queue: mpsc::Sender<Queued>,
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
     max_bytes: u32,
 }
 
@@ -135,8 +135,8 @@ impl Outbox {
     pub(super) fn new(limits: &Limits) -> (Outbox, mpsc::Receiver<Queued>) {
         let (queue, receiver) = mpsc::channel(limits.max_queued_frames);
         let max_bytes = limits.max_queued_bytes;
-        let room = Arc::new(Semaphore::new(max_bytes as usize));
-        (Outbox { queue, room, max_bytes }, receiver)
+        let capacity = Arc::new(Semaphore::new(max_bytes as usize));
+        (Outbox { queue, capacity, max_bytes }, receiver)
     }
 
     /// Queues a frame, waiting for capacity. If cancelled, nothing is queued.
@@ -144,9 +144,9 @@ impl Outbox {
         let bytes = share(frame.body.len(), self.max_bytes);
         // The writer drops its end of the queue, and with it all waiting shares, when it stops.
         tokio::select! {
-            room = self.room.clone().acquire_many_owned(bytes) => {
-                let Ok(_room) = room else { return Err(Closed) };
-                self.queue.send(Queued { frame, _room }).await.map_err(|_| Closed)
+            capacity = self.capacity.clone().acquire_many_owned(bytes) => {
+                let Ok(_bytes) = capacity else { return Err(Closed) };
+                self.queue.send(Queued { frame, _bytes }).await.map_err(|_| Closed)
             }
             () = self.queue.closed() => Err(Closed),
         }
@@ -170,7 +170,7 @@ pub(super) async fn write_loop<W: AsyncWrite + Unpin>(
 ) -> io::Result<()> {
     const BATCH: usize = 64;
     // A single caller has at most two frames in flight: an entry and a commit notification.
-    const CROWD: usize = 3;
+    const BURST: usize = 3;
     let mut batch = Vec::with_capacity(BATCH);
     let mut buf = BytesMut::with_capacity(4096);
     // After a burst, expect another one for this many flushes.
@@ -189,12 +189,12 @@ pub(super) async fn write_loop<W: AsyncWrite + Unpin>(
         if expected > 0 {
             // Let other senders queue their frames first, to avoid one system call per frame.
             tokio::task::yield_now().await;
-            let room = BATCH - batch.len();
-            batch.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(room));
+            let capacity = BATCH - batch.len();
+            batch.extend(std::iter::from_fn(|| queue.try_recv().ok()).take(capacity));
         }
-        expected = if batch.len() >= CROWD { EXPECTED } else { expected.saturating_sub(1) };
+        expected = if batch.len() >= BURST { EXPECTED } else { expected.saturating_sub(1) };
         // Each share of the queue's bytes is given back when its frame has been passed on.
-        for Queued { frame, _room } in batch.drain(..) {
+        for Queued { frame, _bytes } in batch.drain(..) {
             let body = frame.encode_head(&mut buf);
             if body.len() < UNCOPIED_BODY {
                 buf.extend_from_slice(&body);

@@ -17,9 +17,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_rustls::server::StartHandshake;
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
-use crate::build::same_meaning;
+use crate::build::check_compatible;
 use crate::connection::{FrameReader, Reader, Writer, split};
-use crate::tls::{is_not_tls, mismatch, other_secret};
+use crate::tls::{is_not_tls, mismatch, wrong_secret};
 use crate::traffic::Stream;
 use crate::wire::{
     Hello, HelloReply, Levels, MAGIC, MAX_HELLO, MIN_VERSION, VERSION, WireError, encode_hello,
@@ -129,7 +129,7 @@ pub(super) async fn dial(
         expects: None,
     };
     same_cluster(local.cluster_id(), &peer)?;
-    same_meaning(local, &peer)?;
+    check_compatible(local, &peer)?;
     local.meet(&peer);
     reader.set_max_frame(lane.max_frame());
     Ok(Established { reader, writer, peer })
@@ -140,12 +140,12 @@ pub(super) enum Rejected {
     /// A node that may not take part; it was told why.
     Refused(Error),
     /// No node at all: a port scan, garbage, a connection that went away.
-    Stranger(io::Error),
+    NotANode(io::Error),
 }
 
 impl From<io::Error> for Rejected {
     fn from(e: io::Error) -> Self {
-        Rejected::Stranger(e)
+        Rejected::NotANode(e)
     }
 }
 
@@ -190,18 +190,18 @@ pub(super) async fn open(
             if let Err((_, tcp)) = start.into_stream(refusing).into_fallible().await {
                 linger(tcp).await;
             }
-            Err(Rejected::Refused(other_secret(address)))
+            Err(Rejected::Refused(wrong_secret(address)))
         }
     }
 }
 
-/// Reads the hello, acquires one of the `places` and replies. The caller sets the deadline.
+/// Reads the hello, acquires one of the `permits` and replies. The caller sets the deadline.
 pub(super) async fn accept(
     opened: Opened,
     address: &str,
     tls: Option<&Tls>,
     local: &dyn Local,
-    places: &Arc<Semaphore>,
+    permits: &Arc<Semaphore>,
 ) -> Result<(Established, OwnedSemaphorePermit), Rejected> {
     let stream: Box<dyn Stream> = match opened {
         Opened::Plain(tcp) => Box::new(tcp),
@@ -211,7 +211,7 @@ pub(super) async fn accept(
                 linger(tcp).await;
                 return Err(match tls.and_then(|tls| tls.refusal(address, &e)) {
                     Some(refusal) => Rejected::Refused(refusal),
-                    None => Rejected::Stranger(e),
+                    None => Rejected::NotANode(e),
                 });
             }
         },
@@ -224,7 +224,7 @@ pub(super) async fn accept(
             // If the client rejects our certificate, its alert arrives on our first read.
             return Err(match tls.and_then(|tls| tls.refusal(address, &e)) {
                 Some(refusal) => Rejected::Refused(refusal),
-                None => Rejected::Stranger(e),
+                None => Rejected::NotANode(e),
             });
         }
     };
@@ -232,16 +232,16 @@ pub(super) async fn accept(
         return Err(io::Error::new(io::ErrorKind::InvalidData, "it sent no valid handshake").into());
     };
     let checked = check(hello, address, local).and_then(|peer| {
-        let place = places.clone().try_acquire_owned().map_err(|_| too_many())?;
-        Ok((peer, place))
+        let permit = permits.clone().try_acquire_owned().map_err(|_| too_many())?;
+        Ok((peer, permit))
     });
     let refusal = checked.as_ref().err().map(WireError::from);
     send(&mut writer, &encode_hello(&reply(local, refusal))).await?;
     match checked {
-        Ok((peer, place)) => {
+        Ok((peer, permit)) => {
             local.meet(&peer);
             reader.set_max_frame(peer.lane.max_frame());
-            Ok((Established { reader, writer, peer }, place))
+            Ok((Established { reader, writer, peer }, permit))
         }
         Err(refusal) => {
             let _ = writer.shutdown().await;
@@ -271,7 +271,7 @@ fn check(hello: Hello, address: &str, local: &dyn Local) -> Result<Peer, Error> 
         expects: (!hello.expects.is_empty()).then_some(hello.expects),
     };
     local.admit(&peer)?;
-    same_meaning(local, &peer)?;
+    check_compatible(local, &peer)?;
     Ok(peer)
 }
 
@@ -329,8 +329,8 @@ async fn refuse_mismatch(tcp: socket::Stream, address: &str, we_use_tls: bool) -
         // Only reply to a valid hello.
         match reader.next(Duration::MAX).await {
             Ok(Some(hello)) if Hello::decode(hello.clone()).is_ok_and(|h| h.magic == MAGIC) => {}
-            Ok(_) => return Rejected::Stranger(io::ErrorKind::InvalidData.into()),
-            Err(e) => return Rejected::Stranger(e),
+            Ok(_) => return Rejected::NotANode(io::ErrorKind::InvalidData.into()),
+            Err(e) => return Rejected::NotANode(e),
         }
     }
     // Worded from the point of view of the peer, which reports this error.

@@ -21,17 +21,17 @@ mod handshake;
 mod limits;
 pub mod local_network;
 mod machines;
-mod pass;
+mod preauth;
 mod secret;
 mod security;
 mod server;
 pub mod srv;
-mod strangers;
 #[cfg(test)]
 mod tests;
 mod tls;
 mod tls_config;
 mod traffic;
+mod unauthenticated;
 mod wire;
 
 use std::sync::Arc;

@@ -23,7 +23,7 @@ pub struct Limits {
     /// The longest pause before a failed connection is tried again.
     pub max_back_off: Duration,
     /// Connections in each of the two handshake stages: before the first message, and before the hello is accepted.
-    pub max_strangers: usize,
+    pub max_unauthenticated: usize,
     /// Connections whose hello has been accepted.
     pub max_connections: usize,
     /// Frames that wait to be written, per connection.
@@ -44,7 +44,7 @@ impl Default for Limits {
             drain: Duration::from_secs(2),
             min_back_off: Duration::from_millis(50),
             max_back_off: Duration::from_secs(1),
-            max_strangers: 128,
+            max_unauthenticated: 128,
             max_connections: 1024,
             max_queued_frames: 1024,
             max_queued_bytes: 64 * 1024 * 1024,

@@ -55,7 +55,7 @@ mod with {
     const LISTEN: Duration = Duration::from_millis(900);
     const MORE: Duration = Duration::from_millis(200);
     /// Limits the results. Larger than any cluster.
-    const MOST_NODES: usize = 64;
+    const MAX_NODES: usize = 64;
 
     /// The mDNS daemon. Dropping it withdraws the announcement. Forked children inherit its
     /// sockets, which is harmless because the port is shared.
@@ -111,7 +111,7 @@ mod with {
                 nodes.push(address.to_owned());
                 until = until.min(env::now() + MORE);
             }
-            if nodes.len() >= MOST_NODES {
+            if nodes.len() >= MAX_NODES {
                 break;
             }
         }

@@ -33,7 +33,7 @@ pub(super) fn name_of(address: &str) -> &str {
 /// concurrently, alternating between IPv4 and IPv6 (RFC 8305, "Happy Eyeballs").
 pub(super) async fn connect(address: &str) -> io::Result<socket::Stream> {
     if is_service(address) {
-        return Err(srv::nobody(address));
+        return Err(srv::no_nodes_error(address));
     }
     match address.split_once(AT) {
         Some((_, machine)) => match machine.parse() {
@@ -42,7 +42,7 @@ pub(super) async fn connect(address: &str) -> io::Result<socket::Stream> {
                 Err(io::Error::new(io::ErrorKind::InvalidInput, "not the address of a machine"))
             }
         },
-        None => connect_any(in_turns(socket::look_up(address).await?)).await,
+        None => connect_any(interleave_families(socket::look_up(address).await?)).await,
     }
 }
 
@@ -73,13 +73,13 @@ pub async fn nodes_of(address: String) -> Vec<String> {
 /// itself if it is a single machine or cannot be resolved.
 pub async fn machines(address: &str) -> Vec<String> {
     match socket::look_up(address).await {
-        Ok(found) => tell_apart(address, &found.collect::<Vec<_>>()),
+        Ok(found) => split_by_machine(address, &found.collect::<Vec<_>>()),
         Err(_) => vec![address.to_owned()],
     }
 }
 
 /// One machine has an address of each family at most.
-fn tell_apart(address: &str, found: &[SocketAddr]) -> Vec<String> {
+fn split_by_machine(address: &str, found: &[SocketAddr]) -> Vec<String> {
     let v4 = found.iter().filter(|at| at.is_ipv4()).count();
     match v4.max(found.len() - v4) {
         0 | 1 => vec![address.to_owned()],
@@ -87,7 +87,7 @@ fn tell_apart(address: &str, found: &[SocketAddr]) -> Vec<String> {
     }
 }
 
-fn in_turns(found: impl Iterator<Item = SocketAddr>) -> VecDeque<SocketAddr> {
+fn interleave_families(found: impl Iterator<Item = SocketAddr>) -> VecDeque<SocketAddr> {
     let found: Vec<_> = found.collect();
     let is_first = |at: &SocketAddr| at.is_ipv4() == found[0].is_ipv4();
     let (first, second): (Vec<_>, Vec<_>) = found.iter().copied().partition(is_first);
@@ -134,19 +134,22 @@ mod tests {
     #[test]
     fn several_machines_are_told_apart_from_one_with_two_addresses() {
         let one = [at("10.0.0.1:7001"), at("[fd00::1]:7001")];
-        assert_eq!(tell_apart("db:7001", &one), ["db:7001"]);
-        assert_eq!(tell_apart("db:7001", &[]), ["db:7001"]);
+        assert_eq!(split_by_machine("db:7001", &one), ["db:7001"]);
+        assert_eq!(split_by_machine("db:7001", &[]), ["db:7001"]);
         let two = [at("10.0.0.1:7001"), at("10.0.0.2:7001")];
-        assert_eq!(tell_apart("db:7001", &two), ["db:7001@10.0.0.1:7001", "db:7001@10.0.0.2:7001"]);
+        assert_eq!(
+            split_by_machine("db:7001", &two),
+            ["db:7001@10.0.0.1:7001", "db:7001@10.0.0.2:7001"]
+        );
         assert_eq!(name_of("db:7001@10.0.0.1:7001"), "db:7001");
     }
 
     #[test]
     fn address_families_alternate() {
         let found = ["[fd00::1]:1", "[fd00::2]:1", "[fd00::3]:1", "10.0.0.1:1"].map(at);
-        let turns = in_turns(found.into_iter());
+        let turns = interleave_families(found.into_iter());
         assert_eq!(turns, ["[fd00::1]:1", "10.0.0.1:1", "[fd00::2]:1", "[fd00::3]:1"].map(at));
-        assert!(in_turns(std::iter::empty()).is_empty());
+        assert!(interleave_families(std::iter::empty()).is_empty());
     }
 
     #[tokio::test]

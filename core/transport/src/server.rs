@@ -23,7 +23,7 @@ use tracing::Instrument;
 
 use crate::connection::{Outbox, Reader, share, write_loop};
 use crate::handshake::{Established, Rejected, accept, open};
-use crate::strangers::{Place, Strangers};
+use crate::unauthenticated::{Permit, Unauthenticated};
 use crate::wire::{Frame, FrameKind};
 use crate::{Handler, Limits, Local, Peer, Tls};
 
@@ -46,9 +46,9 @@ struct Shared {
     kill: CancellationToken,
     tasks: TaskTracker,
     /// Connections that have not sent a valid first message.
-    strangers: Arc<Strangers>,
+    unauthenticated: Arc<Unauthenticated>,
     /// Connections between the first message and the hello. Idle or garbage connections cannot evict these.
-    opened: Arc<Strangers>,
+    opened: Arc<Unauthenticated>,
     /// Limits established connections, including closed ones whose requests are still running.
     connections: Arc<Semaphore>,
     last_refusal: Mutex<Option<(SocketAddr, Error, Instant)>>,
@@ -106,8 +106,8 @@ impl Server {
             stop: kill.child_token(),
             kill: kill.clone(),
             tasks: TaskTracker::new(),
-            strangers: Strangers::new(limits.max_strangers),
-            opened: Strangers::new(limits.max_strangers),
+            unauthenticated: Unauthenticated::new(limits.max_unauthenticated),
+            opened: Unauthenticated::new(limits.max_unauthenticated),
             connections: Arc::new(Semaphore::new(limits.max_connections)),
             last_refusal: Mutex::new(None),
             limits,
@@ -195,32 +195,37 @@ pub(super) async fn accept_loop<F, S>(
 
 impl Shared {
     fn serve_new(self: &Arc<Self>, tcp: socket::Stream, address: SocketAddr) {
-        let stranger = self.strangers.enter(address.ip());
+        let first_permit = self.unauthenticated.enter(address.ip());
         let shared = self.clone();
         let serving = async move {
             tokio::select! {
                 () = shared.kill.cancelled() => {}
-                () = shared.serve(tcp, address, stranger) => {}
+                () = shared.serve(tcp, address, first_permit) => {}
             }
         };
         let span = tracing::info_span!("transport", node = self.local.node_id());
         env::spawn_tracked(&self.tasks, serving.instrument(span));
     }
 
-    async fn serve(self: &Arc<Self>, tcp: socket::Stream, address: SocketAddr, stranger: Place) {
-        let hello = self.introduce(tcp, address, stranger);
+    async fn serve(
+        self: &Arc<Self>,
+        tcp: socket::Stream,
+        address: SocketAddr,
+        first_permit: Permit,
+    ) {
+        let hello = self.introduce(tcp, address, first_permit);
         let established = tokio::select! {
             () = self.stop.cancelled() => return,
             hello = env::timeout(self.limits.hello, hello) => match hello {
                 Ok(Ok(established)) => established,
                 Ok(Err(Rejected::Refused(error))) => return self.refused(address, error),
-                Ok(Err(Rejected::Stranger(error))) => {
+                Ok(Err(Rejected::NotANode(error))) => {
                     return tracing::debug!(%address, %error, "not a node");
                 }
                 Err(_) => return tracing::debug!(%address, "the handshake timed out"),
             },
         };
-        let (Established { reader, mut writer, peer }, place) = established;
+        let (Established { reader, mut writer, peer }, permit) = established;
         self.handler.connected(&peer);
         let peer = Arc::new(peer);
         let (outbox, mut queue) = Outbox::new(&self.limits);
@@ -231,8 +236,8 @@ impl Shared {
             outbox,
             running: Arc::new(Semaphore::new(peer.lane.concurrency() as usize)),
             peer: peer.clone(),
-            room: Arc::new(Semaphore::new(self.limits.max_queued_bytes as usize)),
-            place: Arc::new(place),
+            capacity: Arc::new(Semaphore::new(self.limits.max_queued_bytes as usize)),
+            permit: Arc::new(permit),
             gone,
         };
         // The writer ends when the last sender of the outbox is gone: `Requests` and each handler
@@ -266,12 +271,12 @@ impl Shared {
         &self,
         tcp: socket::Stream,
         address: SocketAddr,
-        stranger: Place,
+        first_permit: Permit,
     ) -> std::result::Result<(Established, OwnedSemaphorePermit), Rejected> {
         let (name, tls) = (address.to_string(), self.tls.as_deref());
-        let opened = stranger.hold(open(tcp, &name, tls)).await?;
-        let place = self.opened.enter(address.ip());
-        place.hold(accept(opened, &name, tls, &*self.local, &self.connections)).await
+        let opened = first_permit.hold(open(tcp, &name, tls)).await?;
+        let permit = self.opened.enter(address.ip());
+        permit.hold(accept(opened, &name, tls, &*self.local, &self.connections)).await
     }
 
     fn refused(&self, address: SocketAddr, error: Error) {
@@ -307,10 +312,10 @@ struct Requests {
     /// Limits the requests being handled.
     running: Arc<Semaphore>,
     /// Bounds the bytes of these requests.
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
     /// The connection's permit. Handlers hold it too, so a peer cannot accumulate unlimited
     /// requests by reconnecting.
-    place: Arc<OwnedSemaphorePermit>,
+    permit: Arc<OwnedSemaphorePermit>,
     /// Cancelled when the connection has ended.
     gone: CancellationToken,
 }
@@ -366,8 +371,8 @@ impl Requests {
     async fn slot(&self, bytes: usize) -> Option<Slot> {
         let running = self.running.clone().acquire_owned().await.ok()?;
         let budget = self.shared.limits.max_queued_bytes;
-        let room = self.room.clone().acquire_many_owned(share(bytes, budget)).await.ok()?;
-        Some(Slot { _running: running, _room: room, _place: self.place.clone() })
+        let capacity = self.capacity.clone().acquire_many_owned(share(bytes, budget)).await.ok()?;
+        Some(Slot { _running: running, _bytes: capacity, _permit: self.permit.clone() })
     }
 
     async fn start(&self, frame: Frame, slot: Option<Slot>) {
@@ -425,8 +430,8 @@ impl Requests {
 /// The permits held by a running request.
 struct Slot {
     _running: OwnedSemaphorePermit,
-    _room: OwnedSemaphorePermit,
-    _place: Arc<OwnedSemaphorePermit>,
+    _bytes: OwnedSemaphorePermit,
+    _permit: Arc<OwnedSemaphorePermit>,
 }
 
 fn panicked() -> Error {

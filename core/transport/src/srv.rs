@@ -11,10 +11,10 @@ pub fn is_service(address: &str) -> bool {
 
 /// Limits the results. Larger than any cluster.
 #[cfg(feature = "dns-srv")]
-const MOST_NODES: usize = 64;
+const MAX_NODES: usize = 64;
 
 /// The error for a service name that resolves to no nodes.
-pub(super) fn nobody(service: &str) -> io::Error {
+pub(super) fn no_nodes_error(service: &str) -> io::Error {
     let why = match cfg!(feature = "dns-srv") {
         _ if is_local_network(service) => "no member announces itself on the local network",
         true => "DNS has no SRV records of that name",
@@ -57,7 +57,7 @@ pub(super) async fn nodes(service: &str) -> io::Result<Vec<String>> {
         // A target of "." means that there is no such service. Records are untrusted: limit their
         // number, and do not let them pin a name to a machine.
         let is_name = !target.trim_matches('.').is_empty() && !target.contains('@');
-        if is_name && nodes.len() < MOST_NODES && !nodes.contains(&node) {
+        if is_name && nodes.len() < MAX_NODES && !nodes.contains(&node) {
             nodes.push(node);
         }
     }

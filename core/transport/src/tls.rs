@@ -10,7 +10,7 @@ use rustls::server::{ClientHello, ResolvesServerCertUsingSni};
 use rustls::{AlertDescription, ClientConfig, ServerConfig};
 
 use crate::certificates::Certificates;
-use crate::pass::PassKey;
+use crate::preauth::TokenKey;
 use crate::tls_config::{Configs, provider};
 use crate::{Security, secret};
 
@@ -24,7 +24,7 @@ pub struct Tls(Source);
 enum Source {
     Secret {
         configs: Configs,
-        pass: PassKey,
+        token: TokenKey,
         /// Refuses every handshake, as `access_denied`, before it computes anything.
         refusing: Arc<ServerConfig>,
     },
@@ -41,7 +41,7 @@ impl Tls {
             Security::Plain => return Ok(None),
             Security::Secret(secret) => Source::Secret {
                 configs: secret::configs(secret)?,
-                pass: PassKey::new(secret),
+                token: TokenKey::new(secret),
                 refusing: refusing().map_err(|e| Error::config("CONFIG_SECRET", e.to_string()))?,
             },
             Security::Certificates { ca, cert, key } => {
@@ -67,7 +67,7 @@ impl Tls {
     /// The ALPN protocols to offer: a pre-authentication token, if the nodes share a secret.
     pub(super) fn protocols(&self) -> Vec<Vec<u8>> {
         match &self.0 {
-            Source::Secret { pass, .. } => pass.issue().into_iter().collect(),
+            Source::Secret { token, .. } => token.issue().into_iter().collect(),
             Source::Certificates(_) => Vec::new(),
         }
     }
@@ -81,8 +81,8 @@ impl Tls {
         hello: &ClientHello<'_>,
     ) -> std::result::Result<Arc<ServerConfig>, Arc<ServerConfig>> {
         match &self.0 {
-            Source::Secret { configs, pass, refusing } => {
-                let shown = hello.alpn().is_some_and(|mut names| names.any(|n| pass.accepts(n)));
+            Source::Secret { configs, token, refusing } => {
+                let shown = hello.alpn().is_some_and(|mut names| names.any(|n| token.accepts(n)));
                 if shown { Ok(configs.server.clone()) } else { Err(refusing.clone()) }
             }
             Source::Certificates(certificates) => Ok(certificates.current().server),
@@ -113,7 +113,7 @@ impl Tls {
             _ => return None,
         }
         Some(match &self.0 {
-            Source::Secret { .. } => other_secret(peer),
+            Source::Secret { .. } => wrong_secret(peer),
             Source::Certificates(_) => Error::new(
                 ErrorKind::Forbidden,
                 "FORBIDDEN_CERTIFICATE",
@@ -135,7 +135,7 @@ impl Tls {
 }
 
 /// The peer does not know our secret.
-pub(super) fn other_secret(peer: &str) -> Error {
+pub(super) fn wrong_secret(peer: &str) -> Error {
     Error::new(
         ErrorKind::Forbidden,
         "FORBIDDEN_SECRET",

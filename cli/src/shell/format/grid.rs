@@ -9,7 +9,7 @@ use super::value::shown;
 use super::{Mode, Style};
 
 /// Longer values wrap.
-const WIDEST: usize = 60;
+const MAX_WIDTH: usize = 60;
 /// Bytes of rows buffered to choose the column widths. Later rows are streamed.
 const HELD: usize = 16 << 20;
 
@@ -20,7 +20,7 @@ type Border = [&'static str; 3];
 type Rule = (Border, &'static str);
 
 /// The characters that a mode draws with.
-struct Signs {
+struct Glyphs {
     cells: Border,
     top: Option<Rule>,
     middle: Rule,
@@ -36,28 +36,28 @@ enum Between {
     Middle,
 }
 
-const BOX: Signs = Signs {
+const BOX: Glyphs = Glyphs {
     cells: ["│ ", " │ ", " │"],
     top: Some((["┌─", "─┬─", "─┐"], "─")),
     middle: (["├─", "─┼─", "─┤"], "─"),
     bottom: Some((["└─", "─┴─", "─┘"], "─")),
     between: Between::Middle,
 };
-const TABLE: Signs = Signs {
+const TABLE: Glyphs = Glyphs {
     cells: ["| ", " | ", " |"],
     top: Some((["+-", "-+-", "-+"], "-")),
     middle: (["+-", "-+-", "-+"], "-"),
     bottom: Some((["+-", "-+-", "-+"], "-")),
     between: Between::Middle,
 };
-const MARKDOWN: Signs = Signs {
+const MARKDOWN: Glyphs = Glyphs {
     cells: ["| ", " | ", " |"],
     top: None,
     middle: (["|-", "-|-", "-|"], "-"),
     bottom: None,
     between: Between::Nothing,
 };
-const COLUMN: Signs = Signs {
+const COLUMN: Glyphs = Glyphs {
     cells: ["", "  ", ""],
     top: None,
     middle: (["", "  ", ""], "-"),
@@ -70,7 +70,7 @@ type Cells = Vec<Vec<String>>;
 
 /// Buffers rows to measure them, then prints them aligned.
 pub struct Grid {
-    signs: &'static Signs,
+    glyphs: &'static Glyphs,
     null: String,
     header: Cells,
     has_header: bool,
@@ -89,7 +89,7 @@ pub struct Grid {
 
 impl Grid {
     pub fn new(style: &Style, columns: &[String]) -> Grid {
-        let signs = match style.mode {
+        let glyphs = match style.mode {
             Mode::Box => &BOX,
             Mode::Table => &TABLE,
             Mode::Markdown => &MARKDOWN,
@@ -105,7 +105,7 @@ impl Grid {
             lines.truncate(1);
         }
         let mut grid = Grid {
-            signs,
+            glyphs,
             null: style.null.clone(),
             has_header,
             is_centred: !is_column,
@@ -146,7 +146,7 @@ impl Grid {
         if !self.begun && !self.held.is_empty() {
             self.begin(out)?;
         }
-        match &self.signs.bottom {
+        match &self.glyphs.bottom {
             Some(rule) if self.begun => self.write_rule(rule, out),
             _ => Ok(()),
         }
@@ -155,12 +155,12 @@ impl Grid {
     /// Writes the header, and the rows that were held.
     fn begin(&mut self, out: &mut dyn Write) -> io::Result<()> {
         self.begun = true;
-        if let Some(rule) = &self.signs.top {
+        if let Some(rule) = &self.glyphs.top {
             self.write_rule(rule, out)?;
         }
         if self.has_header {
             self.write_cells(&self.header, self.is_centred, out)?;
-            self.write_rule(&self.signs.middle, out)?;
+            self.write_rule(&self.glyphs.middle, out)?;
         }
         for cells in std::mem::take(&mut self.held) {
             self.write_row(&cells, out)?;
@@ -170,10 +170,10 @@ impl Grid {
 
     fn write_row(&mut self, cells: &Cells, out: &mut dyn Write) -> io::Result<()> {
         if self.is_tall && self.written > 0 {
-            match self.signs.between {
+            match self.glyphs.between {
                 Between::Nothing => {}
                 Between::Blank => writeln!(out)?,
-                Between::Middle => self.write_rule(&self.signs.middle, out)?,
+                Between::Middle => self.write_rule(&self.glyphs.middle, out)?,
             }
         }
         self.written += 1;
@@ -181,7 +181,7 @@ impl Grid {
     }
 
     fn write_cells(&self, cells: &Cells, centred: bool, out: &mut dyn Write) -> io::Result<()> {
-        let [left, between, right] = self.signs.cells;
+        let [left, between, right] = self.glyphs.cells;
         let height = cells.iter().map(Vec::len).max().unwrap_or(0);
         for i in 0..height {
             out.write_all(left.as_bytes())?;
@@ -213,7 +213,7 @@ impl Grid {
 /// The lines that `text` takes in a cell whose width is `wanted`; at least one.
 fn wrap(text: &str, wanted: i16) -> Vec<String> {
     const TAB: usize = 8;
-    let widest = if wanted == 0 { WIDEST } else { wanted.unsigned_abs().into() };
+    let widest = if wanted == 0 { MAX_WIDTH } else { wanted.unsigned_abs().into() };
     let mut lines = vec![String::new()];
     let mut width = 0;
     let mut chars = text.chars().peekable();

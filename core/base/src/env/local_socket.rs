@@ -19,7 +19,7 @@ use crate::host::private;
 pub type Stream = UnixStream;
 
 /// The longest path that every system takes as the address of a socket.
-const LONGEST: usize = 100;
+const MAX_PATH_BYTES: usize = 100;
 
 /// A socket file that only its owner can use. Dropping the listener removes the file.
 pub struct Listener {
@@ -34,14 +34,14 @@ impl Listener {
     pub fn bind(dir: &Path, name: &'static str) -> io::Result<Listener> {
         let folder = Folder::open(dir)?;
         remove_stale(dir, name)?;
-        let way = Way::to(&folder, name)?;
+        let short = SocketPath::to(&folder, name)?;
         let _whole = Whole::new();
         let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
         socket.set_nonblocking(true)?;
         // Linux applies this mode to the file. Other systems get it below, before `listen`.
         let _ = rustix::fs::fchmod(&socket, Mode::RUSR | Mode::WUSR);
-        socket.bind(&SockAddr::unix(&way.path)?)?;
-        let listening = fs::set_permissions(&way.path, Permissions::from_mode(0o600))
+        socket.bind(&SockAddr::unix(&short.path)?)?;
+        let listening = fs::set_permissions(&short.path, Permissions::from_mode(0o600))
             .and_then(|()| socket.listen(128))
             .and_then(|()| UnixListener::from_std(socket.into()))
             .and_then(|socket| Own::moved(socket, UnixListener::into_std, UnixListener::from_std));
@@ -81,46 +81,46 @@ pub fn remove_stale(dir: &Path, name: &str) -> io::Result<()> {
 /// Connects to the socket `name` in `dir`.
 pub async fn connect(dir: &Path, name: &str) -> io::Result<UnixStream> {
     let folder = Folder::open(dir)?;
-    UnixStream::connect(&Way::to(&folder, name)?.path).await
+    UnixStream::connect(&SocketPath::to(&folder, name)?.path).await
 }
 
 /// A path to a file in a directory that is short enough for a socket address. Valid while this value and the
 /// directory's [`Folder`] are alive.
-struct Way {
+struct SocketPath {
     path: PathBuf,
     /// The temporary directory that holds the symbolic link, if one was needed.
-    made: Option<PathBuf>,
+    temp_dir: Option<PathBuf>,
 }
 
-impl Way {
-    fn to(folder: &Folder, name: &str) -> io::Result<Way> {
+impl SocketPath {
+    fn to(folder: &Folder, name: &str) -> io::Result<SocketPath> {
         let path = folder.path().join(name);
-        if path.as_os_str().len() <= LONGEST {
-            return Ok(Way { path, made: None });
+        if path.as_os_str().len() <= MAX_PATH_BYTES {
+            return Ok(SocketPath { path, temp_dir: None });
         }
         let descriptor = PathBuf::from(format!("/proc/self/fd/{}", folder.handle().as_raw_fd()));
         if descriptor.is_dir() {
-            return Ok(Way { path: descriptor.join(name), made: None });
+            return Ok(SocketPath { path: descriptor.join(name), temp_dir: None });
         }
-        Way::by_link(folder, name)
+        SocketPath::by_link(folder, name)
     }
 
-    fn by_link(folder: &Folder, name: &str) -> io::Result<Way> {
+    fn by_link(folder: &Folder, name: &str) -> io::Result<SocketPath> {
         let random = getrandom::u64().map_err(|e| io::Error::other(e.to_string()))?;
         // Avoid TMPDIR, which is a long path on macOS.
-        let made = PathBuf::from(format!("/tmp/quorumlite-{random:016x}"));
-        private::create_dir(&made)?;
-        let link = made.join("dir");
-        let way = Way { path: link.join(name), made: Some(made) };
-        symlink(folder.path(), link).map(|()| way)
+        let temp_dir = PathBuf::from(format!("/tmp/quorumlite-{random:016x}"));
+        private::create_dir(&temp_dir)?;
+        let link = temp_dir.join("dir");
+        let short = SocketPath { path: link.join(name), temp_dir: Some(temp_dir) };
+        symlink(folder.path(), link).map(|()| short)
     }
 }
 
-impl Drop for Way {
+impl Drop for SocketPath {
     fn drop(&mut self) {
-        if let Some(made) = &self.made {
-            let _ = fs::remove_file(made.join("dir"));
-            let _ = fs::remove_dir(made);
+        if let Some(temp_dir) = &self.temp_dir {
+            let _ = fs::remove_file(temp_dir.join("dir"));
+            let _ = fs::remove_dir(temp_dir);
         }
     }
 }
@@ -179,12 +179,12 @@ mod tests {
         let dir = home.path().join("long".repeat(40));
         fs::create_dir(&dir).unwrap();
         let listener = Listener::bind(&dir, "socket").unwrap();
-        let way = Way::by_link(&Folder::open(&dir).unwrap(), "socket").unwrap();
-        let _connected = UnixStream::connect(&way.path).await.unwrap();
+        let short = SocketPath::by_link(&Folder::open(&dir).unwrap(), "socket").unwrap();
+        let _connected = UnixStream::connect(&short.path).await.unwrap();
         listener.accept().await.unwrap();
-        let made = way.made.clone().unwrap();
-        drop((way, listener));
-        assert!(!made.exists());
+        let temp_dir = short.temp_dir.clone().unwrap();
+        drop((short, listener));
+        assert!(!temp_dir.exists());
         assert_eq!(fs::read_dir(&dir).unwrap().count(), 0);
     }
 }

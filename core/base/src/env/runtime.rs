@@ -25,11 +25,11 @@ use crate::sync::{Condvar, Mutex};
 
 /// Blocking threads that are started up front and never exit, so that work still runs when the OS refuses new
 /// threads.
-const BLOCKING: usize = 4;
+const BLOCKING_THREADS: usize = 4;
 /// A node's dedicated threads: the log writer and the apply thread.
-const OF_A_NODE: usize = 2;
-/// Expires only if the OS refuses a thread just after [`check_room`] succeeded.
-const PATIENCE: Duration = Duration::from_secs(10);
+const NODE_THREADS: usize = 2;
+/// Expires only if the OS refuses a thread just after [`check_thread_limit`] succeeded.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 /// The tokio runtime that [`runtime`] creates.
@@ -38,25 +38,25 @@ pub struct Runtime {
     tokio: tokio::runtime::Runtime,
     /// Opened along with tokio's descriptors, to detect that they were closed.
     #[cfg(unix)]
-    witness: Own<UnixStream>,
+    sentinel: Own<UnixStream>,
     #[cfg(unix)]
-    witness_id: FileId,
+    sentinel_id: FileId,
 }
 
 #[cfg(unix)]
 impl Runtime {
     fn new(tokio: tokio::runtime::Runtime) -> io::Result<Runtime> {
-        let (witness, _) = UnixStream::pair()?;
-        let witness = Own::new(witness)?;
-        let witness_id = FileId::of_descriptor(witness.as_raw_fd())?;
-        Ok(Runtime { tokio, witness, witness_id })
+        let (sentinel, _) = UnixStream::pair()?;
+        let sentinel = Own::new(sentinel)?;
+        let sentinel_id = FileId::of_descriptor(sentinel.as_raw_fd())?;
+        Ok(Runtime { tokio, sentinel, sentinel_id })
     }
 
     /// Whether the runtime is unusable because the process closed all descriptors (Python's `closerange()`),
     /// or is a forked child. Its tasks then make no progress, and spawning may panic.
     pub fn is_lost(&self) -> bool {
-        let now = FileId::of_descriptor(self.witness.as_raw_fd());
-        !now.is_ok_and(|now| now == self.witness_id)
+        let now = FileId::of_descriptor(self.sentinel.as_raw_fd());
+        !now.is_ok_and(|now| now == self.sentinel_id)
     }
 }
 
@@ -100,7 +100,7 @@ pub fn runtime() -> Result<Runtime> {
 fn start() -> io::Result<Runtime> {
     let workers = std::thread::available_parallelism().map_or(2, usize::from).clamp(2, 4);
     // If tokio cannot start all its workers, it panics and then waits for those that did start.
-    check_room(workers + BLOCKING + OF_A_NODE)?;
+    check_thread_limit(workers + BLOCKING_THREADS + NODE_THREADS)?;
     build(workers)
 }
 
@@ -123,20 +123,20 @@ fn build(workers: usize) -> io::Result<Runtime> {
             .enable_all()
             .build()
     }));
-    let runtime = built.map_err(|_| no_more())??;
+    let runtime = built.map_err(|_| thread_limit_error())??;
     if gate.open() && start_blocking(&runtime) {
         return Runtime::new(runtime);
     }
-    runtime.shutdown_timeout(PATIENCE);
-    Err(no_more())
+    runtime.shutdown_timeout(START_TIMEOUT);
+    Err(thread_limit_error())
 }
 
-fn no_more() -> io::Error {
+fn thread_limit_error() -> io::Error {
     io::Error::new(io::ErrorKind::WouldBlock, "the operating system cannot create more threads")
 }
 
 /// Checks that `threads` more threads can exist at once, by starting and joining them.
-fn check_room(threads: usize) -> io::Result<()> {
+fn check_thread_limit(threads: usize) -> io::Result<()> {
     let together = Arc::new(Gate::default());
     let mut started = Vec::with_capacity(threads);
     let result = (0..threads).try_for_each(|_| {
@@ -151,7 +151,7 @@ fn check_room(threads: usize) -> io::Result<()> {
     for thread in started {
         // The thread only waits, so it cannot panic.
         if let Ok(id) = thread.join() {
-            threads::wait_for_end(id);
+            threads::wait_for_exit(id);
         }
     }
     result
@@ -160,20 +160,20 @@ fn check_room(threads: usize) -> io::Result<()> {
 /// Starts all blocking threads by submitting jobs that wait for each other.
 fn start_blocking(runtime: &tokio::runtime::Runtime) -> bool {
     let all = Arc::new((Mutex::new(0), Condvar::new()));
-    let meet = |all: &(Mutex<usize>, Condvar)| {
+    let rendezvous = |all: &(Mutex<usize>, Condvar)| {
         let mut here = all.0.lock();
         *here += 1;
         all.1.notify_all();
-        !all.1.wait_while_for(&mut here, |here| *here <= BLOCKING, PATIENCE)
+        !all.1.wait_while_for(&mut here, |here| *here <= BLOCKING_THREADS, START_TIMEOUT)
     };
-    for _ in 0..BLOCKING {
+    for _ in 0..BLOCKING_THREADS {
         let all = all.clone();
-        let start = AssertUnwindSafe(|| runtime.spawn_blocking(move || meet(&all)));
+        let start = AssertUnwindSafe(|| runtime.spawn_blocking(move || rendezvous(&all)));
         if catch_unwind(start).is_err() {
             return false;
         }
     }
-    meet(&all)
+    rendezvous(&all)
 }
 
 /// Blocks new threads until all of them have started.
@@ -188,7 +188,7 @@ enum State {
     #[default]
     Closed,
     Open,
-    GivenUp,
+    Abandoned,
 }
 
 impl Gate {
@@ -205,8 +205,8 @@ impl Gate {
     fn wait(&self) -> bool {
         let mut state = self.state.lock();
         let closed = |state: &mut State| *state == State::Closed;
-        if self.changed.wait_while_for(&mut state, closed, PATIENCE) {
-            *state = State::GivenUp;
+        if self.changed.wait_while_for(&mut state, closed, START_TIMEOUT) {
+            *state = State::Abandoned;
             self.changed.notify_all();
         }
         *state == State::Open

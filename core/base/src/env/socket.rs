@@ -41,8 +41,8 @@ pub async fn connect(address: SocketAddr) -> io::Result<Stream> {
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
         socket.set_nonblocking(true)?;
         match socket.connect(&address.into()) {
-            Err(e) if !is_under_way(&e) => return Err(e),
-            _ => own(TcpStream::from_std(socket.into())?)?,
+            Err(e) if !is_in_progress(&e) => return Err(e),
+            _ => close_on_fork(TcpStream::from_std(socket.into())?)?,
         }
     };
     stream.writable().await?;
@@ -55,7 +55,7 @@ pub async fn connect(address: SocketAddr) -> io::Result<Stream> {
 /// Limits unsent data in a socket. With megabytes buffered, a slow link would block writes for a
 /// minute and look like a peer that has stopped reading.
 #[cfg(any(target_os = "linux", target_os = "android"))]
-const UNSENT: u32 = 128 << 10;
+const MAX_UNSENT_BYTES: u32 = 128 << 10;
 
 /// Listens on the first available address that `address` resolves to. Not inherited by forked children.
 pub async fn listen(address: &str) -> io::Result<Listener> {
@@ -85,7 +85,7 @@ fn listen_at(address: SocketAddr) -> io::Result<Listener> {
     Own::moved(listener, TcpListener::into_std, TcpListener::from_std).map(Listener::Tcp)
 }
 
-fn is_under_way(e: &io::Error) -> bool {
+fn is_in_progress(e: &io::Error) -> bool {
     #[cfg(unix)]
     if e.raw_os_error() == Some(libc::EINPROGRESS) {
         return true;
@@ -93,7 +93,7 @@ fn is_under_way(e: &io::Error) -> bool {
     e.kind() == io::ErrorKind::WouldBlock
 }
 
-fn own(stream: TcpStream) -> io::Result<Own<TcpStream>> {
+fn close_on_fork(stream: TcpStream) -> io::Result<Own<TcpStream>> {
     Own::moved(stream, TcpStream::into_std, TcpStream::from_std)
 }
 
@@ -103,7 +103,7 @@ impl Listener {
         match self {
             Listener::Tcp(listener) => {
                 let (stream, from) = listener.accept().await?;
-                Ok((Stream::tuned(own(stream)?), from))
+                Ok((Stream::tuned(close_on_fork(stream)?), from))
             }
             Listener::Simulated(listener) => {
                 let (stream, from) = poll_fn(|cx| listener.poll_accept(cx)).await;
@@ -134,7 +134,7 @@ impl Stream {
     fn tuned(stream: Own<TcpStream>) -> Stream {
         let _ = stream.set_nodelay(true);
         #[cfg(any(target_os = "linux", target_os = "android"))]
-        let _ = SockRef::from(&*stream).set_tcp_notsent_lowat(UNSENT);
+        let _ = SockRef::from(&*stream).set_tcp_notsent_lowat(MAX_UNSENT_BYTES);
         Stream::Tcp(stream)
     }
 

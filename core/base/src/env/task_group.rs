@@ -46,9 +46,9 @@ struct State {
     is_woken: bool,
     /// Threads that are about to run the tasks, which makes a wake-up unnecessary.
     helpers: usize,
-    /// Whether there is a [`Host`], and what wakes it.
-    is_hosted: bool,
-    host: Option<Waker>,
+    /// Whether there is a [`Driver`], and what wakes it.
+    has_driver: bool,
+    driver: Option<Waker>,
     /// The runtime has ended.
     has_ended: bool,
 }
@@ -82,19 +82,19 @@ impl TaskGroup {
             return;
         }
         state.new.push(boxed(task));
-        let is_hosted = std::mem::replace(&mut state.is_hosted, true);
+        let has_driver = std::mem::replace(&mut state.has_driver, true);
         wake(state);
-        if !is_hosted {
-            self.0.runtime.spawn(Host(Some(self.clone())));
+        if !has_driver {
+            self.0.runtime.spawn(Driver(Some(self.clone())));
         }
     }
 
-    /// Calls `tell`, then runs the tasks that it woke on this thread, unless another thread is
+    /// Calls `notify`, then runs the tasks that it woke on this thread, unless another thread is
     /// running them. The caller must hold no lock and be able to spare the time.
-    pub fn help(&self, tell: impl FnOnce()) {
+    pub fn help(&self, notify: impl FnOnce()) {
         self.0.state.lock().helpers += 1;
         let _helper = Helper(self);
-        tell();
+        notify();
     }
 
     fn run(&self) {
@@ -134,10 +134,10 @@ impl Wake for Shared {
 /// Ensures that some thread will poll the tasks.
 fn wake(mut state: MutexGuard<'_, State>) {
     state.is_woken = true;
-    let is_seen_to = state.tasks.is_none() || state.helpers > 0;
-    let host = state.host.take_if(|_| !is_seen_to);
+    let will_be_polled = state.tasks.is_none() || state.helpers > 0;
+    let driver = state.driver.take_if(|_| !will_be_polled);
     drop(state);
-    host.into_iter().for_each(Waker::wake);
+    driver.into_iter().for_each(Waker::wake);
 }
 
 /// A thread that has promised to run the tasks.
@@ -186,9 +186,9 @@ impl Drop for Current {
 }
 
 /// The tokio task that polls a group when no helper does. Exits when the group is empty.
-struct Host(Option<TaskGroup>);
+struct Driver(Option<TaskGroup>);
 
-impl Future for Host {
+impl Future for Driver {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
@@ -196,14 +196,14 @@ impl Future for Host {
         group.run();
         let mut state = group.0.state.lock();
         if state.new.is_empty() && state.tasks.as_ref().is_some_and(Tasks::is_empty) {
-            state.is_hosted = false;
+            state.has_driver = false;
             // The stored wakers form a cycle that would leak the group and the runtime's descriptors.
-            let _wakers = (state.tasks.replace(Tasks::new()), state.host.take());
+            let _wakers = (state.tasks.replace(Tasks::new()), state.driver.take());
             drop(state);
             self.0 = None;
             return Poll::Ready(());
         }
-        state.host = Some(cx.waker().clone());
+        state.driver = Some(cx.waker().clone());
         if state.is_woken {
             wake(state);
         }
@@ -211,7 +211,7 @@ impl Future for Host {
     }
 }
 
-impl Drop for Host {
+impl Drop for Driver {
     /// The runtime is shutting down. Drop the tasks now: using its timers or sockets later would panic.
     fn drop(&mut self) {
         let Some(TaskGroup(shared)) = &self.0 else { return };
@@ -220,7 +220,7 @@ impl Drop for Host {
         shared.returned.wait_while(&mut state, |state| state.tasks.is_none());
         // Dropped without the lock: they wake each other.
         let new = std::mem::take(&mut state.new);
-        let _all = (state.tasks.replace(Tasks::new()), new, state.host.take());
+        let _all = (state.tasks.replace(Tasks::new()), new, state.driver.take());
         drop(state);
     }
 }

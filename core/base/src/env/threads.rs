@@ -21,7 +21,7 @@ use crate::host::floats::StandardFloats;
 
 /// Synchronous signals. Blocking these would make a fault kill the process silently.
 #[cfg(unix)]
-const OWN: [libc::c_int; 7] = [
+const FAULT_SIGNALS: [libc::c_int; 7] = [
     libc::SIGSEGV,
     libc::SIGBUS,
     libc::SIGFPE,
@@ -177,7 +177,7 @@ pub(super) fn id() -> i32 {
 }
 
 /// Waits until the kernel has reaped a joined thread, which counts towards limits until then.
-pub(super) fn wait_for_end(id: i32) {
+pub(super) fn wait_for_exit(id: i32) {
     #[cfg(target_os = "linux")]
     // SAFETY: signal 0 only asks whether there is such a thread in this process.
     while unsafe { libc::syscall(libc::SYS_tgkill, libc::getpid(), id, 0) } == 0 {
@@ -209,7 +209,7 @@ impl SignalsBlocked {
         // succeeds, which it does for these arguments.
         let before = unsafe {
             libc::sigfillset(blocked.as_mut_ptr());
-            for signal in OWN {
+            for signal in FAULT_SIGNALS {
                 libc::sigdelset(blocked.as_mut_ptr(), signal);
             }
             libc::sigemptyset(before.as_mut_ptr());

@@ -21,13 +21,14 @@ use crate::error::{Error, Result};
 use crate::sync::Mutex;
 
 /// How long a fork waits, at most.
-const PATIENCE: Duration = Duration::from_secs(2);
-const LOOK_AGAIN: Duration = Duration::from_micros(50);
+const FORK_TIMEOUT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_micros(50);
 
 /// Higher descriptors are not tracked, so children inherit them.
-const NUMBERS: usize = 1 << 17;
+const MAX_DESCRIPTORS: usize = 1 << 17;
 /// One bit a descriptor.
-static OWN: [AtomicU64; NUMBERS / 64] = [const { AtomicU64::new(0) }; NUMBERS / 64];
+static CLOSE_ON_FORK: [AtomicU64; MAX_DESCRIPTORS / 64] =
+    [const { AtomicU64::new(0) }; MAX_DESCRIPTORS / 64];
 
 /// A descriptor that forked children do not inherit.
 #[derive(Debug)]
@@ -55,7 +56,7 @@ impl<T: AsRawFd> Own<T> {
     fn keep(inner: T) -> Own<T> {
         install();
         let number = inner.as_raw_fd();
-        if let Some(bits) = OWN.get(number as usize / 64) {
+        if let Some(bits) = CLOSE_ON_FORK.get(number as usize / 64) {
             bits.fetch_or(1 << (number % 64), Ordering::SeqCst);
         }
         Own { _mark: Mark(number), inner, _closed: Closed }
@@ -86,7 +87,7 @@ impl<T: AsRawFd> Own<T> {
 impl Drop for Mark {
     fn drop(&mut self) {
         std::mem::forget(Whole::new());
-        if let Some(bits) = OWN.get(self.0 as usize / 64) {
+        if let Some(bits) = CLOSE_ON_FORK.get(self.0 as usize / 64) {
             bits.fetch_and(!(1 << (self.0 % 64)), Ordering::SeqCst);
         }
     }
@@ -108,9 +109,9 @@ impl<T> DerefMut for Own<T> {
 
 /// The numbers of forks in progress and of threads that hold a guard.
 static FORKING: AtomicUsize = AtomicUsize::new(0);
-static WHOLE: AtomicUsize = AtomicUsize::new(0);
+static GUARDS: AtomicUsize = AtomicUsize::new(0);
 /// This process was forked after the wait for guards and locks timed out.
-static BROKEN: AtomicBool = AtomicBool::new(false);
+static UNCLEAN_FORK: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
     static DEPTH: Cell<usize> = const { Cell::new(0) };
@@ -124,11 +125,11 @@ impl Whole {
         install();
         let depth = DEPTH.replace(DEPTH.get() + 1);
         if depth == 0 {
-            WHOLE.fetch_add(1, Ordering::SeqCst);
+            GUARDS.fetch_add(1, Ordering::SeqCst);
             while FORKING.load(Ordering::SeqCst) > 0 {
-                WHOLE.fetch_sub(1, Ordering::SeqCst);
-                clock::block_for(LOOK_AGAIN);
-                WHOLE.fetch_add(1, Ordering::SeqCst);
+                GUARDS.fetch_sub(1, Ordering::SeqCst);
+                clock::block_for(POLL_INTERVAL);
+                GUARDS.fetch_add(1, Ordering::SeqCst);
             }
         }
         Whole(std::marker::PhantomData)
@@ -139,7 +140,7 @@ impl Drop for Whole {
     fn drop(&mut self) {
         DEPTH.set(DEPTH.get() - 1);
         if DEPTH.get() == 0 {
-            WHOLE.fetch_sub(1, Ordering::SeqCst);
+            GUARDS.fetch_sub(1, Ordering::SeqCst);
         }
     }
 }
@@ -166,7 +167,7 @@ impl OpenDirectory {
     /// # Errors
     /// `CONFIG_FORKED` where this process is a child of one that had the directory open when it forked.
     pub fn new(directory: FileId) -> Result<OpenDirectory> {
-        check_whole()?;
+        check_clean_fork()?;
         let _whole = Whole::new();
         let me = std::process::id();
         let mut open = DIRECTORIES.lock();
@@ -194,8 +195,8 @@ impl Drop for OpenDirectory {
 
 /// # Errors
 /// `CONFIG_FORKED` if this process was forked while a guard or lock was held.
-pub fn check_whole() -> Result<()> {
-    if BROKEN.load(Ordering::Relaxed) { Err(forked()) } else { Ok(()) }
+pub fn check_clean_fork() -> Result<()> {
+    if UNCLEAN_FORK.load(Ordering::Relaxed) { Err(forked()) } else { Ok(()) }
 }
 
 fn forked() -> Error {
@@ -235,7 +236,7 @@ fn install() {
         }
         let me = std::process::id();
         if found == me {
-            clock::block_for(LOOK_AGAIN);
+            clock::block_for(POLL_INTERVAL);
         } else if INSTALLED.compare_exchange(found, me, Ordering::SeqCst, Ordering::SeqCst).is_ok()
         {
             // SAFETY: the handlers live as long as the process. The call fails only when out of memory.
@@ -264,7 +265,7 @@ unsafe extern "C" fn prepare() {
         return;
     }
     FORKING.fetch_add(1, Ordering::SeqCst);
-    let deadline = clock::now() + PATIENCE;
+    let deadline = clock::now() + FORK_TIMEOUT;
     let mine = usize::from(DEPTH.get() > 0);
     let wait = |done: &dyn Fn() -> bool| loop {
         if done() {
@@ -273,9 +274,9 @@ unsafe extern "C" fn prepare() {
         if clock::now() >= deadline {
             return false;
         }
-        clock::block_for(LOOK_AGAIN);
+        clock::block_for(POLL_INTERVAL);
     };
-    let ready = wait(&|| WHOLE.load(Ordering::SeqCst) == mine)
+    let ready = wait(&|| GUARDS.load(Ordering::SeqCst) == mine)
         && wait(&|| LOCKS.get().is_none_or(|locks| (locks.try_all)()));
     READY.set(ready);
 }
@@ -303,12 +304,12 @@ unsafe extern "C" fn in_child() {
     }
     release();
     if !READY.get() {
-        BROKEN.store(true, Ordering::SeqCst);
+        UNCLEAN_FORK.store(true, Ordering::SeqCst);
     }
-    WHOLE.store(usize::from(DEPTH.get() > 0), Ordering::SeqCst);
+    GUARDS.store(usize::from(DEPTH.get() > 0), Ordering::SeqCst);
     FORKING.store(0, Ordering::SeqCst);
     let mut null = Null(-1);
-    for (index, bits) in OWN.iter().enumerate() {
+    for (index, bits) in CLOSE_ON_FORK.iter().enumerate() {
         let mut left = bits.swap(0, Ordering::SeqCst);
         while left != 0 {
             null.replace((index * 64) as RawFd + left.trailing_zeros() as RawFd);

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use crate::sync::RwLock;
 
 /// Data is stored in chunks of this size, so growing a file never copies it.
-const PIECE: usize = 16 << 10;
+const CHUNK: usize = 16 << 10;
 
 /// A sparse in-memory file: unwritten ranges use no memory and read as zeros.
 #[derive(Default)]
@@ -20,7 +20,7 @@ pub struct MemoryFile {
 #[derive(Default)]
 struct Content {
     /// Each chunk is either empty or full-sized.
-    pieces: Vec<Vec<u8>>,
+    chunks: Vec<Vec<u8>>,
     len: u64,
 }
 
@@ -34,9 +34,9 @@ impl MemoryFile {
     pub fn set_len(&self, len: u64) {
         let mut content = self.content.write();
         if len < content.len {
-            let (last, kept) = place(len);
-            content.pieces.truncate(last + usize::from(kept > 0));
-            if let Some(rest) = content.pieces.get_mut(last).and_then(|last| last.get_mut(kept..)) {
+            let (last, kept) = locate(len);
+            content.chunks.truncate(last + usize::from(kept > 0));
+            if let Some(rest) = content.chunks.get_mut(last).and_then(|last| last.get_mut(kept..)) {
                 rest.fill(0);
             }
         }
@@ -48,13 +48,13 @@ impl MemoryFile {
         let content = self.content.read();
         let mut done = 0;
         while done < buf.len() {
-            let (piece, at) = place(offset + done as u64);
-            let some = (PIECE - at).min(buf.len() - done);
-            match content.pieces.get(piece).and_then(|piece| piece.get(at..at + some)) {
-                Some(bytes) => buf[done..done + some].copy_from_slice(bytes),
-                None => buf[done..done + some].fill(0),
+            let (chunk, at) = locate(offset + done as u64);
+            let count = (CHUNK - at).min(buf.len() - done);
+            match content.chunks.get(chunk).and_then(|chunk| chunk.get(at..at + count)) {
+                Some(bytes) => buf[done..done + count].copy_from_slice(bytes),
+                None => buf[done..done + count].fill(0),
             }
-            done += some;
+            done += count;
         }
         content.len.saturating_sub(offset).min(buf.len() as u64) as usize
     }
@@ -67,10 +67,10 @@ impl MemoryFile {
         let mut content = self.content.write();
         let mut done = 0;
         while done < bytes.len() {
-            let (piece, at) = place(offset + done as u64);
-            let some = (PIECE - at).min(bytes.len() - done);
-            content.whole(piece)?[at..at + some].copy_from_slice(&bytes[done..done + some]);
-            done += some;
+            let (chunk, at) = locate(offset + done as u64);
+            let count = (CHUNK - at).min(bytes.len() - done);
+            content.allocated(chunk)?[at..at + count].copy_from_slice(&bytes[done..done + count]);
+            done += count;
             content.len = content.len.max(offset + done as u64);
         }
         Ok(())
@@ -83,24 +83,24 @@ impl MemoryFile {
 }
 
 impl Content {
-    fn whole(&mut self, piece: usize) -> io::Result<&mut [u8]> {
-        if piece >= self.pieces.len() {
-            self.pieces.try_reserve(piece + 1 - self.pieces.len())?;
-            self.pieces.resize_with(piece + 1, Vec::new);
+    fn allocated(&mut self, chunk: usize) -> io::Result<&mut [u8]> {
+        if chunk >= self.chunks.len() {
+            self.chunks.try_reserve(chunk + 1 - self.chunks.len())?;
+            self.chunks.resize_with(chunk + 1, Vec::new);
         }
-        let piece = &mut self.pieces[piece];
-        if piece.is_empty() {
-            piece.try_reserve_exact(PIECE)?;
-            piece.extend_from_slice(&[0; PIECE]);
+        let chunk = &mut self.chunks[chunk];
+        if chunk.is_empty() {
+            chunk.try_reserve_exact(CHUNK)?;
+            chunk.extend_from_slice(&[0; CHUNK]);
         }
-        Ok(piece)
+        Ok(chunk)
     }
 }
 
 /// The chunk index and the position in that chunk for `offset`.
-fn place(offset: u64) -> (usize, usize) {
-    let piece = usize::try_from(offset / PIECE as u64).unwrap_or(usize::MAX / 2);
-    (piece, (offset % PIECE as u64) as usize)
+fn locate(offset: u64) -> (usize, usize) {
+    let chunk = usize::try_from(offset / CHUNK as u64).unwrap_or(usize::MAX / 2);
+    (chunk, (offset % CHUNK as u64) as usize)
 }
 
 #[cfg(test)]
@@ -113,10 +113,10 @@ mod tests {
         let (ours, real) = (MemoryFile::default(), tempfile::tempfile().unwrap());
         let mut state = 1_u64;
         // Biased towards chunk boundaries.
-        let mut number = |pieces: u64| {
+        let mut number = |chunks: u64| {
             state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            let within = [0, 1, PIECE as u64 - 1, (state >> 20) % PIECE as u64];
-            (state >> 50) % pieces * PIECE as u64 + within[(state >> 40) as usize % 4]
+            let within = [0, 1, CHUNK as u64 - 1, (state >> 20) % CHUNK as u64];
+            (state >> 50) % chunks * CHUNK as u64 + within[(state >> 40) as usize % 4]
         };
         for round in 0..600_u32 {
             let (offset, len) = (number(6), number(3) as usize);
@@ -141,10 +141,10 @@ mod tests {
     #[test]
     fn unwritten_ranges_use_no_memory() {
         let file = MemoryFile::default();
-        let held = || file.content.read().pieces.iter().map(Vec::capacity).sum::<usize>();
+        let held = || file.content.read().chunks.iter().map(Vec::capacity).sum::<usize>();
         file.set_len(16 << 20);
         file.write_at(b"one", 8 << 20).unwrap();
-        assert_eq!(held(), PIECE);
+        assert_eq!(held(), CHUNK);
         file.set_len(8 << 20);
         assert_eq!(held(), 0);
     }

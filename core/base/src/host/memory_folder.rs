@@ -56,10 +56,10 @@ impl MemoryFolder {
     /// Creates an empty directory.
     ///
     /// # Errors
-    /// `CONFIG_FORKED`: see [`fork::check_whole`].
+    /// `CONFIG_FORKED`: see [`fork::check_clean_fork`].
     pub fn new() -> Result<Arc<MemoryFolder>> {
         static MADE: AtomicU64 = AtomicU64::new(0);
-        fork::check_whole()?;
+        fork::check_clean_fork()?;
         let number = MADE.fetch_add(1, Ordering::Relaxed);
         let path = format!("{ROOT}{number}").into();
         let folder = Arc::new(MemoryFolder { number, path, files: Mutex::default() });

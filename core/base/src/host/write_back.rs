@@ -10,13 +10,13 @@ use super::files::File;
 use crate::clock;
 
 /// Bytes per flush.
-const PIECE: u64 = 1 << 20;
+const CHUNK: u64 = 1 << 20;
 /// Bytes per flush while the log is active. On a fast disk this takes about as long as a log sync.
-const SMALL_PIECE: u64 = 256 << 10;
+const SMALL_CHUNK: u64 = 256 << 10;
 /// The CPU is yielded after this many bytes of buffered writes.
-const BETWEEN_TURNS: u64 = 32 << 10;
+const YIELD_BYTES: u64 = 32 << 10;
 /// How long a [`Trickle`] stays active.
-const TRICKLING: Duration = Duration::from_millis(50);
+const MAX_PACING: Duration = Duration::from_millis(50);
 
 /// Write-back state for one sequentially written file.
 #[derive(Default)]
@@ -33,8 +33,8 @@ impl WriteBack {
     /// An I/O error, which a later sync would not report again.
     pub fn wrote(&mut self, file: &File, bytes: usize, is_shared: bool) -> io::Result<()> {
         self.written += bytes as u64;
-        let piece = if is_shared { SMALL_PIECE } else { PIECE };
-        let Some(file) = file.on_disk().filter(|_| self.written - self.sent >= piece) else {
+        let chunk = if is_shared { SMALL_CHUNK } else { CHUNK };
+        let Some(file) = file.on_disk().filter(|_| self.written - self.sent >= chunk) else {
             return Ok(());
         };
         let from = std::mem::replace(&mut self.sent, self.written);
@@ -54,17 +54,17 @@ pub struct Trickle {
 
 impl Trickle {
     pub fn begin() -> Trickle {
-        Trickle { until: clock::now() + TRICKLING, unsent: 0 }
+        Trickle { until: clock::now() + MAX_PACING, unsent: 0 }
     }
 
-    fn goes_on(&self) -> bool {
+    fn is_active(&self) -> bool {
         cfg!(target_os = "linux") && clock::now() < self.until
     }
 
     /// Lets the threads that wait for this processor go first.
     pub fn give_way(&self) {
-        if self.goes_on() {
-            clock::let_others_run();
+        if self.is_active() {
+            clock::yield_cpu();
         }
     }
 
@@ -73,18 +73,18 @@ impl Trickle {
     /// # Errors
     /// Like [`WriteBack::wrote`].
     pub fn send_range(&self, file: &std::fs::File, len: u64) -> io::Result<()> {
-        let mut pieces = (0..len).step_by(SMALL_PIECE as usize).take_while(|_| self.goes_on());
-        pieces.try_for_each(|from| send(file, from, SMALL_PIECE, true))
+        let mut chunks = (0..len).step_by(SMALL_CHUNK as usize).take_while(|_| self.is_active());
+        chunks.try_for_each(|from| send(file, from, SMALL_CHUNK, true))
     }
 
     /// `bytes` more were written, anywhere in a file. Whether it is time for [`Trickle::send_all`].
     pub fn wrote(&mut self, bytes: u64) -> bool {
         let unsent = self.unsent + bytes;
-        if unsent / BETWEEN_TURNS > self.unsent / BETWEEN_TURNS {
+        if unsent / YIELD_BYTES > self.unsent / YIELD_BYTES {
             self.give_way();
         }
-        self.unsent = unsent % SMALL_PIECE;
-        unsent >= SMALL_PIECE && self.goes_on()
+        self.unsent = unsent % SMALL_CHUNK;
+        unsent >= SMALL_CHUNK && self.is_active()
     }
 
     /// Flushes all dirty pages of `file`.
@@ -108,12 +108,15 @@ fn send(file: &std::fs::File, from: u64, bytes: u64, waits: bool) -> io::Result<
     if call(flags) {
         return Ok(());
     }
-    unless_lacking(io::Error::last_os_error(), || call(0))
+    ignore_unsupported(io::Error::last_os_error(), || call(0))
 }
 
 /// A failing disk can return the same errors as an unsupported call. Only the latter also fails without flags.
 #[cfg(target_os = "linux")]
-fn unless_lacking(error: io::Error, works_without_flags: impl FnOnce() -> bool) -> io::Result<()> {
+fn ignore_unsupported(
+    error: io::Error,
+    works_without_flags: impl FnOnce() -> bool,
+) -> io::Result<()> {
     let refusals = [libc::ENOSYS, libc::EPERM, libc::EACCES, libc::EINVAL, libc::EOPNOTSUPP];
     let is_refusal = error.raw_os_error().is_some_and(|e| refusals.contains(&e));
     if is_refusal && !works_without_flags() { Ok(()) } else { Err(error) }
@@ -142,18 +145,19 @@ mod tests {
     #[test]
     fn paced_write_back_flushes_each_chunk_and_reports_errors_until_it_expires() {
         let mut trickle = Trickle { until: clock::now() + Duration::from_secs(3600), unsent: 0 };
-        let due = [(); 4].map(|()| trickle.wrote(SMALL_PIECE / 2));
+        let due = [(); 4].map(|()| trickle.wrote(SMALL_CHUNK / 2));
         assert_eq!(due, [false, true, false, true]);
         assert_eq!(trickle.send_range(&pipe(), 1).unwrap_err().raw_os_error(), Some(libc::ESPIPE));
         trickle.until = clock::now();
-        assert!(!trickle.wrote(SMALL_PIECE));
+        assert!(!trickle.wrote(SMALL_CHUNK));
         assert!(trickle.send_range(&pipe(), 1).is_ok(), "nothing is sent any more");
     }
 
     #[test]
     fn only_an_unsupported_call_is_ignored() {
-        let is_ok =
-            |number, works| unless_lacking(io::Error::from_raw_os_error(number), || works).is_ok();
+        let is_ok = |number, works| {
+            ignore_unsupported(io::Error::from_raw_os_error(number), || works).is_ok()
+        };
         assert!(is_ok(libc::ENOSYS, false) && is_ok(libc::EPERM, false));
         assert!(!is_ok(libc::EINVAL, true), "the call is there, so the disk has said that");
         assert!(!is_ok(libc::EIO, false) && !is_ok(libc::ENOSPC, false));

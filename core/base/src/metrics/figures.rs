@@ -18,7 +18,7 @@ pub struct Counted<'a> {
     pub log_syncs: Buckets,
 }
 
-/// The value of a [`Figure`].
+/// The value of a [`Sample`].
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum Value {
     /// Goes up and down.
@@ -31,7 +31,7 @@ pub(super) enum Value {
 
 /// One labelled value of a metric. The name includes the unit. Samples with the same name must be adjacent.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Figure {
+pub struct Sample {
     pub(super) name: &'static str,
     pub(super) help: &'static str,
     pub(super) labels: Vec<(&'static str, String)>,
@@ -39,10 +39,10 @@ pub struct Figure {
 }
 
 /// Collects all metrics of a node, as listed in `docs/operations.md`.
-pub fn figures(status: &Status, counted: &Counted<'_>) -> Vec<Figure> {
+pub fn figures(status: &Status, counted: &Counted<'_>) -> Vec<Sample> {
     let mut all = Vec::with_capacity(64);
     let node = || vec![("node", status.node_id.clone())];
-    let mut add = |name, help, value| all.push(Figure { name, help, labels: node(), value });
+    let mut add = |name, help, value| all.push(Sample { name, help, labels: node(), value });
     let flag = |is: bool| Value::Gauge(f64::from(u8::from(is)));
     let gauge = |n: u64| Value::Gauge(n as f64);
     let counter = |n: &AtomicU64| Value::Counter(n.load(Ordering::Relaxed));
@@ -128,7 +128,7 @@ pub fn figures(status: &Status, counted: &Counted<'_>) -> Vec<Figure> {
         Value::Histogram(counted.log_syncs.clone()),
     );
     peers(status, &mut all);
-    all.push(Figure {
+    all.push(Sample {
         name: "quorumlite_info",
         help: "Always 1; the labels describe the build.",
         labels: vec![
@@ -143,14 +143,14 @@ pub fn figures(status: &Status, counted: &Counted<'_>) -> Vec<Figure> {
     all
 }
 
-fn peers(status: &Status, all: &mut Vec<Figure>) {
+fn peers(status: &Status, all: &mut Vec<Sample>) {
     let others = || status.members.iter().filter(|m| m.node_id != status.node_id);
     let seconds = |us: f64| us / 1e6;
     let mut add = |name, help, value: &dyn Fn(&crate::status::Member) -> Option<f64>| {
         for member in others() {
             let labels = vec![("node", status.node_id.clone()), ("peer", member.node_id.clone())];
             if let Some(value) = value(member) {
-                all.push(Figure { name, help, labels, value: Value::Gauge(value) });
+                all.push(Sample { name, help, labels, value: Value::Gauge(value) });
             }
         }
     };

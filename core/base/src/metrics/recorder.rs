@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use ::metrics::{IntoF64, Key, Label, Level, Metadata, Recorder, Unit, with_recorder};
 
-use super::figures::{Figure, SERVING, Value};
+use super::figures::{SERVING, Sample, Value};
 use super::histogram::Buckets;
 
 static METADATA: Metadata<'static> = Metadata::new("quorumlite", Level::INFO, Some(module_path!()));
@@ -53,10 +53,10 @@ impl Recorded {
 
     /// Exports the changes since the last call. A gauge that no longer exists (for a removed
     /// member, or on a former leader) is set to NaN, so that its stale value does not look current.
-    pub fn tell(&mut self, figures: &[Figure]) {
+    pub fn tell(&mut self, figures: &[Sample]) {
         let before = std::mem::take(&mut self.gauges);
         with_recorder(|recorder| {
-            figures.iter().for_each(|figure| self.tell_one(recorder, figure));
+            figures.iter().for_each(|sample| self.export_one(recorder, sample));
             for (name, labels) in before.difference(&self.gauges) {
                 recorder.register_gauge(&key(name, labels), &METADATA).set(f64::NAN);
             }
@@ -64,13 +64,13 @@ impl Recorded {
     }
 
     /// The final export of a closed node. Clears all gauges except [`SERVING`].
-    pub fn end(&mut self, mut figures: Vec<Figure>) {
-        figures.retain(|figure| !matches!(figure.value, Value::Gauge(_)) || figure.name == SERVING);
+    pub fn end(&mut self, mut figures: Vec<Sample>) {
+        figures.retain(|sample| !matches!(sample.value, Value::Gauge(_)) || sample.name == SERVING);
         self.tell(&figures);
     }
 
-    fn tell_one(&mut self, recorder: &dyn Recorder, figure: &Figure) {
-        let Figure { name, help, labels, value } = figure;
+    fn export_one(&mut self, recorder: &dyn Recorder, sample: &Sample) {
+        let Sample { name, help, labels, value } = sample;
         let key = key(name, labels);
         let unit = Some(match name.trim_end_matches("_total") {
             name if name.ends_with("_seconds") => Unit::Seconds,

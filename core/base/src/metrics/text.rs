@@ -2,14 +2,14 @@
 
 use std::fmt::Write;
 
-use super::figures::{Figure, Value};
+use super::figures::{Sample, Value};
 
 /// Formats samples for Prometheus.
-pub fn text(figures: &[Figure]) -> String {
+pub fn text(figures: &[Sample]) -> String {
     let mut out = String::with_capacity(figures.len() * 160);
     let mut last = "";
-    for figure in figures {
-        let Figure { name, help, labels, value } = figure;
+    for sample in figures {
+        let Sample { name, help, labels, value } = sample;
         if *name != last {
             let kind = match value {
                 Value::Gauge(_) => "gauge",
@@ -60,7 +60,7 @@ mod tests {
 
     #[test]
     fn each_metric_has_one_header_and_cumulative_buckets() {
-        let figure = |name, node: &str, value| Figure {
+        let sample = |name, node: &str, value| Sample {
             name,
             help: "Helps.",
             labels: vec![("node", node.to_owned())],
@@ -70,10 +70,10 @@ mod tests {
         syncs.record(Duration::from_micros(300));
         syncs.record(Duration::from_secs(60));
         let figures = [
-            figure("a", "n1", Value::Gauge(0.5)),
-            figure("a", "say \"n2\"\\\n", Value::Gauge(-2.0)),
-            figure("b_total", "n1", Value::Counter(u64::MAX)),
-            figure("c_seconds", "n1", Value::Histogram(syncs.buckets())),
+            sample("a", "n1", Value::Gauge(0.5)),
+            sample("a", "say \"n2\"\\\n", Value::Gauge(-2.0)),
+            sample("b_total", "n1", Value::Counter(u64::MAX)),
+            sample("c_seconds", "n1", Value::Histogram(syncs.buckets())),
         ];
         let text = text(&figures);
         let expected = "# HELP a Helps.\n# TYPE a gauge\na{node=\"n1\"} 0.5\n\

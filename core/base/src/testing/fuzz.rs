@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::{Duration, Instant};
 
 /// How long one fuzzer runs in an ordinary test run.
-const MOMENT: Duration = Duration::from_secs(2);
+const DEFAULT_DURATION: Duration = Duration::from_secs(2);
 
 /// Random numbers from a seed (SplitMix64).
 pub struct Random(u64);
@@ -36,23 +36,23 @@ impl Random {
                 *bytes = self.bytes(8);
             }
             let at = self.below(bytes.len());
-            let piece = self.below(64).min(bytes.len() - at);
+            let chunk = self.below(64).min(bytes.len() - at);
             match self.below(9) {
                 0 => bytes[at] ^= 1 << self.below(8),
                 1 => bytes[at] = self.next() as u8,
                 2 => bytes[at] = [0, 0x7f, 0x80, 0xff][self.below(4)],
-                3 => bytes[at..at + piece].fill(0),
+                3 => bytes[at..at + chunk].fill(0),
                 4 => bytes.truncate(at),
-                5 => drop(bytes.drain(at..at + piece)),
+                5 => drop(bytes.drain(at..at + chunk)),
                 6 => {
-                    let copied = bytes[at..at + piece].to_vec();
+                    let copied = bytes[at..at + chunk].to_vec();
                     let to = self.below(bytes.len());
                     bytes.splice(to..to, copied);
                 }
                 7 => {
-                    let copied = bytes[at..at + piece].to_vec();
-                    let to = self.below(bytes.len() - piece + 1);
-                    bytes[to..to + piece].copy_from_slice(&copied);
+                    let copied = bytes[at..at + chunk].to_vec();
+                    let to = self.below(bytes.len() - chunk + 1);
+                    bytes[to..to + chunk].copy_from_slice(&copied);
                 }
                 _ => {
                     let len = self.below(16);
@@ -77,7 +77,7 @@ pub fn cases(usual: u32) -> u32 {
 
 /// Runs random cases until the time is up. A case that panics is named by its seed.
 pub fn run(name: &str, mut case: impl FnMut(&mut Random)) {
-    let time = number("QUORUMLITE_FUZZ_SECONDS").map_or(MOMENT, Duration::from_secs);
+    let time = number("QUORUMLITE_FUZZ_SECONDS").map_or(DEFAULT_DURATION, Duration::from_secs);
     let only = number("QUORUMLITE_FUZZ_SEED");
     let mut seed = only.unwrap_or_else(|| getrandom::u64().unwrap());
     let (started, mut cases) = (Instant::now(), 0_u64);

@@ -350,7 +350,7 @@ fn the_next_segment_is_preallocated_and_losing_it_is_harmless() {
         written.push(Record { term: 1, index, payload: vec![index as u8; bytes].into() });
         append(&log, written[written.len() - 1..].to_vec());
     };
-    let draft = || segment_files(dir.path()).into_iter().find(|name| name.ends_with(".new"));
+    let temp = || segment_files(dir.path()).into_iter().find(|name| name.ends_with(".new"));
     let wait_for = |name: &str| {
         let path = dir.path().join(name);
         let begun = quorumlite_base::env::now();
@@ -376,6 +376,6 @@ fn the_next_segment_is_preallocated_and_losing_it_is_harmless() {
     write(5_000_000);
     wait_for("00000000000000000006.new");
     log.close().unwrap();
-    assert_eq!(draft(), None);
+    assert_eq!(temp(), None);
     assert_eq!(all(&Log::open(dir.path(), options).unwrap()), written);
 }

@@ -9,7 +9,7 @@ use quorumlite_base::testing::fuzz::Random;
 use super::*;
 
 /// A log with a random history, and every record ever appended to it.
-fn lived(random: &mut Random) -> (Disk, HashSet<(u64, u64, Bytes)>) {
+fn random_log(random: &mut Random) -> (Disk, HashSet<(u64, u64, Bytes)>) {
     let disk = Disk::default();
     let mut written = HashSet::new();
     let mut log = open(&disk);
@@ -59,7 +59,7 @@ fn lived(random: &mut Random) -> (Disk, HashSet<(u64, u64, Bytes)>) {
 #[test]
 fn a_damaged_log_is_refused_or_holds_only_what_was_written() {
     fuzz::run("log recovery", |random| {
-        let (mut disk, written) = lived(random);
+        let (mut disk, written) = random_log(random);
         for _ in 0..=random.below(3) {
             let names = disk.names();
             let name = &names[random.below(names.len())];

@@ -91,7 +91,7 @@ impl Watch {
 
     /// Writes `disk` into the empty directory `root` and watches it. As after a process kill,
     /// unsynced data is visible but can still be lost in a power cut.
-    pub fn going_on(root: &Path, mut disk: Disk) -> Watch {
+    pub fn resume(root: &Path, mut disk: Disk) -> Watch {
         disk.after_power_cut(Loss::None, &mut Random(0), root);
         let ids = disk.reopen();
         Watch::from(root.canonicalize().expect("the directory to watch"), disk, ids, None)

@@ -10,7 +10,7 @@ use crate::trace::{broken, note};
 use crate::world::{name, world};
 
 /// Must cover the two-minute timeout of a snapshot transfer whose sender is gone.
-const TIDYING: Duration = Duration::from_secs(130);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(130);
 const MIB: u64 = 1 << 20;
 
 /// The log goes in whole segments, a quarter of its bound each, which large entries may leave half empty.
@@ -27,7 +27,7 @@ pub fn check() {
     for machine in world().all() {
         let is_within =
             |(log, directory, heap)| log <= LOG && directory <= DIRECTORY && heap <= most_heap;
-        let holds = world().wait_until(TIDYING, || sizes(machine).is_some_and(is_within));
+        let holds = world().wait_until(CLEANUP_TIMEOUT, || sizes(machine).is_some_and(is_within));
         let (log, directory, heap) = sizes(machine).unwrap_or_default();
         let found = format!(
             "{} has a log of {log}, files of {directory} and a heap of {heap} bytes",

@@ -23,7 +23,7 @@ pub fn check_all() {
         let mut indexes = Vec::new();
         for machine in world().all() {
             let hash = |_, node: quorumlite::Node| async move { node.content_hash().await.ok() };
-            let found = liveness::insist(machine, liveness::BOUND, hash);
+            let found = liveness::retry_until(machine, liveness::BOUND, hash);
             note!("{} has {:.12} at {}", name(machine), found.hash, found.index);
             let (other, hash) = hashes.entry(found.index).or_insert((machine, found.hash.clone()));
             require!(

@@ -11,23 +11,23 @@ use crate::trace::broken;
 
 /// The outcome of a write as known to its caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fate {
+pub enum Outcome {
     Applied,
     NotApplied,
     Unknown,
 }
 
-impl Fate {
+impl Outcome {
     /// By the table in `docs/consistency.md`, and nothing else.
-    pub fn of<T>(result: &Result<T, Error>) -> Fate {
-        let Err(error) = result else { return Fate::Applied };
+    pub fn of<T>(result: &Result<T, Error>) -> Outcome {
+        let Err(error) = result else { return Outcome::Applied };
         match (error.kind(), error.code()) {
-            (_, "RESULT_DROPPED") => Fate::Applied,
+            (_, "RESULT_DROPPED") => Outcome::Applied,
             (ErrorKind::Closed, _)
             | (_, "STOPPED_MAYBE_APPLIED" | "TIMEOUT_MAYBE_APPLIED" | "PEER_TIMEOUT") => {
-                Fate::Unknown
+                Outcome::Unknown
             }
-            _ => Fate::NotApplied,
+            _ => Outcome::NotApplied,
         }
     }
 }
@@ -41,17 +41,17 @@ pub fn check_repeat<T: PartialEq + Debug>(what: impl Display, earlier: Option<T>
 
 /// Writes that each leave their number in the database.
 #[derive(Default)]
-pub struct Ledger(Vec<Fate>);
+pub struct Ledger(Vec<Outcome>);
 
 impl Ledger {
     /// The number of a new write. Should its caller be killed, nothing is ever known of it.
     pub fn begin(&mut self) -> i64 {
-        self.0.push(Fate::Unknown);
+        self.0.push(Outcome::Unknown);
         self.0.len() as i64 - 1
     }
 
-    pub fn end(&mut self, number: i64, fate: Fate) {
-        self.0[number as usize] = fate;
+    pub fn end(&mut self, number: i64, outcome: Outcome) {
+        self.0[number as usize] = outcome;
     }
 
     /// `found`: the numbers in `table`, after all calls have ended.
@@ -69,14 +69,15 @@ impl Ledger {
                     return Err(format!("write {number} was applied twice"));
                 }
                 None => return Err(format!("nobody wrote {number}")),
-                Some(Fate::NotApplied) => {
+                Some(Outcome::NotApplied) => {
                     return Err(format!("write {number} failed, and is there"));
                 }
                 Some(_) => {}
             }
         }
-        let is_lost =
-            |(number, fate): &(i64, &Fate)| **fate == Fate::Applied && !seen.contains(number);
+        let is_lost = |(number, outcome): &(i64, &Outcome)| {
+            **outcome == Outcome::Applied && !seen.contains(number)
+        };
         match (0..).zip(&self.0).find(is_lost) {
             Some((number, _)) => Err(format!("write {number} was acknowledged, and is lost")),
             None => Ok(()),
@@ -90,7 +91,7 @@ mod tests {
 
     #[test]
     fn only_a_write_with_unknown_outcome_may_be_present_or_absent() {
-        let ledger = Ledger(vec![Fate::Applied, Fate::NotApplied, Fate::Unknown]);
+        let ledger = Ledger(vec![Outcome::Applied, Outcome::NotApplied, Outcome::Unknown]);
         assert_eq!(ledger.compare(&[0]), Ok(()));
         assert_eq!(ledger.compare(&[2, 0]), Ok(()));
         for (found, said) in [

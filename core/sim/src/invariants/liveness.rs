@@ -22,7 +22,7 @@ pub fn check() {
 pub fn check_on(machines: &[usize]) {
     let deadline = kernel::now() + BOUND;
     for machine in machines {
-        insist(*machine, deadline.saturating_sub(kernel::now()), workloads::probe);
+        retry_until(*machine, deadline.saturating_sub(kernel::now()), workloads::probe);
     }
 }
 
@@ -34,7 +34,7 @@ pub fn check_calls_end() {
 }
 
 /// Retries `work` on `machine` until it returns a value, which must happen within `bound`.
-pub fn insist<T: Send + 'static, F: Future<Output = Option<T>> + Send + 'static>(
+pub fn retry_until<T: Send + 'static, F: Future<Output = Option<T>> + Send + 'static>(
     machine: usize,
     bound: Duration,
     work: fn(usize, Node) -> F,

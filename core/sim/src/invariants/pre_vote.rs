@@ -8,7 +8,7 @@ use crate::trace::require;
 use crate::world::name;
 
 /// Elections allowed without new packets: after earlier pre-votes or a transfer, or as the only voter.
-const ON_OLD_NEWS: u32 = 2;
+const MAX_ISOLATED_ELECTIONS: u32 = 2;
 
 /// For each machine: its process, how many packets it had received, and how often it has stood since.
 #[derive(Default)]
@@ -20,7 +20,7 @@ impl Candidacies {
         let (then, times) = self.0.entry(machine).or_insert((now, 0));
         *times = if std::mem::replace(then, now) == now { *times + 1 } else { 1 };
         require!(
-            *times <= ON_OLD_NEWS,
+            *times <= MAX_ISOLATED_ELECTIONS,
             "{} has stood for election {times} times without hearing from anybody",
             name(machine)
         );

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use super::exactly_once::Fate;
+use super::exactly_once::Outcome;
 use crate::trace::broken;
 
 /// By their keys.
@@ -26,7 +26,7 @@ pub struct Transaction {
     /// The logical times of its start and of its commit's response.
     pub began: usize,
     pub ended: Option<usize>,
-    pub fate: Fate,
+    pub outcome: Outcome,
     pub steps: Vec<Step>,
 }
 
@@ -49,7 +49,7 @@ pub(super) fn anomaly(history: &[Transaction], lists: &Lists) -> Result<(), Stri
     }
     for (id, transaction) in history.iter().enumerate().filter(|(id, _)| is_committed[*id]) {
         graph.add(history.len() + transaction.began, id);
-        if let (Some(ended), Fate::Applied) = (transaction.ended, transaction.fate) {
+        if let (Some(ended), Outcome::Applied) = (transaction.ended, transaction.outcome) {
             graph.add(id, history.len() + ended);
         }
         let mut own = Lists::new();
@@ -124,11 +124,11 @@ fn committed(
     writers.values().flatten().for_each(|id| present[*id] += 1);
     let judge = |(id, transaction): (usize, &Transaction)| {
         let (present, all) = (present[id], appends(transaction).count());
-        match transaction.fate {
-            Fate::NotApplied | Fate::Unknown if present == 0 => Ok(false),
-            Fate::Applied | Fate::Unknown if present == all => Ok(true),
-            fate => Err(format!(
-                "{present} of {all} appends of transaction {id} are there; it was {fate:?}"
+        match transaction.outcome {
+            Outcome::NotApplied | Outcome::Unknown if present == 0 => Ok(false),
+            Outcome::Applied | Outcome::Unknown if present == all => Ok(true),
+            outcome => Err(format!(
+                "{present} of {all} appends of transaction {id} are there; it was {outcome:?}"
             )),
         }
     };

@@ -1,6 +1,6 @@
 //! Tests the serializability checker on known anomalies (named as in Adya's thesis) and on similar valid histories.
 
-use super::exactly_once::Fate::{self, Applied, NotApplied, Unknown};
+use super::exactly_once::Outcome::{self, Applied, NotApplied, Unknown};
 use super::serializable::Step::{self, Append};
 use super::serializable::{Lists, Transaction, anomaly};
 
@@ -12,19 +12,19 @@ fn read(key: i64, list: &[i64]) -> Step {
 }
 
 /// Transactions that all overlap in time.
-fn at_once(all: &[(Fate, &[Step])]) -> Vec<Transaction> {
-    let one = |(i, (fate, steps)): (usize, &(Fate, &[Step]))| Transaction {
+fn concurrent(all: &[(Outcome, &[Step])]) -> Vec<Transaction> {
+    let one = |(i, (outcome, steps)): (usize, &(Outcome, &[Step]))| Transaction {
         began: i,
         ended: Some(all.len() + i),
-        fate: *fate,
+        outcome: *outcome,
         steps: steps.to_vec(),
     };
     all.iter().enumerate().map(one).collect()
 }
 
 /// Each begins after the one before it has ended.
-fn in_turn(all: &[(Fate, &[Step])]) -> Vec<Transaction> {
-    let mut history = at_once(all);
+fn sequential(all: &[(Outcome, &[Step])]) -> Vec<Transaction> {
+    let mut history = concurrent(all);
     for (i, transaction) in history.iter_mut().enumerate() {
         (transaction.began, transaction.ended) = (2 * i, Some(2 * i + 1));
     }
@@ -45,7 +45,7 @@ const CYCLE: &str = "comes before the next";
 
 #[test]
 fn g0_writes_in_two_orders() {
-    let both = at_once(&[
+    let both = concurrent(&[
         (Applied, &[Append(X, 1), Append(Y, 1)]),
         (Applied, &[Append(X, 2), Append(Y, 2)]),
     ]);
@@ -55,20 +55,21 @@ fn g0_writes_in_two_orders() {
 
 #[test]
 fn g1a_a_read_of_what_was_rolled_back() {
-    let history = at_once(&[(NotApplied, &[Append(X, 1)]), (Applied, &[read(X, &[1])])]);
+    let history = concurrent(&[(NotApplied, &[Append(X, 1)]), (Applied, &[read(X, &[1])])]);
     is_refused(&history, &[], &[], "which became");
     is_refused(&history, &[1], &[], "it was NotApplied");
 }
 
 #[test]
 fn g1b_a_read_of_half_a_transaction() {
-    let history = at_once(&[(Applied, &[Append(X, 1), Append(X, 2)]), (Applied, &[read(X, &[1])])]);
+    let history =
+        concurrent(&[(Applied, &[Append(X, 1), Append(X, 2)]), (Applied, &[read(X, &[1])])]);
     is_refused(&history, &[1, 2], &[], CYCLE);
 }
 
 #[test]
 fn g1c_each_reads_what_the_other_wrote() {
-    let history = at_once(&[
+    let history = concurrent(&[
         (Applied, &[Append(X, 1), read(Y, &[2])]),
         (Applied, &[Append(Y, 2), read(X, &[1])]),
     ]);
@@ -78,7 +79,10 @@ fn g1c_each_reads_what_the_other_wrote() {
 #[test]
 fn g_single_read_skew() {
     let with = |y| {
-        at_once(&[(Applied, &[Append(X, 1), Append(Y, 1)]), (Applied, &[read(X, &[]), read(Y, y)])])
+        concurrent(&[
+            (Applied, &[Append(X, 1), Append(Y, 1)]),
+            (Applied, &[read(X, &[]), read(Y, y)]),
+        ])
     };
     assert_eq!(judge(&with(&[]), &[1], &[1]), Ok(()));
     is_refused(&with(&[1]), &[1], &[1], CYCLE);
@@ -87,7 +91,10 @@ fn g_single_read_skew() {
 #[test]
 fn g2_write_skew() {
     let with = |x| {
-        at_once(&[(Applied, &[read(Y, &[]), Append(X, 1)]), (Applied, &[read(X, x), Append(Y, 2)])])
+        concurrent(&[
+            (Applied, &[read(Y, &[]), Append(X, 1)]),
+            (Applied, &[read(X, x), Append(Y, 2)]),
+        ])
     };
     assert_eq!(judge(&with(&[1]), &[1], &[2]), Ok(()));
     is_refused(&with(&[]), &[1], &[2], CYCLE);
@@ -95,7 +102,7 @@ fn g2_write_skew() {
 
 #[test]
 fn a_lost_update() {
-    let history = at_once(&[
+    let history = concurrent(&[
         (Applied, &[read(X, &[]), Append(X, 1)]),
         (Applied, &[read(X, &[]), Append(X, 2)]),
     ]);
@@ -105,14 +112,15 @@ fn a_lost_update() {
 
 #[test]
 fn a_stale_read_is_serializable_but_not_strictly() {
-    let both: &[(Fate, &[Step])] = &[(Applied, &[Append(X, 1)]), (Applied, &[read(X, &[])])];
-    assert_eq!(judge(&at_once(both), &[1], &[]), Ok(()));
-    is_refused(&in_turn(both), &[1], &[], CYCLE);
+    let both: &[(Outcome, &[Step])] = &[(Applied, &[Append(X, 1)]), (Applied, &[read(X, &[])])];
+    assert_eq!(judge(&concurrent(both), &[1], &[]), Ok(()));
+    is_refused(&sequential(both), &[1], &[], CYCLE);
 }
 
 #[test]
 fn an_unanswered_commit_takes_effect_atomically_at_any_time() {
-    let history = in_turn(&[(Unknown, &[Append(X, 1), Append(Y, 1)]), (Applied, &[read(X, &[])])]);
+    let history =
+        sequential(&[(Unknown, &[Append(X, 1), Append(Y, 1)]), (Applied, &[read(X, &[])])]);
     assert_eq!(judge(&history, &[], &[]), Ok(()));
     assert_eq!(judge(&history, &[1], &[1]), Ok(()));
     is_refused(&history, &[1], &[], "1 of 2 appends");
@@ -120,11 +128,16 @@ fn an_unanswered_commit_takes_effect_atomically_at_any_time() {
 
 #[test]
 fn appends_are_there_once_in_their_order_and_seen_by_their_own_transaction() {
-    let two = at_once(&[(Applied, &[Append(X, 1), Append(X, 2)])]);
+    let two = concurrent(&[(Applied, &[Append(X, 1), Append(X, 2)])]);
     is_refused(&two, &[1, 2, 2], &[], "more often");
     is_refused(&two, &[2, 1], &[], "out of order");
-    is_refused(&at_once(&[(Applied, &[Append(X, 1), read(X, &[])])]), &[1], &[], "had appended");
-    is_refused(&at_once(&[(Applied, &[read(X, &[1]), Append(X, 1)])]), &[1], &[], "had appended");
+    is_refused(&concurrent(&[(Applied, &[Append(X, 1), read(X, &[])])]), &[1], &[], "had appended");
+    is_refused(
+        &concurrent(&[(Applied, &[read(X, &[1]), Append(X, 1)])]),
+        &[1],
+        &[],
+        "had appended",
+    );
 }
 
 #[test]
@@ -134,7 +147,7 @@ fn one_stale_read_is_found_in_a_long_history() {
         steps.push([read(X, &(0..i).collect::<Vec<_>>()), Append(X, i), read(Y, &[])]);
     }
     let all: Vec<_> = steps.iter().map(|steps| (Applied, &steps[..])).collect();
-    let (mut history, list) = (in_turn(&all), (0..1000).collect::<Vec<_>>());
+    let (mut history, list) = (sequential(&all), (0..1000).collect::<Vec<_>>());
     assert_eq!(judge(&history, &list, &[]), Ok(()));
     history[700].steps[0] = read(X, &list[..699]);
     is_refused(&history, &list, &[], CYCLE);

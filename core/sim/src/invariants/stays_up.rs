@@ -28,7 +28,7 @@ pub fn check_error(machine: usize, error: &Error, expected: &[ErrorKind]) {
 }
 
 /// Whether the node with `status` is still of use.
-pub fn goes_on(machine: usize, status: &Status) -> bool {
+pub fn is_usable(machine: usize, status: &Status) -> bool {
     let why = status.not_serving.as_deref().unwrap_or_default();
     let is_excused = if status.state == "stopped" {
         world().machine(machine).has_disk_failed()

@@ -41,14 +41,14 @@ fn real_futex(word: &AtomicU32, operation: c_int, value: u32) {
     unsafe { real_syscall()(libc::SYS_futex, word.as_ptr(), operation, value, null::<timespec>()) };
 }
 
-pub(super) fn wait_for_turn(thread: &Thread) {
-    while thread.turn.swap(0, Ordering::Acquire) == 0 {
-        real_futex(&thread.turn, libc::FUTEX_WAIT, 0);
+pub(super) fn wait_until_scheduled(thread: &Thread) {
+    while thread.scheduled.swap(0, Ordering::Acquire) == 0 {
+        real_futex(&thread.scheduled, libc::FUTEX_WAIT, 0);
     }
 }
 
-pub(super) fn wake_for_turn(thread: &Thread) {
-    real_futex(&thread.turn, libc::FUTEX_WAKE, 1);
+pub(super) fn wake_scheduled(thread: &Thread) {
+    real_futex(&thread.scheduled, libc::FUTEX_WAKE, 1);
 }
 
 fn fail(error: c_int) -> c_long {
@@ -130,7 +130,7 @@ unsafe extern "C" fn clock_gettime(clock: clockid_t, time: *mut timespec) -> c_i
             )
         };
     }
-    let (clocks, now) = scheduler::look_at_clocks();
+    let (clocks, now) = scheduler::read_clocks();
     let shown = match clock {
         libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE => clocks.wall(now),
         // Computing takes no time. Negative clocks are those of other threads.
@@ -219,7 +219,7 @@ unsafe extern "C" fn pthread_create(
 ) -> c_int {
     type Real =
         unsafe extern "C" fn(*mut pthread_t, *const pthread_attr_t, Main, *mut c_void) -> c_int;
-    // SAFETY: see the top of the file; `in_turn` is given the `Start` that it expects.
+    // SAFETY: see the top of the file; `thread_main` is given the `Start` that it expects.
     unsafe {
         let real = real!(c"pthread_create": Real);
         if !is_simulated() {
@@ -227,7 +227,7 @@ unsafe extern "C" fn pthread_create(
         }
         let thread = scheduler::new_thread();
         let start = Box::into_raw(Box::new(Start { thread, main, argument }));
-        let error = real(handle, attributes, in_turn, start.cast());
+        let error = real(handle, attributes, thread_main, start.cast());
         assert_eq!(error, 0, "the system gives no thread");
         scheduler::started(thread, *handle);
     }
@@ -236,26 +236,26 @@ unsafe extern "C" fn pthread_create(
 
 /// # Safety
 /// `start` is a boxed [`Start`].
-unsafe extern "C" fn in_turn(start: *mut c_void) -> *mut c_void {
+unsafe extern "C" fn thread_main(start: *mut c_void) -> *mut c_void {
     // SAFETY: as the caller promises. The value of the key is a number, and nothing follows it as a pointer.
     unsafe {
         scheduler::begin((*start.cast::<Start>()).thread);
         let start = Box::from_raw(start.cast::<Start>());
-        libc::pthread_setspecific(last_words(), std::ptr::without_provenance(1));
+        libc::pthread_setspecific(exit_key(), std::ptr::without_provenance(1));
         (start.main)(start.argument)
     }
 }
 
 /// A thread stays scheduled until its thread-local destructors have run. The C library runs key
 /// destructors in four rounds, so this key re-arms itself until the last.
-fn last_words() -> libc::pthread_key_t {
+fn exit_key() -> libc::pthread_key_t {
     unsafe extern "C" fn again(round: *mut c_void) {
         if round.addr() == 4 {
             return scheduler::end();
         }
         let next = std::ptr::without_provenance(round.addr() + 1);
         // SAFETY: the key exists.
-        unsafe { libc::pthread_setspecific(last_words(), next) };
+        unsafe { libc::pthread_setspecific(exit_key(), next) };
     }
     static KEY: OnceLock<libc::pthread_key_t> = OnceLock::new();
     *KEY.get_or_init(|| {

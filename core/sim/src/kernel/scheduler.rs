@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 
-use super::calls::{wait_for_turn, wake_for_turn};
+use super::calls::{wait_until_scheduled, wake_scheduled};
 use super::clocks::Clocks;
 
 /// A thread that reads the clock this often without blocking is busy-waiting.
@@ -26,7 +26,7 @@ const SIMULATOR: Process = Process(0);
 /// A thread. It is never freed, so its address names it.
 pub(super) struct Thread {
     /// Set to 1 to schedule the thread, which resets it.
-    pub(super) turn: AtomicU32,
+    pub(super) scheduled: AtomicU32,
     process: Process,
 }
 
@@ -79,7 +79,7 @@ fn kernel<T>(work: impl FnOnce(&mut Kernel) -> T) -> T {
 
 /// From here on the calling thread is simulated, and all that it starts. There must be no other one.
 pub fn start(seed: u64) {
-    let thread = Box::leak(Box::new(Thread { turn: AtomicU32::new(0), process: SIMULATOR }));
+    let thread = Box::leak(Box::new(Thread { scheduled: AtomicU32::new(0), process: SIMULATOR }));
     let kernel = Kernel {
         now: Duration::ZERO,
         random: Rng::with_seed(seed),
@@ -137,7 +137,7 @@ pub fn jump_wall_clock(process: Process, ahead_ms: i64) {
 /// Returns when all other threads are blocked, so that none is in a short critical section such as
 /// holding a lock shared by all simulated processes.
 pub fn settle() {
-    hand_on(State::Settling);
+    reschedule(State::Settling);
 }
 
 /// No thread of `process` runs until [`resume`]; its clocks go on. To be called right after [`settle`].
@@ -161,7 +161,7 @@ pub(super) fn clocks() -> (Clocks, Duration) {
 }
 
 /// Like [`clocks`], for the simulated program.
-pub(super) fn look_at_clocks() -> (Clocks, Duration) {
+pub(super) fn read_clocks() -> (Clocks, Duration) {
     let looks = kernel(|kernel| {
         kernel.looks_at_the_clock += 1;
         kernel.looks_at_the_clock
@@ -175,7 +175,7 @@ pub(super) fn look_at_clocks() -> (Clocks, Duration) {
 /// Waits for a [`wake`] at `address`, at most for `span` of the caller's clock. False where that has passed.
 pub(super) fn wait(address: usize, span: Option<Duration>) -> bool {
     let (clocks, now) = clocks();
-    hand_on(State::Waiting(address, span.map(|span| now + clocks.true_span(span))));
+    reschedule(State::Waiting(address, span.map(|span| now + clocks.true_span(span))));
     !kernel(|kernel| std::mem::take(&mut kernel.me().has_timed_out))
 }
 
@@ -189,13 +189,13 @@ pub(super) fn wake(address: usize, most: usize) -> usize {
 }
 
 pub(super) fn yield_now() {
-    hand_on(State::Ready);
+    reschedule(State::Ready);
 }
 
 /// A thread that the caller is about to start.
 pub(super) fn new_thread() -> &'static Thread {
     let process = STARTS.take().unwrap_or_else(this_process);
-    Box::leak(Box::new(Thread { turn: AtomicU32::new(0), process }))
+    Box::leak(Box::new(Thread { scheduled: AtomicU32::new(0), process }))
 }
 
 /// The system has started `thread`.
@@ -206,7 +206,7 @@ pub(super) fn started(thread: &'static Thread, handle: libc::pthread_t) {
 
 /// The first thing that `thread` does.
 pub(super) fn begin(thread: &'static Thread) {
-    wait_for_turn(thread);
+    wait_until_scheduled(thread);
     ME.set(Some(thread));
 }
 
@@ -219,7 +219,7 @@ pub(super) fn end() {
         kernel.next()
     });
     ME.set(None);
-    give_turn(next);
+    switch_to(next);
 }
 
 /// Waits for the end of a thread.
@@ -236,20 +236,20 @@ fn address_of(thread: &'static Thread) -> usize {
     std::ptr::from_ref(thread).addr()
 }
 
-fn hand_on(state: State) {
+fn reschedule(state: State) {
     let (me, next) = kernel(|kernel| {
         kernel.me().state = state;
         (kernel.me().thread, kernel.next())
     });
     if !std::ptr::eq(me, next) {
-        give_turn(next);
-        wait_for_turn(me);
+        switch_to(next);
+        wait_until_scheduled(me);
     }
 }
 
-fn give_turn(next: &'static Thread) {
-    next.turn.store(1, Ordering::Release);
-    wake_for_turn(next);
+fn switch_to(next: &'static Thread) {
+    next.scheduled.store(1, Ordering::Release);
+    wake_scheduled(next);
 }
 
 impl Kernel {

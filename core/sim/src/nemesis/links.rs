@@ -3,19 +3,19 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use super::{lasting, names, victim, victims};
-use crate::chance;
+use super::{fault_duration, names, victim, victims};
 use crate::network::Link;
+use crate::rng;
 use crate::trace::note;
 use crate::world::{name, world};
 
-/// Applies `spoil` to the links selected by `hit` (from, to), and `mend` after `time`.
-fn spoil_links(
+/// Applies `degrade` to the links selected by `hit` (from, to), and `repair` after `time`.
+fn degrade_links(
     what: String,
     time: Duration,
     hit: impl Fn(usize, usize) -> bool,
-    spoil: impl Fn(&mut Link),
-    mend: impl Fn(&mut Link),
+    degrade: impl Fn(&mut Link),
+    repair: impl Fn(&mut Link),
 ) {
     let change_all = |change: &dyn Fn(&mut Link)| {
         for from in world().all() {
@@ -25,21 +25,27 @@ fn spoil_links(
         }
     };
     note!("FAULT {what}");
-    change_all(&spoil);
+    change_all(&degrade);
     sleep(time);
-    change_all(&mend);
+    change_all(&repair);
     note!("REPAIRED {what}");
 }
 
 fn cut(what: String, time: Duration, hit: impl Fn(usize, usize) -> bool) {
-    spoil_links(what, time, hit, |link| link.cuts += 1, |link| link.cuts -= 1);
+    degrade_links(what, time, hit, |link| link.cuts += 1, |link| link.cuts -= 1);
 }
 
-/// Like [`spoil_links`], for all links of some machines.
-fn spoil_some(what: String, spoil: impl Fn(&mut Link), mend: impl Fn(&mut Link)) {
+/// Like [`degrade_links`], for all links of some machines.
+fn degrade_some(what: String, degrade: impl Fn(&mut Link), repair: impl Fn(&mut Link)) {
     let machines = victims();
     let hit = |from, to| machines.contains(&from) || machines.contains(&to);
-    spoil_links(format!("{what} around {}", names(&machines)), lasting(), hit, spoil, mend);
+    degrade_links(
+        format!("{what} around {}", names(&machines)),
+        fault_duration(),
+        hit,
+        degrade,
+        repair,
+    );
 }
 
 pub fn isolate(machine: usize, time: Duration) {
@@ -47,51 +53,53 @@ pub fn isolate(machine: usize, time: Duration) {
 }
 
 pub fn partition() {
-    let all = chance::order(world().plan.machines);
+    let all = rng::order(world().plan.machines);
     let (these, those) = all.split_at(all.len() / 2);
     let what = format!("partition {} | {}", names(these), names(those));
-    cut(what, lasting(), |from, to| these.contains(&from) != these.contains(&to));
+    cut(what, fault_duration(), |from, to| these.contains(&from) != these.contains(&to));
 }
 
 pub fn one_way() {
     let machine = victim();
-    match chance::one_in(2) {
-        true => {
-            cut(format!("{} is not heard", name(machine)), lasting(), |from, _| from == machine)
+    match rng::one_in(2) {
+        true => cut(format!("{} is not heard", name(machine)), fault_duration(), |from, _| {
+            from == machine
+        }),
+        false => {
+            cut(format!("{} hears nobody", name(machine)), fault_duration(), |_, to| to == machine)
         }
-        false => cut(format!("{} hears nobody", name(machine)), lasting(), |_, to| to == machine),
     }
 }
 
 pub fn bridge() {
-    let all = chance::order(world().plan.machines);
+    let all = rng::order(world().plan.machines);
     let (these, those) = all[1..].split_at((all.len() - 1) / 2);
     let what = format!("only {} reaches both {} and {}", name(all[0]), names(these), names(those));
     let apart = |from, to| these.contains(&from) && those.contains(&to);
-    cut(what, lasting(), |from, to| apart(from, to) || apart(to, from));
+    cut(what, fault_duration(), |from, to| apart(from, to) || apart(to, from));
 }
 
 pub fn delay() {
-    let delay = chance::millis(0..=500);
+    let delay = rng::millis(0..=500);
     let what = format!("delays of up to {delay:.0?}");
-    spoil_some(what, |link| link.delay = delay, |link| link.delay = Duration::ZERO);
+    degrade_some(what, |link| link.delay = delay, |link| link.delay = Duration::ZERO);
 }
 
 pub fn drop_packets() {
-    let every = chance::pick(&[2, 5, 20]);
+    let every = rng::pick(&[2, 5, 20]);
     let what = format!("one packet in {every} is lost");
-    spoil_some(what, |link| link.drops = Some(every), |link| link.drops = None);
+    degrade_some(what, |link| link.drops = Some(every), |link| link.drops = None);
 }
 
 pub fn duplicate() {
-    let every = chance::pick(&[1, 3, 10]);
+    let every = rng::pick(&[1, 3, 10]);
     let what = format!("one message in {every} arrives twice");
-    spoil_some(what, |link| link.repeats = Some(every), |link| link.repeats = None);
+    degrade_some(what, |link| link.repeats = Some(every), |link| link.repeats = None);
 }
 
 pub fn slow_down() {
-    let rate = chance::pick(&[8_000, 100_000, 1_000_000]);
-    spoil_some(
+    let rate = rng::pick(&[8_000, 100_000, 1_000_000]);
+    degrade_some(
         format!("{rate} bytes a second"),
         |link| link.rate = Some(rate),
         |link| link.rate = None,
@@ -99,10 +107,10 @@ pub fn slow_down() {
 }
 
 pub fn reset() {
-    for _ in 0..chance::within(1..=5) {
+    for _ in 0..rng::within(1..=5) {
         let appends = |what: &_| matches!(what, quorumlite::simulation::Observed::Appended { .. });
         // A request is likely to be in flight just after an append.
-        world().ambush(appends, chance::millis(0..=300));
+        world().wait_for_event(appends, rng::millis(0..=300));
         let machine = victim();
         note!("FAULT the connections of {} are reset", name(machine));
         world().network.reset(machine);

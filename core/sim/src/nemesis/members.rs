@@ -7,14 +7,14 @@ use quorumlite::{Node, Role, VoterPolicy};
 use quorumlite_sim_disk::model::{Disk, Loss};
 
 use super::processes::keep_down;
-use super::{FAULTS, lasting, links, victim};
-use crate::chance;
+use super::{FAULTS, fault_duration, links, victim};
 use crate::invariants::liveness;
+use crate::rng;
 use crate::trace::note;
 use crate::world::{Locked, name, world};
 
 /// How long an operator waits for an answer.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A run uses at most one kind, sequentially. Combined, they can legitimately destroy a cluster: a
 /// disk lost during a removal may belong to one of only two voters.
@@ -34,7 +34,7 @@ impl MemberFault {
     pub const ALL: &[MemberFault] =
         &[MemberFault::Removal, MemberFault::Roles, MemberFault::EmptyDisk, MemberFault::OldDisk];
 
-    pub(super) fn inflict(self) {
+    pub(super) fn inject(self) {
         if !world().is_formed() {
             return;
         }
@@ -54,7 +54,7 @@ fn ask<F: Future<Output = quorumlite::Result<()>> + Send + 'static>(
     call: impl FnOnce(Node) -> F + Send + 'static,
 ) {
     note!("FAULT {} is asked to {what}", name(machine));
-    match world().call(machine, PATIENCE * 2, call) {
+    match world().call(machine, TIMEOUT * 2, call) {
         Some(Ok(())) => {
             note!("{} was able to {what}", name(machine));
             world().count("changes-of-members");
@@ -64,14 +64,14 @@ fn ask<F: Future<Output = quorumlite::Result<()>> + Send + 'static>(
     }
 }
 
-fn anybody() -> usize {
-    chance::below(world().plan.machines)
+fn any_machine() -> usize {
+    rng::below(world().plan.machines)
 }
 
 pub fn transfer() {
-    let to = name(anybody());
-    ask(anybody(), &format!("let {to} lead"), |node| async move {
-        node.transfer_leadership(&to, Some(PATIENCE)).await
+    let to = name(any_machine());
+    ask(any_machine(), &format!("let {to} lead"), |node| async move {
+        node.transfer_leadership(&to, Some(TIMEOUT)).await
     });
 }
 
@@ -79,34 +79,32 @@ fn remove() {
     let machine = victim();
     let id = name(machine);
     world().machine(machine).may_be_removed = true;
-    match chance::one_in(3) {
-        true => {
-            ask(machine, "leave", |node| async move { node.leave(false, Some(PATIENCE)).await })
-        }
-        false => ask(anybody(), &format!("remove {id}"), |node| async move {
-            node.remove_member(&id, false, Some(PATIENCE)).await
+    match rng::one_in(3) {
+        true => ask(machine, "leave", |node| async move { node.leave(false, Some(TIMEOUT)).await }),
+        false => ask(any_machine(), &format!("remove {id}"), |node| async move {
+            node.remove_member(&id, false, Some(TIMEOUT)).await
         }),
     }
 }
 
 fn change_role() {
     let id = name(victim());
-    match chance::below(5) {
-        0 | 1 => ask(anybody(), &format!("demote {id}"), |node| async move {
-            node.demote(&id, false, Some(PATIENCE)).await
+    match rng::below(5) {
+        0 | 1 => ask(any_machine(), &format!("demote {id}"), |node| async move {
+            node.demote(&id, false, Some(TIMEOUT)).await
         }),
-        2 | 3 => ask(anybody(), &format!("promote {id}"), |node| async move {
-            node.promote(&id, Some(PATIENCE)).await
+        2 | 3 => ask(any_machine(), &format!("promote {id}"), |node| async move {
+            node.promote(&id, Some(TIMEOUT)).await
         }),
-        _ => ask(anybody(), "keep three voters", |node| async move {
+        _ => ask(any_machine(), "keep three voters", |node| async move {
             let policy = VoterPolicy::new(3).replace_after(Duration::from_secs(1));
-            node.keep_voters(Some(policy), Some(PATIENCE)).await
+            node.keep_voters(Some(policy), Some(TIMEOUT)).await
         }),
     }
 }
 
 /// Whether all nodes are open and see three voters, so that one may lose its data.
-fn is_whole() -> bool {
+fn is_healthy() -> bool {
     world().all().all(|machine| {
         world().status(machine).is_some_and(|status| {
             let voters = status.members.iter().filter(|member| member.role == Role::Voter).count();
@@ -121,21 +119,21 @@ fn swap_disk(machine: usize, other: &mut (Disk, Option<Loss>)) {
 }
 
 fn empty_disk() {
-    if !world().wait_until(PATIENCE, is_whole) {
+    if !world().wait_until(TIMEOUT, is_healthy) {
         return;
     }
     let (machine, mut other) = (victim(), Default::default());
-    keep_down(&[machine], chance::one_in(2), || {
+    keep_down(&[machine], rng::one_in(2), || {
         note!("FAULT {} has lost its disk", name(machine));
         world().count("empty-disks");
-        sleep(lasting() / 10);
+        sleep(fault_duration() / 10);
         swap_disk(machine, &mut other);
     });
-    if chance::one_in(3) {
-        links::isolate(machine, lasting());
+    if rng::one_in(3) {
+        links::isolate(machine, fault_duration());
     }
     // An operator mounts the old volume by mistake, and later corrects that.
-    if chance::one_in(3) && world().wait_until(PATIENCE, is_whole) {
+    if rng::one_in(3) && world().wait_until(TIMEOUT, is_healthy) {
         for is_replaced in [true, false] {
             keep_down(&[machine], false, || {
                 note!(
@@ -146,7 +144,7 @@ fn empty_disk() {
                 world().machine(machine).has_replaced_disk = is_replaced;
                 swap_disk(machine, &mut other);
             });
-            sleep(lasting());
+            sleep(fault_duration());
         }
     }
 }
@@ -157,7 +155,7 @@ fn old_disk() {
     let machine = victim();
     let mut copy = Default::default();
     keep_down(&[machine], false, || copy = world().machine(machine).disk.clone());
-    sleep(lasting());
+    sleep(fault_duration());
     let _alone = FAULTS.write();
     liveness::check();
     keep_down(&[machine], false, || {

@@ -13,7 +13,7 @@ pub use members::MemberFault;
 pub use processes::blackout;
 
 use crate::world::world;
-use crate::{chance, kernel};
+use crate::{kernel, rng};
 
 /// What a correct cluster survives at any time, and in any combination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,9 +90,9 @@ impl Fault {
         ]
     };
 
-    fn inflict(self) {
+    fn inject(self) {
         match self {
-            Fault::Isolation => links::isolate(victim(), lasting()),
+            Fault::Isolation => links::isolate(victim(), fault_duration()),
             Fault::Partition => links::partition(),
             Fault::OneWay => links::one_way(),
             Fault::Bridge => links::bridge(),
@@ -125,7 +125,7 @@ pub fn run() {
     let plan = &world().plan;
     let end = kernel::now() + plan.duration;
     let keep_doing = |fault: &(dyn Fn() + Sync)| loop {
-        sleep(chance::millis(0..=500));
+        sleep(rng::millis(0..=500));
         if kernel::now() >= end {
             return;
         }
@@ -134,36 +134,36 @@ pub fn run() {
     };
     let any_fault = || {
         let _shared = FAULTS.read();
-        chance::pick(&plan.faults).inflict();
+        rng::pick(&plan.faults).inject();
     };
     scope(|threads| {
         for _ in 0..plan.overlap {
             threads.spawn(|| keep_doing(&any_fault));
         }
         if let Some(fault) = plan.member_fault {
-            keep_doing(&|| fault.inflict());
+            keep_doing(&|| fault.inject());
         }
     });
 }
 
 /// The leader half of the time, otherwise a random machine.
 fn victim() -> usize {
-    if chance::one_in(2) { world().leader() } else { chance::below(world().plan.machines) }
+    if rng::one_in(2) { world().leader() } else { rng::below(world().plan.machines) }
 }
 
 /// One machine, some, or all.
 fn victims() -> Vec<usize> {
     let machines = world().plan.machines;
-    match chance::below(5) {
-        0 => chance::order(machines),
-        1 => chance::order(machines)[..chance::within(1..=machines)].to_vec(),
+    match rng::below(5) {
+        0 => rng::order(machines),
+        1 => rng::order(machines)[..rng::within(1..=machines)].to_vec(),
         _ => vec![victim()],
     }
 }
 
 /// Too short to be noticed, about as long as an election takes, or longer than most timeouts.
-fn lasting() -> Duration {
-    chance::millis(chance::pick(&[0..=100, 100..=1500, 1000..=3000, 1000..=3000, 3000..=6000]))
+fn fault_duration() -> Duration {
+    rng::millis(rng::pick(&[0..=100, 100..=1500, 1000..=3000, 1000..=3000, 3000..=6000]))
 }
 
 fn names(machines: &[usize]) -> String {

@@ -8,14 +8,14 @@ use quorumlite::simulation::Observed;
 use quorumlite_sim_disk::calls::Fault as DiskFault;
 use quorumlite_sim_disk::model::Loss;
 
-use super::{lasting, names, victim, victims};
+use super::{fault_duration, names, victim, victims};
 use crate::kernel::{self, Process};
 use crate::trace::note;
-use crate::world::{Moment, name, world};
-use crate::{chance, machine};
+use crate::world::{EventFilter, name, world};
+use crate::{machine, rng};
 
 /// When a crash does the most harm.
-const BAD_MOMENTS: &[Moment] = &[
+const CRASH_TRIGGERS: &[EventFilter] = &[
     |what| matches!(what, Observed::Appended { .. }),
     |what| matches!(what, Observed::Committed { .. }),
     |what| matches!(what, Observed::Voted { .. } | Observed::Truncated { .. }),
@@ -30,8 +30,7 @@ pub fn keep_down(machines: &[usize], cuts_power: bool, meanwhile: impl FnOnce())
     kernel::settle();
     machines.iter().filter_map(|machine| process_of(*machine)).for_each(kernel::pause);
     for &machine in machines {
-        let loss =
-            cuts_power.then(|| chance::pick(&[Loss::All, Loss::LastWriteTorn, Loss::Random]));
+        let loss = cuts_power.then(|| rng::pick(&[Loss::All, Loss::LastWriteTorn, Loss::Random]));
         match loss {
             Some(loss) => {
                 note!("FAULT {} loses its power (of what is not synced: {loss:?})", name(machine))
@@ -47,30 +46,31 @@ pub fn keep_down(machines: &[usize], cuts_power: bool, meanwhile: impl FnOnce())
 
 pub fn crash(cuts_power: bool) {
     let mut machines = victims();
-    if chance::one_in(2)
-        && let Some(machine) = world().ambush(chance::pick(BAD_MOMENTS), Duration::from_secs(2))
+    if rng::one_in(2)
+        && let Some(machine) =
+            world().wait_for_event(rng::pick(CRASH_TRIGGERS), Duration::from_secs(2))
     {
-        sleep(chance::up_to(world().plan.sync * chance::within(0..=3) as u32));
+        sleep(rng::up_to(world().plan.sync * rng::within(0..=3) as u32));
         if let [only] = &mut machines[..] {
             *only = machine;
         }
     }
-    keep_down(&machines, cuts_power, || sleep(lasting() / chance::pick(&[2, 100])));
+    keep_down(&machines, cuts_power, || sleep(fault_duration() / rng::pick(&[2, 100])));
 }
 
 /// All machines lose their power at once.
 pub fn blackout() {
-    keep_down(&chance::order(world().plan.machines), true, || ());
+    keep_down(&rng::order(world().plan.machines), true, || ());
 }
 
 pub fn close() {
     for machine in victims() {
         note!("FAULT {} is told to end", name(machine));
         let mut machine = world().machine(machine);
-        machine.down_until = kernel::now() + lasting() / 2;
+        machine.down_until = kernel::now() + fault_duration() / 2;
         machine.running.iter().for_each(|running| running.terminate.notify_one());
     }
-    sleep(lasting());
+    sleep(fault_duration());
 }
 
 pub fn pause() {
@@ -79,7 +79,7 @@ pub fn pause() {
     let Some(process) = process_of(machine) else { return };
     kernel::pause(process);
     note!("FAULT {} is paused", name(machine));
-    sleep(lasting());
+    sleep(fault_duration());
     kernel::resume(process);
     note!("REPAIRED {} goes on", name(machine));
 }
@@ -87,7 +87,7 @@ pub fn pause() {
 pub fn jump_clock() {
     let machine = victim();
     // No two clocks are a day apart: idempotency keys are kept for a day of the log's time, and would rightly be gone.
-    let by = chance::pick(&[100, 5000, 3_600_000, 40_000_000]) * chance::pick(&[-1, 1]);
+    let by = rng::pick(&[100, 5000, 3_600_000, 40_000_000]) * rng::pick(&[-1, 1]);
     let set = |ahead_ms: i64| {
         note!("FAULT the clock of {} is {ahead_ms} ms ahead", name(machine));
         world().machine(machine).clock_ahead_ms = ahead_ms;
@@ -96,7 +96,7 @@ pub fn jump_clock() {
             .for_each(|process| kernel::jump_wall_clock(process, ahead_ms));
     };
     set(by);
-    sleep(lasting());
+    sleep(fault_duration());
     set(0);
 }
 
@@ -105,11 +105,11 @@ pub fn move_away() {
         return;
     }
     let machines = victims();
-    keep_down(&machines, chance::one_in(4), || {
+    keep_down(&machines, rng::one_in(4), || {
         for &machine in &machines {
             let mut this = world().machine(machine);
             // At the old address connections are refused, or nobody answers.
-            this.address = match chance::one_in(2) {
+            this.address = match rng::one_in(2) {
                 true => SocketAddr::new(this.address.ip(), this.address.port() + 1),
                 false => {
                     ([10, 0, machine as u8 + 1, this.lives as u8 + 1], this.address.port()).into()
@@ -117,12 +117,12 @@ pub fn move_away() {
             };
         }
         note!("FAULT {} will have other addresses", names(&machines));
-        sleep(lasting() / 2);
+        sleep(fault_duration() / 2);
     });
 }
 
 pub fn stall_disk() {
-    let (machines, time) = (victims(), lasting() / 2);
+    let (machines, time) = (victims(), fault_duration() / 2);
     note!("FAULT the disks of {} stall for {time:.3?}", names(&machines));
     for machine in machines {
         world().machine(machine).disk_stalls_until = kernel::now() + time;
@@ -131,15 +131,14 @@ pub fn stall_disk() {
 }
 
 pub fn fail_disk() {
-    let (machine, after) = (victim(), chance::within(1..=chance::pick(&[3, 40])));
-    let fault =
-        chance::pick(&[DiskFault::Sync(after), DiskFault::Io(after), DiskFault::Space(after)]);
+    let (machine, after) = (victim(), rng::within(1..=rng::pick(&[3, 40])));
+    let fault = rng::pick(&[DiskFault::Sync(after), DiskFault::Io(after), DiskFault::Space(after)]);
     let Some(process) = process_of(machine) else { return };
     note!("FAULT the disk of {} fails: {fault:?}", name(machine));
     world().machine(machine).running.iter().for_each(|running| running.watch.arm(fault));
-    sleep(lasting());
+    sleep(fault_duration());
     // The disk works again for the next process.
     if process_of(machine) == Some(process) {
-        keep_down(&[machine], chance::one_in(2), || ());
+        keep_down(&[machine], rng::one_in(2), || ());
     }
 }

@@ -10,14 +10,14 @@ use super::processes::keep_down;
 use crate::plan::MAX_LOG_BYTES;
 use crate::trace::note;
 use crate::workloads::ballast;
-use crate::world::{Moment, world};
-use crate::{chance, kernel};
+use crate::world::{EventFilter, world};
+use crate::{kernel, rng};
 
 /// How long a purge, or a snapshot, is waited for.
-const PATIENCE: Duration = Duration::from_secs(4);
+const TIMEOUT: Duration = Duration::from_secs(4);
 
 pub fn long_statement() {
-    let time = chance::millis(500..=6000);
+    let time = rng::millis(500..=6000);
     note!("FAULT the next command takes {time:.3?}");
     world().all().for_each(|machine| world().machine(machine).next_command_takes = Some(time));
     sleep(time);
@@ -30,22 +30,22 @@ fn overflow() {
     let purged = || world().status(leader).map(|status| status.purged_index);
     let before = purged();
     note!("FAULT more is written than a log keeps");
-    let bytes = MAX_LOG_BYTES as usize * chance::pick(&[5, 5, 5, 5, 5, 6, 6, 12]) / 4;
-    world().call(leader, PATIENCE, move |node| ballast::write(leader, node, bytes));
-    world().wait_until(PATIENCE / 2, || purged() != before);
+    let bytes = MAX_LOG_BYTES as usize * rng::pick(&[5, 5, 5, 5, 5, 6, 6, 12]) / 4;
+    world().call(leader, TIMEOUT, move |node| ballast::write(leader, node, bytes));
+    world().wait_until(TIMEOUT / 2, || purged() != before);
 }
 
 /// Crashes the next node with an event that matches `moment`, within `syncs` syncs after it.
-fn crash_after(moment: Moment, syncs: usize) {
-    if let Some(machine) = world().ambush(moment, PATIENCE) {
-        sleep(chance::up_to(world().plan.sync * syncs as u32));
-        keep_down(&[machine], !chance::one_in(4), || sleep(chance::millis(0..=500)));
+fn crash_after(moment: EventFilter, syncs: usize) {
+    if let Some(machine) = world().wait_for_event(moment, TIMEOUT) {
+        sleep(rng::up_to(world().plan.sync * syncs as u32));
+        keep_down(&[machine], !rng::one_in(4), || sleep(rng::millis(0..=500)));
     }
 }
 
 pub fn purge() {
     scope(|threads| {
-        if chance::one_in(2) {
+        if rng::one_in(2) {
             threads.spawn(|| crash_after(|what| matches!(what, Observed::Purged { .. }), 2));
         }
         overflow();
@@ -54,25 +54,24 @@ pub fn purge() {
 
 pub fn snapshot() {
     let leader = world().leader();
-    let Some(away) =
-        chance::order(world().plan.machines).into_iter().find(|other| *other != leader)
+    let Some(away) = rng::order(world().plan.machines).into_iter().find(|other| *other != leader)
     else {
         return;
     };
-    if chance::one_in(2) {
-        keep_down(&[away], chance::one_in(2), overflow);
+    if rng::one_in(2) {
+        keep_down(&[away], rng::one_in(2), overflow);
     } else {
         scope(|threads| {
-            threads.spawn(|| links::isolate(away, chance::millis(1500..=3000)));
+            threads.spawn(|| links::isolate(away, rng::millis(1500..=3000)));
             overflow();
         });
     }
-    let installs: Moment = |what| matches!(what, Observed::Installing { .. });
+    let installs: EventFilter = |what| matches!(what, Observed::Installing { .. });
     let began = kernel::now();
-    match chance::below(3) {
+    match rng::below(3) {
         0 => crash_after(installs, 10),
         1 => long_statement(),
-        _ => _ = world().ambush(installs, PATIENCE),
+        _ => _ = world().wait_for_event(installs, TIMEOUT),
     }
     note!("REPAIRED the snapshot had {:.3?}", kernel::now() - began);
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{chance, kernel};
+use crate::{kernel, rng};
 
 /// The bandwidth of a healthy link in bytes per second (1 Gbit/s).
 const FAST: u64 = 125_000_000;
@@ -36,11 +36,11 @@ impl Link {
         let sending =
             Duration::from_nanos(bytes as u64 * 1_000_000_000 / self.rate.unwrap_or(FAST));
         self.busy_until = self.busy_until.max(kernel::now()) + sending;
-        self.busy_until + self.latency + chance::up_to(self.latency / 4 + self.delay)
+        self.busy_until + self.latency + rng::up_to(self.latency / 4 + self.delay)
     }
 
     /// Whether the packet that is due does not arrive.
     pub(super) fn loses_one(&self) -> bool {
-        self.cuts > 0 || self.drops.is_some_and(chance::one_in)
+        self.cuts > 0 || self.drops.is_some_and(rng::one_in)
     }
 }

@@ -5,8 +5,8 @@ use std::io::{self, Read};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use crate::chance;
 use crate::kernel::{self, Process};
+use crate::rng;
 
 /// The writer blocks when this many bytes are in flight or unread.
 const WINDOW: usize = 256 << 10;
@@ -47,7 +47,7 @@ pub(super) struct Pipe {
     writing: End,
     reading: End,
     /// With when each is due, if those before it have arrived by then.
-    under_way: VecDeque<(Duration, Packet)>,
+    in_flight: VecDeque<(Duration, Packet)>,
     pause: Duration,
     arrived: VecDeque<u8>,
     /// Bytes that were written and not read.
@@ -65,7 +65,7 @@ impl Pipe {
             writer,
             writing: End::Open,
             reading: End::Open,
-            under_way: VecDeque::new(),
+            in_flight: VecDeque::new(),
             pause: PAUSES.0,
             arrived: VecDeque::new(),
             unread: 0,
@@ -135,21 +135,21 @@ impl Pipe {
 
     /// Queues a packet. Returns whether it is the only one in flight.
     pub(super) fn push(&mut self, due: Duration, packet: Packet) -> bool {
-        self.under_way.push_back((due, packet));
-        self.under_way.len() == 1
+        self.in_flight.push_back((due, packet));
+        self.in_flight.len() == 1
     }
 
     /// The first packet, and when the next one is due.
     pub(super) fn pop(&mut self) -> (Option<Packet>, Option<Duration>) {
         self.pause = PAUSES.0;
-        let first = self.under_way.pop_front().map(|(_, packet)| packet);
-        (first, self.under_way.front().map(|(due, _)| *due))
+        let first = self.in_flight.pop_front().map(|(_, packet)| packet);
+        (first, self.in_flight.front().map(|(due, _)| *due))
     }
 
     /// Schedules retransmission of the first packet, if its sender still exists.
     pub(super) fn try_again(&mut self) -> Option<Duration> {
         if self.writing == End::Gone {
-            self.under_way.clear();
+            self.in_flight.clear();
             return None;
         }
         let pause = self.pause;
@@ -200,7 +200,7 @@ impl Pipe {
     /// Some of what it wrote had not left its machine.
     pub(super) fn lose_writer(&mut self) {
         (self.writing, self.waiting_writer) = (End::Gone, None);
-        self.under_way.truncate(chance::within(0..=self.under_way.len()));
+        self.in_flight.truncate(rng::within(0..=self.in_flight.len()));
     }
 }
 
@@ -239,10 +239,10 @@ impl Messages {
             let whole = at.checked_sub(4).and_then(|start| bytes.get(start..at + self.missing));
             if std::mem::replace(&mut self.has_greeted, true)
                 && let Some(whole) = whole
-                && repeats.is_some_and(chance::one_in)
+                && repeats.is_some_and(rng::one_in)
             {
-                let later = chance::pick(&[0, 50, 3000]);
-                self.again.push((kernel::now() + chance::millis(0..=later), whole.to_vec()));
+                let later = rng::pick(&[0, 50, 3000]);
+                self.again.push((kernel::now() + rng::millis(0..=later), whole.to_vec()));
             }
         }
     }

@@ -4,7 +4,7 @@
 use quorumlite::{Node, Statement, params};
 
 use super::client::Client;
-use crate::chance;
+use crate::rng;
 
 pub const SCHEMA: &[&str] =
     &["CREATE TABLE IF NOT EXISTS ballast(slot INTEGER PRIMARY KEY, bytes)"];
@@ -15,9 +15,9 @@ pub async fn write(machine: usize, node: Node, bytes: usize) -> Option<()> {
     super::create_schema(&client).await?;
     let mut written = 0;
     while written < bytes {
-        let value = chance::bytes(chance::within(20_000..=200_000));
+        let value = rng::bytes(rng::within(20_000..=200_000));
         written += value.len();
-        let (slot, kept) = (chance::within(1..=4) as i64, chance::pick(&[100, 100_000]));
+        let (slot, kept) = (rng::within(1..=4) as i64, rng::pick(&[100, 100_000]));
         let sql = "REPLACE INTO ballast VALUES (?, substr(?, 1, ?))";
         client.write(Statement::new(sql, params![slot, value, kept])).await.ok()?;
     }

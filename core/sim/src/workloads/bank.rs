@@ -4,8 +4,8 @@
 use quorumlite::{Consistency, ErrorKind, ReadOptions, Result, TransactionOptions};
 
 use super::client::{self, Client};
-use crate::chance;
 use crate::invariants::bank_total::{self, ACCOUNTS};
+use crate::rng;
 
 pub const SCHEMA: &[&str] = &[
     "CREATE TABLE IF NOT EXISTS accounts(id INTEGER PRIMARY KEY, balance CHECK (balance >= 0))",
@@ -19,11 +19,11 @@ fn balance_of(account: usize) -> String {
 }
 
 pub async fn step(client: &Client) -> Option<()> {
-    let (accounts, amount) = (chance::order(ACCOUNTS), chance::within(1..=120) as i64);
+    let (accounts, amount) = (rng::order(ACCOUNTS), rng::within(1..=120) as i64);
     let changes = [(accounts[0], amount), (accounts[1], -amount)];
     let what = format!("transfer {changes:?}");
     let client = &client.expecting(&[ErrorKind::Constraint]);
-    let balances = match chance::below(7) {
+    let balances = match rng::below(7) {
         0 | 1 => {
             let add = |(id, by)| {
                 format!("UPDATE accounts SET balance = balance + {by} WHERE id = {id}").into()
@@ -43,7 +43,7 @@ async fn transfer(client: &Client, changes: [(usize, i64); 2]) -> Result<()> {
     let work = |transaction: quorumlite::Transaction| async move {
         for (id, by) in changes {
             let balance = client::numbers(&transaction.query(balance_of(id), ()).await?)[0] + by;
-            client::hesitate().await;
+            client::random_pause().await;
             transaction
                 .execute(format!("UPDATE accounts SET balance = {balance} WHERE id = {id}"), ())
                 .await?;
@@ -59,7 +59,7 @@ async fn one_by_one(client: &Client) -> Result<Vec<i64>> {
     let mut balances = Vec::new();
     for account in 0..ACCOUNTS {
         balances.extend(client::numbers(&transaction.query(balance_of(account), ()).await?));
-        client::hesitate().await;
+        client::random_pause().await;
     }
     Ok(balances)
 }
@@ -69,7 +69,7 @@ async fn streamed(client: &Client) -> Result<Vec<i64>> {
     let mut balances = Vec::new();
     while let Some(rows) = stream.next_rows(1).await? {
         balances.extend(client::numbers(&rows));
-        client::hesitate().await;
+        client::random_pause().await;
     }
     Ok(balances)
 }

@@ -9,9 +9,9 @@ use quorumlite::{
     TransactionMode, TransactionOptions, WriteOptions,
 };
 
-use crate::chance;
 use crate::invariants::session::Seen;
 use crate::invariants::stays_up;
+use crate::rng;
 use crate::trace::note;
 use crate::world::world;
 
@@ -26,19 +26,19 @@ pub struct Client {
 
 /// Long enough for a call to be tried on the next leader; or short enough to end while it is under way.
 pub fn timeout() -> Duration {
-    chance::millis(chance::pick(&[0..=300, 2000..=5000, 2000..=5000])) + world().plan.latency * 8
+    rng::millis(rng::pick(&[0..=300, 2000..=5000, 2000..=5000])) + world().plan.latency * 8
 }
 
 /// Any level.
 pub fn consistency() -> Consistency {
     use Consistency::*;
-    chance::pick(&[None, Session, Weak, Linearizable, Strong])
+    rng::pick(&[None, Session, Weak, Linearizable, Strong])
 }
 
 /// Any kind of transaction that writes.
 pub fn transaction() -> TransactionOptions {
     let mode =
-        if chance::one_in(5) { TransactionMode::Immediate } else { TransactionMode::Optimistic };
+        if rng::one_in(5) { TransactionMode::Immediate } else { TransactionMode::Optimistic };
     TransactionOptions { mode, timeout: Some(timeout()), ..Default::default() }
 }
 
@@ -48,8 +48,8 @@ pub fn numbers(rows: &Rows) -> Vec<i64> {
 }
 
 /// Sleeps for a short random time.
-pub async fn hesitate() {
-    tokio::time::sleep(chance::millis(0..=chance::pick(&[0, 20, 200]))).await;
+pub async fn random_pause() {
+    tokio::time::sleep(rng::millis(0..=rng::pick(&[0, 20, 200]))).await;
 }
 
 impl Client {

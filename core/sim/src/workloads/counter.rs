@@ -3,7 +3,7 @@
 use quorumlite::Consistency;
 
 use super::client::{self, Client};
-use crate::chance;
+use crate::rng;
 
 pub const SCHEMA: &[&str] = &[
     "CREATE TABLE IF NOT EXISTS counter(id INTEGER PRIMARY KEY, n)",
@@ -14,7 +14,7 @@ const READ: &str = "SELECT n FROM counter";
 
 pub async fn step(client: &Client) -> Option<()> {
     let floor = client.seen.floor();
-    if chance::one_in(2) {
+    if rng::one_in(2) {
         let result = client.write("UPDATE counter SET n = n + 1 RETURNING n").await.ok()?;
         client.seen.check(floor + 1, client::numbers(&result.rows)[0]);
     } else {

@@ -7,9 +7,9 @@ use quorumlite::{
 
 use super::client::{self, Client};
 use super::histories;
-use crate::chance;
-use crate::invariants::exactly_once::Fate;
+use crate::invariants::exactly_once::Outcome;
 use crate::invariants::serializable::{self, Step};
+use crate::rng;
 use crate::world::world;
 
 pub const SCHEMA: &[&str] =
@@ -33,18 +33,18 @@ impl History {
     }
 
     fn begin(&mut self) -> usize {
-        let (began, fate) = (self.moment(), Fate::NotApplied);
+        let (began, outcome) = (self.moment(), Outcome::NotApplied);
         self.transactions.push(serializable::Transaction {
             began,
             ended: None,
-            fate,
+            outcome,
             steps: Vec::new(),
         });
         self.transactions.len() - 1
     }
 
     fn any_list(&self) -> i64 {
-        self.appends / APPENDS + chance::below(IN_USE) as i64
+        self.appends / APPENDS + rng::below(IN_USE) as i64
     }
 
     /// The number that transaction `id` is to append.
@@ -67,7 +67,7 @@ impl Open {
             let options = TransactionOptions { read_only: true, consistency, ..Default::default() };
             return client.node.begin(options).map(Open::Handle);
         }
-        if chance::one_in(2) {
+        if rng::one_in(2) {
             return client.node.begin(client::transaction()).map(Open::Handle);
         }
         let session = client.node.session(SessionOptions::default())?;
@@ -100,26 +100,26 @@ impl Open {
 pub async fn step(client: &Client) -> Option<()> {
     let id = histories().lists.begin();
     let open = client.call(format!("transaction {id}"), prepare(client, id)).await.ok()?;
-    histories().lists.transactions[id].fate = Fate::Unknown;
+    histories().lists.transactions[id].outcome = Outcome::Unknown;
     let steps = format!("{:?}", histories().lists.transactions[id].steps);
     let result = client.call(format!("commit {id} {steps}"), open.commit()).await;
     let history = &mut histories().lists;
     history.transactions[id].ended = Some(history.moment());
-    history.transactions[id].fate = Fate::of(&result);
+    history.transactions[id].outcome = Outcome::of(&result);
     Some(())
 }
 
 /// Runs a transaction up to its commit. A read-write one always writes; otherwise it would only have session
 /// consistency.
 async fn prepare(client: &Client, id: usize) -> Result<Open> {
-    let only_reads = chance::one_in(4);
+    let only_reads = rng::one_in(4);
     let open = Open::begin(client, only_reads).await?;
-    let steps = chance::within(1..=4);
-    let must_write = chance::below(steps);
+    let steps = rng::within(1..=4);
+    let must_write = rng::below(steps);
     for step in 0..steps {
         let list = histories().lists.any_list();
-        let writes = !only_reads && (step == must_write || chance::one_in(3));
-        if writes && chance::one_in(2) {
+        let writes = !only_reads && (step == must_write || rng::one_in(3));
+        if writes && rng::one_in(2) {
             let number = histories().lists.append(id, list);
             let or_else = "ON CONFLICT DO UPDATE SET items = items || excluded.items";
             open.write(format!("INSERT INTO lists VALUES ({list}, ' {number}') {or_else}")).await?;
@@ -133,13 +133,13 @@ async fn prepare(client: &Client, id: usize) -> Result<Open> {
                     .await?;
             }
         }
-        client::hesitate().await;
+        client::random_pause().await;
     }
     Ok(open)
 }
 
 fn select(list: i64) -> String {
-    match world().plan.has_long_reads && chance::one_in(4) {
+    match world().plan.has_long_reads && rng::one_in(4) {
         false => format!("SELECT items FROM lists WHERE id = {list}"),
         true => format!(
             "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c LIMIT 20000) \

@@ -20,8 +20,8 @@ use quorumlite::{Consistency, Node, Statement};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::chance;
 use crate::invariants::exactly_once::Ledger;
+use crate::rng;
 use crate::world::{Locked, world};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -106,16 +106,16 @@ impl Workload {
 pub async fn run_clients(machine: usize, node: Node) {
     let (client, plan) = (Client::new(machine, node), &world().plan);
     while create_schema(&client).await.is_none() {
-        sleep(chance::millis(50..=200)).await;
+        sleep(rng::millis(50..=200)).await;
     }
     let mut clients = JoinSet::new();
     for client in std::iter::repeat_n(client, plan.clients) {
         clients.spawn(async move {
-            while !world().is_resting() {
-                chance::pick(&plan.workloads).step(&client).await;
+            while !world().is_quiescing() {
+                rng::pick(&plan.workloads).step(&client).await;
                 // Now and then one call right after the other: only then a node can be behind its own client.
-                if !chance::one_in(4) {
-                    sleep(chance::up_to(plan.thinking)).await;
+                if !rng::one_in(4) {
+                    sleep(rng::up_to(plan.think_time)).await;
                 }
             }
         });

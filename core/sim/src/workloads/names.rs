@@ -7,7 +7,7 @@ use quorumlite::{Consistency, Transaction};
 
 use super::client::{self, Client};
 use super::histories;
-use crate::invariants::exactly_once::{Fate, Ledger, check_repeat};
+use crate::invariants::exactly_once::{Ledger, Outcome, check_repeat};
 
 pub const SCHEMA: &[&str] = &["CREATE TABLE IF NOT EXISTS names(name, claim)"];
 
@@ -40,7 +40,7 @@ pub async fn step(client: &Client) -> Option<()> {
             .await?
             .is_empty();
         if is_free {
-            client::hesitate().await;
+            client::random_pause().await;
             transaction.execute(format!("INSERT INTO names VALUES ({name}, {claim})"), ()).await?;
         }
         Ok(is_free)
@@ -48,9 +48,10 @@ pub async fn step(client: &Client) -> Option<()> {
     let transaction = client.node.transaction_with(client::transaction(), work);
     let result = client.call(format!("claim {claim} for name {name}"), transaction).await;
     let names = &mut histories().names;
-    names
-        .claims
-        .end(claim, if matches!(result, Ok(false)) { Fate::NotApplied } else { Fate::of(&result) });
+    names.claims.end(
+        claim,
+        if matches!(result, Ok(false)) { Outcome::NotApplied } else { Outcome::of(&result) },
+    );
     result.ok()?.then(|| names.grant(claim))
 }
 

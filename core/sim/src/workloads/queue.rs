@@ -6,8 +6,8 @@ use quorumlite::Consistency;
 
 use super::client::{self, Client};
 use super::histories;
-use crate::chance;
-use crate::invariants::exactly_once::{Fate, Ledger, check_repeat};
+use crate::invariants::exactly_once::{Ledger, Outcome, check_repeat};
+use crate::rng;
 use crate::trace::require;
 
 pub const SCHEMA: &[&str] =
@@ -32,12 +32,12 @@ impl Queue {
 }
 
 pub async fn step(client: &Client) -> Option<()> {
-    if chance::one_in(3) { put(client).await } else { take(client).await }
+    if rng::one_in(3) { put(client).await } else { take(client).await }
 }
 
 async fn put(client: &Client) -> Option<()> {
     let mut queued = Vec::new();
-    for _ in 0..chance::within(1..=4) {
+    for _ in 0..rng::within(1..=4) {
         let job = histories().queue.jobs.begin();
         let enqueue = client.node.enqueue(format!("INSERT INTO jobs(job) VALUES ({job})"), ());
         queued.push((job, client.call(format!("enqueue job {job}"), enqueue).await.ok()?));
@@ -47,7 +47,7 @@ async fn put(client: &Client) -> Option<()> {
         // It is tried for as long as its node is open.
         let waiting = client.call(format!("wait for job {job}"), write.wait());
         let result = tokio::time::timeout(client::timeout(), waiting).await.ok()?;
-        histories().queue.jobs.end(job, Fate::of(&result));
+        histories().queue.jobs.end(job, Outcome::of(&result));
         let rowid = result.ok()?.last_insert_rowid;
         require!(
             rowid > std::mem::replace(&mut last, rowid),
@@ -64,9 +64,10 @@ async fn take(client: &Client) -> Option<()> {
     let result = client.write(sql).await;
     let queue = &mut histories().queue;
     let job = result.as_ref().map(|result| client::numbers(&result.rows).pop());
-    queue
-        .tickets
-        .end(ticket, if matches!(job, Ok(None)) { Fate::NotApplied } else { Fate::of(&result) });
+    queue.tickets.end(
+        ticket,
+        if matches!(job, Ok(None)) { Outcome::NotApplied } else { Outcome::of(&result) },
+    );
     queue.give(job.ok()??, ticket);
     Some(())
 }

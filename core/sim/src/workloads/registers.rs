@@ -4,9 +4,9 @@ use quorumlite::Consistency;
 
 use super::client::Client;
 use super::histories;
-use crate::chance;
-use crate::invariants::exactly_once::Fate;
+use crate::invariants::exactly_once::Outcome;
 use crate::invariants::linearizable::{Answer, Call, History};
+use crate::rng;
 
 pub const SCHEMA: &[&str] =
     &["CREATE TABLE IF NOT EXISTS registers(id INTEGER PRIMARY KEY, value)"];
@@ -24,7 +24,7 @@ impl Registers {
         if self.histories.last().is_none_or(History::is_full) {
             self.histories.push(History::default());
         }
-        let call = match chance::below(5) {
+        let call = match rng::below(5) {
             0..3 => Call::Read,
             3 => Call::Write(self.value + 1),
             _ => Call::Swap(self.value, self.value + 1),
@@ -37,11 +37,11 @@ impl Registers {
 
 pub async fn step(client: &Client) -> Option<()> {
     let (id, call, number) = histories().registers.begin();
-    let (answer, fate) = match call {
+    let (answer, outcome) = match call {
         Call::Read => {
             let level =
-                if chance::one_in(5) { Consistency::Strong } else { Consistency::Linearizable };
-            (read(client, id, level).await, Fate::NotApplied)
+                if rng::one_in(5) { Consistency::Strong } else { Consistency::Linearizable };
+            (read(client, id, level).await, Outcome::NotApplied)
         }
         Call::Write(to) => {
             change(client, format!("REPLACE INTO registers VALUES ({id}, {to})")).await
@@ -53,9 +53,9 @@ pub async fn step(client: &Client) -> Option<()> {
         }
     };
     let history = &mut histories().registers.histories[id];
-    match (answer, fate) {
+    match (answer, outcome) {
         (Some(answer), _) => history.answer(number, answer),
-        (None, Fate::NotApplied) => history.withdraw(number),
+        (None, Outcome::NotApplied) => history.withdraw(number),
         (None, _) => {}
     }
     Some(())
@@ -67,10 +67,10 @@ async fn read(client: &Client, id: usize, level: Consistency) -> Option<Answer> 
     Some(Answer::Value(found.first().copied()))
 }
 
-async fn change(client: &Client, sql: String) -> (Option<Answer>, Fate) {
+async fn change(client: &Client, sql: String) -> (Option<Answer>, Outcome) {
     let result = client.write(sql).await;
-    let fate = Fate::of(&result);
-    (result.ok().map(|result| Answer::Changed(result.rows_affected == 1)), fate)
+    let outcome = Outcome::of(&result);
+    (result.ok().map(|result| Answer::Changed(result.rows_affected == 1)), outcome)
 }
 
 pub async fn verify(client: &Client) -> Option<()> {

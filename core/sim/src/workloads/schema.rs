@@ -4,8 +4,8 @@ use quorumlite::{Consistency, ErrorKind, Statement};
 
 use super::client::{self, Client};
 use super::histories;
-use crate::chance;
-use crate::invariants::exactly_once::Fate;
+use crate::invariants::exactly_once::Outcome;
+use crate::rng;
 
 pub const SCHEMA: &[&str] = &["CREATE TABLE IF NOT EXISTS shapes(number, luck DEFAULT (random()))"];
 
@@ -28,9 +28,9 @@ const CHANGES: &[&[&str]] = &[
 ];
 
 pub async fn step(client: &Client) -> Option<()> {
-    match chance::below(5) {
+    match rng::below(5) {
         0 => {
-            let change = chance::pick(CHANGES);
+            let change = rng::pick(CHANGES);
             let statements = change.iter().map(|sql| Statement::from(*sql)).collect();
             let what = change[0].lines().next()?;
             client.expecting(&[ErrorKind::Sql]).write_all(what, statements).await.ok()?;
@@ -44,7 +44,7 @@ pub async fn step(client: &Client) -> Option<()> {
             let number = histories().shapes.begin();
             let result =
                 client.write(format!("INSERT INTO shapes(number) VALUES ({number})")).await;
-            histories().shapes.end(number, Fate::of(&result));
+            histories().shapes.end(number, Outcome::of(&result));
         }
     }
     Some(())

@@ -4,16 +4,16 @@ use quorumlite::Consistency;
 
 use super::client::Client;
 use super::histories;
-use crate::chance;
-use crate::invariants::exactly_once::Fate;
+use crate::invariants::exactly_once::Outcome;
+use crate::rng;
 use crate::trace::require;
 
 pub const SCHEMA: &[&str] =
     &["CREATE VIRTUAL TABLE IF NOT EXISTS documents USING fts5(number UNINDEXED, body)"];
 
 pub async fn step(client: &Client) -> Option<()> {
-    if chance::one_in(4) {
-        let sql = chance::pick(&[
+    if rng::one_in(4) {
+        let sql = rng::pick(&[
             "UPDATE documents SET body = body || ' ' || hex(randomblob(4)) WHERE random() % 4 = 0",
             "INSERT INTO documents(documents) VALUES ('optimize')",
         ]);
@@ -23,7 +23,7 @@ pub async fn step(client: &Client) -> Option<()> {
     let result = client
         .write(format!("INSERT INTO documents VALUES ({number}, 'every word{number}')"))
         .await;
-    histories().documents.end(number, Fate::of(&result));
+    histories().documents.end(number, Outcome::of(&result));
     result.ok()?;
     let found = client.numbers(&matching(&format!("word{number}")), Consistency::Session).await?;
     require!(found == [number], "who has written document {number} finds {found:?}");

@@ -7,8 +7,8 @@ use quorumlite::Consistency;
 
 use super::client::Client;
 use super::histories;
-use crate::chance;
-use crate::invariants::exactly_once::{self, Fate, Ledger};
+use crate::invariants::exactly_once::{self, Ledger, Outcome};
+use crate::rng;
 
 pub const SCHEMA: &[&str] = &["CREATE TABLE IF NOT EXISTS items(
     number, at DEFAULT (unixepoch('subsec')), luck DEFAULT (random()))"];
@@ -25,7 +25,7 @@ fn insert(number: i64) -> String {
 }
 
 pub async fn step(client: &Client) -> Option<()> {
-    match chance::below(4) {
+    match rng::below(4) {
         0 => add(client).await,
         1 => _ = tokio::join!(add(client), add(client), add(client)),
         2 => {
@@ -34,7 +34,7 @@ pub async fn step(client: &Client) -> Option<()> {
             add_with_key(client, number).await?;
         }
         _ => {
-            let number = *histories().set.keyed.keys().rev().nth(chance::below(3))?;
+            let number = *histories().set.keyed.keys().rev().nth(rng::below(3))?;
             add_with_key(client, number).await?;
         }
     }
@@ -46,7 +46,7 @@ async fn add(client: &Client) {
     // A node that is alone applies a long entry while it is synced.
     let comment = if number % 3 == 0 { "-".repeat(5000) } else { String::new() };
     let result = client.write(insert(number) + &comment).await;
-    histories().set.ledger.end(number, Fate::of(&result));
+    histories().set.ledger.end(number, Outcome::of(&result));
 }
 
 /// An error says nothing of the other tries.
@@ -55,7 +55,7 @@ async fn add_with_key(client: &Client, number: i64) -> Option<()> {
         client.write_with_key(insert(number).into(), Some(number.to_string())).await.ok()?;
     let answer = (result.index, result.last_insert_rowid);
     let set = &mut histories().set;
-    set.ledger.end(number, Fate::Applied);
+    set.ledger.end(number, Outcome::Applied);
     let earlier = set.keyed.insert(number, Some(answer)).flatten();
     exactly_once::check_repeat(format_args!("the answer for key {number}"), earlier, answer);
     Some(())

@@ -1,10 +1,10 @@
 //! Interactive transactions read their own writes, validate their reads at commit, and block no other caller.
 
-mod at_once;
-mod compared;
+mod conflicts;
 mod functions;
+mod inline;
+mod read_set;
 mod savepoints;
-mod unwritten;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;

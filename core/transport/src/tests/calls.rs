@@ -11,7 +11,8 @@ async fn bodies_of_every_size_come_back_on_every_lane() {
         for lane in [Lane::Control, Lane::Data, Lane::Bulk] {
             for size in [0, 1, 7, 16 * 1024 - 1, 16 * 1024, 64 * 1024, lane.max_body()] {
                 let body: Bytes = (0..size).map(|i| (i * 31 % 251) as u8).collect();
-                let call = client.call(&address, Some("n1"), lane, ECHO, body.clone(), FAILED);
+                let call =
+                    client.call(&address, Some("n1"), lane, ECHO, body.clone(), TEST_TIMEOUT);
                 let answer = soon("echo", call).await.unwrap();
                 assert!(answer == body, "{lane:?} {size}");
             }
@@ -51,7 +52,7 @@ async fn first_polls_happen_in_the_order_of_sending() {
     let client = client(secret("s"));
     let mut pending = Vec::new();
     for n in 0..2000 {
-        let send = client.send(&address, None, Lane::Data, ECHO, numbered(n), FAILED);
+        let send = client.send(&address, None, Lane::Data, ECHO, numbered(n), TEST_TIMEOUT);
         pending.push(soon("send", send).await.unwrap());
     }
     for (n, pending) in (0..).zip(pending) {
@@ -68,7 +69,7 @@ async fn requests_are_pipelined() {
     let client = client(None);
     let mut pending = Vec::new();
     for n in 0..100 {
-        let send = client.send(&address, None, Lane::Data, HOLD, numbered(n), FAILED);
+        let send = client.send(&address, None, Lane::Data, HOLD, numbered(n), TEST_TIMEOUT);
         pending.push(soon("send", send).await.unwrap());
     }
     // All requests reach the handler before the first response.
@@ -106,13 +107,13 @@ async fn concurrency_is_bounded_per_connection_and_other_lanes_continue() {
     let client = client(None);
     let mut pending = Vec::new();
     for n in 0..300 {
-        let send = client.send(&address, None, Lane::Data, HOLD, numbered(n), FAILED);
+        let send = client.send(&address, None, Lane::Data, HOLD, numbered(n), TEST_TIMEOUT);
         pending.push(soon("send", send).await.unwrap());
     }
     probe.arrived(256).await;
     // Another lane still answers, and while it does no further request of the full one arrives.
     for _ in 0..20 {
-        let call = client.call(&address, None, Lane::Control, FAIL, numbered(0), FAILED);
+        let call = client.call(&address, None, Lane::Control, FAIL, numbered(0), TEST_TIMEOUT);
         assert!(matches!(soon("call", call).await, Err(CallError::Remote(_))));
     }
     assert_eq!(*probe.arrived.borrow(), 256 + 20);
@@ -176,7 +177,7 @@ async fn the_node_that_answers_must_be_the_expected_one() {
     let server = serve(None, node("n1"), &probe).await;
     let address = server.local_addr().to_string();
     let client = client(None);
-    let call = client.call(&address, Some("n2"), Lane::Data, ECHO, Bytes::new(), FAILED);
+    let call = client.call(&address, Some("n2"), Lane::Data, ECHO, Bytes::new(), TEST_TIMEOUT);
     let error = not_sent(soon("call", call).await);
     assert_eq!(error.code(), "PEER_OTHER_NODE");
     assert!(error.message().contains("\"n1\"") && error.message().contains("\"n2\""));

@@ -51,7 +51,7 @@ fn no_bytes_from_a_peer_make_the_decoder_panic() {
             let mut reader = FrameReader::new(&bytes[..], MAX_FRAME);
             let mut left = bytes.len();
             // Every frame takes some of the bytes, so this ends.
-            while let Ok(Some(_)) = reader.next_frame(FAILED).await {
+            while let Ok(Some(_)) = reader.next_frame(TEST_TIMEOUT).await {
                 left = left.checked_sub(4).expect("more frames than bytes");
             }
         });

@@ -48,7 +48,7 @@ async fn introduced(server: &Server) -> TcpStream {
 async fn accept_by_hand(listener: &TcpListener) -> TcpStream {
     let (mut tcp, _) = listener.accept().await.unwrap();
     let mut reader = FrameReader::new(&mut tcp, 1 << 16);
-    reader.next(FAILED).await.unwrap().unwrap();
+    reader.next(TEST_TIMEOUT).await.unwrap().unwrap();
     let reply = HelloReply {
         magic: MAGIC,
         version: 1,
@@ -70,15 +70,16 @@ async fn closed(tcp: &mut TcpStream) {
 }
 
 /// Keeps a long silence timeout, because a default client pings too rarely for a short one.
-fn hasty_but_for_silence() -> Limits {
-    Limits { silence: FAILED * 2, ..hasty() }
+fn short_limits_except_silence() -> Limits {
+    Limits { silence: TEST_TIMEOUT * 2, ..short_limits() }
 }
 
 #[tokio::test]
 async fn garbage_changes_nothing() {
     for tls in [None, secret("s")] {
         let probe = probe();
-        let server = serve_with(tls.clone(), node("n1"), &probe, hasty_but_for_silence()).await;
+        let server =
+            serve_with(tls.clone(), node("n1"), &probe, short_limits_except_silence()).await;
         let client = client(tls);
         let garbage: [&[u8]; 8] = [
             b"GET / HTTP/1.1\r\nHost: example\r\n\r\n",
@@ -167,7 +168,7 @@ async fn malformed_hellos_are_refused_with_a_reason() {
         let mut tcp = connect(&server).await;
         tcp.write_all(&encode_hello(&hello)).await.unwrap();
         let mut reader = FrameReader::new(&mut tcp, 1 << 16);
-        let reply = soon("refusal", reader.next(FAILED)).await.unwrap().unwrap();
+        let reply = soon("refusal", reader.next(TEST_TIMEOUT)).await.unwrap().unwrap();
         let refusal = HelloReply::decode(reply).unwrap().refusal.unwrap();
         assert_eq!(refusal.code, "FORBIDDEN_PROTOCOL", "{hello:?}");
         closed(&mut tcp).await;
@@ -184,14 +185,14 @@ async fn a_hello_that_comes_byte_by_byte_is_understood() {
         tokio::task::yield_now().await;
     }
     let mut reader = FrameReader::new(&mut tcp, 1 << 16);
-    let reply = soon("reply", reader.next(FAILED)).await.unwrap().unwrap();
+    let reply = soon("reply", reader.next(TEST_TIMEOUT)).await.unwrap().unwrap();
     assert_eq!(HelloReply::decode(reply).unwrap().refusal, None);
 }
 
 #[tokio::test]
 async fn a_hello_that_never_ends_is_cut_off() {
     for tls in [None, secret("s")] {
-        let server = serve_with(tls.clone(), node("n1"), &probe(), hasty()).await;
+        let server = serve_with(tls.clone(), node("n1"), &probe(), short_limits()).await;
         let whole = hello(2);
         let mut waiting = Vec::new();
         for length in [0, 1, 3, 4, whole.len() - 1] {
@@ -212,7 +213,8 @@ async fn a_hello_that_never_ends_is_cut_off() {
 #[tokio::test]
 async fn connections_without_a_hello_are_bounded() {
     for beginning in [&[][..], &hello(2)[..9]] {
-        let limits = Limits { max_strangers: 2, hello: FAILED * 2, ..Limits::default() };
+        let limits =
+            Limits { max_unauthenticated: 2, hello: TEST_TIMEOUT * 2, ..Limits::default() };
         let server = serve_with(None, node("n1"), &probe(), limits).await;
         let mut held = Vec::new();
         for _ in 0..5 {
@@ -240,7 +242,8 @@ fn client_hello(tls: &Tls, protocols: Vec<Vec<u8>>) -> Vec<u8> {
 async fn nodes_connect_while_unauthenticated_connections_hold_every_permit() {
     let authority = super::security::authority("ours");
     for tls in [None, secret("s"), authority.tls("node", "127.0.0.1")] {
-        let limits = Limits { max_strangers: 4, hello: FAILED * 2, ..Limits::default() };
+        let limits =
+            Limits { max_unauthenticated: 4, hello: TEST_TIMEOUT * 2, ..Limits::default() };
         let server = serve_with(tls.clone(), node("n1"), &probe(), limits).await;
         let mut beginnings: Vec<Vec<u8>> =
             [&b""[..], b"\0", b"\0\0\0\x40", b"\x16\x03\x01\x02\0\x01"].map(Vec::from).into();
@@ -264,7 +267,7 @@ async fn nodes_connect_while_unauthenticated_connections_hold_every_permit() {
 
 #[tokio::test]
 async fn a_completed_handshake_releases_its_permit() {
-    let limits = Limits { max_strangers: 1, ..Limits::default() };
+    let limits = Limits { max_unauthenticated: 1, ..Limits::default() };
     let server = serve_with(None, node("n1"), &probe(), limits).await;
     let mut open = Vec::new();
     for _ in 0..3 {
@@ -294,7 +297,7 @@ async fn established_connections_are_bounded() {
 
 #[tokio::test]
 async fn a_half_open_connection_is_noticed_by_the_server() {
-    let server = serve_with(None, node("n1"), &probe(), hasty()).await;
+    let server = serve_with(None, node("n1"), &probe(), short_limits()).await;
     // It stays connected and says nothing, not even a ping.
     let mut silent = introduced(&server).await;
     // In the middle of a frame too.
@@ -308,9 +311,9 @@ async fn a_half_open_connection_is_noticed_by_the_server() {
 async fn a_half_open_connection_is_noticed_by_the_client() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let client = Client::with_limits(None, node("client"), hasty());
+    let client = Client::with_limits(None, node("client"), short_limits());
     let accepted = accept_by_hand(&listener);
-    let call = client.call(&address, None, Lane::Data, ECHO, Bytes::new(), FAILED * 2);
+    let call = client.call(&address, None, Lane::Data, ECHO, Bytes::new(), TEST_TIMEOUT * 2);
     let (result, _tcp) = soon("the call ends", async { tokio::join!(call, accepted) }).await;
     match result {
         Err(CallError::Lost(e)) => assert_eq!(e.code(), "PEER_LOST"),
@@ -321,7 +324,7 @@ async fn a_half_open_connection_is_noticed_by_the_client() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_never_reads_is_disconnected_and_blocks_nobody() {
     let probe = probe();
-    let server = serve_with(None, node("n1"), &probe, hasty_but_for_silence()).await;
+    let server = serve_with(None, node("n1"), &probe, short_limits_except_silence()).await;
     let client = client(None);
     let mut deaf = introduced(&server).await;
     // Far more than the sockets' buffers hold, so that responses must queue.
@@ -368,7 +371,7 @@ async fn a_client_survives_servers_that_send_garbage() {
                 let _ = tcp.shutdown().await;
                 closed(&mut tcp).await;
             };
-            let hello = async { client.hello(&address, FAILED).await };
+            let hello = async { client.hello(&address, TEST_TIMEOUT).await };
             let (result, ()) = soon("hello", async { tokio::join!(hello, serve) }).await;
             let error = not_sent(result);
             assert!(
@@ -402,7 +405,7 @@ async fn an_invalid_frame_closes_the_connection_but_not_the_client() {
     let serve = async {
         let mut tcp = accept_by_hand(&listener).await;
         let mut reader = FrameReader::new(&mut tcp, 1 << 16);
-        let frame = reader.next_frame(FAILED).await.unwrap().unwrap();
+        let frame = reader.next_frame(TEST_TIMEOUT).await.unwrap().unwrap();
         assert_eq!(frame.kind(), FrameKind::Request);
         // A response to an unknown request is ignored; a request from the server is a protocol error.
         let mut bytes = bytes::BytesMut::new();
@@ -411,7 +414,7 @@ async fn an_invalid_frame_closes_the_connection_but_not_the_client() {
         tcp.write_all(&bytes).await.unwrap();
         closed(&mut tcp).await;
     };
-    let call = client.call(&address, None, Lane::Data, ECHO, numbered(1), FAILED);
+    let call = client.call(&address, None, Lane::Data, ECHO, numbered(1), TEST_TIMEOUT);
     let (result, ()) = soon("call", async { tokio::join!(call, serve) }).await;
     assert!(matches!(result, Err(CallError::Lost(_))), "{result:?}");
 }
@@ -426,7 +429,7 @@ async fn requests_that_were_not_written_are_told_apart_from_lost_ones() {
     let send_all = async {
         let mut pending = Vec::new();
         for _ in 0..240 {
-            let send = client.send(&address, None, Lane::Data, ECHO, body.clone(), FAILED);
+            let send = client.send(&address, None, Lane::Data, ECHO, body.clone(), TEST_TIMEOUT);
             pending.push(send.await.unwrap());
         }
         pending

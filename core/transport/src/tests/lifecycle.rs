@@ -70,7 +70,7 @@ async fn calls_in_flight_are_lost_when_the_server_dies() {
     let server = serve(None, node("n1"), &probe).await;
     let address = server.local_addr().to_string();
     let client = client(None);
-    let send = client.send(&address, None, Lane::Data, HOLD, Bytes::new(), FAILED);
+    let send = client.send(&address, None, Lane::Data, HOLD, Bytes::new(), TEST_TIMEOUT);
     let pending = soon("send", send).await.unwrap();
     probe.arrived(1).await;
     drop(server);
@@ -86,7 +86,7 @@ async fn shutdown_lets_requests_in_flight_finish_and_refuses_new_ones() {
     let server = Arc::new(serve(None, node("n1"), &probe).await);
     let address = server.local_addr().to_string();
     let client = client(None);
-    let send = client.send(&address, None, Lane::Data, HOLD, numbered(5), FAILED);
+    let send = client.send(&address, None, Lane::Data, HOLD, numbered(5), TEST_TIMEOUT);
     let pending = soon("send", send).await.unwrap();
     probe.arrived(1).await;
     let stopping = tokio::spawn({
@@ -114,7 +114,7 @@ async fn shutdown_is_bounded_when_requests_never_finish() {
     let server = serve(secret("s"), node("n1"), &probe).await;
     let address = server.local_addr().to_string();
     let client = client(secret("s"));
-    let send = client.send(&address, None, Lane::Data, HOLD, Bytes::new(), FAILED);
+    let send = client.send(&address, None, Lane::Data, HOLD, Bytes::new(), TEST_TIMEOUT);
     let pending = soon("send", send).await.unwrap();
     probe.arrived(1).await;
     let started = Instant::now();
@@ -145,7 +145,7 @@ async fn shutdown_of_the_client_ends_its_calls() {
     let server = serve(None, node("n1"), &probe).await;
     let address = server.local_addr().to_string();
     let client = client(None);
-    let send = client.send(&address, None, Lane::Data, HOLD, Bytes::new(), FAILED);
+    let send = client.send(&address, None, Lane::Data, HOLD, Bytes::new(), TEST_TIMEOUT);
     let pending = soon("send", send).await.unwrap();
     probe.arrived(1).await;
     client.shutdown().await;
@@ -162,9 +162,9 @@ async fn an_unreachable_peer_is_not_sent_to() {
         assert!(error.message().contains(&address.to_string()));
     }
     for address in ["nonsense", "", "127.0.0.1:", "[::1", "no-such-host.invalid:1"] {
-        let call = client.call(address, None, Lane::Data, ECHO, Bytes::new(), FAILED);
+        let call = client.call(address, None, Lane::Data, ECHO, Bytes::new(), TEST_TIMEOUT);
         not_sent(soon("bad address", call).await);
-        not_sent(soon("bad address", client.hello(address, FAILED)).await);
+        not_sent(soon("bad address", client.hello(address, TEST_TIMEOUT)).await);
     }
 }
 
@@ -193,10 +193,10 @@ async fn hello_returns_current_peer_details() {
     let address = server.local_addr().to_string();
     let client = client(None);
     assert_serves(&client, server.local_addr()).await;
-    let peer = soon("hello", client.hello(&address, FAILED)).await.unwrap();
+    let peer = soon("hello", client.hello(&address, TEST_TIMEOUT)).await.unwrap();
     assert_eq!((peer.node_id.as_str(), peer.cluster_id, peer.version), ("n1", None, 1));
     *joining.cluster.lock() = Some([9; 16]);
-    let peer = soon("hello", client.hello(&address, FAILED)).await.unwrap();
+    let peer = soon("hello", client.hello(&address, TEST_TIMEOUT)).await.unwrap();
     assert_eq!(peer.cluster_id, Some([9; 16]));
 }
 
@@ -212,16 +212,16 @@ async fn an_idle_connection_is_kept_alive_by_pings() {
 }
 
 async fn outlasts_the_silence() -> bool {
-    let limits = hasty();
+    let limits = short_limits();
     let probe = probe();
     let server = serve_with(None, node("n1"), &probe, limits.clone()).await;
     let address = server.local_addr().to_string();
     let client = Client::with_limits(None, node("client"), limits);
     // Held for several times the silence that would end the connection without pings.
-    let held = client.send(&address, None, Lane::Data, HOLD, Bytes::new(), FAILED);
+    let held = client.send(&address, None, Lane::Data, HOLD, Bytes::new(), TEST_TIMEOUT);
     let held = soon("send", held).await.unwrap();
     let mut held = std::pin::pin!(held.wait());
-    if let Ok(early) = tokio::time::timeout(hasty().silence * 3, &mut held).await {
+    if let Ok(early) = tokio::time::timeout(short_limits().silence * 3, &mut held).await {
         assert!(early.is_err(), "{early:?}");
         return false;
     }
@@ -268,7 +268,7 @@ async fn side_effect_free_requests_are_cancelled_on_disconnect() {
     let address = server.local_addr().to_string();
     let leaving = client(None);
     for method in [HOLD, ASK] {
-        let send = leaving.send(&address, None, Lane::Data, method, Bytes::new(), FAILED);
+        let send = leaving.send(&address, None, Lane::Data, method, Bytes::new(), TEST_TIMEOUT);
         let _pending = soon("send", send).await.unwrap();
     }
     probe.arrived(2).await;

@@ -23,12 +23,12 @@ use crate::{
 };
 
 /// Long enough for a loaded machine; a test that gets here has failed.
-const FAILED: Duration = Duration::from_secs(30);
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    match tokio::time::timeout(FAILED, future).await {
+    match tokio::time::timeout(TEST_TIMEOUT, future).await {
         Ok(value) => value,
-        Err(_) => panic!("{what}: not within {FAILED:?}"),
+        Err(_) => panic!("{what}: not within {TEST_TIMEOUT:?}"),
     }
 }
 
@@ -163,7 +163,7 @@ fn secret(secret: &str) -> Option<Arc<Tls>> {
 }
 
 /// Short timeouts, for tests that wait for one to expire.
-fn hasty() -> Limits {
+fn short_limits() -> Limits {
     Limits {
         hello: Duration::from_millis(700),
         keep_alive: Duration::from_millis(100),
@@ -198,7 +198,7 @@ async fn call(
     body: Bytes,
 ) -> Result<Bytes, CallError> {
     let address = address.to_string();
-    soon("a call ends", client.call(&address, None, Lane::Data, method, body, FAILED)).await
+    soon("a call ends", client.call(&address, None, Lane::Data, method, body, TEST_TIMEOUT)).await
 }
 
 async fn assert_serves(client: &Client, address: SocketAddr) {

@@ -41,7 +41,7 @@ async fn assert_refused(
     let at_server = refusal(server).await;
     assert_eq!((at_server.kind(), at_server.code()), (kind, code), "{at_server:?}");
     let address = server.local_addr().to_string();
-    let hello = client.hello(&address, FAILED);
+    let hello = client.hello(&address, TEST_TIMEOUT);
     assert_eq!(not_sent(soon("hello", hello).await).code(), code);
     assert!(probe.order.lock().is_empty());
     (at_client, at_server)
@@ -51,9 +51,10 @@ async fn assert_refused(
 async fn a_wrong_secret_is_refused_with_a_clear_error_on_both_sides() {
     let probe = probe();
     let server = serve(secret("correct horse"), node("n1"), &probe).await;
-    let stranger = client(secret("battery staple"));
+    let first_permit = client(secret("battery staple"));
     let (at_client, at_server) =
-        assert_refused(&server, &stranger, &probe, ErrorKind::Forbidden, "FORBIDDEN_SECRET").await;
+        assert_refused(&server, &first_permit, &probe, ErrorKind::Forbidden, "FORBIDDEN_SECRET")
+            .await;
     assert!(at_client.message().contains(&server.local_addr().to_string()));
     assert!(at_client.message().contains("another secret"));
     assert!(at_server.message().contains("another secret"));
@@ -61,7 +62,7 @@ async fn a_wrong_secret_is_refused_with_a_clear_error_on_both_sides() {
     // A caller who gives up while attempts are paused still learns the reason.
     let address = server.local_addr().to_string();
     let tiny = Duration::from_millis(1);
-    let call = stranger.call(&address, None, Lane::Data, ECHO, Bytes::new(), tiny);
+    let call = first_permit.call(&address, None, Lane::Data, ECHO, Bytes::new(), tiny);
     assert_eq!(not_sent(soon("call", call).await).code(), "FORBIDDEN_SECRET");
     assert_serves(&client(secret("correct horse")), server.local_addr()).await;
 }
@@ -124,9 +125,10 @@ async fn tls_to_plain_is_refused_with_a_clear_error_on_both_sides() {
 async fn a_node_of_another_cluster_is_refused_with_a_clear_error_on_both_sides() {
     let probe = probe();
     let server = serve(secret("s"), member("n1", 0xAA), &probe).await;
-    let stranger = Client::new(secret("s"), member("n2", 0xBB));
+    let first_permit = Client::new(secret("s"), member("n2", 0xBB));
     let (at_client, at_server) =
-        assert_refused(&server, &stranger, &probe, ErrorKind::Forbidden, "FORBIDDEN_CLUSTER").await;
+        assert_refused(&server, &first_permit, &probe, ErrorKind::Forbidden, "FORBIDDEN_CLUSTER")
+            .await;
     for error in [at_client, at_server] {
         assert!(error.message().contains(&"aa".repeat(16)), "{error}");
         assert!(error.message().contains(&"bb".repeat(16)), "{error}");

@@ -64,7 +64,7 @@ proptest! {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         runtime.block_on(async {
             let mut reader = FrameReader::new(&bytes[..], 100);
-            while let Ok(Some(_)) = reader.next_frame(FAILED).await {}
+            while let Ok(Some(_)) = reader.next_frame(TEST_TIMEOUT).await {}
         });
     }
 }

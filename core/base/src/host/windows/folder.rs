@@ -18,17 +18,17 @@ use crate::host::fork::Own;
 use crate::host::system::{self, done};
 
 /// Others may do all but rename or remove it.
-const STAYS: u32 = FILE_SHARE_READ | FILE_SHARE_WRITE;
+const NO_SHARE_DELETE: u32 = FILE_SHARE_READ | FILE_SHARE_WRITE;
 /// The suffix of files that await deletion.
 const REMOVED: &str = ".quorumlite-removed";
 
 impl FileId {
     pub fn of(file: &File) -> io::Result<FileId> {
         let (handle, mut long) = (file.as_raw_handle(), FILE_ID_INFO::default());
-        let (place, room) = ((&raw mut long).cast(), size_of::<FILE_ID_INFO>() as u32);
+        let (place, size) = ((&raw mut long).cast(), size_of::<FILE_ID_INFO>() as u32);
         // Only this one is unique on ReFS, and not every file system has it.
         // SAFETY: the handle is open, and the output pointer is valid.
-        if unsafe { GetFileInformationByHandleEx(handle, FileIdInfo, place, room) } != 0 {
+        if unsafe { GetFileInformationByHandleEx(handle, FileIdInfo, place, size) } != 0 {
             let inode = u128::from_le_bytes(long.FileId.Identifier);
             return Ok(FileId { device: long.VolumeSerialNumber, inode });
         }
@@ -68,7 +68,11 @@ impl FileId {
 
 /// Opens a directory, which stays where it is until it is closed.
 pub(super) fn open_dir(path: &Path) -> io::Result<File> {
-    File::options().read(true).share_mode(STAYS).custom_flags(FILE_FLAG_BACKUP_SEMANTICS).open(path)
+    File::options()
+        .read(true)
+        .share_mode(NO_SHARE_DELETE)
+        .custom_flags(FILE_FLAG_BACKUP_SEMANTICS)
+        .open(path)
 }
 
 impl Folder {
@@ -80,7 +84,7 @@ impl Folder {
     /// Like [`Folder::open_file`], but creates a missing file. It cannot be renamed or removed
     /// while open, because directories cannot be locked and this file is the only lock.
     pub fn make_file(&self, name: &str) -> io::Result<Own<File>> {
-        self.open_with(name, File::options().create(true).share_mode(STAYS))
+        self.open_with(name, File::options().create(true).share_mode(NO_SHARE_DELETE))
     }
 
     /// Creates an empty file, replacing any existing one.

@@ -60,6 +60,6 @@ impl OpenDirectory {
     }
 }
 
-pub fn check_whole() -> Result<()> {
+pub fn check_clean_fork() -> Result<()> {
     Ok(())
 }

@@ -77,7 +77,7 @@ pub fn canonicalize(path: impl AsRef<Path>) -> io::Result<PathBuf> {
 }
 
 /// Retries `act` while it fails because the file is open elsewhere.
-fn patiently<T>(mut act: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+fn retry_while_in_use<T>(mut act: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     for _ in 1..ATTEMPTS {
         match act() {
             Err(e) if is_one_of(&e, &[ERROR_SHARING_VIOLATION, ERROR_ACCESS_DENIED]) => {
@@ -94,7 +94,7 @@ pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
     let (old, new) = (wide(from.as_ref())?, wide(to.as_ref())?);
     let flags = MOVEFILE_REPLACE_EXISTING | MOVEFILE_WRITE_THROUGH;
     // SAFETY: both names are terminated.
-    patiently(|| match done(unsafe { MoveFileExW(old.as_ptr(), new.as_ptr(), flags) }) {
+    retry_while_in_use(|| match done(unsafe { MoveFileExW(old.as_ptr(), new.as_ptr(), flags) }) {
         // This replaces a file that is open, too, where the file system can.
         Err(e) if is_one_of(&e, &[ERROR_ACCESS_DENIED]) => fs::rename(&from, &to),
         moved => moved,
@@ -103,7 +103,7 @@ pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
 
 /// Removes a file that this process does not have open.
 pub fn remove_file(path: &Path) -> io::Result<()> {
-    patiently(|| fs::remove_file(path))
+    retry_while_in_use(|| fs::remove_file(path))
 }
 
 /// Opens a directory to read its metadata.
@@ -123,7 +123,7 @@ pub fn open_last(path: &Path) -> io::Result<File> {
 
 /// Makes the names in a directory durable, where its file system has a way: NTFS writes its journal out.
 pub fn sync_dir(path: &Path) -> io::Result<()> {
-    flush_dir(&patiently(|| open_dir_to_flush(path))?)
+    flush_dir(&retry_while_in_use(|| open_dir_to_flush(path))?)
 }
 
 /// Like [`sync_dir`], of one that is not ours, and that this user may not be allowed to open.

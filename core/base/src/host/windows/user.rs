@@ -102,8 +102,8 @@ fn me() -> io::Result<String> {
     unsafe {
         done(OpenProcessToken(GetCurrentProcess(), TOKEN_QUERY, &raw mut token))?;
         let _closed = OwnedHandle::from_raw_handle(token);
-        let (room, user) = (size_of_val(&user) as u32, user.as_mut_ptr());
-        done(GetTokenInformation(token, TokenUser, user.cast(), room, &raw mut length))?;
+        let (size, user) = (size_of_val(&user) as u32, user.as_mut_ptr());
+        done(GetTokenInformation(token, TokenUser, user.cast(), size, &raw mut length))?;
         text_of((*user.cast::<TOKEN_USER>()).User.Sid)
     }
 }

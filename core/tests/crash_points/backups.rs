@@ -7,22 +7,22 @@ use std::time::Duration;
 use quorumlite::{BackupOptions, Backups, Config, Consistency, Node, Restore, Value};
 
 use crate::calls::Watch;
-use crate::ledger::{self, Ledger, Reached};
+use crate::ledger::{self, Ledger, Progress};
 use crate::model::{Disk, Loss, Mark, Op, Random};
 use crate::power_cut::after;
 use crate::support::eventually;
 use crate::{seed, temporary};
 
 /// The directory after a simulated crash.
-struct Left {
+struct CrashState {
     dir: tempfile::TempDir,
-    reached: Reached,
+    progress: Progress,
     /// For messages.
     state: String,
 }
 
 /// The crash states of the recording: before each directory change, before each sync, and at the end.
-fn accidents(watch: Watch, dir: &Path) -> impl Iterator<Item = Left> + use<> {
+fn crash_states(watch: Watch, dir: &Path) -> impl Iterator<Item = CrashState> + use<> {
     let (begin, ops) = watch.recorded();
     drop(watch);
     assert_eq!(after(&begin, &ops).difference(dir), None, "something was not recorded");
@@ -36,7 +36,7 @@ fn accidents(watch: Watch, dir: &Path) -> impl Iterator<Item = Left> + use<> {
         let (dir, disk): (_, Disk) = (temporary(), after(&begin, &ops[..at]));
         disk.after_power_cut(loss, &mut random, dir.path());
         let state = format!("{loss:?} at operation {at} of {}", ops.len());
-        Left { dir, reached: Reached::of(&ops[..at]), state }
+        CrashState { dir, progress: Progress::of(&ops[..at]), state }
     })
 }
 
@@ -86,10 +86,10 @@ async fn a_backup_file_is_replaced_atomically() {
     watch.mark(Mark::Acknowledged(1));
     let new = std::fs::read(&file).expect("a file");
     assert_ne!(old, new);
-    for Left { dir, reached, state } in accidents(watch, dir.path()) {
+    for CrashState { dir, progress, state } in crash_states(watch, dir.path()) {
         let file = dir.path().join("copy.db");
         let found = std::fs::read(&file).unwrap_or_else(|e| panic!("{state}: {e}"));
-        assert!(found == new || (found == old && reached.acknowledged == 0), "{state}");
+        assert!(found == new || (found == old && progress.acknowledged == 0), "{state}");
         // Leftover files do not block the next backup, which removes them.
         node.backup(&file, options.clone()).await.unwrap_or_else(|e| panic!("{state}: {e}"));
         assert_eq!(std::fs::read_dir(dir.path()).expect("a folder").count(), 1, "{state}");
@@ -116,11 +116,11 @@ async fn a_load_is_atomic() {
     node.load(&file, Default::default()).await.expect("loaded");
     watch.mark(Mark::Acknowledged(1));
     node.close().await.expect("closed");
-    for Left { dir, reached, state } in accidents(watch, dir.path()) {
+    for CrashState { dir, progress, state } in crash_states(watch, dir.path()) {
         let opened = Node::open(ledger::config(dir.path())).await;
         let node = opened.unwrap_or_else(|e| panic!("{state}: {e}"));
         let found = rows(&node).await;
-        assert!(found == new || (found == old && reached.acknowledged == 0), "{state}: {found:?}");
+        assert!(found == new || (found == old && progress.acknowledged == 0), "{state}: {found:?}");
         node.close().await.expect("closed");
     }
 }
@@ -136,15 +136,16 @@ async fn a_store_restores_everything_reported_as_uploaded() {
         sent(&node).await;
         watch.mark(Mark::Acknowledged(seq));
     }
-    let story = rows(&node).await;
+    let expected_rows = rows(&node).await;
     node.close().await.expect("closed");
-    for Left { dir, reached, state } in accidents(watch, store.path()) {
+    for CrashState { dir, progress, state } in crash_states(watch, store.path()) {
         let restore =
             Restore { or_empty: true, ..Restore::new(dir.path().to_str().expect("a text")) };
         let opened = Node::open(in_memory().restore(restore)).await;
         let node = opened.unwrap_or_else(|e| panic!("{state}: {e}"));
-        let reached = Reached { submitted: reached.submitted.max(3), ..reached };
-        let verified = ledger::verify(&node, Consistency::Session, reached, Some(&story)).await;
+        let progress = Progress { submitted: progress.submitted.max(3), ..progress };
+        let verified =
+            ledger::verify(&node, Consistency::Session, progress, Some(&expected_rows)).await;
         verified.unwrap_or_else(|what| panic!("{state}: {what}"));
         node.close().await.expect("closed");
     }
@@ -157,7 +158,7 @@ async fn an_interrupted_restore_is_never_treated_as_complete() {
     sent(&node).await;
     node.execute("INSERT INTO ledger(seq) VALUES (NULL)", ()).await.expect("written");
     sent(&node).await;
-    let story = rows(&node).await;
+    let expected_rows = rows(&node).await;
     node.close().await.expect("closed");
 
     let restoring = |dir: &Path| {
@@ -167,17 +168,17 @@ async fn an_interrupted_restore_is_never_treated_as_complete() {
     let node = Node::open(restoring(dir.path())).await.expect("restored");
     watch.mark(Mark::Acknowledged(1));
     node.close().await.expect("closed");
-    for Left { dir, reached, state } in accidents(watch, dir.path()) {
+    for CrashState { dir, progress, state } in crash_states(watch, dir.path()) {
         if dir.path().join("quorumlite.boot").exists() {
             let refused = Node::open(ledger::config(dir.path())).await.expect_err(&state);
             assert_eq!(refused.code(), "CONFIG_BOOT", "{state}: {refused}");
         }
-        let config = match reached.acknowledged {
+        let config = match progress.acknowledged {
             0 => restoring(dir.path()),
             _ => ledger::config(dir.path()),
         };
         let node = Node::open(config).await.unwrap_or_else(|e| panic!("{state}: {e}"));
-        assert_eq!(rows(&node).await, story, "{state}");
+        assert_eq!(rows(&node).await, expected_rows, "{state}");
         node.close().await.expect("closed");
     }
 }

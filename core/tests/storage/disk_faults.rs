@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use quorumlite::{Config, Consistency, Error, ErrorKind, Node, params};
 
-use crate::support::small_disk::Small;
+use crate::support::small_disk::SmallDisk;
 use crate::support::{equal_content, eventually, free_address, integer, member, query};
 
 /// Three nodes, the third with its data below `third`.
@@ -81,7 +81,7 @@ async fn heals(trio: &Trio, mut nodes: [Node; 3], mut rows: i64) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_gets_full_under_a_member_stops_it_alone() {
     let trio = Trio::new(tempfile::tempdir().unwrap());
-    let Some(small) = Small::mount(trio.third.clone(), 24) else { return };
+    let Some(small) = SmallDisk::mount(trio.third.clone(), 24) else { return };
     let nodes = trio.start().await;
     let mut rows = 0;
     while nodes[2].status().unwrap().state != "stopped" {
@@ -111,7 +111,7 @@ async fn a_disk_that_gets_full_under_a_member_stops_it_alone() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_becomes_read_only_stops_its_node_alone() {
     let trio = Trio::new(tempfile::tempdir().unwrap());
-    let Some(small) = Small::mount(trio.third.clone(), 200) else { return };
+    let Some(small) = SmallDisk::mount(trio.third.clone(), 200) else { return };
     let nodes = trio.start().await;
     nodes[0].execute("INSERT INTO t(x) VALUES ('before')", ()).await.unwrap();
     eventually("the third has it", || async {

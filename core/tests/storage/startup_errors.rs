@@ -7,7 +7,7 @@ use std::path::Path;
 
 use quorumlite::{Config, Error, ErrorKind, Node, check, params, recover_lost_quorum};
 
-use crate::support::small_disk::Small;
+use crate::support::small_disk::SmallDisk;
 use crate::support::{self, integer};
 
 async fn refusal(dir: &Path) -> Error {
@@ -29,7 +29,7 @@ async fn a_full_disk_is_reported_on_reopening() {
     // Depending on the size, either the log or the database runs out of space.
     for megabytes in [6, 10, 12, 14] {
         let place = dir.path().join(megabytes.to_string());
-        let Some(small) = Small::mount(place.clone(), megabytes) else { return };
+        let Some(small) = SmallDisk::mount(place.clone(), megabytes) else { return };
         let path = place.join("n1");
         let node = Node::open(Config::new(&path)).await.unwrap();
         node.execute("CREATE TABLE t(a)", ()).await.unwrap();
@@ -72,7 +72,7 @@ async fn a_full_disk_is_reported_on_reopening() {
 async fn a_read_only_file_system_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().join("read-only");
-    let Some(small) = Small::mount(place.clone(), 64) else { return };
+    let Some(small) = SmallDisk::mount(place.clone(), 64) else { return };
     filled(&place.join("n1")).await;
     support::eventually("nothing is open for writing there", || async {
         small.set("", libc::MS_RDONLY).ok()

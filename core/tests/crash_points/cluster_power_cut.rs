@@ -15,14 +15,14 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use crate::calls::Watch;
-use crate::ledger::{self, Ledger, Reached};
+use crate::ledger::{self, Ledger, Progress};
 use crate::model::{Disk, Loss, Mark, Op, Random};
 use crate::power_cut::{Tally, after};
 use crate::support::{Cluster, equal_content, eventually, free_address, integer, member, query};
 use crate::{number, seed, temporary};
 
 /// States that are opened at the same time.
-const TOGETHER: usize = 4;
+const BATCH_SIZE: usize = 4;
 /// Points at which the cluster as a whole is started again, where no more are asked for.
 const RESTARTS: usize = 12;
 
@@ -64,11 +64,11 @@ async fn script(root: &Path, watch: &Watch, addresses: &[String]) -> Vec<Vec<Val
         (applied(&first) == applied(&second)).then_some(())
     })
     .await;
-    let story = ledger::rows(&first, Consistency::None).await.expect("read");
+    let expected_rows = ledger::rows(&first, Consistency::None).await.expect("read");
     for node in [&first, &second, &third] {
         node.close().await.expect("closed");
     }
-    story
+    expected_rows
 }
 
 /// The directories that contain an initialized node.
@@ -80,8 +80,8 @@ fn begun(root: &Path) -> Vec<usize> {
 async fn survive_apart(
     root: tempfile::TempDir,
     state: String,
-    reached: Reached,
-    story: Arc<Vec<Vec<Value>>>,
+    progress: Progress,
+    expected_rows: Arc<Vec<Vec<Value>>>,
     tally: Arc<Tally>,
 ) {
     let mut copies = 0;
@@ -114,16 +114,16 @@ async fn survive_apart(
             }
         };
         // What a single copy lacks is counted below.
-        let any = Reached { acknowledged: 0, ..reached };
-        match ledger::verify(&node, Consistency::Session, any, Some(&story)).await {
-            Ok(count) => copies += u8::from(count >= reached.acknowledged),
+        let any = Progress { acknowledged: 0, ..progress };
+        match ledger::verify(&node, Consistency::Session, any, Some(&expected_rows)).await {
+            Ok(count) => copies += u8::from(count >= progress.acknowledged),
             Err(what) => tally.fail(&state, what),
         }
         node.close().await.expect("closed");
         tally.opened.fetch_add(1, Ordering::Relaxed);
     }
-    if reached.acknowledged > 0 && copies < reached.copies {
-        let acknowledged = reached.acknowledged;
+    if progress.acknowledged > 0 && copies < progress.copies {
+        let acknowledged = progress.acknowledged;
         tally.fail(&state, format!("row {acknowledged} was acknowledged, {copies} copies have it"));
     }
 }
@@ -133,8 +133,8 @@ async fn survive_together(
     root: &Path,
     addresses: &[String],
     state: &str,
-    reached: Reached,
-    story: &[Vec<Value>],
+    progress: Progress,
+    expected_rows: &[Vec<Value>],
     tally: &Tally,
 ) {
     let opening = begun(root).into_iter().map(|i| Node::open(config(root, i, addresses)));
@@ -146,12 +146,12 @@ async fn survive_together(
         }
     }
     // The one that is removed, or is about to be, may not be told any more.
-    let members: Vec<&Node> = match reached.removing {
+    let members: Vec<&Node> = match progress.removing {
         true => nodes.iter().take(2).collect(),
         false => nodes.iter().collect(),
     };
     for node in &members {
-        match ledger::verify(node, Consistency::Linearizable, reached, Some(story)).await {
+        match ledger::verify(node, Consistency::Linearizable, progress, Some(expected_rows)).await {
             Ok(_) => {
                 tally.opened.fetch_add(1, Ordering::Relaxed);
             }
@@ -175,7 +175,7 @@ async fn a_cluster_loses_nothing_wherever_its_power_fails() {
     let dir = temporary();
     let watch = Watch::new(dir.path());
     let addresses: Vec<String> = NAMES.iter().map(|_| free_address()).collect();
-    let story = Arc::new(script(dir.path(), &watch, &addresses).await);
+    let expected_rows = Arc::new(script(dir.path(), &watch, &addresses).await);
     let (begin, ops) = watch.recorded();
     drop(watch);
     let whole = after(&begin, &ops);
@@ -183,12 +183,12 @@ async fn a_cluster_loses_nothing_wherever_its_power_fails() {
 
     let mut random = Random(seed);
     let tally = Arc::new(Tally::default());
-    let room = Arc::new(Semaphore::new(TOGETHER));
+    let permits = Arc::new(Semaphore::new(BATCH_SIZE));
     let mut apart = JoinSet::new();
     let points = ops.iter().filter(|op| op.is_sync_point()).count();
     let together = number("QUORUMLITE_FAULT_ROUNDS").map_or(points.div_ceil(RESTARTS), |_| 1);
     let mut disk: Disk = begin;
-    let mut reached = Reached::default();
+    let mut progress = Progress::default();
     let (mut point, mut restarts) = (0, 0);
     for (at, op) in ops.iter().enumerate() {
         if op.is_sync_point() || matches!(op, Op::Mark(Mark::Acknowledged(_))) {
@@ -197,8 +197,9 @@ async fn a_cluster_loses_nothing_wherever_its_power_fails() {
                 let root = temporary();
                 disk.after_power_cut(loss, &mut random, root.path());
                 let name = format!("{loss:?} at operation {at} of {}", ops.len());
-                let permit = room.clone().acquire_owned().await.expect("open");
-                let surviving = survive_apart(root, name, reached, story.clone(), tally.clone());
+                let permit = permits.clone().acquire_owned().await.expect("open");
+                let surviving =
+                    survive_apart(root, name, progress, expected_rows.clone(), tally.clone());
                 apart.spawn(async move {
                     surviving.await;
                     drop(permit);
@@ -208,12 +209,13 @@ async fn a_cluster_loses_nothing_wherever_its_power_fails() {
                 let root = temporary();
                 disk.after_power_cut(Loss::Random, &mut random, root.path());
                 let name = format!("all three, at operation {at} of {}", ops.len());
-                survive_together(root.path(), &addresses, &name, reached, &story, &tally).await;
+                survive_together(root.path(), &addresses, &name, progress, &expected_rows, &tally)
+                    .await;
                 restarts += 1;
             }
         }
         disk.perform(op);
-        reached.note(op);
+        progress.note(op);
     }
     apart.join_all().await;
     println!("{points} sync points, {} operations, {restarts} restarts of the cluster", ops.len());

@@ -49,7 +49,9 @@ fn child_node() {
             }
         });
         while let Some(line) = said.recv().await {
-            let answer = obey(&node, &line).await.unwrap_or_else(|e| format!("error {}", e.code()));
+            let answer = handle_command(&node, &line)
+                .await
+                .unwrap_or_else(|e| format!("error {}", e.code()));
             println!("\nanswer {answer}");
             if line == "close" {
                 break;
@@ -58,7 +60,7 @@ fn child_node() {
     });
 }
 
-async fn obey(node: &Node, line: &str) -> Result<String, Error> {
+async fn handle_command(node: &Node, line: &str) -> Result<String, Error> {
     let (verb, rest) = line.split_once(' ').unwrap_or((line, ""));
     let index = || rest.parse().expect("an index");
     match verb {
@@ -99,7 +101,7 @@ struct Setup<'a> {
 
 /// A line from the child, or its exit.
 #[derive(Debug, PartialEq)]
-enum Said {
+enum ChildOutput {
     Open,
     Failed(String),
     Answer(String),
@@ -109,14 +111,14 @@ enum Said {
 struct Process {
     child: Child,
     stdin: ChildStdin,
-    said: Receiver<Said>,
+    said: Receiver<ChildOutput>,
 }
 
 impl Process {
     fn start(setup: &Setup<'_>) -> Process {
         let Setup { dir, id, listen, join, faults } = setup;
         let mut child = Command::new(std::env::current_exe().expect("this executable"))
-            .args(["way_out::child_node", "--exact", "--nocapture", "--test-threads=1"])
+            .args(["halted_commands::child_node", "--exact", "--nocapture", "--test-threads=1"])
             .env(CHILD, format!("{}|{id}|{listen}|{join}", dir.display()))
             .env(FAULTS, faults)
             .stdin(Stdio::piped())
@@ -130,22 +132,22 @@ impl Process {
             for line in BufReader::new(stdout).lines().map_while(Result::ok) {
                 let (word, rest) = line.split_once(' ').unwrap_or((&line, ""));
                 let _ = match word {
-                    "open" => tx.send(Said::Open),
-                    "failed" => tx.send(Said::Failed(rest.to_owned())),
-                    "answer" => tx.send(Said::Answer(rest.to_owned())),
+                    "open" => tx.send(ChildOutput::Open),
+                    "failed" => tx.send(ChildOutput::Failed(rest.to_owned())),
+                    "answer" => tx.send(ChildOutput::Answer(rest.to_owned())),
                     _ => Ok(()),
                 };
             }
-            let _ = tx.send(Said::Ended);
+            let _ = tx.send(ChildOutput::Ended);
         });
         Process { child, stdin, said }
     }
 
-    fn next(&self) -> Said {
+    fn next(&self) -> ChildOutput {
         match self.said.recv_timeout(PATIENCE) {
             Ok(said) => said,
             Err(RecvTimeoutError::Timeout) => panic!("a child says nothing"),
-            Err(RecvTimeoutError::Disconnected) => Said::Ended,
+            Err(RecvTimeoutError::Disconnected) => ChildOutput::Ended,
         }
     }
 
@@ -158,8 +160,8 @@ impl Process {
     fn try_ask(&mut self, line: &str) -> Option<String> {
         self.send(line);
         match self.next() {
-            Said::Answer(answer) => Some(answer),
-            Said::Ended => None,
+            ChildOutput::Answer(answer) => Some(answer),
+            ChildOutput::Ended => None,
             other => panic!("{line}: {other:?}"),
         }
     }
@@ -212,14 +214,14 @@ impl Cluster {
         let addresses: Vec<String> = (0..3).map(|_| free_address()).collect();
         let mut cluster = Cluster { dir, addresses, faults, processes: vec![None, None, None] };
         for i in 0..3 {
-            assert_eq!(cluster.launch(i), Said::Open);
+            assert_eq!(cluster.launch(i), ChildOutput::Open);
         }
         cluster.node(0).ask("execute CREATE TABLE t(v)");
         cluster.node(1).ask("execute INSERT INTO t VALUES (7)");
         cluster
     }
 
-    fn launch(&mut self, i: usize) -> Said {
+    fn launch(&mut self, i: usize) -> ChildOutput {
         let join = if i == 0 { "" } else { &self.addresses[0] };
         let process = Process::start(&Setup {
             dir: self.dir.path(),
@@ -342,11 +344,11 @@ fn a_command_that_crashes_every_replica_is_voided_by_the_cluster() {
         cluster.processes[i].take().expect("a process").kill();
     }
     for i in 0..3 {
-        assert_eq!(cluster.launch(i), Said::Open);
+        assert_eq!(cluster.launch(i), ChildOutput::Open);
     }
     cluster.processes[2].take().expect("a process").close();
     std::fs::remove_dir_all(cluster.dir.path().join("n3")).expect("an empty directory");
-    assert_eq!(cluster.launch(2), Said::Open);
+    assert_eq!(cluster.launch(2), ChildOutput::Open);
     cluster.node(2).ask("execute INSERT INTO t VALUES (10)");
     cluster.equal_content();
 }
@@ -357,12 +359,12 @@ fn a_node_alone_opens_halted_and_voids_or_retries() {
         let dir = tempfile::tempdir().expect("a directory");
         let setup = |faults| Setup { dir: dir.path(), id: "n1", listen: "", join: "", faults };
         let mut node = Process::start(&setup("abort"));
-        assert_eq!(node.next(), Said::Open);
+        assert_eq!(node.next(), ChildOutput::Open);
         node.ask("execute CREATE TABLE t(v)");
         assert_eq!(node.try_ask(&format!("execute {ABORT}")), None);
         // Applied again at each start, and again the end of the process.
         for _ in 0..2 {
-            assert_eq!(Process::start(&setup("abort")).next(), Said::Ended);
+            assert_eq!(Process::start(&setup("abort")).next(), ChildOutput::Ended);
         }
 
         let report = quorumlite::check(dir.path().join("n1")).expect("a report");
@@ -371,7 +373,7 @@ fn a_node_alone_opens_halted_and_voids_or_retries() {
             "{report:?}"
         );
         let mut node = Process::start(&setup("abort"));
-        assert_eq!(node.next(), Said::Open);
+        assert_eq!(node.next(), ChildOutput::Open);
         let halted = node.ask("halted");
         assert_eq!(node.ask_quickly("session SELECT count(*) FROM t"), "0");
         assert_eq!(node.ask_quickly("linearizable SELECT count(*) FROM t"), "error APPLY_HALTED");
@@ -380,7 +382,7 @@ fn a_node_alone_opens_halted_and_voids_or_retries() {
 
         // It stays so.
         let mut node = Process::start(&setup(if way == "void" { "abort" } else { "" }));
-        assert_eq!(node.next(), Said::Open);
+        assert_eq!(node.next(), ChildOutput::Open);
         assert_eq!(node.ask("halted"), halted);
         let index = index_of(&halted);
         let rows = match way {
@@ -408,17 +410,17 @@ fn a_retry_that_crashes_again_halts_again() {
     let dir = tempfile::tempdir().expect("a directory");
     let setup = Setup { dir: dir.path(), id: "n1", listen: "", join: "", faults: "abort" };
     let mut node = Process::start(&setup);
-    assert_eq!(node.next(), Said::Open);
+    assert_eq!(node.next(), ChildOutput::Open);
     node.ask("execute CREATE TABLE t(v)");
     assert_eq!(node.try_ask(&format!("execute {ABORT}")), None);
     for _ in 0..2 {
-        assert_eq!(Process::start(&setup).next(), Said::Ended);
+        assert_eq!(Process::start(&setup).next(), ChildOutput::Ended);
     }
     let mut node = Process::start(&setup);
-    assert_eq!(node.next(), Said::Open);
+    assert_eq!(node.next(), ChildOutput::Open);
     assert_eq!(node.try_ask("retry"), None);
     let mut node = Process::start(&setup);
-    assert_eq!(node.next(), Said::Open);
+    assert_eq!(node.next(), ChildOutput::Open);
     assert!(node.ask("halted").contains(" 4 the process ended"));
 }
 
@@ -427,16 +429,19 @@ fn an_error_that_stops_the_node_halts_it_at_the_second_time() {
     let dir = tempfile::tempdir().expect("a directory");
     let setup = Setup { dir: dir.path(), id: "n1", listen: "", join: "", faults: "nomem" };
     let mut node = Process::start(&setup);
-    assert_eq!(node.next(), Said::Open);
+    assert_eq!(node.next(), ChildOutput::Open);
     node.ask("execute CREATE TABLE t(v)");
     let answer = node.ask("execute INSERT INTO t VALUES (quorumlite_fault('nomem'))");
     assert_eq!(answer, "error STOPPED_MAYBE_APPLIED");
     assert_eq!(node.ask("state"), "stopped");
     node.kill();
     let failed = Process::start(&setup).next();
-    assert!(matches!(&failed, Said::Failed(why) if why.contains("SQLITE_NOMEM")), "{failed:?}");
+    assert!(
+        matches!(&failed, ChildOutput::Failed(why) if why.contains("SQLITE_NOMEM")),
+        "{failed:?}"
+    );
     let mut node = Process::start(&setup);
-    assert_eq!(node.next(), Said::Open);
+    assert_eq!(node.next(), ChildOutput::Open);
     let halted = node.ask("halted");
     assert!(halted.contains(" 2 SQLITE_NOMEM: "), "{halted}");
     assert_eq!(node.ask("session SELECT count(*) FROM t"), "0");
@@ -451,7 +456,7 @@ fn a_node_killed_during_a_long_command_reapplies_it() {
     let dir = tempfile::tempdir().expect("a directory");
     let setup = Setup { dir: dir.path(), id: "n1", listen: "", join: "", faults: "sleep" };
     let mut node = Process::start(&setup);
-    assert_eq!(node.next(), Said::Open);
+    assert_eq!(node.next(), ChildOutput::Open);
     node.ask("execute CREATE TABLE t(v)");
     node.send("execute INSERT INTO t VALUES (quorumlite_fault('sleep'))");
     for _ in 0..4 {
@@ -459,7 +464,7 @@ fn a_node_killed_during_a_long_command_reapplies_it() {
         node.kill();
         node = Process::start(&setup);
     }
-    assert_eq!(node.next(), Said::Open);
+    assert_eq!(node.next(), ChildOutput::Open);
     assert_eq!(node.ask("halted"), "no");
     assert_eq!(node.ask("linearizable SELECT count(*) FROM t"), "1");
     node.close();
@@ -470,7 +475,7 @@ fn a_command_that_one_member_has_applied_is_not_voided_and_it_leads() {
     let mut cluster = Cluster::start(["abort", "abort", ""]);
     cluster.node(2).send(&format!("execute {ABORT}"));
     cluster.restart_until_halted(&[0, 1]);
-    assert!(matches!(cluster.node(2).next(), Said::Answer(_)));
+    assert!(matches!(cluster.node(2).next(), ChildOutput::Answer(_)));
     let index = index_of(&cluster.node(0).ask("halted"));
     eventually_sync("the node that can lead does", || {
         (cluster.node(2).ask("state") == "leader").then_some(())
@@ -484,7 +489,7 @@ fn a_command_that_one_member_has_applied_is_not_voided_and_it_leads() {
     for i in 0..2 {
         cluster.processes[i].take().expect("a process").close();
         cluster.faults[i] = "";
-        assert_eq!(cluster.launch(i), Said::Open);
+        assert_eq!(cluster.launch(i), ChildOutput::Open);
         assert_eq!(cluster.node(i).ask("retry"), "");
         assert_eq!(cluster.node(i).ask("halted"), "no");
     }
@@ -496,7 +501,7 @@ fn a_member_that_applied_a_voided_command_stops() {
     let mut cluster = Cluster::start(["abort", "abort", ""]);
     cluster.node(2).send(&format!("execute {ABORT}"));
     cluster.restart_until_halted(&[0, 1]);
-    assert!(matches!(cluster.node(2).next(), Said::Answer(_)));
+    assert!(matches!(cluster.node(2).next(), ChildOutput::Answer(_)));
     let index = index_of(&cluster.node(0).ask("halted"));
     // The member becomes unreachable.
     cluster.processes[2].take().expect("a process").kill();
@@ -505,8 +510,8 @@ fn a_member_that_applied_a_voided_command_stops() {
 
     let said = cluster.launch(2);
     let corruption = match said {
-        Said::Failed(why) => why,
-        Said::Open => eventually_sync("it stops", || {
+        ChildOutput::Failed(why) => why,
+        ChildOutput::Open => eventually_sync("it stops", || {
             let answer = cluster.node(2).ask("execute INSERT INTO t VALUES (9)");
             answer.strip_prefix("error ").map(str::to_owned)
         }),
@@ -516,7 +521,7 @@ fn a_member_that_applied_a_voided_command_stops() {
     // It joins again with an empty directory.
     cluster.processes[2] = None;
     std::fs::remove_dir_all(cluster.dir.path().join("n3")).expect("an empty directory");
-    assert_eq!(cluster.launch(2), Said::Open);
+    assert_eq!(cluster.launch(2), ChildOutput::Open);
     cluster.node(2).ask("execute INSERT INTO t VALUES (9)");
     cluster.equal_content();
 }
@@ -534,7 +539,7 @@ fn the_survivor_of_a_lost_cluster_voids_alone() {
 
     let recovery = quorumlite::recover_lost_quorum(cluster.dir.path().join("n2")).expect("a start");
     assert_eq!(recovery.removed, ["n1", "n3"]);
-    assert_eq!(cluster.launch(1), Said::Open);
+    assert_eq!(cluster.launch(1), ChildOutput::Open);
     assert_eq!(index_of(&cluster.node(1).ask("halted")), index);
     assert_eq!(cluster.node(1).ask("execute INSERT INTO t VALUES (8)"), "error APPLY_HALTED");
     assert_eq!(cluster.node(1).ask(&format!("void {index}")), "");

@@ -1,4 +1,4 @@
-//! [`Reached`]: access to a directory's node, which runs in another process or is opened for this command.
+//! [`NodeConnection`]: access to a directory's node, which runs in another process or is opened for this command.
 
 use std::path::Path;
 
@@ -10,22 +10,22 @@ use crate::node_options::NodeOptions;
 use crate::run::{Opened, threads, unless_interrupted};
 
 /// A client, and the node itself if this command opened it.
-pub struct Reached {
+pub struct NodeConnection {
     pub client: Client,
     pub threads: &'static Runtime,
     /// None where it runs in another process.
     opened: Option<Opened>,
 }
 
-impl Reached {
+impl NodeConnection {
     /// Opens the node in `dir`, or attaches to it if the directory is locked.
-    pub fn new(dir: &Path, options: &NodeOptions) -> Result<Reached, Failure> {
+    pub fn new(dir: &Path, options: &NodeOptions) -> Result<NodeConnection, Failure> {
         match Opened::new(dir, options) {
             Ok(opened) => {
                 let client = Client::of(opened.node.clone(), options.timeout);
-                Ok(Reached { client, threads: opened.threads, opened: Some(opened) })
+                Ok(NodeConnection { client, threads: opened.threads, opened: Some(opened) })
             }
-            Err(failure) => Reached::instead(failure, dir, options),
+            Err(failure) => NodeConnection::instead(failure, dir, options),
         }
     }
 
@@ -34,7 +34,7 @@ impl Reached {
         failure: Failure,
         dir: &Path,
         options: &NodeOptions,
-    ) -> Result<Reached, Failure> {
+    ) -> Result<NodeConnection, Failure> {
         let in_use = match failure {
             Failure::Node(error) if error.code() == "CONFIG_IN_USE" => error,
             failure => return Err(failure),
@@ -50,7 +50,7 @@ impl Reached {
                        container with a network of its own: run the tool there)";
             return Err(in_use.context(why).into());
         };
-        Ok(Reached { client, threads, opened: None })
+        Ok(NodeConnection { client, threads, opened: None })
     }
 
     /// Whether the node is another process's.

@@ -10,14 +10,14 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use crate::calls::Watch;
-use crate::ledger::{self, Ledger, Reached};
+use crate::ledger::{self, Ledger, Progress};
 use crate::model::{Disk, FileId, Loss, Mark, Op, Random};
 use crate::power_cut::{Tally, after};
 use crate::support::eventually;
 use crate::temporary;
 
 /// States that are opened at the same time.
-const TOGETHER: usize = 4;
+const BATCH_SIZE: usize = 4;
 /// The bytes of the row whose transaction is cut.
 const CUT_ROW: usize = 150_000;
 /// The header of the write-ahead log, and a frame of it.
@@ -76,14 +76,14 @@ fn cut(begin: &Disk, ops: &[Op], wal: FileId, at: usize, frames: usize) -> Disk 
 }
 
 /// Opens what was left, and reads everything through another connection after each write.
-async fn go_over(dir: tempfile::TempDir, state: String, reached: Reached, tally: Arc<Tally>) {
+async fn go_over(dir: tempfile::TempDir, state: String, progress: Progress, tally: Arc<Tally>) {
     let watch = Watch::new(dir.path());
-    let checked = |node: Node, reached: Reached, state: String| async move {
-        let found = ledger::verify(&node, Consistency::None, reached, None).await;
+    let checked = |node: Node, progress: Progress, state: String| async move {
+        let found = ledger::verify(&node, Consistency::None, progress, None).await;
         (node, found.map_err(|what| format!("{state}: {what}")))
     };
     let node = Node::open(ledger::config(dir.path())).await.expect("it opens");
-    let (node, found) = checked(node, reached, state.clone()).await;
+    let (node, found) = checked(node, progress, state.clone()).await;
     let count = match found {
         Ok(count) => count,
         Err(what) => return tally.fail(&what, "after opening"),
@@ -93,7 +93,7 @@ async fn go_over(dir: tempfile::TempDir, state: String, reached: Reached, tally:
         if let Err(e) = ledger.small(&node, 1).await {
             return tally.fail(&state, format!("write {write}: {e:?}"));
         }
-        let all = Reached { submitted: ledger.last, acknowledged: ledger.last, ..reached };
+        let all = Progress { submitted: ledger.last, acknowledged: ledger.last, ..progress };
         if let Err(what) = ledger::verify(&node, Consistency::None, all, None).await {
             return tally.fail(&state, format!("after write {write}: {what}"));
         }
@@ -104,7 +104,7 @@ async fn go_over(dir: tempfile::TempDir, state: String, reached: Reached, tally:
     after(&disk, &ops).after_power_cut(Loss::None, &mut Random(0), killed.path());
     let last = ledger.last;
     node.close().await.expect("closed");
-    let all = Reached { submitted: last, acknowledged: last, ..reached };
+    let all = Progress { submitted: last, acknowledged: last, ..progress };
     let node = Node::open(ledger::config(killed.path())).await.expect("it opens");
     match ledger::verify(&node, Consistency::Session, all, None).await {
         Ok(_) => {
@@ -123,25 +123,25 @@ async fn writes_after_a_torn_transaction_are_intact() {
     let (begin, ops) = watch.recorded();
     drop(watch);
     let (wal, at) = last_from_the_beginning(&ops);
-    let mut reached = Reached::of(&ops[..at]);
+    let mut progress = Progress::of(&ops[..at]);
     // The cut transaction's row is in the Raft log already.
-    reached.submitted = reached.submitted.max(Reached::of(&ops).submitted);
+    progress.submitted = progress.submitted.max(Progress::of(&ops).submitted);
     assert!(
         ops[..at]
             .iter()
-            .any(|op| matches!(op, Op::Mark(Mark::Submitted(n)) if *n == reached.submitted)),
+            .any(|op| matches!(op, Op::Mark(Mark::Submitted(n)) if *n == progress.submitted)),
         "the transaction at the beginning is that of the last row"
     );
 
     let tally = Arc::new(Tally::default());
-    let room = Arc::new(Semaphore::new(TOGETHER));
+    let permits = Arc::new(Semaphore::new(BATCH_SIZE));
     let mut running = JoinSet::new();
     let frames = CUT_ROW / 4096;
     for left in 1..=frames {
         let state = temporary();
         cut(&begin, &ops, wal, at, left).after_power_cut(Loss::None, &mut Random(0), state.path());
-        let permit = room.clone().acquire_owned().await.expect("open");
-        let going = go_over(state, format!("{left} frames left"), reached, tally.clone());
+        let permit = permits.clone().acquire_owned().await.expect("open");
+        let going = go_over(state, format!("{left} frames left"), progress, tally.clone());
         running.spawn(async move {
             going.await;
             drop(permit);

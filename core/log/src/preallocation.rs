@@ -1,4 +1,4 @@
-//! [`Spare`]: zero-fills the next segment's file in the background. That takes as long as hundreds
+//! [`Preallocation`]: zero-fills the next segment's file in the background. That takes as long as hundreds
 //! of syncs and would otherwise stall every write.
 //!
 //! The file has a temporary name and no data, so recovery removes it after a crash. If
@@ -13,7 +13,7 @@ use quorumlite_base::env::threads;
 use crate::storage::{SegmentFile, Storage};
 
 /// A file being created in the background. Dropping this waits for the file and removes it.
-pub(super) struct Spare {
+pub(super) struct Preallocation {
     storage: Arc<dyn Storage>,
     name: String,
     len: u64,
@@ -21,17 +21,17 @@ pub(super) struct Spare {
     making: Option<JoinHandle<io::Result<Arc<dyn SegmentFile>>>>,
 }
 
-impl Spare {
+impl Preallocation {
     /// Starts creating the temporary file of `len` bytes for segment `sequence`.
-    pub(super) fn begin(storage: Arc<dyn Storage>, sequence: u64, len: u64) -> Spare {
-        let name = draft_name(sequence);
-        let (folder, draft) = (storage.clone(), name.clone());
+    pub(super) fn begin(storage: Arc<dyn Storage>, sequence: u64, len: u64) -> Preallocation {
+        let name = temp_name(sequence);
+        let (folder, temp) = (storage.clone(), name.clone());
         let make = move || {
-            let made = folder.create(&draft, len).and_then(|file| file.sync().map(|()| file));
+            let made = folder.create(&temp, len).and_then(|file| file.sync().map(|()| file));
             // On a full disk, the partial file holds the last free space.
-            made.inspect_err(|_| drop(folder.remove(&draft)))
+            made.inspect_err(|_| drop(folder.remove(&temp)))
         };
-        Spare { storage, name, len, making: threads::spawn("quorumlite-log", make).ok() }
+        Preallocation { storage, name, len, making: threads::spawn("quorumlite-log", make).ok() }
     }
 
     /// Waits for the file. `None` if creation failed, its size is not `len`, or it was unlinked.
@@ -41,7 +41,7 @@ impl Spare {
     }
 }
 
-impl Drop for Spare {
+impl Drop for Preallocation {
     fn drop(&mut self) {
         if let Some(making) = self.making.take() {
             drop(making.join());
@@ -51,6 +51,6 @@ impl Drop for Spare {
 }
 
 /// The name under which segment `sequence` is prepared.
-pub(super) fn draft_name(sequence: u64) -> String {
+pub(super) fn temp_name(sequence: u64) -> String {
     format!("{sequence:020}.new")
 }

@@ -1,4 +1,4 @@
-//! [`PassKey`]: pre-authentication tokens, which show knowledge of the secret in the TLS ClientHello.
+//! [`TokenKey`]: pre-authentication tokens, which show knowledge of the secret in the TLS ClientHello.
 //!
 //! A TLS server only authenticates the client after a key exchange and a signature. A node
 //! therefore sends a random nonce and its HMAC as an ALPN protocol name. Clients without a valid
@@ -20,13 +20,13 @@ const SALT: &[u8] = b"quorumlite transport 1 pass";
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(10_000).expect("not 0");
 
 /// Issues and verifies tokens.
-pub(super) struct PassKey(hmac::Key);
+pub(super) struct TokenKey(hmac::Key);
 
-impl PassKey {
-    pub(super) fn new(secret: &str) -> PassKey {
+impl TokenKey {
+    pub(super) fn new(secret: &str) -> TokenKey {
         let mut key = [0; 32];
         pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, ITERATIONS, SALT, secret.as_bytes(), &mut key);
-        PassKey(hmac::Key::new(hmac::HMAC_SHA256, &key))
+        TokenKey(hmac::Key::new(hmac::HMAC_SHA256, &key))
     }
 
     /// A new token, or `None` if the OS has no randomness, in which case TLS fails too.
@@ -36,8 +36,8 @@ impl PassKey {
         Some([PREFIX, &nonce, hmac::sign(&self.0, &nonce).as_ref()].concat())
     }
 
-    pub(super) fn accepts(&self, pass: &[u8]) -> bool {
-        let parts = pass.strip_prefix(PREFIX).and_then(|rest| rest.split_at_checked(NONCE));
+    pub(super) fn accepts(&self, token: &[u8]) -> bool {
+        let parts = token.strip_prefix(PREFIX).and_then(|rest| rest.split_at_checked(NONCE));
         parts.is_some_and(|(nonce, tag)| hmac::verify(&self.0, nonce, tag).is_ok())
     }
 }
@@ -48,18 +48,18 @@ mod tests {
 
     #[test]
     fn a_valid_token_requires_the_secret() {
-        let (ours, theirs) = (PassKey::new("s"), PassKey::new("S"));
-        let pass = ours.issue().unwrap();
-        assert!(PassKey::new("s").accepts(&pass));
-        assert_ne!(ours.issue().unwrap(), pass);
-        assert!(!theirs.accepts(&pass));
-        for i in 0..pass.len() {
-            assert!(!ours.accepts(&pass[..i]));
-            let mut other = pass.clone();
+        let (ours, theirs) = (TokenKey::new("s"), TokenKey::new("S"));
+        let token = ours.issue().unwrap();
+        assert!(TokenKey::new("s").accepts(&token));
+        assert_ne!(ours.issue().unwrap(), token);
+        assert!(!theirs.accepts(&token));
+        for i in 0..token.len() {
+            assert!(!ours.accepts(&token[..i]));
+            let mut other = token.clone();
             other[i] ^= 1;
             assert!(!ours.accepts(&other));
         }
         // The longest name that ALPN can carry.
-        assert!(pass.len() <= 255);
+        assert!(token.len() <= 255);
     }
 }

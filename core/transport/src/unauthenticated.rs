@@ -1,4 +1,4 @@
-//! [`Strangers`]: limits the connections that have not completed the handshake.
+//! [`Unauthenticated`]: limits the connections that have not completed the handshake.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -16,13 +16,13 @@ use tokio_util::sync::CancellationToken;
 /// A node sends its first message as soon as it connects, unless a proxy delays it. The victim is
 /// chosen at random from the older half, so a connection is safe until half of the permits have
 /// been reissued, and may survive longer.
-pub(super) struct Strangers {
-    places: usize,
-    taken: Mutex<Taken>,
+pub(super) struct Unauthenticated {
+    capacity: usize,
+    state: Mutex<State>,
 }
 
 #[derive(Default)]
-struct Taken {
+struct State {
     /// By age.
     connections: BTreeMap<u64, (Source, CancellationToken)>,
     /// Connections per source. Zero counts are removed.
@@ -43,62 +43,63 @@ impl Source {
     }
 }
 
-impl Strangers {
+impl Unauthenticated {
     /// The capacity is at least 1.
-    pub(super) fn new(places: usize) -> Arc<Strangers> {
-        Arc::new(Strangers { places: places.max(1), taken: Mutex::default() })
+    pub(super) fn new(capacity: usize) -> Arc<Unauthenticated> {
+        Arc::new(Unauthenticated { capacity: capacity.max(1), state: Mutex::default() })
     }
 
     /// Admits a connection from `address`, evicting another one if necessary.
-    pub(super) fn enter(self: &Arc<Self>, address: IpAddr) -> Place {
+    pub(super) fn enter(self: &Arc<Self>, address: IpAddr) -> Permit {
         let source = Source::of(address);
-        let lost = CancellationToken::new();
-        let mut taken = self.taken.lock();
-        if taken.connections.len() >= self.places {
-            taken.drop_one();
+        let evicted = CancellationToken::new();
+        let mut state = self.state.lock();
+        if state.connections.len() >= self.capacity {
+            state.evict_one();
         }
-        let number = taken.next;
-        taken.next += 1;
-        taken.connections.insert(number, (source, lost.clone()));
-        *taken.counts.entry(source).or_default() += 1;
-        Place { strangers: self.clone(), number, lost }
+        let number = state.next;
+        state.next += 1;
+        state.connections.insert(number, (source, evicted.clone()));
+        *state.counts.entry(source).or_default() += 1;
+        Permit { unauthenticated: self.clone(), number, evicted }
     }
 }
 
-impl Taken {
-    fn drop_one(&mut self) {
+impl State {
+    fn evict_one(&mut self) {
         let most = self.counts.values().max();
         let largest =
             self.connections.iter().filter(|(_, (from, _))| self.counts.get(from) == most);
         let mut older: Vec<u64> = largest.map(|(number, _)| *number).collect();
         older.truncate(older.len().div_ceil(2));
-        let chance = env::random::u32().unwrap_or(0) as usize;
-        let lost = older.get(chance % older.len().max(1)).and_then(|number| self.remove(*number));
-        if let Some(lost) = lost {
-            lost.cancel();
+        let random = env::random::u32().unwrap_or(0) as usize;
+        let evicted =
+            older.get(random % older.len().max(1)).and_then(|number| self.remove(*number));
+        if let Some(evicted) = evicted {
+            evicted.cancel();
         }
     }
 
     fn remove(&mut self, number: u64) -> Option<CancellationToken> {
-        let (source, lost) = self.connections.remove(&number)?;
+        let (source, evicted) = self.connections.remove(&number)?;
         if let Some(count) = self.counts.get_mut(&source) {
             *count -= 1;
             if *count == 0 {
                 self.counts.remove(&source);
             }
         }
-        Some(lost)
+        Some(evicted)
     }
 }
 
 /// One connection's permit, released on drop.
-pub(super) struct Place {
-    strangers: Arc<Strangers>,
+pub(super) struct Permit {
+    unauthenticated: Arc<Unauthenticated>,
     number: u64,
-    lost: CancellationToken,
+    evicted: CancellationToken,
 }
 
-impl Place {
+impl Permit {
     /// Runs `work` until it completes or the connection is evicted.
     ///
     /// # Errors
@@ -111,7 +112,7 @@ impl Place {
             // Completed work takes priority over eviction.
             biased;
             result = work => result,
-            () = self.lost.cancelled() => {
+            () = self.evicted.cancelled() => {
                 let why = "evicted: too many unauthenticated connections";
                 Err(io::Error::new(io::ErrorKind::ConnectionAborted, why).into())
             }
@@ -119,9 +120,9 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
-        self.strangers.taken.lock().remove(self.number);
+        self.unauthenticated.state.lock().remove(self.number);
     }
 }
 
@@ -129,38 +130,38 @@ impl Drop for Place {
 mod tests {
     use super::*;
 
-    fn lost(places: &[Place]) -> Vec<usize> {
-        (0..places.len()).filter(|i| places[*i].lost.is_cancelled()).collect()
+    fn evicted(permits: &[Permit]) -> Vec<usize> {
+        (0..permits.len()).filter(|i| permits[*i].evicted.is_cancelled()).collect()
     }
 
-    fn enter(strangers: &Arc<Strangers>, addresses: &[&str]) -> Vec<Place> {
-        addresses.iter().map(|address| strangers.enter(address.parse().unwrap())).collect()
+    fn enter(unauthenticated: &Arc<Unauthenticated>, addresses: &[&str]) -> Vec<Permit> {
+        addresses.iter().map(|address| unauthenticated.enter(address.parse().unwrap())).collect()
     }
 
     #[test]
     fn a_new_connection_evicts_an_older_one_from_the_largest_source() {
-        let strangers = Strangers::new(4);
-        let places = enter(&strangers, &["10.0.0.1", "10.0.0.2", "10.0.0.2", "10.0.0.3"]);
-        assert!(lost(&places).is_empty());
-        let more = enter(&strangers, &["10.0.0.4"]);
-        assert_eq!(lost(&places), [1]);
+        let unauthenticated = Unauthenticated::new(4);
+        let permits = enter(&unauthenticated, &["10.0.0.1", "10.0.0.2", "10.0.0.2", "10.0.0.3"]);
+        assert!(evicted(&permits).is_empty());
+        let more = enter(&unauthenticated, &["10.0.0.4"]);
+        assert_eq!(evicted(&permits), [1]);
         // All have one now.
-        let _last = enter(&strangers, &["10.0.0.4"]);
-        assert!([[0, 1], [1, 2]].contains(&lost(&places)[..].try_into().unwrap()));
-        assert!(lost(&more).is_empty());
+        let _last = enter(&unauthenticated, &["10.0.0.4"]);
+        assert!([[0, 1], [1, 2]].contains(&evicted(&permits)[..].try_into().unwrap()));
+        assert!(evicted(&more).is_empty());
     }
 
     #[test]
     fn a_connection_is_safe_until_half_of_the_permits_are_reissued() {
-        let strangers = Strangers::new(8);
-        let mut crowd = enter(&strangers, &["10.0.0.1"; 8]);
+        let unauthenticated = Unauthenticated::new(8);
+        let mut crowd = enter(&unauthenticated, &["10.0.0.1"; 8]);
         let mut outlived = 0;
         for _ in 0..200 {
-            let member = strangers.enter("10.0.0.1".parse().unwrap());
-            crowd.extend(enter(&strangers, &["10.0.0.1"; 4]));
-            assert!(!member.lost.is_cancelled());
-            crowd.extend(enter(&strangers, &["10.0.0.1"; 4]));
-            outlived += usize::from(!member.lost.is_cancelled());
+            let member = unauthenticated.enter("10.0.0.1".parse().unwrap());
+            crowd.extend(enter(&unauthenticated, &["10.0.0.1"; 4]));
+            assert!(!member.evicted.is_cancelled());
+            crowd.extend(enter(&unauthenticated, &["10.0.0.1"; 4]));
+            outlived += usize::from(!member.evicted.is_cancelled());
         }
         // About 3 in 10 survive as many arrivals as there are permits.
         assert!((1..200).contains(&outlived), "{outlived}");
@@ -168,39 +169,39 @@ mod tests {
 
     #[test]
     fn a_flooding_source_only_evicts_itself() {
-        let strangers = Strangers::new(8);
-        let members = enter(&strangers, &["10.0.0.1", "10.0.0.2", "2001:db8::1"]);
+        let unauthenticated = Unauthenticated::new(8);
+        let members = enter(&unauthenticated, &["10.0.0.1", "10.0.0.2", "2001:db8::1"]);
         // The host part of an IPv6 address is free to choose.
         for i in 0..1000 {
             let address = format!("2001:db8:0:1::{i:x}");
-            let flood = enter(&strangers, &[&address, "::ffff:10.0.0.9", "10.0.0.9"]);
+            let flood = enter(&unauthenticated, &[&address, "::ffff:10.0.0.9", "10.0.0.9"]);
             std::mem::forget(flood);
         }
-        assert!(lost(&members).is_empty());
-        assert_eq!(strangers.taken.lock().connections.len(), 8);
+        assert!(evicted(&members).is_empty());
+        assert_eq!(unauthenticated.state.lock().connections.len(), 8);
     }
 
     #[test]
     fn a_released_permit_is_reused_without_eviction() {
-        let strangers = Strangers::new(2);
-        let mut places = enter(&strangers, &["10.0.0.1", "10.0.0.1"]);
-        drop(places.pop());
-        places.extend(enter(&strangers, &["10.0.0.1"]));
-        assert!(lost(&places).is_empty());
-        drop(places);
-        let taken = strangers.taken.lock();
-        assert!(taken.connections.is_empty() && taken.counts.is_empty());
+        let unauthenticated = Unauthenticated::new(2);
+        let mut permits = enter(&unauthenticated, &["10.0.0.1", "10.0.0.1"]);
+        drop(permits.pop());
+        permits.extend(enter(&unauthenticated, &["10.0.0.1"]));
+        assert!(evicted(&permits).is_empty());
+        drop(permits);
+        let state = unauthenticated.state.lock();
+        assert!(state.connections.is_empty() && state.counts.is_empty());
     }
 
     #[tokio::test]
     async fn eviction_aborts_unfinished_work() {
-        let strangers = Strangers::new(1);
-        let mut places = enter(&strangers, &["10.0.0.1", "10.0.0.1"]);
-        let (second, first) = (places.pop().unwrap(), places.pop().unwrap());
+        let unauthenticated = Unauthenticated::new(1);
+        let mut permits = enter(&unauthenticated, &["10.0.0.1", "10.0.0.1"]);
+        let (second, first) = (permits.pop().unwrap(), permits.pop().unwrap());
         let ended = first.hold(std::future::pending::<io::Result<()>>()).await;
         assert_eq!(ended.unwrap_err().kind(), io::ErrorKind::ConnectionAborted);
-        let _third = enter(&strangers, &["10.0.0.1"]);
-        assert!(second.lost.is_cancelled());
+        let _third = enter(&unauthenticated, &["10.0.0.1"]);
+        assert!(second.evicted.is_cancelled());
         assert_eq!(second.hold(async { io::Result::Ok(7) }).await.unwrap(), 7);
     }
 }
