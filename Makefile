@@ -63,7 +63,7 @@ SLOW_STAGES = rust-slow-test instructions example-test django-test python-releas
 	$(call with,NODE,node-example-test node-release-test) \
 	$(call with,KOTLIN,kotlin-example-test $(call with,NODE,demo-mixed)) \
 	$(call with,SWIFT,swift-lint swift-test swift-example-test swift-docs-test) \
-	check-minimal check-unlocked check-dependencies bench-test sim-bugs
+	check-minimal check-unlocked check-dependencies check-proto bench-test sim-bugs
 
 test: $(STAMPS)/venv
 	@MAKE=$(MAKE) .ci/stages $(STAGES)
@@ -77,8 +77,16 @@ generate: $(STAMPS)/python-tools
 	$(BIN)/python core/codegen
 	$(BIN)/python bindings-python/scripts/generate_sync.py
 
+PROTOGEN = cargo run --locked --manifest-path core/protogen/Cargo.toml --target-dir $(TARGET)/protogen --
+
+proto:
+	$(PROTOGEN)
+
+check-proto:
+	$(PROTOGEN) --check
+
 fmt: tools
-	for dir in . benchmarks benchmarks/hiqlite; do (cd $$dir && cargo fmt --all) || exit; done
+	for dir in . core/protogen benchmarks benchmarks/hiqlite; do (cd $$dir && cargo fmt --all) || exit; done
 	$(BIN)/ruff check --fix $(PYTHON_FOLDERS)
 	$(BIN)/ruff format $(PYTHON_FOLDERS)
 	$(if $(HAVE_NODE),cd bindings-node && npm run --silent format)

@@ -81,7 +81,7 @@ async fn answer(
         Error::new(ErrorKind::Unavailable, "STARTING", "the node is starting or stopping")
     })?;
     admitted?;
-    let method = Method::from_number(method).ok_or_else(|| {
+    let method = Method::try_from(method.cast_signed()).map_err(|_| {
         Error::new(
             ErrorKind::Forbidden,
             "UNKNOWN_METHOD",

@@ -21,8 +21,9 @@ use super::format::{Decoder, Header, MAGIC, MAX_HEADER, damaged};
 use super::io::{PART, run_blocking};
 use super::name::{Point, microseconds, system_time};
 use super::options::{Restore, is_path, not_restored};
-use super::upload::{Archive, Segment};
+use super::upload::Archive;
 use crate::consensus::TRANSACTION_ENTRIES;
+use crate::proto::Segment;
 use crate::random::random_id;
 
 /// The number of concurrent requests, each for at most one part.

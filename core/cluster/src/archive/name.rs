@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 
-use crate::consensus::ArchivedEntry;
+use crate::proto::ArchivedEntry;
 
 pub(super) const EXTENSION: &str = ".qlb";
 /// The key of a base that overwrites its predecessor. Its full name is in its header.

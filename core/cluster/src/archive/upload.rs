@@ -18,19 +18,12 @@ use super::io::{PART, run_blocking};
 use super::name::{LATEST, Name, is_cluster};
 use super::options::Backups;
 use super::store::Store;
-use crate::consensus::ArchivedEntry;
+use crate::proto::{ArchivedEntry, Segment};
 
 /// S3 takes 10,000, and frames add a little.
 const MAX_PARTS: usize = 9000;
 /// The timeout for aborting a multipart upload.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The content of an archived log segment.
-#[derive(Clone, PartialEq, Message)]
-pub(super) struct Segment {
-    #[prost(message, repeated, tag = "1")]
-    pub entries: Vec<ArchivedEntry>,
-}
 
 /// A store and its encryption key.
 pub struct Archive {

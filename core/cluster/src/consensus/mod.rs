@@ -36,6 +36,5 @@ pub use raft::Consensus;
 pub(crate) use raft::Options;
 pub use read::barrier::ReadBarrier;
 pub use read::index::FollowerAck;
-pub use storage::export::ArchivedEntry;
 pub use storage::state_machine::TRANSACTION_ENTRIES;
 pub use timing::{LEADER_TIMEOUT, transfer_time};

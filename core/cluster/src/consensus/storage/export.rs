@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::Bytes;
 use quorumlite_base::error::Result;
 use quorumlite_log::Log;
 use quorumlite_sqlite::Database;
@@ -12,21 +11,7 @@ use crate::consensus::apply::worker;
 use crate::consensus::integrity::startup_check::read_error;
 use crate::consensus::types::EntryData;
 use crate::consensus::{codec, types};
-
-/// An applied entry, which can be replayed without the entries after it.
-#[derive(Clone, PartialEq, prost::Message)]
-pub struct ArchivedEntry {
-    #[prost(uint64, tag = "1")]
-    pub term: u64,
-    #[prost(uint64, tag = "2")]
-    pub index: u64,
-    /// The body as stored in the log.
-    #[prost(bytes = "bytes", tag = "3")]
-    pub payload: Bytes,
-    /// A later entry voided it before it was applied.
-    #[prost(bool, tag = "4")]
-    pub voided: bool,
-}
+use crate::proto::ArchivedEntry;
 
 impl ArchivedEntry {
     /// The proposal time in microseconds since 1970. Every entry that changes data has one.

@@ -1,0 +1,6 @@
+//! The messages between nodes, in the log and in backups, generated from `proto/*.proto`.
+//!
+//! Adjacent versions must understand each other and read the same log. Add fields; never renumber
+//! or reuse them.
+
+include!("../proto/generated.rs");
