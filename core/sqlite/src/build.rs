@@ -1,5 +1,5 @@
-//! What decides what a command does, beside the command: two builds that differ in it could compute
-//! different rows, so nodes compare it before they replicate.
+//! The build fingerprint: a hash of everything besides a command that can affect its result. Nodes
+//! compare fingerprints before they replicate.
 
 use std::sync::OnceLock;
 
@@ -14,11 +14,48 @@ use crate::levels::FIRST_LEVEL;
 use crate::policy::modules::known_functions;
 use crate::runtime::allocator;
 
-/// Compile options of SQLite's that decide what a statement does. The others name the compiler or the
-/// platform.
-const OPTIONS: [&str; 5] = ["ENABLE_", "OMIT_", "MAX_", "DQS=", "LIKE_"];
-/// Those among them that do not.
-const NEITHER: [&str; 2] = ["MAX_MMAP_SIZE", "MAX_WORKER_THREADS"];
+/// The compile options that the fingerprint omits, because they vary by platform and cannot affect
+/// a result. Every other option is included, so an unknown one keeps builds apart.
+const IGNORED_OPTIONS: &[&str] = &[
+    // The toolchain and its synchronization primitives.
+    "ATOMIC_INTRINSICS",
+    "COMPILER",
+    "MUTEX_PTHREADS",
+    "MUTEX_W32",
+    // We install our own allocator.
+    "SYSTEM_MALLOC",
+    "WIN32_MALLOC",
+    // Our connections override these. `MAX_MMAP_SIZE` is not here: it changes what a sort allocates.
+    "DEFAULT_MMAP_SIZE",
+    "DEFAULT_WORKER_THREADS",
+    "MAX_WORKER_THREADS",
+];
+
+// libsqlite3-sys forces temporary files into memory on Android, where a large sort then exceeds the
+// memory limit. SQLite cannot undo that at run time, and a crate cannot configure a dependency's
+// build script, so the application has to.
+const _: () = assert!(
+    !cfg!(target_os = "android") || restores_temp_store(option_env!("LIBSQLITE3_FLAGS")),
+    "to build Quorumlite for Android, set LIBSQLITE3_FLAGS=-USQLITE_TEMP_STORE in the environment \
+     or under [env] in .cargo/config.toml"
+);
+
+const fn restores_temp_store(flags: Option<&str>) -> bool {
+    let Some(flags) = flags else { return false };
+    let mut rest = flags.as_bytes();
+    while let Some(start) = rest.first_chunk::<19>() {
+        if matches!(start, b"-USQLITE_TEMP_STORE") {
+            return true;
+        }
+        rest = rest.split_at(1).1;
+    }
+    false
+}
+
+/// Whether a row of `PRAGMA compile_options` belongs in the fingerprint.
+fn is_significant(option: &str) -> bool {
+    !IGNORED_OPTIONS.contains(&option.split_once('=').map_or(option, |(name, _)| name))
+}
 
 /// A time between two milliseconds, which SQLite computes as `seconds * 1000.0 + 210866760000000.0`: the
 /// nearer one is another where the compiler has joined both steps into one that rounds once.
@@ -28,7 +65,7 @@ const ROUNDED_TWICE: &str = "14.204";
 /// [`regexp::sizes`] of the builds that were made before anyone asked.
 const PATTERNS: [usize; 2] = [2308, 1100];
 
-/// The version of the SQLite that is built in, such as `3.54.1`.
+/// The version of the SQLite that is built in, such as `3.55.0`.
 pub fn version() -> &'static str {
     rusqlite::version()
 }
@@ -82,11 +119,7 @@ fn parts() -> Vec<String> {
     });
     match listed {
         Ok((options, functions, rounding)) => {
-            let matters = |option: &String| {
-                OPTIONS.iter().any(|o| option.starts_with(o))
-                    && !NEITHER.iter().any(|o| option.starts_with(o))
-            };
-            parts.extend(options.into_iter().filter(matters));
+            parts.extend(options.into_iter().filter(|option| is_significant(option)));
             parts.extend(functions);
             // Most builds round alike, and those that were made before anyone asked must go on with them.
             if rounding != [ROUNDED_TWICE] {
@@ -125,6 +158,22 @@ mod tests {
         assert!(!parts.iter().any(|p| p.contains("COMPILER") || p.contains("MUTEX")), "{parts:?}");
         assert_eq!(parts, super::parts());
         assert_eq!(fingerprint().len(), 16);
+    }
+
+    #[test]
+    fn compile_options_are_included_unless_reviewed() {
+        let parts = parts();
+        for option in ["TEMP_STORE=1", "DEFAULT_PAGE_SIZE=4096", "SOUNDEX"] {
+            assert!(parts.iter().any(|part| part == option), "{option}");
+        }
+        assert!(is_significant("A_FUTURE_OPTION") && is_significant("COMPILER_MODE=1"));
+    }
+
+    #[test]
+    fn android_builds_must_restore_the_default_temp_store() {
+        assert!(restores_temp_store(Some("-USQLITE_TEMP_STORE")));
+        assert!(restores_temp_store(Some("-DA -USQLITE_TEMP_STORE -DB")));
+        assert!(!restores_temp_store(Some("-DSQLITE_TEMP_STORE=3")) && !restores_temp_store(None));
     }
 
     /// Another version of the engine makes this a build that does not replicate with those before: is that meant?

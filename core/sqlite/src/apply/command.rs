@@ -137,6 +137,11 @@ impl CommandRun<'_> {
             }
             // Only now: a damaged index has the command run again.
             let (result, near_limit) = ran?;
+            if near_limit && result.is_err() && self.virtual_tables && !conn.is_autocommit() {
+                // After a refused allocation in its tokenizer, FTS5 rejects everything including
+                // COMMIT. Only a full rollback clears that state.
+                internal::run(conn, "ROLLBACK")?;
+            }
             if conn.is_autocommit() {
                 return match result {
                     Err(_) if near_limit && !cold => Ok(Outcome::RolledBack(Verdict::NearLimit)),

@@ -1,7 +1,7 @@
-//! `bm25()` for full-text indexes, the same on every machine: FTS5's own calls the logarithm of the C library, which
-//! rounds as the library and the processor have it. What a transaction has read must be found again on each replica.
+//! A `bm25()` that gives the same bits on every platform; the built-in one uses the C library's
+//! logarithm.
 //!
-//! The formula is that of <https://www.sqlite.org/fts5.html#the_bm25_function>.
+//! The formula is at <https://www.sqlite.org/fts5.html#the_bm25_function>.
 
 use std::ffi::{c_int, c_void};
 use std::ptr;
@@ -10,19 +10,19 @@ use rusqlite::ffi::{self, Fts5Context, Fts5ExtensionApi};
 
 use crate::runtime::budget;
 
-/// How soon more occurrences of a phrase stop to count.
+/// Term frequency saturation.
 const K1: f64 = 1.2;
-/// How much the length of a row counts.
+/// Length normalization.
 const B: f64 = 0.75;
-/// What a phrase weighs that half of the rows or more have.
-const LEAST: f64 = 1e-6;
+/// The weight of a phrase that occurs in at least half of the rows.
+const MIN_IDF: f64 = 1e-6;
 
-/// What a query knows of its phrases.
+/// Statistics about the phrases of one query.
 struct Phrases {
     /// The inverse document frequency of each.
     weights: Vec<f64>,
     /// How often each occurs in the current row, by the weights of the columns.
-    found: Vec<f64>,
+    frequencies: Vec<f64>,
     /// The average length of a row, in tokens.
     average: f64,
 }
@@ -34,10 +34,10 @@ struct Match {
     context: *mut Fts5Context,
 }
 
-/// As FTS5 calls it, with the weights of the columns.
+/// The FTS5 auxiliary function. Its SQL arguments are the column weights.
 ///
 /// # Safety
-/// `api` and `context` are those that FTS5 passes, and `values` has `count` of them.
+/// Only FTS5 may call it.
 pub(super) unsafe extern "C" fn rank(
     api: *const Fts5ExtensionApi,
     context: *mut Fts5Context,
@@ -62,7 +62,7 @@ pub(super) unsafe extern "C" fn rank(
     }
 }
 
-/// Calls a function of FTS5's, which gives a code.
+/// Calls an FTS5 API method that returns a result code.
 macro_rules! call {
     ($row:expr, $function:ident $(, $argument:expr)*) => {
         match (*$row.api).$function {
@@ -81,38 +81,48 @@ impl Match {
         unsafe {
             let phrases = &mut *self.phrases()?;
             let next = (*self.api).xPhraseNext.ok_or(ffi::SQLITE_MISUSE)?;
-            for (phrase, found) in (0..).zip(&mut phrases.found) {
-                *found = 0.0;
-                // Phrase by phrase: FTS5 merges those of all (`xInst`) by comparing each with each.
-                let (mut place, mut column, mut token) = (std::mem::zeroed(), 0, 0);
-                call!(self, xPhraseFirst, phrase, &raw mut place, &raw mut column, &raw mut token)?;
+            for (phrase, frequencies) in (0..).zip(&mut phrases.frequencies) {
+                *frequencies = 0.0;
+                // Iterate per phrase, because `xInst` would first merge all phrases without being
+                // charged.
+                let (mut iterator, mut column, mut token) = (std::mem::zeroed(), 0, 0);
+                call!(
+                    self,
+                    xPhraseFirst,
+                    phrase,
+                    &raw mut iterator,
+                    &raw mut column,
+                    &raw mut token
+                )?;
                 while column >= 0 {
                     charge(OCCURRENCE)?;
-                    *found += weight(column);
-                    next(self.context, &raw mut place, &raw mut column, &raw mut token);
+                    *frequencies += weight(column);
+                    next(self.context, &raw mut iterator, &raw mut column, &raw mut token);
                 }
             }
             let mut length = 0;
             call!(self, xColumnSize, -1, &raw mut length)?;
             let length = f64::from(length) / phrases.average;
-            let each = phrases.weights.iter().zip(&phrases.found);
-            Ok(each.fold(0.0, |score, (weight, found)| {
-                score + weight * ((found * (K1 + 1.0)) / (found + K1 * (1.0 - B + B * length)))
+            let each = phrases.weights.iter().zip(&phrases.frequencies);
+            Ok(each.fold(0.0, |score, (weight, frequencies)| {
+                score
+                    + weight
+                        * ((frequencies * (K1 + 1.0)) / (frequencies + K1 * (1.0 - B + B * length)))
             }))
         }
     }
 
-    /// Those of the query, which are looked at once.
+    /// The query's statistics, computed on first use.
     ///
     /// # Safety
-    /// As [`Match::score`].
+    /// As for [`Match::score`].
     unsafe fn phrases(self) -> Result<*mut Phrases, c_int> {
         // SAFETY: promised by the caller; FTS5 gives back what is left there below, or null.
         unsafe {
             let get = (*self.api).xGetAuxdata.ok_or(ffi::SQLITE_MISUSE)?;
-            let kept = get(self.context, 0);
-            if !kept.is_null() {
-                return Ok(kept.cast());
+            let cached = get(self.context, 0);
+            if !cached.is_null() {
+                return Ok(cached.cast());
             }
             let phrases = Box::into_raw(Box::new(self.count()?));
             // Released by FTS5 in any case, also if this fails.
@@ -137,10 +147,10 @@ impl Match {
                 let counter: *mut c_void = (&raw mut hits).cast();
                 call!(self, xQueryPhrase, phrase, counter, Some(count_one))?;
                 let weight = libm::log(((rows - hits) as f64 + 0.5) / (hits as f64 + 0.5));
-                weights.push(if weight > 0.0 { weight } else { LEAST });
+                weights.push(if weight > 0.0 { weight } else { MIN_IDF });
             }
-            let found = vec![0.0; weights.len()];
-            Ok(Phrases { weights, found, average: tokens as f64 / rows as f64 })
+            let frequencies = vec![0.0; weights.len()];
+            Ok(Phrases { weights, frequencies, average: tokens as f64 / rows as f64 })
         }
     }
 }
@@ -159,13 +169,12 @@ unsafe extern "C" fn count_one(
     charge(ROW).map_or_else(|code| code, |()| ffi::SQLITE_OK)
 }
 
-/// What it costs to begin with a phrase, to look at a row that has it, and at an occurrence there, in steps.
+/// Budget steps per phrase, per matching row and per occurrence.
 const PHRASE: u64 = 250;
 const ROW: u64 = 20;
 const OCCURRENCE: u64 = 2;
 
-/// # Errors
-/// The budget of the command has no more, or the read has ended.
+/// Fails if the budget is spent or the read was cancelled.
 fn charge(steps: u64) -> Result<(), c_int> {
     if budget::pay(steps) { Ok(()) } else { Err(ffi::SQLITE_INTERRUPT) }
 }

@@ -1,51 +1,61 @@
-//! [`Call`]: a call of one of our functions, for those that are written without `unsafe`.
+//! Helpers for SQL functions that use rusqlite's interface.
 
 use std::borrow::Cow;
 
 use rusqlite::functions::{Context, FunctionFlags};
 use rusqlite::types::{Value, ValueRef};
-use rusqlite::{Connection, Error, Result, ffi};
+use rusqlite::{Connection, Error, Result, ToSql, ffi};
 
 use crate::runtime::{budget, error, memory};
 
-/// Allowed in what a schema keeps, also in indexes and generated columns.
-pub(super) const FLAGS: FunctionFlags = FunctionFlags::SQLITE_UTF8
-    .union(FunctionFlags::SQLITE_DETERMINISTIC)
-    .union(FunctionFlags::SQLITE_INNOCUOUS);
+/// Flags of a function that may appear in DEFAULTs, triggers and views, and runs for each row.
+pub(super) const VOLATILE: FunctionFlags =
+    FunctionFlags::SQLITE_UTF8.union(FunctionFlags::SQLITE_INNOCUOUS);
+/// Flags of a function that may also appear in indexes and generated columns.
+pub(super) const DETERMINISTIC: FunctionFlags = VOLATILE.union(FunctionFlags::SQLITE_DETERMINISTIC);
 
 /// The arguments of a call.
 pub(super) struct Call<'a>(pub(super) &'a Context<'a>);
 
-/// Defines a function whose result follows from its arguments alone.
+/// Registers a deterministic function.
 pub(super) fn define(
     conn: &Connection,
     name: &str,
     arguments: i32,
     function: fn(&Call<'_>) -> Result<Value>,
 ) -> quorumlite_base::error::Result<()> {
-    conn.create_scalar_function(name, arguments, FLAGS, move |context| function(&Call(context)))
-        .map_err(error::internal)
+    conn.create_scalar_function(name, arguments, DETERMINISTIC, move |context| {
+        function(&Call(context))
+    })
+    .map_err(error::internal)
 }
 
-/// The error of a call. Without a message it is SQLite's own for `code`.
+/// Registers a function without arguments whose result may change between calls.
+pub(super) fn define_volatile<T: ToSql + 'static>(
+    conn: &Connection,
+    name: &str,
+    function: fn() -> Result<T>,
+) -> quorumlite_base::error::Result<()> {
+    conn.create_scalar_function(name, 0, VOLATILE, move |_| function()).map_err(error::internal)
+}
+
+/// An error with an SQLite result code. The message defaults to SQLite's text for `code`.
 pub(super) fn failure(code: i32, message: Option<String>) -> Error {
     Error::SqliteFailure(ffi::Error::new(code), message)
 }
 
 /// An error that says what was wrong with the arguments.
-pub(super) fn refusal(message: impl Into<String>) -> Error {
+pub(super) fn invalid_argument(message: impl Into<String>) -> Error {
     failure(ffi::SQLITE_ERROR, Some(message.into()))
 }
 
-/// Pays for `steps` of work.
-///
-/// # Errors
-/// The budget is spent, or the read has ended.
-pub(super) fn pay(steps: u64) -> Result<()> {
+/// Charges `steps` to the budget. Fails if it is spent or the read was cancelled.
+pub(super) fn charge(steps: u64) -> Result<()> {
     if budget::pay(steps) { Ok(()) } else { Err(failure(ffi::SQLITE_INTERRUPT, None)) }
 }
 
-/// An argument of a call. To be asked for only here: rusqlite panics where SQLite has no room for the NUL after a text.
+/// Reads an argument. The memory limit is suspended, because rusqlite cannot report a failed
+/// allocation here.
 pub(super) fn argument<'a>(context: &'a Context<'_>, i: usize) -> ValueRef<'a> {
     memory::granted(|| context.get_raw(i))
 }
@@ -55,7 +65,7 @@ impl Call<'_> {
         argument(self.0, i)
     }
 
-    /// The bytes of a value, those of a number as Python writes it; none for NULL.
+    /// The argument's bytes, with numbers formatted as in Python; `None` for NULL.
     pub(super) fn bytes(&self, i: usize) -> Option<Cow<'_, [u8]>> {
         Some(match self.value(i) {
             ValueRef::Null => return None,
@@ -65,7 +75,7 @@ impl Call<'_> {
         })
     }
 
-    /// The same as text; what is no UTF-8 is replaced.
+    /// Like [`Call::bytes`], with invalid UTF-8 replaced.
     pub(super) fn text(&self, i: usize) -> Option<Cow<'_, str>> {
         Some(match self.bytes(i)? {
             Cow::Borrowed(bytes) => String::from_utf8_lossy(bytes),
@@ -73,7 +83,7 @@ impl Call<'_> {
         })
     }
 
-    /// A whole number: 0 for what is none, like SQLite's own functions.
+    /// The argument as an integer; 0 if it is not numeric, `None` for NULL.
     pub(super) fn integer(&self, i: usize) -> Option<i64> {
         match self.value(i) {
             ValueRef::Null => None,
@@ -84,7 +94,7 @@ impl Call<'_> {
     }
 }
 
-/// `str()` of a float: the shortest digits that mean it.
+/// Python's `str()` of a float: the shortest digits that round-trip.
 fn real(x: f64) -> String {
     let text = format!("{x:?}");
     let Some((digits, exponent)) = text.split_once('e') else { return text };

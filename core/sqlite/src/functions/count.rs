@@ -1,87 +1,58 @@
-//! `count()` that goes through the rows it counts.
+//! A `count()` that visits every row.
 //!
-//! SQLite's own has an instruction for the whole table, which the budget takes for one like any other: in a
-//! trigger, for each row of a large write, it would hold up all nodes for hours.
+//! The built-in `count(*)` scans a whole table in one instruction, which would cost only one step
+//! of the budget.
 
 use std::ffi::c_int;
+use std::ptr;
 
 use rusqlite::{Connection, ffi};
 
-use super::Arguments;
-use super::strings::FLAGS;
+use super::calls::DETERMINISTIC;
+use super::raw_call::RawCall;
 use crate::runtime::error;
 
-/// Replaces `count(*)` and `count(X)`.
+/// Replaces `count(*)` and `count(X)`. Unlike a rusqlite aggregate, this needs no box per group.
 pub fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
-    for arguments in [0, 1] {
-        // SAFETY: the handle is open, SQLite copies the name, and there is no state.
-        let code = unsafe {
+    (0..=1).try_for_each(|arguments| {
+        // SAFETY: the handle is open, SQLite copies the name, and there is no user data.
+        error::check(unsafe {
             ffi::sqlite3_create_window_function(
                 conn.handle(),
                 c"count".as_ptr(),
                 arguments,
-                FLAGS,
-                std::ptr::null_mut(),
-                Some(step),
+                DETERMINISTIC.bits(),
+                ptr::null_mut(),
+                Some(add::<1>),
                 Some(result),
                 Some(result),
-                Some(inverse),
+                Some(add::<-1>),
                 None,
             )
-        };
-        if code != ffi::SQLITE_OK {
-            return Err(error::internal(rusqlite::Error::SqliteFailure(
-                ffi::Error::new(code),
-                None,
-            )));
-        }
-    }
-    Ok(())
+        })
+    })
 }
 
-/// Adds `by` where the row counts.
-///
-/// # Safety
-/// The arguments are SQLite's own, for a call that has not returned.
-unsafe fn add(
-    ctx: *mut ffi::sqlite3_context,
+unsafe extern "C" fn add<const BY: i64>(
+    context: *mut ffi::sqlite3_context,
     count: c_int,
     values: *mut *mut ffi::sqlite3_value,
-    by: i64,
 ) {
-    // SAFETY: promised by the caller. The place holds an integer and is zeroed when it is made; without memory
-    // there is none, and SQLite has noted the error.
+    // SAFETY: SQLite passes a running call. The aggregate context starts zeroed, or is null after a
+    // failed allocation, which SQLite reports by itself.
     unsafe {
-        let is_null = |value| ffi::sqlite3_value_type(value) == ffi::SQLITE_NULL;
-        let place = ffi::sqlite3_aggregate_context(ctx, size_of::<i64>() as c_int).cast::<i64>();
-        if !place.is_null() && !Arguments::new(count, values).get(0).is_some_and(is_null) {
-            *place += by;
+        let total =
+            ffi::sqlite3_aggregate_context(context, size_of::<i64>() as c_int).cast::<i64>();
+        if !total.is_null() && (count == 0 || !RawCall::new(context, count, values).is_null(0)) {
+            *total += BY;
         }
     }
 }
 
-unsafe extern "C" fn step(
-    ctx: *mut ffi::sqlite3_context,
-    count: c_int,
-    values: *mut *mut ffi::sqlite3_value,
-) {
-    // SAFETY: SQLite calls this.
-    unsafe { add(ctx, count, values, 1) };
-}
-
-unsafe extern "C" fn inverse(
-    ctx: *mut ffi::sqlite3_context,
-    count: c_int,
-    values: *mut *mut ffi::sqlite3_value,
-) {
-    // SAFETY: SQLite calls this, for a row that was added.
-    unsafe { add(ctx, count, values, -1) };
-}
-
-unsafe extern "C" fn result(ctx: *mut ffi::sqlite3_context) {
-    // SAFETY: SQLite calls this. With a size of 0 it makes no place where no row was added.
+unsafe extern "C" fn result(context: *mut ffi::sqlite3_context) {
+    // SAFETY: SQLite passes a running call. With size 0 the context is null if no row was added.
     unsafe {
-        let place = ffi::sqlite3_aggregate_context(ctx, 0).cast::<i64>();
-        ffi::sqlite3_result_int64(ctx, if place.is_null() { 0 } else { *place });
+        let total = ffi::sqlite3_aggregate_context(context, 0).cast::<i64>();
+        ffi::sqlite3_result_int64(context, total.as_ref().map_or(0, |total| *total));
     }
 }

@@ -2,11 +2,9 @@
 //!
 //! A connection of the pool has written nothing and serves everybody: who asks brings the numbers along.
 
-use std::ffi::c_int;
+use rusqlite::Connection;
 
-use rusqlite::{Connection, ffi};
-
-use crate::functions::define;
+use super::calls::define_volatile;
 use crate::runtime::context;
 use crate::runtime::context::{ChangeCounters, Scoped};
 
@@ -19,40 +17,11 @@ impl ChangeCounters {
 
 /// Puts the functions on a connection that only reads.
 pub fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
-    const FLAGS: c_int = ffi::SQLITE_UTF8 | ffi::SQLITE_INNOCUOUS;
-    let state = std::ptr::null_mut();
-    define(conn, c"last_insert_rowid", 0, FLAGS, state, last_insert_rowid)?;
-    define(conn, c"changes", 0, FLAGS, state, changes)?;
-    define(conn, c"total_changes", 0, FLAGS, state, total_changes)
-}
-
-unsafe extern "C" fn last_insert_rowid(
-    ctx: *mut ffi::sqlite3_context,
-    _: c_int,
-    _: *mut *mut ffi::sqlite3_value,
-) {
-    // SAFETY: `ctx` is the live context of this call.
-    unsafe { ffi::sqlite3_result_int64(ctx, current().last_insert_rowid) }
-}
-
-unsafe extern "C" fn changes(
-    ctx: *mut ffi::sqlite3_context,
-    _: c_int,
-    _: *mut *mut ffi::sqlite3_value,
-) {
-    // SAFETY: as above.
-    unsafe { ffi::sqlite3_result_int64(ctx, current().changes.cast_signed()) }
-}
-
-unsafe extern "C" fn total_changes(
-    ctx: *mut ffi::sqlite3_context,
-    _: c_int,
-    _: *mut *mut ffi::sqlite3_value,
-) {
-    // SAFETY: as above.
-    unsafe { ffi::sqlite3_result_int64(ctx, current().total_changes.cast_signed()) }
+    define_volatile(conn, "last_insert_rowid", || Ok(current().last_insert_rowid))?;
+    define_volatile(conn, "changes", || Ok(current().changes.cast_signed()))?;
+    define_volatile(conn, "total_changes", || Ok(current().total_changes.cast_signed()))
 }
 
 fn current() -> ChangeCounters {
-    context::with(|c| c.counters.get()).unwrap_or_default()
+    context::with(|c| c.counters.get())
 }

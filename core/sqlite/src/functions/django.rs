@@ -1,16 +1,18 @@
-//! The functions on dates, times and durations that Django's SQL calls on SQLite, with the answers of its own,
-//! which it has in Python (`django.db.backends.sqlite3._functions`). What is no date or time gives NULL.
+//! The date, time and duration functions that Django's SQLite backend calls. Results match
+//! `django.db.backends.sqlite3._functions`; an unparsable value gives NULL.
 
 use jiff::SignedDuration;
 use jiff::civil::Date;
 use rusqlite::types::{Value, ValueRef};
 use rusqlite::{Connection, Result};
 
-use super::calls::{Call, define, pay, refusal};
-use super::moments::{Iso, Moment, Span, in_range, microsecond, number, of_day, parse_time};
+use super::calls::{Call, charge, define, invalid_argument};
+use super::temporal::{
+    Iso, Temporal, Timedelta, in_range, micros_since_midnight, microsecond, parse_int, parse_time,
+};
 use super::zones;
 
-/// About what a conversion takes, in instructions.
+/// The approximate cost of a conversion, in budget steps.
 const STEPS: u64 = 16;
 
 pub(super) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
@@ -27,7 +29,7 @@ pub(super) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     define(conn, "django_format_dtdelta", 3, format_dtdelta)
 }
 
-/// The text of an argument, if that is what it is.
+/// The argument, if it is valid text.
 fn text<'a>(call: &'a Call<'_>, i: usize) -> Option<&'a str> {
     match call.value(i) {
         ValueRef::Text(bytes) => std::str::from_utf8(bytes).ok(),
@@ -35,30 +37,31 @@ fn text<'a>(call: &'a Call<'_>, i: usize) -> Option<&'a str> {
     }
 }
 
-fn moment(call: &Call<'_>, i: usize) -> Option<Moment> {
-    text(call, i).and_then(Moment::parse)
+fn temporal(call: &Call<'_>, i: usize) -> Option<Temporal> {
+    text(call, i).and_then(Temporal::parse)
 }
 
-/// Argument `i` as it is in the time zone that comes after it. The one after that says in which it is stored;
-/// functions without them take it as it is.
-fn local(call: &Call<'_>, i: usize) -> Result<Option<Moment>> {
-    pay(STEPS)?;
-    let stored = moment(call, i);
+/// Converts argument `i` from the zone in argument `i + 2` to the zone in `i + 1`, if the function
+/// has those arguments.
+fn local(call: &Call<'_>, i: usize) -> Result<Option<Temporal>> {
+    charge(STEPS)?;
+    let stored = temporal(call, i);
     let has_zones = call.0.len() > i + 2;
     let zone = |i| if has_zones { text(call, i) } else { None };
     let (wanted, from) = (zone(i + 1), zone(i + 2).filter(|name| !name.is_empty()));
     let Some(stored) = stored else { return Ok(None) };
     let Some(from) = from else {
         return match wanted {
-            Some(name) if zone(i + 2).is_none() => Err(refusal(format!(
-                "{name}: it is not said in which time zone the value is stored"
+            Some(name) if zone(i + 2).is_none() => Err(invalid_argument(format!(
+                "{name}: the time zone of the stored value is missing"
             ))),
             _ => Ok(Some(stored)),
         };
     };
-    let Moment::At(mut at) = stored else { return Ok(None) };
+    let Temporal::DateTime(mut at) = stored else { return Ok(None) };
     let known = |name: &str| {
-        zones::named(name).ok_or_else(|| refusal(format!("there is no time zone named {name}")))
+        zones::named(name)
+            .ok_or_else(|| invalid_argument(format!("there is no time zone named {name}")))
     };
     let stored_in = known(from)?;
     let Some(wanted) = wanted.filter(|name| *name != from) else { return Ok(Some(stored)) };
@@ -67,16 +70,17 @@ fn local(call: &Call<'_>, i: usize) -> Result<Option<Moment>> {
     at = moved;
     if !name.is_empty() && name != from {
         let wanted = known(name)?;
-        // Of two times that a clock shows twice it is the first, as in Python.
+        // An ambiguous local time resolves to the earlier instant, as in Python.
         let Ok(instant) = stored_in.to_ambiguous_timestamp(at).compatible() else {
             return Ok(None);
         };
         at = wanted.to_datetime(instant);
     }
-    Ok(in_range(at.date()).map(|_| Moment::At(at)))
+    Ok(in_range(at.date()).map(|_| Temporal::DateTime(at)))
 }
 
-/// Takes `UTC+05:30` apart. What follows the sign must be a time of day: `America/Port-au-Prince` has no offset.
+/// Splits a name such as `UTC+05:30`. The offset must be a valid time: `America/Port-au-Prince` has
+/// none.
 fn name_and_offset(zone: &str) -> (&str, SignedDuration) {
     for (sign, by) in [('+', 1), ('-', -1)] {
         let Some((name, offset)) = zone.rsplit_once(sign) else { continue };
@@ -84,7 +88,7 @@ fn name_and_offset(zone: &str) -> (&str, SignedDuration) {
         let is_whole = offset.contains(':') || hours.len() == 2;
         let part = |text: &str, most: i64| {
             let is_digits = text.bytes().all(|byte| byte.is_ascii_digit());
-            number(text).filter(|n| is_digits && *n <= most)
+            parse_int(text).filter(|n| is_digits && *n <= most)
         };
         if let (true, Some(hours), Some(minutes)) = (is_whole, part(hours, 23), part(minutes, 59)) {
             return (name, SignedDuration::from_mins(by * (hours * 60 + minutes)));
@@ -98,13 +102,13 @@ fn lookup<'a>(call: &'a Call<'_>) -> &'a str {
 }
 
 fn unsupported(call: &Call<'_>) -> rusqlite::Error {
-    refusal(format!("Unsupported lookup type: '{}'", lookup(call)))
+    invalid_argument(format!("Unsupported lookup type: '{}'", lookup(call)))
 }
 
 /// `extract(lookup, moment)`, or with two time zones.
 fn datetime_extract(call: &Call<'_>) -> Result<Value> {
-    let Some(moment) = local(call, 1)? else { return Ok(Value::Null) };
-    let date = moment.date();
+    let Some(temporal) = local(call, 1)? else { return Ok(Value::Null) };
+    let date = temporal.date();
     let weekday = date.weekday().to_monday_one_offset();
     let part = match lookup(call) {
         "year" => date.year().into(),
@@ -115,18 +119,18 @@ fn datetime_extract(call: &Call<'_>) -> Result<Value> {
         "week" => date.iso_week_date().week().into(),
         "iso_year" => date.iso_week_date().year().into(),
         "quarter" => (i64::from(date.month()) + 2) / 3,
-        _ => return of_time(call, moment.time()),
+        _ => return extract_from_time(call, temporal.time()),
     };
     Ok(Value::Integer(part))
 }
 
 fn time_extract(call: &Call<'_>) -> Result<Value> {
-    pay(STEPS)?;
+    charge(STEPS)?;
     let Some(time) = text(call, 1).and_then(parse_time) else { return Ok(Value::Null) };
-    of_time(call, Some(time))
+    extract_from_time(call, Some(time))
 }
 
-fn of_time(call: &Call<'_>, time: Option<jiff::civil::Time>) -> Result<Value> {
+fn extract_from_time(call: &Call<'_>, time: Option<jiff::civil::Time>) -> Result<Value> {
     let time = time.ok_or_else(|| unsupported(call))?;
     Ok(Value::Integer(match lookup(call) {
         "hour" => time.hour().into(),
@@ -137,7 +141,7 @@ fn of_time(call: &Call<'_>, time: Option<jiff::civil::Time>) -> Result<Value> {
     }))
 }
 
-/// The first day of what `lookup` names; none where the function does not know that.
+/// The first day of the period named by the lookup; `None` for an unknown lookup.
 fn first_day(call: &Call<'_>, date: Date) -> Option<Option<Date>> {
     let (year, month) = (date.year(), date.month());
     let first = match lookup(call) {
@@ -155,13 +159,13 @@ fn first_day(call: &Call<'_>, date: Date) -> Option<Option<Date>> {
 }
 
 fn date_trunc(call: &Call<'_>) -> Result<Value> {
-    let Some(moment) = local(call, 1)? else { return Ok(Value::Null) };
-    let first = first_day(call, moment.date()).ok_or_else(|| unsupported(call))?;
-    Ok(first.map(|date| Moment::Day(date).to_string()).into())
+    let Some(temporal) = local(call, 1)? else { return Ok(Value::Null) };
+    let first = first_day(call, temporal.date()).ok_or_else(|| unsupported(call))?;
+    Ok(first.map(|date| Temporal::Date(date).to_string()).into())
 }
 
 /// The time of day to the hour, minute or second that `lookup` names.
-fn clock(call: &Call<'_>, time: Option<jiff::civil::Time>) -> Result<String> {
+fn truncate_time(call: &Call<'_>, time: Option<jiff::civil::Time>) -> Result<String> {
     let time = time.ok_or_else(|| unsupported(call))?;
     let (hour, minute, second) = (time.hour(), time.minute(), time.second());
     match lookup(call) {
@@ -173,53 +177,53 @@ fn clock(call: &Call<'_>, time: Option<jiff::civil::Time>) -> Result<String> {
 }
 
 fn datetime_trunc(call: &Call<'_>) -> Result<Value> {
-    let Some(moment) = local(call, 1)? else { return Ok(Value::Null) };
-    let date = moment.date();
+    let Some(temporal) = local(call, 1)? else { return Ok(Value::Null) };
+    let date = temporal.date();
     if let Some(first) = first_day(call, date) {
-        return Ok(first.map(|date| format!("{} 00:00:00", Moment::Day(date))).into());
+        return Ok(first.map(|date| format!("{} 00:00:00", Temporal::Date(date))).into());
     }
-    Ok(format!("{} {}", Moment::Day(date), clock(call, moment.time())?).into())
+    Ok(format!("{} {}", Temporal::Date(date), truncate_time(call, temporal.time())?).into())
 }
 
-/// Of a time of day, or of a moment.
+/// Accepts a time or a datetime.
 fn time_trunc(call: &Call<'_>) -> Result<Value> {
     let time = match local(call, 1)? {
-        Some(moment) => moment.time(),
+        Some(temporal) => temporal.time(),
         None => match text(call, 1).and_then(parse_time) {
             None => return Ok(Value::Null),
             time => time,
         },
     };
-    clock(call, time).map(Value::Text)
+    truncate_time(call, time).map(Value::Text)
 }
 
 fn datetime_cast_date(call: &Call<'_>) -> Result<Value> {
-    Ok(local(call, 0)?.map(|moment| Moment::Day(moment.date()).to_string()).into())
+    Ok(local(call, 0)?.map(|temporal| Temporal::Date(temporal.date()).to_string()).into())
 }
 
 fn datetime_cast_time(call: &Call<'_>) -> Result<Value> {
-    Ok(local(call, 0)?.and_then(Moment::time).map(|time| Iso(time).to_string()).into())
+    Ok(local(call, 0)?.and_then(Temporal::time).map(|time| Iso(time).to_string()).into())
 }
 
 /// In microseconds.
 fn time_diff(call: &Call<'_>) -> Result<Value> {
-    pay(STEPS)?;
+    charge(STEPS)?;
     let time = |i| text(call, i).and_then(parse_time);
     let (Some(a), Some(b)) = (time(0), time(1)) else { return Ok(Value::Null) };
-    Ok((of_day(a) - of_day(b)).into())
+    Ok((micros_since_midnight(a) - micros_since_midnight(b)).into())
 }
 
 /// In microseconds.
 fn timestamp_diff(call: &Call<'_>) -> Result<Value> {
-    pay(STEPS)?;
-    let (Some(a), Some(b)) = (moment(call, 0), moment(call, 1)) else { return Ok(Value::Null) };
-    Ok(a.since(b).map(|Span(between)| between).into())
+    charge(STEPS)?;
+    let (Some(a), Some(b)) = (temporal(call, 0), temporal(call, 1)) else { return Ok(Value::Null) };
+    Ok(a.since(b).map(|Timedelta(between)| between).into())
 }
 
-/// `format_dtdelta(operator, a, b)`: computes with moments, and with durations in microseconds. The result of + and
-/// - is a text, as Python writes it.
+/// `format_dtdelta(operator, a, b)`: arithmetic on dates, datetimes and durations in microseconds.
+/// Sums and differences are formatted as in Python.
 fn format_dtdelta(call: &Call<'_>) -> Result<Value> {
-    pay(STEPS)?;
+    charge(STEPS)?;
     if (0..3).any(|i| matches!(call.value(i), ValueRef::Null)) {
         return Ok(Value::Null);
     }
@@ -228,30 +232,34 @@ fn format_dtdelta(call: &Call<'_>) -> Result<Value> {
         return scaled(operator, call.value(1), call.value(2));
     }
     let operand = |i| match call.value(i) {
-        ValueRef::Integer(microseconds) => Some(Operand::Span(Span(microseconds))),
-        _ => moment(call, i).map(Operand::Moment),
+        ValueRef::Integer(microseconds) => Some(Operand::Timedelta(Timedelta(microseconds))),
+        _ => temporal(call, i).map(Operand::Temporal),
     };
     let (Some(a), Some(b)) = (operand(1), operand(2)) else { return Ok(Value::Null) };
-    let moved = |moment: Option<Moment>| moment.map(|m| m.to_string());
-    let span = |span: Option<Span>| span.map(|s| s.to_string());
+    let moved = |temporal: Option<Temporal>| temporal.map(|m| m.to_string());
+    let span = |span: Option<Timedelta>| span.map(|s| s.to_string());
     let result = match (operator, a, b) {
-        ("+", Operand::Moment(at), Operand::Span(by))
-        | ("+", Operand::Span(by), Operand::Moment(at)) => moved(at.plus(by)),
-        ("-", Operand::Moment(at), Operand::Span(by)) => moved(at.minus(by)),
-        ("-", Operand::Moment(a), Operand::Moment(b)) => span(a.since(b)),
-        ("+", Operand::Span(Span(a)), Operand::Span(Span(b))) => span(a.checked_add(b).map(Span)),
-        ("-", Operand::Span(Span(a)), Operand::Span(Span(b))) => span(a.checked_sub(b).map(Span)),
+        ("+", Operand::Temporal(at), Operand::Timedelta(by))
+        | ("+", Operand::Timedelta(by), Operand::Temporal(at)) => moved(at.plus(by)),
+        ("-", Operand::Temporal(at), Operand::Timedelta(by)) => moved(at.minus(by)),
+        ("-", Operand::Temporal(a), Operand::Temporal(b)) => span(a.since(b)),
+        ("+", Operand::Timedelta(Timedelta(a)), Operand::Timedelta(Timedelta(b))) => {
+            span(a.checked_add(b).map(Timedelta))
+        }
+        ("-", Operand::Timedelta(Timedelta(a)), Operand::Timedelta(Timedelta(b))) => {
+            span(a.checked_sub(b).map(Timedelta))
+        }
         _ => None,
     };
     Ok(result.into())
 }
 
 enum Operand {
-    Moment(Moment),
-    Span(Span),
+    Temporal(Temporal),
+    Timedelta(Timedelta),
 }
 
-/// A duration times or by a number. By 0 it is NULL, as everywhere in SQL.
+/// Multiplies or divides a duration. Division by zero gives NULL.
 fn scaled(operator: &str, a: ValueRef<'_>, b: ValueRef<'_>) -> Result<Value> {
     let float = |value| match value {
         ValueRef::Integer(i) => Some(i as f64),
@@ -264,6 +272,10 @@ fn scaled(operator: &str, a: ValueRef<'_>, b: ValueRef<'_>) -> Result<Value> {
         ("*", ..) => Value::Real(x * y),
         ("/", ..) if y != 0.0 => Value::Real(x / y),
         ("/", ..) => Value::Null,
-        _ => return Err(refusal(format!("django_format_dtdelta() does not know '{operator}'"))),
+        _ => {
+            return Err(invalid_argument(format!(
+                "django_format_dtdelta() does not know '{operator}'"
+            )));
+        }
     })
 }

@@ -1,20 +1,19 @@
-//! `snippet()` and `highlight()` of full-text indexes: FTS5's own, paid for
+//! Wrappers that charge the budget for FTS5's `snippet()` and `highlight()`
 //! (<https://www.sqlite.org/fts5.html#the_snippet_function>).
 //!
-//! For each hit in a document `snippet()` goes through all others, and `highlight()` through all that it has put out,
-//! within one instruction: hours, where a word occurs often. They ask FTS5 for something each time, though, and give up
-//! where that fails. So they are given an interface that has the work paid for then.
+//! The built-in functions run within one instruction, but call the FTS5 API repeatedly and stop
+//! when it fails. They are given a copy of that API whose methods charge the budget.
 
 use std::cell::Cell;
 use std::ffi::{c_char, c_int, c_void};
 
 use rusqlite::ffi::{self, Fts5Context, Fts5ExtensionApi};
 
-use super::Arguments;
+use super::raw_call::RawCall;
 use crate::runtime::budget;
 use crate::runtime::budget::{Budget, DEFAULT_STEPS};
 
-/// What FTS5 calls.
+/// An FTS5 auxiliary function.
 pub(super) type Function = unsafe extern "C" fn(
     *const Fts5ExtensionApi,
     *mut Fts5Context,
@@ -23,29 +22,29 @@ pub(super) type Function = unsafe extern "C" fn(
     *mut *mut ffi::sqlite3_value,
 );
 
-/// Takes the words of a text.
-type EachWord =
+/// Receives each token of a text.
+type TokenCallback =
     Option<unsafe extern "C" fn(*mut c_void, c_int, *const c_char, c_int, c_int, c_int) -> c_int>;
 
-/// In the time of an instruction so many hits are compared, bytes taken apart into words, bytes' worth of sentences
-/// passed, and bytes of the result measured.
+/// Work per budget step: hits compared, bytes tokenized, bytes of sentences skipped and bytes of
+/// output measured.
 const HITS_PER_STEP: u64 = 2;
-const SPLIT_PER_STEP: u64 = 2;
+const TOKENIZED_PER_STEP: u64 = 2;
 const PASSED_PER_STEP: u64 = 64;
 const MEASURED_PER_STEP: u64 = 512;
 
 /// The column, and what goes before and after a hit. `snippet()` has more.
 const ARGUMENTS_OF_HIGHLIGHT: c_int = 3;
 
-/// The call that runs.
+/// State of the running call.
 #[derive(Clone, Copy)]
 struct Call {
-    /// FTS5's own.
+    /// The unmetered API.
     api: *const Fts5ExtensionApi,
     hits: u64,
-    /// Bytes that `highlight()` adds for each.
+    /// Bytes that `highlight()` adds per hit.
     marks: u64,
-    /// Bytes of the text that was taken apart last.
+    /// The length of the text tokenized last.
     text: u64,
 }
 
@@ -53,11 +52,11 @@ thread_local! {
     static CALL: Cell<Option<Call>> = const { Cell::new(None) };
 }
 
-/// Calls the function of FTS5's that this was defined with, as its state.
+/// Calls the built-in function that is stored as user data.
 ///
 /// # Safety
-/// As FTS5 calls it; the state is a [`Function`].
-pub(super) unsafe extern "C" fn paid(
+/// Only FTS5 may call it, and the user data must be a [`Function`].
+pub(super) unsafe extern "C" fn metered(
     api: *const Fts5ExtensionApi,
     context: *mut Fts5Context,
     result: *mut ffi::sqlite3_context,
@@ -73,7 +72,7 @@ pub(super) unsafe extern "C" fn paid(
             Ok(counted) => counted,
             Err(code) => return fail(code),
         };
-        // FTS5 puts the hits of all phrases in order first, which nothing can stop.
+        // FTS5 first merges the hits of all phrases, which cannot be interrupted.
         let merging = hits.saturating_mul(phrases) / HITS_PER_STEP;
         if merging > DEFAULT_STEPS {
             let advice =
@@ -84,33 +83,33 @@ pub(super) unsafe extern "C" fn paid(
         if !budget::pay(merging) {
             return fail(ffi::SQLITE_INTERRUPT);
         }
-        let arguments = Arguments::new(count, values);
-        let marks = [1, 2].into_iter().filter_map(|i| arguments.get(i));
-        let marks = marks.map(|mark| unsigned(ffi::sqlite3_value_bytes(mark))).sum();
-        let mut paying = Fts5ExtensionApi { xTokenize_v2: Some(split), ..*api };
+        let call = RawCall::new(result, count, values);
+        let marks =
+            [1, 2].into_iter().filter_map(|i| call.bytes(i)).map(|mark| mark.len() as u64).sum();
+        let mut metered_api = Fts5ExtensionApi { xTokenize_v2: Some(tokenize), ..*api };
         match count {
-            ARGUMENTS_OF_HIGHLIGHT => paying.xInst = Some(hit),
-            _ => paying.xInstCount = Some(count_hits),
+            ARGUMENTS_OF_HIGHLIGHT => metered_api.xInst = Some(hit),
+            _ => metered_api.xInstCount = Some(count_hits),
         }
         // The content of an index may be a view that makes excerpts itself.
         let outer = CALL.replace(Some(Call { api, hits, marks, text: 0 }));
-        original(&raw const paying, context, result, count, values);
+        original(&raw const metered_api, context, result, count, values);
         CALL.set(outer);
-        // They pass over some failures, and answer with less.
+        // The built-in functions ignore some errors and return a partial result.
         if Budget::is_spent() {
             fail(ffi::SQLITE_INTERRUPT);
         }
     }
 }
 
-/// Pays what `steps` makes of the call that runs, then has FTS5's own interface answer.
-fn pay_and(
+/// Charges `steps`, then calls the unmetered API.
+fn charge_then(
     steps: impl FnOnce(&Call) -> u64,
-    answer: impl FnOnce(&Fts5ExtensionApi) -> Option<c_int>,
+    delegate: impl FnOnce(&Fts5ExtensionApi) -> Option<c_int>,
 ) -> c_int {
     match CALL.get().filter(|call| budget::pay(steps(call))) {
         // SAFETY: the interface lives as long as the call.
-        Some(call) => answer(unsafe { &*call.api }).unwrap_or(ffi::SQLITE_MISUSE),
+        Some(call) => delegate(unsafe { &*call.api }).unwrap_or(ffi::SQLITE_MISUSE),
         None => ffi::SQLITE_INTERRUPT,
     }
 }
@@ -122,7 +121,7 @@ unsafe extern "C" fn count_hits(context: *mut Fts5Context, hits: *mut c_int) -> 
     // of it.
     unsafe {
         *hits = 0;
-        pay_and(steps, |api| Some(api.xInstCount?(context, hits)))
+        charge_then(steps, |api| Some(api.xInstCount?(context, hits)))
     }
 }
 
@@ -138,24 +137,24 @@ unsafe extern "C" fn hit(
     let result = |call: &Call| call.text + call.hits.min(call.text) * call.marks;
     let steps = |call: &Call| result(call) / MEASURED_PER_STEP;
     // SAFETY: the arguments are those of the function that this stands for.
-    pay_and(steps, |api| Some(unsafe { api.xInst?(context, number, phrase, column, word) }))
+    charge_then(steps, |api| Some(unsafe { api.xInst?(context, number, phrase, column, word) }))
 }
 
-/// `xTokenize_v2`: also of columns that are not in the index, and of a content that has grown since.
-unsafe extern "C" fn split(
+/// `xTokenize_v2`. It is charged separately because the text need not be in the index.
+unsafe extern "C" fn tokenize(
     context: *mut Fts5Context,
     text: *const c_char,
     bytes: c_int,
     locale: *const c_char,
     locale_bytes: c_int,
     state: *mut c_void,
-    each: EachWord,
+    each: TokenCallback,
 ) -> c_int {
     CALL.set(CALL.get().map(|call| Call { text: unsigned(bytes), ..call }));
-    let steps = |call: &Call| call.text / SPLIT_PER_STEP;
+    let steps = |call: &Call| call.text / TOKENIZED_PER_STEP;
     // SAFETY: the arguments are those of the function that this stands for.
     unsafe {
-        pay_and(steps, |api| {
+        charge_then(steps, |api| {
             Some(api.xTokenize_v2?(context, text, bytes, locale, locale_bytes, state, each))
         })
     }
@@ -178,8 +177,8 @@ unsafe fn phrases_and_hits(
     unsafe {
         let (phrases, mut hits) = (count(context), 0);
         for phrase in 0..phrases {
-            let (mut place, mut column, mut word) = (std::mem::zeroed(), 0, 0);
-            match first(context, phrase, &raw mut place, &raw mut column, &raw mut word) {
+            let (mut iterator, mut column, mut word) = (std::mem::zeroed(), 0, 0);
+            match first(context, phrase, &raw mut iterator, &raw mut column, &raw mut word) {
                 ffi::SQLITE_OK => {}
                 code => return Err(code),
             }
@@ -188,7 +187,7 @@ unsafe fn phrases_and_hits(
                     return Err(ffi::SQLITE_INTERRUPT);
                 }
                 hits += 1;
-                next(context, &raw mut place, &raw mut column, &raw mut word);
+                next(context, &raw mut iterator, &raw mut column, &raw mut word);
             }
         }
         Ok((unsigned(phrases), hits))

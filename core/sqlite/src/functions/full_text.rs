@@ -7,19 +7,20 @@ use std::ptr::NonNull;
 use quorumlite_base::error::{Error, Result};
 use rusqlite::{Connection, ffi};
 
-use crate::functions::{bm25, excerpts, run_with_pointer};
+use super::raw_call::run_with_pointer;
+use super::{bm25, excerpts};
 use crate::runtime::error;
 
-/// Under which a connection keeps where its next cursor's number lies.
+/// The client data key for the address of the cursor counter.
 const NEXT_CURSOR: &CStr = c"quorumlite_next_cursor";
 
-/// The beginning of what FTS5 keeps for a connection (`Fts5Global` in its source).
+/// The start of `Fts5Global`, FTS5's per-connection state.
 #[repr(C)]
 struct Global {
     api: ffi::fts5_api,
     db: *mut ffi::sqlite3,
     next_cursor: i64,
-    /// The one that was defined last.
+    /// A linked list, newest first.
     functions: *const Auxiliary,
 }
 
@@ -34,10 +35,10 @@ struct Auxiliary {
     next: *const Auxiliary,
 }
 
-/// Has a connection rank as all others do, on every machine, and pay for its excerpts.
+/// Replaces `bm25()`, `highlight()` and `snippet()`.
 ///
 /// # Errors
-/// This node's own, also where SQLite is another one than this was written for.
+/// A local failure, or an unsupported SQLite.
 pub(crate) fn install_functions(conn: &Connection) -> Result<()> {
     define_functions(global(conn)?)
 }
@@ -45,13 +46,13 @@ pub(crate) fn install_functions(conn: &Connection) -> Result<()> {
 fn define_functions(global: NonNull<Global>) -> Result<()> {
     define(global, c"bm25", Some(bm25::rank), ptr::null_mut())?;
     for name in [c"highlight", c"snippet"] {
-        let original = find(global, name).ok_or_else(unknown)?;
-        define(global, name, Some(excerpts::paid), original as *mut c_void)?;
+        let original = find(global, name).ok_or_else(unsupported)?;
+        define(global, name, Some(excerpts::metered), original as *mut c_void)?;
     }
     Ok(())
 }
 
-/// FTS5's own function of that name, which it has defined first. It has no call that tells.
+/// Finds the built-in function, which is the oldest of that name. FTS5 has no API for this.
 fn find(global: NonNull<Global>, name: &CStr) -> Option<excerpts::Function> {
     // SAFETY: FTS5 keeps the list, and the names in it, as long as the connection is open.
     unsafe {
@@ -64,7 +65,7 @@ fn find(global: NonNull<Global>, name: &CStr) -> Option<excerpts::Function> {
     }
 }
 
-/// Puts a function in the place of the one that indexes have under that name. `state` must live for ever.
+/// Registers an auxiliary function. `state` must be static.
 fn define(
     global: NonNull<Global>,
     name: &CStr,
@@ -73,17 +74,10 @@ fn define(
 ) -> Result<()> {
     let api = global.as_ptr().cast::<ffi::fts5_api>();
     // SAFETY: the API is that of an open connection, the name is terminated, and nothing is to be released.
-    succeeded(unsafe {
-        let create = (*api).xCreateFunction.ok_or_else(unknown)?;
+    error::check(unsafe {
+        let create = (*api).xCreateFunction.ok_or_else(unsupported)?;
         create(api, name.as_ptr(), state, function, None)
     })
-}
-
-fn succeeded(code: c_int) -> Result<()> {
-    match code {
-        ffi::SQLITE_OK => Ok(()),
-        code => Err(error::internal(rusqlite::Error::SqliteFailure(ffi::Error::new(code), None))),
-    }
 }
 
 /// Prepares a connection that writes.
@@ -94,7 +88,7 @@ pub fn install(conn: &Connection) -> Result<()> {
     let global = global(conn)?;
     define_functions(global)?;
     // SAFETY: the handle is open, the name is terminated, and the number lives as long as the connection.
-    succeeded(unsafe {
+    error::check(unsafe {
         let next = &raw mut (*global.as_ptr()).next_cursor;
         ffi::sqlite3_set_clientdata(conn.handle(), NEXT_CURSOR.as_ptr(), next.cast(), None)
     })
@@ -105,13 +99,12 @@ fn global(conn: &Connection) -> Result<NonNull<Global>> {
     let mut api: *mut Global = ptr::null_mut();
     // SAFETY: `fts5()` writes the address of its API there, which is the beginning of a `Global`.
     unsafe {
-        run_with_pointer(conn, c"SELECT fts5(?1)", (&raw mut api).cast(), c"fts5_api_ptr")
-            .map_err(error::internal)?;
-        NonNull::new(api).filter(|api| (*api.as_ptr()).db == conn.handle()).ok_or_else(unknown)
+        run_with_pointer(conn, c"SELECT fts5(?1)", (&raw mut api).cast(), c"fts5_api_ptr")?;
+        NonNull::new(api).filter(|api| (*api.as_ptr()).db == conn.handle()).ok_or_else(unsupported)
     }
 }
 
-fn unknown() -> Error {
+fn unsupported() -> Error {
     let message = "this version of Quorumlite does not know the full-text search of this SQLite";
     error::internal(rusqlite::Error::SqliteFailure(
         ffi::Error::new(ffi::SQLITE_MISUSE),

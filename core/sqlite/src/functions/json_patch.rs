@@ -1,7 +1,7 @@
-//! `json_patch()` and `jsonb_patch()`, whose cost SQLite leaves unbounded: it looks for each key of the
-//! patch among all keys of the target, within one instruction that nothing can stop. Here that is paid
-//! for first, and refused where it would take longer than a whole write may. The work itself is
-//! SQLite's, done by a connection that has the original functions.
+//! Wrappers that charge the budget for `json_patch()` and `jsonb_patch()`.
+//!
+//! The built-in functions cannot be interrupted, so their cost is estimated first. They then run on
+//! a separate connection that has no replacements.
 
 use std::cell::RefCell;
 
@@ -16,7 +16,7 @@ use crate::runtime::limits::LONGEST_VALUE;
 use crate::runtime::memory::MemoryLimit;
 use crate::runtime::{budget, error};
 
-/// What SQLite's own have: the result is known to be JSON.
+/// The flags of the built-in functions, whose result has the JSON subtype.
 const FLAGS: FunctionFlags = FunctionFlags::SQLITE_UTF8
     .union(FunctionFlags::SQLITE_DETERMINISTIC)
     .union(FunctionFlags::SQLITE_INNOCUOUS)
@@ -25,7 +25,7 @@ const FLAGS: FunctionFlags = FunctionFlags::SQLITE_UTF8
 /// JSON_SUBTYPE of SQLite's `json.c`.
 const JSON: u32 = b'J' as u32;
 
-/// So many keys are compared, bytes moved, or bytes read and written, in the time of an instruction.
+/// Keys compared, bytes moved and bytes parsed per budget step.
 const KEYS_PER_STEP: u64 = 4;
 const MOVED_PER_STEP: u64 = 128;
 const READ_PER_STEP: u64 = 8;
@@ -56,7 +56,7 @@ fn patch(context: &Context<'_>, sql: &str) -> Result<Patched> {
     if !budget::pay(steps) {
         return Err(failure(ffi::SQLITE_INTERRUPT, None));
     }
-    // Whether this thread has the connection already must not show in what the command is charged.
+    // The charge must not depend on whether this thread has already opened the connection.
     let _unbounded = (Budget::free(), MemoryLimit::unbounded());
     ORIGINAL.with_borrow_mut(|original| {
         let conn = match original {
@@ -81,8 +81,8 @@ fn failure(code: i32, message: Option<&str>) -> Error {
     Error::SqliteFailure(ffi::Error::new(code), message.map(str::to_string))
 }
 
-/// At least what SQLite takes, in steps of the budget: each key of the patch is compared with those of
-/// the target, to which the ones before it may have been added, and may move what stands behind it.
+/// An upper bound in steps. Each key of the patch is compared with the target's keys, including
+/// those added before it, and may move the rest of the document.
 fn cost(target: ValueRef<'_>, patch: ValueRef<'_>) -> u64 {
     let (target, patch) = (Size::of(target), Size::of(patch));
     let compared = patch.keys.saturating_mul(target.keys + patch.keys) / KEYS_PER_STEP;
@@ -94,7 +94,7 @@ fn cost(target: ValueRef<'_>, patch: ValueRef<'_>) -> u64 {
 #[derive(Clone, Copy)]
 struct Size {
     bytes: u64,
-    /// No fewer than there are.
+    /// An upper bound.
     keys: u64,
 }
 
@@ -119,7 +119,7 @@ impl ToSql for Borrowed<'_> {
     }
 }
 
-/// What SQLite made of them, which need not be UTF-8 either.
+/// The result, whose text may be invalid UTF-8.
 enum Patched {
     Null,
     Text(Vec<u8>),

@@ -1,105 +1,36 @@
-//! `trim()`, `instr()`, `replace()` and `unhex()`, with the answers of SQLite's own but a cost that is bounded.
+//! Replacements for `trim()`, `instr()`, `replace()` and `unhex()`.
 //!
-//! In SQLite each of them may take the product of its arguments' lengths within one instruction of
-//! the virtual machine, where nothing can stop it. Here they take the sum of the lengths.
+//! They return the same results as the built-in functions, but run in linear time and charge the
+//! budget.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::ffi::{c_char, c_int};
 
 use memchr::memmem;
-use rusqlite::{Connection, ffi};
+use rusqlite::Connection;
 
-use super::{Arguments, define};
-use crate::runtime::budget;
-use crate::runtime::budget::BYTES_PER_STEP;
+use super::calls::DETERMINISTIC;
+use super::raw_call::{Function, Kind, RawCall, define};
 
-pub(super) const FLAGS: c_int =
-    ffi::SQLITE_UTF8 | ffi::SQLITE_INNOCUOUS | ffi::SQLITE_DETERMINISTIC;
-
-/// As many bytes as are looked at before the budget is asked again.
+/// Bytes scanned between two budget checks.
 const BATCH: usize = 64 << 10;
 
-/// What `trim()` and its like take away; a bit for each side.
+/// The sides to trim, as bit flags.
 const LEFT: usize = 1;
 const RIGHT: usize = 2;
 
 /// Replaces `trim()`, `ltrim()`, `rtrim()`, `instr()`, `replace()` and `unhex()`.
 pub(super) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
-    for (name, sides) in [(c"trim", LEFT | RIGHT), (c"ltrim", LEFT), (c"rtrim", RIGHT)] {
-        for arguments in [1, 2] {
-            let sides = std::ptr::without_provenance_mut(sides);
-            define(conn, name, arguments, FLAGS, sides, trim)?;
-        }
-    }
-    define(conn, c"instr", 2, FLAGS, std::ptr::null_mut(), instr)?;
     for arguments in [1, 2] {
-        define(conn, c"unhex", arguments, FLAGS, std::ptr::null_mut(), unhex)?;
+        define(conn, c"trim", arguments, DETERMINISTIC, &Function(LEFT | RIGHT, trim))?;
+        define(conn, c"ltrim", arguments, DETERMINISTIC, &Function(LEFT, trim))?;
+        define(conn, c"rtrim", arguments, DETERMINISTIC, &Function(RIGHT, trim))?;
+        define(conn, c"unhex", arguments, DETERMINISTIC, &Function((), unhex))?;
     }
-    define(conn, c"replace", 3, FLAGS, std::ptr::null_mut(), replace)
+    define(conn, c"instr", 2, DETERMINISTIC, &Function((), instr))?;
+    define(conn, c"replace", 3, DETERMINISTIC, &Function((), replace))
 }
 
-/// The bytes of a value as text, or none where it is NULL.
-///
-/// # Safety
-/// `value` is an argument of a call that has not returned; the bytes live until it is asked for
-/// another type.
-pub(super) unsafe fn text<'a>(value: *mut ffi::sqlite3_value) -> Option<&'a [u8]> {
-    // SAFETY: promised by the caller; the length is asked for after the text, as SQLite wants it.
-    unsafe {
-        let bytes = ffi::sqlite3_value_text(value);
-        if bytes.is_null() {
-            return None;
-        }
-        let length = usize::try_from(ffi::sqlite3_value_bytes(value)).unwrap_or(0);
-        Some(std::slice::from_raw_parts(bytes, length))
-    }
-}
-
-/// As [`text`], for a BLOB.
-///
-/// # Safety
-/// As [`text`].
-pub(super) unsafe fn blob<'a>(value: *mut ffi::sqlite3_value) -> &'a [u8] {
-    // SAFETY: promised by the caller.
-    unsafe {
-        let bytes = ffi::sqlite3_value_blob(value).cast::<u8>();
-        let length = usize::try_from(ffi::sqlite3_value_bytes(value)).unwrap_or(0);
-        if bytes.is_null() { &[] } else { std::slice::from_raw_parts(bytes, length) }
-    }
-}
-
-/// Pays for looking at `bytes`; where the statement may not go on the call ends as an interrupted one.
-///
-/// # Safety
-/// `ctx` is the live context of a call.
-pub(super) unsafe fn pay(ctx: *mut ffi::sqlite3_context, bytes: usize) -> bool {
-    let enough = budget::pay(bytes as u64 / BYTES_PER_STEP);
-    if !enough {
-        // SAFETY: promised by the caller.
-        unsafe { ffi::sqlite3_result_error_code(ctx, ffi::SQLITE_INTERRUPT) };
-    }
-    enough
-}
-
-/// Answers with a copy of `bytes` as text.
-///
-/// # Safety
-/// `ctx` is the live context of a call.
-pub(super) unsafe fn result_text(ctx: *mut ffi::sqlite3_context, bytes: &[u8]) {
-    // SAFETY: promised by the caller; SQLite copies the text.
-    unsafe {
-        ffi::sqlite3_result_text64(
-            ctx,
-            bytes.as_ptr().cast::<c_char>(),
-            bytes.len() as u64,
-            ffi::SQLITE_TRANSIENT(),
-            ffi::SQLITE_UTF8 as u8,
-        );
-    }
-}
-
-/// The characters of a text up to its first NUL, each as its bytes: one, and those of the form
-/// 10xxxxxx that follow where the first is 0xc0 or more (SQLITE_SKIP_UTF8).
+/// Splits text into characters as `SQLITE_SKIP_UTF8` does, up to the first NUL.
 pub(super) fn characters(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let first = *rest.first().filter(|byte| **byte != 0)?;
@@ -110,7 +41,7 @@ pub(super) fn characters(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// How many bytes the first character has at most.
+/// An upper bound on the first character's length in bytes.
 fn first_character(text: &[u8]) -> usize {
     match text.split_first() {
         Some((0xc0.., rest)) => 1 + rest.iter().take_while(|byte| **byte & 0xc0 == 0x80).count(),
@@ -119,153 +50,88 @@ fn first_character(text: &[u8]) -> usize {
 }
 
 /// `trim(X)`, `trim(X, Y)` and their one-sided forms.
-unsafe extern "C" fn trim(
-    ctx: *mut ffi::sqlite3_context,
-    count: c_int,
-    values: *mut *mut ffi::sqlite3_value,
-) {
-    // SAFETY: the arguments are SQLite's own, for a function of one or two arguments.
-    unsafe {
-        let arguments = Arguments::new(count, values);
-        let Some(mut from) = arguments.get(0).and_then(|value| text(value)) else { return };
-        let set: &[u8] = match arguments.get(1) {
-            None => b" ",
-            Some(value) => match text(value) {
-                None => return,
-                Some(set) => set,
-            },
-        };
-        if !pay(ctx, from.len() + set.len()) {
-            return;
-        }
-        let sides = ffi::sqlite3_user_data(ctx).addr();
-        let mut places = HashMap::new();
-        let mut lengths = BTreeSet::new();
-        for (place, character) in characters(set).enumerate() {
-            places.entry(character).or_insert(place);
-            lengths.insert(character.len());
-        }
-        // Of those that fit, the one that comes first in the set: it matters where bytes are no UTF-8.
-        let place = |piece: &[u8]| Some((*places.get(piece)?, piece.len()));
-        let mut looked_at = 0;
-        let mut must_end = |more: usize| {
-            looked_at += more;
-            looked_at >= BATCH && !pay(ctx, std::mem::take(&mut looked_at))
-        };
-        if sides & LEFT != 0 {
-            loop {
-                let fitting = lengths.range(..=first_character(from));
-                if must_end(fitting.clone().sum()) {
-                    return;
-                }
-                let pieces = fitting.filter_map(|length| place(from.get(..*length)?));
-                let Some((_, length)) = pieces.min() else { break };
-                from = &from[length..];
-            }
-        }
-        if sides & RIGHT != 0 {
-            // Where the last character begins, if it is one of several bytes.
-            let mut lead = from.len();
-            while !from.is_empty() {
-                if lead >= from.len() {
-                    lead = from.iter().rposition(|byte| byte & 0xc0 != 0x80).unwrap_or(0);
-                }
-                let whole = from.len() - lead;
-                let known = lengths.contains(&whole);
-                if must_end(if known { 1 + whole } else { 1 }) {
-                    return;
-                }
-                let whole = if known { place(&from[lead..]) } else { None };
-                let Some((_, length)) =
-                    place(&from[from.len() - 1..]).into_iter().chain(whole).min()
-                else {
-                    break;
-                };
-                from = &from[..from.len() - length];
-            }
-        }
-        result_text(ctx, from);
+fn trim(call: &RawCall<'_>, sides: usize) -> Option<()> {
+    let mut from = call.bytes(0)?;
+    let set = if call.count() == 2 { call.bytes(1)? } else { b" " };
+    call.charge(from.len() + set.len())?;
+    let mut ranks = HashMap::new();
+    let mut lengths = BTreeSet::new();
+    for (rank, character) in characters(set).enumerate() {
+        ranks.entry(character).or_insert(rank);
+        lengths.insert(character.len());
     }
+    // With invalid UTF-8 several characters can match. The first one in the set wins.
+    let rank = |character: &[u8]| Some((*ranks.get(character)?, character.len()));
+    let mut scanned = 0;
+    let mut charge = |more: usize| {
+        scanned += more;
+        if scanned >= BATCH { call.charge(std::mem::take(&mut scanned)) } else { Some(()) }
+    };
+    if sides & LEFT != 0 {
+        loop {
+            let possible = lengths.range(..=first_character(from));
+            charge(possible.clone().sum())?;
+            let candidates = possible.filter_map(|length| rank(from.get(..*length)?));
+            let Some((_, length)) = candidates.min() else { break };
+            from = &from[length..];
+        }
+    }
+    if sides & RIGHT != 0 {
+        // The offset of the last character's leading byte.
+        let mut lead = from.len();
+        while !from.is_empty() {
+            if lead >= from.len() {
+                lead = from.iter().rposition(|byte| byte & 0xc0 != 0x80).unwrap_or(0);
+            }
+            let whole = from.len() - lead;
+            let known = lengths.contains(&whole);
+            charge(if known { 1 + whole } else { 1 })?;
+            let whole = if known { rank(&from[lead..]) } else { None };
+            let Some((_, length)) = rank(&from[from.len() - 1..]).into_iter().chain(whole).min()
+            else {
+                break;
+            };
+            from = &from[..from.len() - length];
+        }
+    }
+    call.return_copy(Kind::Text, from)
 }
 
 /// `instr(X, Y)`: where Y begins in X, counted from 1 in characters, or in bytes where both are
 /// BLOBs; 0 where it does not occur.
-unsafe extern "C" fn instr(
-    ctx: *mut ffi::sqlite3_context,
-    count: c_int,
-    values: *mut *mut ffi::sqlite3_value,
-) {
-    // SAFETY: the arguments are SQLite's own, for a function of two arguments. A BLOB read as text
-    // would be one from then on in the caller's hands, so it is read as it is: the bytes are equal.
-    unsafe {
-        let arguments = Arguments::new(count, values);
-        let (Some(hay), Some(needle)) = (arguments.get(0), arguments.get(1)) else { return };
-        let types = (ffi::sqlite3_value_type(hay), ffi::sqlite3_value_type(needle));
-        if types.0 == ffi::SQLITE_NULL || types.1 == ffi::SQLITE_NULL {
-            return;
-        }
-        let bytes = |value, kind| match kind {
-            ffi::SQLITE_BLOB => blob(value),
-            _ => text(value).unwrap_or_default(),
-        };
-        let (hay, needle) = (bytes(hay, types.0), bytes(needle, types.1));
-        if !pay(ctx, hay.len() + needle.len()) {
-            return;
-        }
-        let as_text = types != (ffi::SQLITE_BLOB, ffi::SQLITE_BLOB);
-        ffi::sqlite3_result_int64(ctx, position(hay, needle, as_text));
-    }
+fn instr(call: &RawCall<'_>, (): ()) -> Option<()> {
+    let (haystack, needle) = (call.bytes(0)?, call.bytes(1)?);
+    call.charge(haystack.len() + needle.len())?;
+    call.return_integer(position(haystack, needle, !(call.is_blob(0) && call.is_blob(1))))
 }
 
-fn position(hay: &[u8], needle: &[u8], as_text: bool) -> i64 {
-    let begins_character = |at: usize| at == 0 || !as_text || hay[at] & 0xc0 != 0x80;
+fn position(haystack: &[u8], needle: &[u8], as_text: bool) -> i64 {
+    let begins_character = |at: usize| at == 0 || !as_text || haystack[at] & 0xc0 != 0x80;
     let finder = memmem::Finder::new(needle);
     let mut from = 0;
-    while let Some(found) = hay.get(from..).and_then(|rest| finder.find(rest)) {
+    while let Some(found) = haystack.get(from..).and_then(|rest| finder.find(rest)) {
         let at = from + found;
         if needle.is_empty() || begins_character(at) {
             let before = (1..=at).filter(|i| begins_character(*i)).count();
             return i64::try_from(before).unwrap_or(i64::MAX) + 1;
         }
-        // Within a character: the next place to look at is where the next one begins.
-        from = at + 1 + hay[at + 1..].iter().take_while(|byte| **byte & 0xc0 == 0x80).count();
+        // The match starts inside a character, so continue at the next one.
+        from = at + 1 + haystack[at + 1..].iter().take_while(|byte| **byte & 0xc0 == 0x80).count();
     }
     0
 }
 
 /// `replace(X, Y, Z)`.
-unsafe extern "C" fn replace(
-    ctx: *mut ffi::sqlite3_context,
-    count: c_int,
-    values: *mut *mut ffi::sqlite3_value,
-) {
-    // SAFETY: the arguments are SQLite's own, for a function of three arguments; the memory is
-    // SQLite's, filled in full and given away with SQLite's own way to free it.
-    unsafe {
-        let arguments = Arguments::new(count, values);
-        let argument = |i| arguments.get(i).and_then(|value| text(value));
-        let Some(from) = argument(0) else { return };
-        let Some(pattern) = argument(1) else { return };
-        if pattern.first().is_none_or(|byte| *byte == 0) {
-            return result_text(ctx, from);
-        }
-        let Some(replacement) = argument(2) else { return };
-        if !pay(ctx, 2 * from.len()) {
-            return;
-        }
-        let found: Vec<usize> = memmem::find_iter(from, pattern).collect();
-        let length = from.len() + found.len() * replacement.len() - found.len() * pattern.len();
-        let db = ffi::sqlite3_context_db_handle(ctx);
-        let limit = ffi::sqlite3_limit(db, ffi::SQLITE_LIMIT_LENGTH, -1);
-        if i64::try_from(length).is_ok_and(|length| length > i64::from(limit)) {
-            return ffi::sqlite3_result_error_toobig(ctx);
-        }
-        let memory = ffi::sqlite3_malloc64(length as u64 + 1).cast::<u8>();
-        if memory.is_null() {
-            return ffi::sqlite3_result_error_nomem(ctx);
-        }
-        std::ptr::write_bytes(memory, 0, length + 1);
-        let mut into = std::slice::from_raw_parts_mut(memory, length);
+fn replace(call: &RawCall<'_>, (): ()) -> Option<()> {
+    let (from, pattern) = (call.bytes(0)?, call.bytes(1)?);
+    if pattern.first().is_none_or(|byte| *byte == 0) {
+        return call.return_copy(Kind::Text, from);
+    }
+    let replacement = call.bytes(2)?;
+    call.charge(2 * from.len())?;
+    let found: Vec<usize> = memmem::find_iter(from, pattern).collect();
+    let length = from.len() + found.len() * replacement.len() - found.len() * pattern.len();
+    call.return_new(Kind::Text, length, |mut into| {
         let mut put = |bytes: &[u8]| {
             let (here, rest) = std::mem::take(&mut into).split_at_mut(bytes.len());
             here.copy_from_slice(bytes);
@@ -278,49 +144,23 @@ unsafe extern "C" fn replace(
             done = at + pattern.len();
         }
         put(&from[done..]);
-        ffi::sqlite3_result_text64(
-            ctx,
-            memory.cast::<c_char>(),
-            length as u64,
-            Some(ffi::sqlite3_free),
-            ffi::SQLITE_UTF8 as u8,
-        );
-    }
+        Some(())
+    })
 }
 
-/// `unhex(X)` and `unhex(X, Y)`: the bytes that X names; characters of Y may stand between them.
-unsafe extern "C" fn unhex(
-    ctx: *mut ffi::sqlite3_context,
-    count: c_int,
-    values: *mut *mut ffi::sqlite3_value,
-) {
-    // SAFETY: the arguments are SQLite's own, for a function of one or two arguments; SQLite copies the
-    // bytes.
-    unsafe {
-        let arguments = Arguments::new(count, values);
-        let Some(digits) = arguments.get(0).and_then(|value| text(value)) else { return };
-        let between = match arguments.get(1) {
-            None => &[][..],
-            Some(value) => match text(value) {
-                None => return,
-                Some(between) => between,
-            },
-        };
-        if !pay(ctx, digits.len() + between.len()) {
-            return;
-        }
-        if let Some(bytes) = from_hex(Reader(digits), between) {
-            let free = ffi::SQLITE_TRANSIENT();
-            ffi::sqlite3_result_blob64(ctx, bytes.as_ptr().cast(), bytes.len() as u64, free);
-        }
-    }
+/// `unhex(X)` and `unhex(X, Y)`: decodes X, ignoring characters of Y between pairs of digits.
+fn unhex(call: &RawCall<'_>, (): ()) -> Option<()> {
+    let digits = call.bytes(0)?;
+    let separators = if call.count() == 2 { call.bytes(1)? } else { &[] };
+    call.charge(digits.len() + separators.len())?;
+    call.return_copy(Kind::Blob, &from_hex(Utf8Reader(digits), separators)?)
 }
 
-fn from_hex(mut digits: Reader<'_>, between: &[u8]) -> Option<Vec<u8>> {
-    let mut passed = HashSet::new();
-    for mut part in between.split(|byte| *byte == 0).map(Reader) {
+fn from_hex(mut digits: Utf8Reader<'_>, separators: &[u8]) -> Option<Vec<u8>> {
+    let mut ignored = HashSet::new();
+    for mut part in separators.split(|byte| *byte == 0).map(Utf8Reader) {
         while let character @ 1.. = part.next() {
-            passed.insert(character);
+            ignored.insert(character);
         }
     }
     let digit = |byte: Option<&u8>| char::from(*byte?).to_digit(16);
@@ -329,22 +169,22 @@ fn from_hex(mut digits: Reader<'_>, between: &[u8]) -> Option<Vec<u8>> {
         if let Some(high) = digit(digits.0.first()) {
             let low = digit(digits.0.get(1))?;
             bytes.push((high << 4 | low) as u8);
-            digits = Reader(&digits.0[2..]);
+            digits = Utf8Reader(&digits.0[2..]);
             continue;
         }
         match digits.next() {
             0 => return Some(bytes),
-            character if passed.contains(&character) => {}
+            character if ignored.contains(&character) => {}
             _ => return None,
         }
     }
 }
 
-/// Reads characters as SQLite does (sqlite3Utf8Read): any bytes are some text.
+/// Decodes text as `sqlite3Utf8Read` does, which accepts invalid UTF-8.
 #[derive(Clone, Copy)]
-pub(super) struct Reader<'a>(pub(super) &'a [u8]);
+pub(super) struct Utf8Reader<'a>(pub(super) &'a [u8]);
 
-impl Reader<'_> {
+impl Utf8Reader<'_> {
     /// The next character; 0 at the end, or at a NUL, where SQLite stops reading.
     pub(super) fn next(&mut self) -> u32 {
         let Some((&first, mut rest)) = self.0.split_first() else { return 0 };

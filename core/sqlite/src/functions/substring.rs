@@ -1,82 +1,50 @@
-//! `substr()` and `substring()` with the answers of SQLite's own, which counts the characters of a text
-//! anew at each call and copies into memory that is there already: neither would be charged.
+//! Replacements for `substr()` and `substring()` that charge the budget for scanning and copying.
 
-use std::ffi::c_int;
+use rusqlite::Connection;
 
-use rusqlite::{Connection, ffi};
-
-use super::strings::{FLAGS, blob, pay, result_text, text};
-use super::{Arguments, define};
+use super::calls::DETERMINISTIC;
+use super::raw_call::{Function, Kind, RawCall, define};
 
 /// Replaces both on a writer.
 pub fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     for name in [c"substr", c"substring"] {
         for arguments in [2, 3] {
-            define(conn, name, arguments, FLAGS, std::ptr::null_mut(), substring)?;
+            define(conn, name, arguments, DETERMINISTIC, &Function((), substring))?;
         }
     }
     Ok(())
 }
 
 /// `substr(X, Y)` and `substr(X, Y, Z)`.
-unsafe extern "C" fn substring(
-    ctx: *mut ffi::sqlite3_context,
-    count: c_int,
-    values: *mut *mut ffi::sqlite3_value,
-) {
-    // SAFETY: the arguments are SQLite's own, for a function of two or three arguments; the bytes of the
-    // first are used before it could be asked for another type.
-    unsafe {
-        let arguments = Arguments::new(count, values);
-        let (Some(from), Some(first)) = (arguments.get(0), arguments.get(1)) else { return };
-        let is_null = |value| ffi::sqlite3_value_type(value) == ffi::SQLITE_NULL;
-        if is_null(from) || is_null(first) || arguments.get(2).is_some_and(is_null) {
-            return;
-        }
-        let is_blob = ffi::sqlite3_value_type(from) == ffi::SQLITE_BLOB;
-        let first = ffi::sqlite3_value_int64(first);
-        let wanted = arguments.get(2).map_or(i64::MAX, |value| ffi::sqlite3_value_int64(value));
-        if is_blob {
-            let bytes = blob(from);
-            if bytes.is_empty() {
-                return;
-            }
-            let (skipped, taken) = range(first, wanted, || bytes.len());
-            let begin = skipped.min(bytes.len());
-            let piece = &bytes[begin..begin + taken.min(bytes.len() - begin)];
-            if pay(ctx, piece.len()) {
-                let length = piece.len() as u64;
-                ffi::sqlite3_result_blob64(
-                    ctx,
-                    piece.as_ptr().cast(),
-                    length,
-                    ffi::SQLITE_TRANSIENT(),
-                );
-            }
-            return;
-        }
-        let Some(string) = text(from) else { return };
-        let mut looked_at = 0;
-        let (skipped, taken) = range(first, wanted, || {
-            looked_at = string.len();
-            length(string)
-        });
-        let begin = after(string, skipped);
-        let piece = &string[begin..];
-        let piece = &piece[..after(piece, taken)];
-        if pay(ctx, looked_at + begin + 2 * piece.len()) {
-            result_text(ctx, piece);
-        }
+fn substring(call: &RawCall<'_>, (): ()) -> Option<()> {
+    let first = call.integer(1)?;
+    let count = if call.count() == 3 { Some(call.integer(2)?) } else { None };
+    let bytes = call.bytes(0)?;
+    if call.is_blob(0) {
+        let (skipped, taken) = range(first, count, || bytes.len());
+        let rest = &bytes[skipped.min(bytes.len())..];
+        let result = &rest[..taken.min(rest.len())];
+        call.charge(result.len())?;
+        return call.return_copy(Kind::Blob, result);
     }
+    let mut scanned = 0;
+    let (skipped, taken) = range(first, count, || {
+        scanned = bytes.len();
+        length(bytes)
+    });
+    let (prefix, rest) = bytes.split_at(after(bytes, skipped));
+    let result = &rest[..after(rest, taken)];
+    call.charge(scanned + prefix.len() + 2 * result.len())?;
+    call.return_copy(Kind::Text, result)
 }
 
-/// How many characters, or bytes, are skipped and how many are taken. `all` says how many there are.
-fn range(first: i64, wanted: i64, all: impl FnOnce() -> usize) -> (usize, usize) {
-    let (mut first, mut wanted) = (first, wanted);
+/// The numbers of characters (or bytes) to skip and to take. `all` computes the total length.
+fn range(first: i64, count: Option<i64>, all: impl FnOnce() -> usize) -> (usize, usize) {
+    let (mut first, mut wanted) = (first, count.unwrap_or(i64::MAX));
     if first < 0 {
         first += i64::try_from(all()).unwrap_or(i64::MAX);
         if first < 0 {
-            wanted = if wanted < 0 { 0 } else { wanted.saturating_add(first) };
+            wanted = count.map_or(wanted, |count| if count < 0 { 0 } else { count + first });
             first = 0;
         }
     } else if first > 0 {
@@ -85,7 +53,7 @@ fn range(first: i64, wanted: i64, all: impl FnOnce() -> usize) -> (usize, usize)
         wanted -= 1;
     }
     if wanted < 0 {
-        // Those before the first.
+        // A negative count selects the characters before `first`.
         wanted = if wanted < -first { first } else { -wanted };
         first -= wanted;
     }
@@ -97,8 +65,8 @@ fn length(string: &[u8]) -> usize {
     super::strings::characters(string).count()
 }
 
-/// Where the character begins that stands behind `count` others. Here, other than in [`length`], each
-/// byte that is not ASCII takes those of the form 10xxxxxx with it that follow.
+/// The byte offset after `count` characters. Unlike in [`length`], any non-ASCII byte absorbs the
+/// continuation bytes that follow it.
 fn after(string: &[u8], count: usize) -> usize {
     let mut at = 0;
     for _ in 0..count {

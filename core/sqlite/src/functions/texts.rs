@@ -6,10 +6,10 @@ use rusqlite::{Connection, Result, ffi};
 use sha1::Sha1;
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 
-use super::calls::{Call, define, failure, pay};
+use super::calls::{Call, charge, define, failure};
 use crate::runtime::limits::LONGEST_VALUE;
 
-/// So many bytes are hashed, or moved as characters, in the time of an instruction.
+/// Bytes hashed and bytes copied per budget step.
 const HASHED_PER_STEP: usize = 4;
 const MOVED_PER_STEP: usize = 8;
 
@@ -26,42 +26,42 @@ pub(super) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     define(conn, "sha512", 1, hash::<Sha512>)
 }
 
-/// In small hexadecimal digits.
+/// Returns lowercase hexadecimal digits.
 fn hash<D: Digest>(call: &Call<'_>) -> Result<Value> {
     let Some(bytes) = call.bytes(0) else { return Ok(Value::Null) };
-    pay((bytes.len() / HASHED_PER_STEP) as u64)?;
+    charge((bytes.len() / HASHED_PER_STEP) as u64)?;
     let digest = D::digest(&bytes);
     Ok(digest.iter().map(|byte| format!("{byte:02x}")).collect::<String>().into())
 }
 
-/// Makes room for a result of `length` bytes: pays for it, or refuses it.
-fn room(length: usize) -> Result<()> {
+/// Checks a result of `length` bytes against the size limit, and charges for it.
+fn reserve(length: usize) -> Result<()> {
     if length > LONGEST_VALUE as usize {
         return Err(failure(ffi::SQLITE_TOOBIG, None));
     }
-    pay((length / MOVED_PER_STEP) as u64)
+    charge((length / MOVED_PER_STEP) as u64)
 }
 
-/// `lpad(text, length, fill)`: as many characters as `length` says; below 0, all but so many.
+/// Pads or truncates to `length` characters. A negative length removes that many from the end.
 fn pad(call: &Call<'_>, before: bool) -> Result<Value> {
     let (Some(text), Some(length), Some(fill)) = (call.text(0), call.integer(1), call.text(2))
     else {
         return Ok(Value::Null);
     };
-    room(text.len())?;
-    let has = text.chars().count();
+    reserve(text.len())?;
+    let current = text.chars().count();
     let wanted = match usize::try_from(length) {
         Ok(wanted) => wanted,
-        Err(_) => has.saturating_sub(usize::try_from(length.unsigned_abs()).unwrap_or(has)),
+        Err(_) => current.saturating_sub(usize::try_from(length.unsigned_abs()).unwrap_or(current)),
     };
-    if wanted <= has {
+    if wanted <= current {
         return Ok(text.chars().take(wanted).collect::<String>().into());
     }
     if fill.is_empty() {
         return Ok(text.into_owned().into());
     }
-    room(wanted)?;
-    let padding = fill.chars().cycle().take(wanted - has);
+    reserve(wanted)?;
+    let padding = fill.chars().cycle().take(wanted - current);
     Ok(if before {
         padding.chain(text.chars()).collect::<String>().into()
     } else {
@@ -72,12 +72,12 @@ fn pad(call: &Call<'_>, before: bool) -> Result<Value> {
 fn repeat(call: &Call<'_>) -> Result<Value> {
     let (Some(text), Some(count)) = (call.text(0), call.integer(1)) else { return Ok(Value::Null) };
     let count = usize::try_from(count).unwrap_or(0);
-    room(text.len().saturating_mul(count))?;
+    reserve(text.len().saturating_mul(count))?;
     Ok(if text.is_empty() { String::new() } else { text.repeat(count) }.into())
 }
 
 fn reverse(call: &Call<'_>) -> Result<Value> {
     let Some(text) = call.text(0) else { return Ok(Value::Null) };
-    room(text.len())?;
+    reserve(text.len())?;
     Ok(text.chars().rev().collect::<String>().into())
 }

@@ -1,20 +1,20 @@
 //! The aggregates `var_pop()`, `var_samp()`, `stddev_pop()` and `stddev_samp()`.
 //!
-//! One pass, in the order of the rows, by Welford's method (Knuth, The Art of Computer Programming, volume 2,
-//! section 4.2.2): its digits are the same everywhere, and large numbers that lie close together keep theirs.
+//! They use Welford's one-pass method (Knuth, The Art of Computer Programming, volume 2, section
+//! 4.2.2), which is numerically stable and gives the same bits on every platform.
 
 use rusqlite::functions::{Aggregate, Context};
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, Result};
 
-use super::calls::{FLAGS, argument};
+use super::calls::{DETERMINISTIC, argument};
 use crate::runtime::error;
 
-/// What is asked of the numbers.
+/// The statistic to compute.
 #[derive(Clone, Copy)]
 struct Variance {
-    /// They are a sample of more.
-    of_sample: bool,
+    /// Divide by n - 1 rather than n.
+    is_sample: bool,
     root: bool,
 }
 
@@ -22,18 +22,18 @@ struct Variance {
 struct Observed {
     count: f64,
     mean: f64,
-    /// The sum of the squares of what lies between each number and the mean.
+    /// The sum of squared deviations from the mean.
     squares: f64,
 }
 
 pub(super) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
-    for (name, of_sample, root) in [
+    for (name, is_sample, root) in [
         ("var_pop", false, false),
         ("var_samp", true, false),
         ("stddev_pop", false, true),
         ("stddev_samp", true, true),
     ] {
-        conn.create_aggregate_function(name, 1, FLAGS, Variance { of_sample, root })
+        conn.create_aggregate_function(name, 1, DETERMINISTIC, Variance { is_sample, root })
             .map_err(error::internal)?;
     }
     Ok(())
@@ -44,8 +44,8 @@ impl Aggregate<Observed, Option<f64>> for Variance {
         Ok(Observed::default())
     }
 
-    /// NULL does not count, and what is no number is 0, as in `avg()`.
-    fn step(&self, context: &mut Context<'_>, seen: &mut Observed) -> Result<()> {
+    /// Skips NULL and treats non-numeric values as 0, like `avg()`.
+    fn step(&self, context: &mut Context<'_>, state: &mut Observed) -> Result<()> {
         let x = match argument(context, 0) {
             ValueRef::Null => return Ok(()),
             ValueRef::Integer(i) => i as f64,
@@ -55,18 +55,18 @@ impl Aggregate<Observed, Option<f64>> for Variance {
             }
             ValueRef::Blob(_) => 0.0,
         };
-        seen.count += 1.0;
-        let from_mean = x - seen.mean;
-        seen.mean += from_mean / seen.count;
-        seen.squares += from_mean * (x - seen.mean);
+        state.count += 1.0;
+        let from_mean = x - state.mean;
+        state.mean += from_mean / state.count;
+        state.squares += from_mean * (x - state.mean);
         Ok(())
     }
 
-    /// NULL where there are too few.
-    fn finalize(&self, _: &mut Context<'_>, seen: Option<Observed>) -> Result<Option<f64>> {
-        let seen = seen.unwrap_or_default();
-        let count = if self.of_sample { seen.count - 1.0 } else { seen.count };
-        let variance = (count > 0.0).then(|| seen.squares / count);
+    /// Returns NULL if there are too few values.
+    fn finalize(&self, _: &mut Context<'_>, state: Option<Observed>) -> Result<Option<f64>> {
+        let state = state.unwrap_or_default();
+        let count = if self.is_sample { state.count - 1.0 } else { state.count };
+        let variance = (count > 0.0).then(|| state.squares / count);
         Ok(if self.root { variance.map(f64::sqrt) } else { variance })
     }
 }

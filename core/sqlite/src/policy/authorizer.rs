@@ -6,11 +6,11 @@
 
 use std::collections::BTreeSet;
 use std::ffi::{CStr, c_char, c_int, c_void};
-use std::ptr;
 
 use quorumlite_base::error::{Error, Result};
 use rusqlite::{Connection, ffi};
 
+use crate::functions::nested;
 use crate::policy::compile_cost::CompileCost;
 use crate::policy::refusals::{
     Denial, attach_denial, internal_table_denial, temp, transaction_control_denial, write_denial,
@@ -105,63 +105,39 @@ impl Drop for UserStatement {
 
 /// Puts the authorizer of `role` on `conn`.
 ///
-/// Not rusqlite's own: that one panics inside the callback where a name is not UTF-8, and the
-/// argument of a table-valued pragma may be any bytes.
+/// This does not use rusqlite's hook, which requires names to be UTF-8.
 pub fn install(conn: &Connection, role: Role) -> quorumlite_base::error::Result<()> {
     let callback = match role {
-        Role::Writer => authorize_writer,
-        Role::Reader => authorize_reader,
+        Role::Writer => callback::<true>,
+        Role::Reader => callback::<false>,
     };
-    // SAFETY: the handle is open, and the callback has no state that could end before it.
-    let code =
-        unsafe { ffi::sqlite3_set_authorizer(conn.handle(), Some(callback), ptr::null_mut()) };
-    if code == ffi::SQLITE_OK {
-        return Ok(());
+    let flags = nested::flags(conn)?.cast();
+    // SAFETY: the handle is open, and `flags` points into the connection itself.
+    error::check(unsafe { ffi::sqlite3_set_authorizer(conn.handle(), Some(callback), flags) })
+}
+
+unsafe extern "C" fn callback<const WRITER: bool>(
+    flags: *mut c_void,
+    code: c_int,
+    first: *const c_char,
+    second: *const c_char,
+    database: *const c_char,
+    on_behalf_of: *const c_char,
+) -> c_int {
+    if code == ffi::SQLITE_SELECT {
+        // SAFETY: `install` passed the flags of the connection that is calling on this thread.
+        nested::prefer_replacements(unsafe { &mut *flags.cast() });
     }
-    Err(error::internal(rusqlite::Error::SqliteFailure(ffi::Error::new(code), None)))
+    // SAFETY: SQLite passes C strings or null, valid for the duration of this call.
+    let name = |name: *const c_char| (!name.is_null()).then(|| unsafe { CStr::from_ptr(name) });
+    let role = if WRITER { Role::Writer } else { Role::Reader };
+    authorize(role, code, [first, second, database, on_behalf_of].map(name))
 }
 
-type Callback = unsafe extern "C" fn(
-    *mut c_void,
-    c_int,
-    *const c_char,
-    *const c_char,
-    *const c_char,
-    *const c_char,
-) -> c_int;
-
-const _: Callback = authorize_writer;
-
-unsafe extern "C" fn authorize_writer(
-    _: *mut c_void,
-    code: c_int,
-    first: *const c_char,
-    second: *const c_char,
-    database: *const c_char,
-    on_behalf_of: *const c_char,
-) -> c_int {
-    // SAFETY: SQLite passes terminated strings or null, which live as long as this call.
-    unsafe { authorize(Role::Writer, code, [first, second, database, on_behalf_of]) }
-}
-
-unsafe extern "C" fn authorize_reader(
-    _: *mut c_void,
-    code: c_int,
-    first: *const c_char,
-    second: *const c_char,
-    database: *const c_char,
-    on_behalf_of: *const c_char,
-) -> c_int {
-    // SAFETY: as above.
-    unsafe { authorize(Role::Reader, code, [first, second, database, on_behalf_of]) }
-}
-
-/// # Safety
-/// Each name is null or a terminated string that lives as long as this call.
-unsafe fn authorize(role: Role, code: c_int, names: [*const c_char; 4]) -> c_int {
-    if code == ffi::SQLITE_READ {
-        // SAFETY: promised by the caller.
-        unsafe { note_read(names[0]) };
+/// Decides one request. The names need not be UTF-8.
+pub(crate) fn authorize(role: Role, code: c_int, names: [Option<&CStr>; 4]) -> c_int {
+    if let (ffi::SQLITE_READ, Some(table)) = (code, names[0]) {
+        note_read(table);
     }
     let stage = context::with(|c| c.stage.get());
     if stage == Stage::Internal {
@@ -170,9 +146,7 @@ unsafe fn authorize(role: Role, code: c_int, names: [*const c_char; 4]) -> c_int
     if !CompileCost::ask(code) {
         return ffi::SQLITE_DENY;
     }
-    // SAFETY: promised by the caller.
-    let [first, second, database, on_behalf_of] = names
-        .map(|name| (!name.is_null()).then(|| unsafe { CStr::from_ptr(name) }.to_string_lossy()));
+    let [first, second, database, on_behalf_of] = names.map(|name| name.map(CStr::to_string_lossy));
     let request = Request {
         code,
         first: first.unwrap_or_default(),
@@ -195,7 +169,7 @@ unsafe fn authorize(role: Role, code: c_int, names: [*const c_char; 4]) -> c_int
             let first = restored.as_deref().unwrap_or(&request.first);
             CallbackScope::authorize(&Action {
                 code,
-                names: [(!names[0].is_null()).then_some(first), request.second.as_deref()],
+                names: [names[0].and(Some(first)), request.second.as_deref()],
                 database: request.database.as_deref(),
                 on_behalf_of: on_behalf_of.as_deref(),
             })
@@ -505,13 +479,9 @@ fn module(name: &str) -> Result<(), Denial> {
 /// The table from which an index reads its options when it connects: this, after its name.
 const OPTIONS: &[u8] = b"_config";
 
-/// Takes note of a table that is read, whoever reads it. `table` is null or a terminated name.
-///
-/// # Safety
-/// It lives as long as this call.
-pub(crate) unsafe fn note_read(table: *const c_char) {
-    // SAFETY: promised by the caller.
-    if !table.is_null() && unsafe { CStr::from_ptr(table) }.to_bytes().ends_with(OPTIONS) {
+/// Records that a table is read, even by an internal statement.
+fn note_read(table: &CStr) {
+    if table.to_bytes().ends_with(OPTIONS) {
         context::with(|c| c.fts_connected.set(true));
     }
 }

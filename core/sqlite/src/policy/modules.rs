@@ -2,7 +2,7 @@
 //! application has every connection of its process get (`sqlite3_auto_extension()`).
 
 use std::collections::HashSet;
-use std::ffi::{CStr, CString, c_char, c_int};
+use std::ffi::{CStr, CString, c_char};
 use std::ptr;
 use std::sync::OnceLock;
 
@@ -65,15 +65,14 @@ pub(crate) fn makes_virtual_table(sql: &str) -> bool {
         && first_keyword(&after_blanks(sql)[keyword.len()..]).eq_ignore_ascii_case("VIRTUAL")
 }
 
-/// Takes every other module away, and what is left of FTS3 and FTS4: `fts3_tokenizer()` gives and
-/// takes addresses as BLOBs, and whoever binds one makes SQLite call it.
+/// Removes all other modules and collations, and `fts3_tokenizer()`, which exposes pointers.
 pub fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     let mut kept: Vec<*const c_char> = KEPT.iter().map(|name| name.as_ptr()).collect();
     kept.push(ptr::null());
     // SAFETY: the handle is open, and the list of terminated names ends with null.
-    succeeded(unsafe { ffi::sqlite3_drop_modules(conn.handle(), kept.as_mut_ptr()) })?;
+    error::check(unsafe { ffi::sqlite3_drop_modules(conn.handle(), kept.as_mut_ptr()) })?;
     for arguments in [1, 2] {
-        remove_function(conn, c"fts3_tokenizer", arguments)?;
+        conn.remove_function("fts3_tokenizer", arguments).map_err(error::internal)?;
     }
     remove_collations(conn)
 }
@@ -91,7 +90,7 @@ fn remove_collations(conn: &Connection) -> quorumlite_base::error::Result<()> {
         let Ok(name) = CString::new(name) else { continue };
         for encoding in [ffi::SQLITE_UTF8, ffi::SQLITE_UTF16LE, ffi::SQLITE_UTF16BE] {
             // SAFETY: the handle is open, the name is terminated; no function at all removes the one there.
-            succeeded(unsafe {
+            error::check(unsafe {
                 ffi::sqlite3_create_collation_v2(
                     conn.handle(),
                     name.as_ptr(),
@@ -146,34 +145,6 @@ pub fn check(conn: &Connection, known: &HashSet<String>) -> quorumlite_base::err
              and on all nodes"
         ),
     ))
-}
-
-fn remove_function(
-    conn: &Connection,
-    name: &CStr,
-    arguments: c_int,
-) -> quorumlite_base::error::Result<()> {
-    // SAFETY: the handle is open, the name is terminated; no function at all removes the one there.
-    succeeded(unsafe {
-        ffi::sqlite3_create_function_v2(
-            conn.handle(),
-            name.as_ptr(),
-            arguments,
-            ffi::SQLITE_UTF8,
-            ptr::null_mut(),
-            None,
-            None,
-            None,
-            None,
-        )
-    })
-}
-
-fn succeeded(code: c_int) -> quorumlite_base::error::Result<()> {
-    if code == ffi::SQLITE_OK {
-        return Ok(());
-    }
-    Err(error::internal(rusqlite::Error::SqliteFailure(ffi::Error::new(code), None)))
 }
 
 /// The functions of which the fingerprint speaks, as a writer has them.

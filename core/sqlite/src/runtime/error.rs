@@ -55,6 +55,14 @@ pub(crate) fn internal(error: rusqlite::Error) -> Error {
     failure(error).into_error()
 }
 
+/// Converts the result code of a direct call into SQLite, as [`internal`] does.
+pub(crate) fn check(code: i32) -> Result<(), Error> {
+    match code {
+        ffi::SQLITE_OK => Ok(()),
+        _ => Err(internal(rusqlite::Error::SqliteFailure(ffi::Error::new(code), None))),
+    }
+}
+
 fn from_code(code: i32, message: String) -> Failure {
     if let Some(error) = limits::quota_error(code) {
         return Failure::Statement(error);

@@ -37,7 +37,7 @@ fn mathematical_functions_keep_sqlites_rules() {
         ("log(2, 8)", real(3.0)),
         ("log(2, 0)", Value::Null),
         ("log(1, 8)", Value::Null),
-        ("log(0.5, 8)", Value::Null),
+        ("log(0.5, 8)", real(-3.0)),
         ("log(-2, 8)", Value::Null),
         ("ceil(1.2)", real(2.0)),
         ("ceiling(-1.2)", real(-1.0)),

@@ -95,3 +95,22 @@ fn what_a_search_of_an_rtree_looks_at_is_paid_for() {
     assert_eq!(search(10), "done");
     assert_eq!(search(2000), "SQL_TOO_LONG");
 }
+
+#[test]
+fn a_limit_reached_while_tokenizing_leaves_the_index_usable() {
+    let mut r = state_support::Replica::new();
+    r.execute(&["CREATE VIRTUAL TABLE docs USING fts5(body)", "CREATE TABLE t(a NOT NULL)"])
+        .unwrap();
+    r.execute(&["CREATE TRIGGER g AFTER INSERT ON t BEGIN INSERT INTO docs VALUES (new.a); END"])
+        .unwrap();
+    r.execute(&["PRAGMA quorumlite_write_steps = 1000000"]).unwrap();
+    let words: Vec<String> = (0..100_000).map(|n| format!("x{n:x}")).collect();
+    // The trigger gives the statement a journal, so SQLite keeps the transaction open.
+    let large = format!("INSERT INTO t VALUES ('{}')", words.join(" "));
+    let small = "INSERT INTO t VALUES ('word')";
+    let commands =
+        (1..).zip([small, &large, small]).map(|(n, sql)| state_support::command(1, n, 0, &[sql]));
+    let results = r.apply(state_support::entry(4, commands.collect()));
+    assert_eq!(results.iter().map(outcome).collect::<Vec<_>>(), ["done", "SQL_TOO_LONG", "done"]);
+    assert_eq!(r.count("docs('word')"), 2);
+}

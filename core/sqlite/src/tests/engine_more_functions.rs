@@ -6,6 +6,10 @@ use super::state_support::Replica;
 use super::*;
 
 const ALL: &[(&str, usize)] = &[
+    ("any_value", 1),
+    ("bit_and", 1),
+    ("bit_or", 1),
+    ("bit_xor", 1),
     ("bitxor", 2),
     ("cot", 1),
     ("django_date_extract", 2),
@@ -268,4 +272,29 @@ fn the_rank_of_a_row_is_that_of_sqlite() {
             assert!(expected < 0.0 && (found / expected - 1.0).abs() < 1e-12, "{sql}: {found}");
         }
     }
+}
+
+#[test]
+fn bitwise_aggregates_and_any_value_skip_nulls() {
+    let engine = Engine::new();
+    let sql =
+        "SELECT bit_and(value), bit_or(value), bit_xor(value), any_value(value) FROM json_each";
+    assert_eq!(
+        engine.values(&format!("{sql}('[null, 6, 3]')")),
+        [[2, 7, 5, 6].map(Value::Integer)]
+    );
+    assert_eq!(engine.values(&format!("{sql}('[null]')")), [vec![Value::Null; 4]]);
+    assert_eq!(engine.one("SELECT hex(any_value(CAST(x'ff' AS TEXT)))"), text("FF"));
+}
+
+#[test]
+fn djangos_uuids_are_the_seeded_ones_without_hyphens() {
+    let engine = Engine::new();
+    let draw = |sql| {
+        engine.command(CommandContext { timestamp_us: 1000, seed: 7 }, sql).rows.into_values()
+    };
+    assert_eq!(
+        draw("SELECT uuidv4(), uuidv7()"),
+        draw("SELECT replace(uuid(), '-', ''), replace(uuid7(), '-', '')")
+    );
 }

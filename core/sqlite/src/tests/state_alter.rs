@@ -144,3 +144,41 @@ fn a_wide_full_text_index_is_renamed() {
     replica.execute(&["INSERT INTO g(col7) VALUES ('x')"]).unwrap();
     assert_eq!(replica.query("SELECT col7 FROM g('x')").len(), 1);
 }
+
+#[test]
+fn a_new_check_is_validated_with_the_seeded_generator() {
+    let outcomes = || {
+        let mut r = Replica::new();
+        r.execute(&["CREATE TABLE t(a)", "INSERT INTO t VALUES (1)"]).unwrap();
+        let mut accepted = Vec::new();
+        for seed in 2..66 {
+            let draw = ["random() > 0", "randomblob(1) > x'7f'"][seed as usize % 2];
+            let sql = format!("ALTER TABLE t ADD CHECK (a > 0 AND {draw})");
+            accepted.push(r.apply(entry(seed, vec![command(1, seed, 0, &[&sql])]))[0].is_ok());
+        }
+        accepted
+    };
+    let first = outcomes();
+    assert!(first.contains(&true) && first.contains(&false));
+    assert_eq!(first, outcomes());
+}
+
+/// Only the replacement of GLOB charges the budget for matching.
+#[test]
+fn every_validation_of_existing_rows_uses_the_replaced_functions() {
+    let mut r = Replica::new();
+    r.execute(&[
+        "CREATE TABLE t(a, g AS (a GLOB '*?b'))",
+        "INSERT INTO t VALUES (hex(zeroblob(1000000)))",
+    ])
+    .unwrap();
+    r.execute(&["PRAGMA quorumlite_write_steps = 1000000"]).unwrap();
+    r.execute(&["ALTER TABLE t ADD CHECK (a GLOB '0*')"]).unwrap();
+    for sql in [
+        "ALTER TABLE t ADD CHECK (a NOT GLOB '*?b')",
+        "ALTER TABLE t ALTER COLUMN g SET NOT NULL",
+        "ALTER TABLE t ADD COLUMN c CHECK (a NOT GLOB '*?b')",
+    ] {
+        assert_eq!(code(&r.execute(&[sql])), "SQL_TOO_LONG", "{sql}");
+    }
+}

@@ -1,5 +1,4 @@
-//! [`Moment`] and [`Span`]: dates, times and the time between them as Django keeps them, and as Python writes
-//! them.
+//! [`Temporal`] and [`Timedelta`]: Django's stored dates and durations, formatted as in Python.
 
 use std::fmt;
 
@@ -8,79 +7,79 @@ use jiff::civil::{Date, DateTime, Time};
 
 const DAY: i64 = 86_400_000_000;
 
-/// What a column of dates or times holds.
+/// A date or a datetime.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Moment {
-    Day(Date),
-    At(DateTime),
+pub(super) enum Temporal {
+    Date(Date),
+    DateTime(DateTime),
 }
 
 /// Microseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Span(pub(super) i64);
+pub(super) struct Timedelta(pub(super) i64);
 
-impl Moment {
+impl Temporal {
     /// Reads `2006-01-02`, or `2006-01-02 15:04:05.678901`; an offset that follows is disregarded.
-    pub(super) fn parse(text: &str) -> Option<Moment> {
+    pub(super) fn parse(text: &str) -> Option<Temporal> {
         if !text.contains(' ') {
-            let mut numbers = text.split('-').map(number);
+            let mut numbers = text.split('-').map(parse_int);
             let date = date(&mut numbers)?;
-            return numbers.next().is_none().then_some(Moment::Day(date));
+            return numbers.next().is_none().then_some(Temporal::Date(date));
         }
         let mut words = text.split_whitespace();
         let (Some(day), Some(clock), None) = (words.next(), words.next(), words.next()) else {
             return None;
         };
         let clock = clock.split_once('-').or_else(|| clock.split_once('+')).map_or(clock, |c| c.0);
-        let day = date(&mut day.split('-').map(number))?;
-        Some(Moment::At(day.to_datetime(time(&mut clock.split(':'))?)))
+        let day = date(&mut day.split('-').map(parse_int))?;
+        Some(Temporal::DateTime(day.to_datetime(time(&mut clock.split(':'))?)))
     }
 
     pub(super) fn date(self) -> Date {
         match self {
-            Moment::Day(date) => date,
-            Moment::At(at) => at.date(),
+            Temporal::Date(date) => date,
+            Temporal::DateTime(at) => at.date(),
         }
     }
 
-    /// A day has no time.
+    /// `None` for a date.
     pub(super) fn time(self) -> Option<Time> {
         match self {
-            Moment::Day(_) => None,
-            Moment::At(at) => Some(at.time()),
+            Temporal::Date(_) => None,
+            Temporal::DateTime(at) => Some(at.time()),
         }
     }
 
-    /// None where one of them is a day and the other is not.
-    pub(super) fn since(self, earlier: Moment) -> Option<Span> {
+    /// `None` if one is a date and the other a datetime.
+    pub(super) fn since(self, earlier: Temporal) -> Option<Timedelta> {
         let between = match (self, earlier) {
-            (Moment::Day(a), Moment::Day(b)) => a.duration_since(b),
-            (Moment::At(a), Moment::At(b)) => a.duration_since(b),
+            (Temporal::Date(a), Temporal::Date(b)) => a.duration_since(b),
+            (Temporal::DateTime(a), Temporal::DateTime(b)) => a.duration_since(b),
             _ => return None,
         };
-        i64::try_from(between.as_micros()).ok().map(Span)
+        i64::try_from(between.as_micros()).ok().map(Timedelta)
     }
 
     /// None before the year 1 and after the year 9999. A day moves by whole days.
-    pub(super) fn plus(self, Span(by): Span) -> Option<Moment> {
+    pub(super) fn plus(self, Timedelta(by): Timedelta) -> Option<Temporal> {
         Some(match self {
-            Moment::Day(date) => {
+            Temporal::Date(date) => {
                 let days = SignedDuration::from_hours(by.div_euclid(DAY).checked_mul(24)?);
-                Moment::Day(in_range(date.checked_add(days).ok()?)?)
+                Temporal::Date(in_range(date.checked_add(days).ok()?)?)
             }
-            Moment::At(at) => {
+            Temporal::DateTime(at) => {
                 let at = at.checked_add(SignedDuration::from_micros(by)).ok()?;
                 in_range(at.date())?;
-                Moment::At(at)
+                Temporal::DateTime(at)
             }
         })
     }
 
-    /// As [`Moment::plus`]: the day that is so many days before.
-    pub(super) fn minus(self, Span(by): Span) -> Option<Moment> {
+    /// The inverse of [`Temporal::plus`].
+    pub(super) fn minus(self, Timedelta(by): Timedelta) -> Option<Temporal> {
         match self {
-            Moment::Day(_) => self.plus(Span(by.div_euclid(DAY).checked_mul(-DAY)?)),
-            Moment::At(_) => self.plus(Span(by.checked_neg()?)),
+            Temporal::Date(_) => self.plus(Timedelta(by.div_euclid(DAY).checked_mul(-DAY)?)),
+            Temporal::DateTime(_) => self.plus(Timedelta(by.checked_neg()?)),
         }
     }
 }
@@ -98,7 +97,7 @@ pub(super) fn parse_time(text: &str) -> Option<Time> {
 }
 
 /// The microseconds since midnight.
-pub(super) fn of_day(time: Time) -> i64 {
+pub(super) fn micros_since_midnight(time: Time) -> i64 {
     let seconds =
         i64::from(time.hour()) * 3600 + i64::from(time.minute()) * 60 + i64::from(time.second());
     seconds * 1_000_000 + i64::from(microsecond(time))
@@ -118,13 +117,13 @@ fn time<'a>(parts: &mut impl Iterator<Item = &'a str>) -> Option<Time> {
     let (hour, minute, seconds) = (parts.next()?, parts.next()?, parts.next()?);
     let (second, fraction) = seconds.split_once('.').unwrap_or((seconds, "0"));
     let fraction: String = fraction.chars().chain("000000".chars()).take(6).collect();
-    let small = |text| number(text).and_then(|n| i8::try_from(n).ok());
-    let nanoseconds = i32::try_from(number(&fraction)? * 1000).ok()?;
+    let small = |text| parse_int(text).and_then(|n| i8::try_from(n).ok());
+    let nanoseconds = i32::try_from(parse_int(&fraction)? * 1000).ok()?;
     Time::new(small(hour)?, small(minute)?, small(second)?, nanoseconds).ok()
 }
 
 /// Python's `int()`, of decimal digits.
-pub(super) fn number(text: &str) -> Option<i64> {
+pub(super) fn parse_int(text: &str) -> Option<i64> {
     let text = text.trim();
     let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
     let is_number = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
@@ -146,7 +145,7 @@ impl fmt::Display for Iso {
 }
 
 /// `str()` of a date or a datetime.
-impl fmt::Display for Moment {
+impl fmt::Display for Temporal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let date = self.date();
         write!(f, "{:04}-{:02}-{:02}", date.year(), date.month(), date.day())?;
@@ -155,7 +154,7 @@ impl fmt::Display for Moment {
 }
 
 /// `str()` of a timedelta.
-impl fmt::Display for Span {
+impl fmt::Display for Timedelta {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (days, rest) = (self.0.div_euclid(DAY), self.0.rem_euclid(DAY));
         match days {
