@@ -2,7 +2,7 @@
 //!
 //! SQLite would hand over megabytes with one sync, and the syncs of the log, with every write, would wait behind them.
 
-use std::ffi::{c_int, c_void};
+use std::ffi::c_int;
 use std::fs::File;
 use std::io;
 
@@ -11,7 +11,6 @@ use rusqlite::ffi;
 
 use crate::runtime::context;
 use crate::runtime::context::Scoped;
-use crate::vfs::disk_full;
 
 /// While it lives, nobody waits for what this thread writes and syncs.
 pub(crate) struct Background {
@@ -24,54 +23,25 @@ impl Background {
     }
 }
 
-/// xWrite of a main file.
-///
-/// # Safety
-/// As [`disk_full::write`].
-pub(crate) unsafe extern "C" fn write(
-    file: *mut ffi::sqlite3_file,
-    data: *const c_void,
-    length: c_int,
-    offset: i64,
-) -> c_int {
-    // SAFETY: promised by the caller.
-    let code = unsafe { disk_full::write(file, data, length, offset) };
-    let Some(mut trickle) =
-        context::with(|c| c.write_pacing.get()).filter(|_| code == ffi::SQLITE_OK)
-    else {
-        return code;
-    };
-    let is_due = trickle.wrote(length.unsigned_abs().into());
+/// Call after each write to the database file. Returns an SQLite result code.
+pub(super) fn after_write(file: &File, length: usize) -> c_int {
+    let Some(mut trickle) = context::with(|c| c.write_pacing.get()) else { return ffi::SQLITE_OK };
+    let is_due = trickle.wrote(length as u64);
     context::with(|c| c.write_pacing.set(Some(trickle)));
-    if !is_due {
-        return ffi::SQLITE_OK;
-    }
-    // SAFETY: as above.
-    unsafe { send(file, Trickle::send_all) }
+    if is_due { code(Trickle::send_all(file)) } else { ffi::SQLITE_OK }
 }
 
-/// To be called before a write-ahead log is synced. Gives a code of SQLite's.
-///
-/// # Safety
-/// The default VFS has opened `file`.
-pub(crate) unsafe fn before_sync(file: *mut ffi::sqlite3_file) -> c_int {
+/// Call before the write-ahead log is synced. Returns an SQLite result code.
+pub(super) fn before_sync(file: &File) -> c_int {
     let Some(trickle) = context::with(|c| c.write_pacing.get()) else { return ffi::SQLITE_OK };
-    // SAFETY: promised by the caller.
-    unsafe { send(file, |file| trickle.send_range(file, file.metadata()?.len())) }
+    code(file.metadata().and_then(|metadata| trickle.send_range(file, metadata.len())))
 }
 
-/// A failure here is one of the sync, which would not tell it again.
-#[cfg(unix)]
-unsafe fn send(file: *mut ffi::sqlite3_file, how: impl FnOnce(&File) -> io::Result<()>) -> c_int {
-    // SAFETY: promised by the callers.
-    match unsafe { super::descriptors::borrow(file, how) } {
-        None | Some(Ok(())) => ffi::SQLITE_OK,
-        Some(Err(e)) if e.kind() == io::ErrorKind::StorageFull => ffi::SQLITE_FULL,
-        Some(Err(_)) => ffi::SQLITE_IOERR_FSYNC,
+/// A failed write-back counts as a failed sync, because the sync would not report it again.
+fn code(result: io::Result<()>) -> c_int {
+    match result {
+        Ok(()) => ffi::SQLITE_OK,
+        Err(e) if e.kind() == io::ErrorKind::StorageFull => ffi::SQLITE_FULL,
+        Err(_) => ffi::SQLITE_IOERR_FSYNC,
     }
-}
-
-#[cfg(not(unix))]
-unsafe fn send(_: *mut ffi::sqlite3_file, _: impl FnOnce(&File) -> io::Result<()>) -> c_int {
-    ffi::SQLITE_OK
 }

@@ -17,10 +17,8 @@ use quorumlite_base::host::fork::Whole;
 use quorumlite_base::sync::Mutex;
 use rusqlite::ffi;
 
-#[cfg(unix)]
-use crate::vfs::descriptors;
-use crate::vfs::wrapped_file::WrappedMethods;
-use crate::vfs::{background, new_files, wrapped_file};
+use crate::vfs::file::{File, InnerFile, and_then};
+use crate::vfs::new_files;
 
 const NONE: c_int = ffi::SQLITE_LOCK_NONE;
 const SHARED: c_int = ffi::SQLITE_LOCK_SHARED;
@@ -53,6 +51,18 @@ pub struct ConnectionLock {
 }
 
 impl ConnectionLock {
+    /// Takes and releases one real lock, after which the default VFS reserves the file for this
+    /// process while it is open. Not on Windows, where it would conflict with the `FileLock`.
+    pub(super) fn claim(&self, file: &mut InnerFile) -> c_int {
+        let mut shared = self.file.lock();
+        if cfg!(not(unix)) || shared.claimed {
+            return ffi::SQLITE_OK;
+        }
+        let code = and_then(file.lock(SHARED), || file.unlock(NONE));
+        shared.claimed = code == ffi::SQLITE_OK;
+        code
+    }
+
     /// That of a connection that has just opened the file `name`, and holds nothing yet.
     ///
     /// # Errors
@@ -127,105 +137,6 @@ impl ConnectionLock {
 impl Drop for ConnectionLock {
     fn drop(&mut self) {
         self.unlock(NONE);
-    }
-}
-
-/// `methods` with ours in the place of those about locks.
-pub(crate) fn methods(methods: ffi::sqlite3_io_methods) -> ffi::sqlite3_io_methods {
-    ffi::sqlite3_io_methods {
-        xWrite: Some(background::write),
-        xLock: Some(lock),
-        xUnlock: Some(unlock),
-        xCheckReservedLock: Some(check_reserved),
-        xSync: Some(sync),
-        xClose: Some(close),
-        ..methods
-    }
-}
-
-/// What [`disk::wrap`] was given for `file`, and the methods of the VFS below.
-///
-/// # Safety
-/// `file` is the open main file of a database, with the [`methods`] above, and nobody else uses it during
-/// the life of the answer: SQLite uses a file from one thread at a time.
-unsafe fn parts<'a>(
-    file: *mut ffi::sqlite3_file,
-) -> (&'a mut ConnectionLock, &'a ffi::sqlite3_io_methods) {
-    // SAFETY: `wrap` put both there, and `close` takes the lock away.
-    unsafe {
-        let methods = &*(*(*file).pMethods.cast::<WrappedMethods>()).original;
-        (&mut **wrapped_file::file_state::<ConnectionLock>(file), methods)
-    }
-}
-
-unsafe extern "C" fn lock(file: *mut ffi::sqlite3_file, level: c_int) -> c_int {
-    // SAFETY: SQLite passes one of our files.
-    let (held, below) = unsafe { parts(file) };
-    let mut shared = held.file.lock();
-    // On Windows there is nothing to claim, and the VFS below would find the `FileLock` in its way.
-    if cfg!(unix) && !shared.claimed {
-        // The first lock is what makes the VFS below take the file for this process, for as long as it is
-        // open; it need not be held for that.
-        let (Some(lock), Some(unlock)) = (below.xLock, below.xUnlock) else {
-            return ffi::SQLITE_IOERR_LOCK;
-        };
-        // SAFETY: as SQLite itself would call them.
-        let code = unsafe {
-            match lock(file, SHARED) {
-                ffi::SQLITE_OK => unlock(file, NONE),
-                code => code,
-            }
-        };
-        if code != ffi::SQLITE_OK {
-            return code;
-        }
-        shared.claimed = true;
-    }
-    drop(shared);
-    if held.lock(level) { ffi::SQLITE_OK } else { ffi::SQLITE_BUSY }
-}
-
-unsafe extern "C" fn unlock(file: *mut ffi::sqlite3_file, level: c_int) -> c_int {
-    // SAFETY: SQLite passes one of our files.
-    unsafe { parts(file) }.0.unlock(level);
-    ffi::SQLITE_OK
-}
-
-unsafe extern "C" fn check_reserved(file: *mut ffi::sqlite3_file, reserved: *mut c_int) -> c_int {
-    // SAFETY: SQLite passes one of our files and a place for the answer.
-    unsafe { *reserved = c_int::from(parts(file).0.is_reserved()) };
-    ffi::SQLITE_OK
-}
-
-/// After a checkpoint: only then are its pages in the file, and the write-ahead log is given up.
-unsafe extern "C" fn sync(file: *mut ffi::sqlite3_file, flags: c_int) -> c_int {
-    // SAFETY: SQLite passes one of our files and its own arguments.
-    unsafe {
-        match parts(file).1.xSync {
-            Some(sync) => match sync(file, flags) {
-                #[cfg(unix)]
-                ffi::SQLITE_OK if !descriptors::is_ours(file) => ffi::SQLITE_IOERR_FSYNC,
-                code => code,
-            },
-            None => ffi::SQLITE_IOERR_FSYNC,
-        }
-    }
-}
-
-unsafe extern "C" fn close(file: *mut ffi::sqlite3_file) -> c_int {
-    // SAFETY: SQLite passes one of our files and will not use it again; the lock is taken away once.
-    // It goes before the file: whoever opens the file after its last connection claims it anew.
-    unsafe {
-        #[cfg(unix)]
-        descriptors::forget(file);
-        let original = (*(*file).pMethods.cast::<WrappedMethods>()).original;
-        let slot = wrapped_file::file_state::<ConnectionLock>(file);
-        drop(Box::from_raw(*slot));
-        *slot = std::ptr::null_mut();
-        match (*original).xClose {
-            Some(close) => close(file),
-            None => ffi::SQLITE_IOERR_CLOSE,
-        }
     }
 }
 

@@ -13,7 +13,8 @@ use std::path::Path;
 use quorumlite_base::host::folder::FileId;
 use quorumlite_base::host::fork::Whole;
 use quorumlite_base::sync::Mutex;
-use rusqlite::ffi;
+
+use super::file::InnerFile;
 
 #[derive(Clone, Copy, PartialEq)]
 struct Opened {
@@ -34,42 +35,47 @@ struct UnixFile {
     number: c_int,
 }
 
-/// # Safety
-/// `file` is one that the default VFS has opened.
-unsafe fn number_of(file: *mut ffi::sqlite3_file) -> c_int {
-    // SAFETY: such a file is longer than this, and begins with it.
-    unsafe { (*file.cast::<UnixFile>()).number }
+/// A descriptor that SQLite owns. It is registered until this value is dropped.
+pub(super) struct Descriptor {
+    opened: Opened,
+    file: ManuallyDrop<File>,
 }
 
-/// Takes note of the descriptor of `file`, which was opened as `name` just now.
-///
-/// # Safety
-/// The default VFS has opened it.
-pub unsafe fn note(file: *mut ffi::sqlite3_file, name: &CStr) {
-    // SAFETY: promised by the caller.
-    let number = unsafe { number_of(file) };
-    let named = FileId::at(Path::new(OsStr::from_bytes(name.to_bytes())));
-    // Else this SQLite is another one than this was written for, and nothing is known of its descriptors.
-    if let (Ok(id), Ok(named)) = (FileId::of_descriptor(number), named)
-        && id == named
-    {
-        let process = std::process::id();
+impl Descriptor {
+    /// Registers the descriptor of `file`. Returns `None` if it does not refer to `name`, which
+    /// means that SQLite's layout has changed.
+    ///
+    /// # Safety
+    /// The default VFS has opened `file`, which outlives the result.
+    pub(super) unsafe fn track(file: &mut InnerFile, name: &CStr) -> Option<Self> {
+        // SAFETY: a file of the default VFS starts with these fields.
+        let number = unsafe { (*file.as_ptr().cast::<UnixFile>()).number };
+        let named = FileId::at(Path::new(OsStr::from_bytes(name.to_bytes()))).ok()?;
+        let id = FileId::of_descriptor(number).ok().filter(|id| *id == named)?;
+        let opened = Opened { process: std::process::id(), number, id };
         let _whole = Whole::new();
-        let mut opened = OPENED.lock();
-        opened.retain(|other| other.process == process && other.number != number);
-        opened.push(Opened { process, number, id });
+        let mut all = OPENED.lock();
+        all.retain(|other| other.process == opened.process && other.number != number);
+        all.push(opened);
+        // SAFETY: the descriptor is open, and is never closed through this value.
+        Some(Descriptor { opened, file: ManuallyDrop::new(unsafe { File::from_raw_fd(number) }) })
+    }
+
+    /// Whether it still refers to the file that was opened.
+    pub(super) fn is_ours(&self) -> bool {
+        FileId::of_descriptor(self.opened.number).is_ok_and(|now| now == self.opened.id)
+    }
+
+    pub(super) fn file(&self) -> &File {
+        &self.file
     }
 }
 
-/// Forgets the descriptor of `file`, which is about to be closed.
-///
-/// # Safety
-/// As [`note`].
-pub unsafe fn forget(file: *mut ffi::sqlite3_file) {
-    // SAFETY: promised by the caller.
-    let number = unsafe { number_of(file) };
-    let _whole = Whole::new();
-    OPENED.lock().retain(|other| other.number != number);
+impl Drop for Descriptor {
+    fn drop(&mut self) {
+        let _whole = Whole::new();
+        OPENED.lock().retain(|other| other.number != self.opened.number);
+    }
 }
 
 /// Whether all descriptors that SQLite has of the file `id` in this process still lead to it.
@@ -79,35 +85,4 @@ pub(crate) fn are_ours(id: FileId) -> bool {
     let opened = OPENED.lock();
     let mut of_file = opened.iter().filter(|opened| opened.process == process && opened.id == id);
     of_file.all(|opened| FileId::of_descriptor(opened.number).is_ok_and(|now| now == id))
-}
-
-/// Whether the descriptor of `file` still leads to where it did when it was opened.
-///
-/// # Safety
-/// As [`note`].
-pub unsafe fn is_ours(file: *mut ffi::sqlite3_file) -> bool {
-    // SAFETY: promised by the caller.
-    let number = unsafe { number_of(file) };
-    let process = std::process::id();
-    let _whole = Whole::new();
-    let opened = OPENED.lock();
-    let known = opened.iter().find(|other| other.number == number && other.process == process);
-    known.is_none_or(|known| FileId::of_descriptor(number).is_ok_and(|now| now == known.id))
-}
-
-/// Calls `f` with the descriptor of `file`; not where that is not known.
-///
-/// # Safety
-/// As [`note`], and it stays open meanwhile.
-pub(crate) unsafe fn borrow<T>(
-    file: *mut ffi::sqlite3_file,
-    f: impl FnOnce(&File) -> T,
-) -> Option<T> {
-    // SAFETY: promised by the caller.
-    let number = unsafe { number_of(file) };
-    let whole = Whole::new();
-    let is_known = OPENED.lock().iter().any(|other| other.number == number);
-    drop(whole);
-    // SAFETY: it is SQLite's, and open; and it is not closed here.
-    is_known.then(|| f(&ManuallyDrop::new(unsafe { File::from_raw_fd(number) })))
 }

@@ -5,25 +5,17 @@
 //! an index or a generated column may use.
 
 use std::ffi::{CStr, c_int, c_void};
-use std::io;
 use std::sync::OnceLock;
 
 use quorumlite_base::error::{Error, ErrorKind};
 use quorumlite_base::host::descriptors::fill_standard;
 use quorumlite_base::host::fork;
-use quorumlite_base::host::fork::Whole;
-use quorumlite_base::sync::Mutex;
 use rusqlite::ffi;
 
 use crate::runtime::{allocator, command_context};
-use crate::vfs::connection_locks::ConnectionLock;
-#[cfg(unix)]
-use crate::vfs::descriptors;
-use crate::vfs::wal_writes::WalBuffer;
-use crate::vfs::wrapped_file::{Kind, WrappedMethods, file_state};
-use crate::vfs::{
-    connection_locks, disk_full, new_files, open_files, paths, temporary, wal_writes, wrapped_file,
-};
+use crate::vfs::disk_file::DiskFile;
+use crate::vfs::file::{InnerFile, Slot};
+use crate::vfs::{new_files, open_files, paths, temporary};
 
 const NAME: &CStr = c"quorumlite";
 
@@ -80,7 +72,7 @@ fn register() -> Option<DefaultVfs> {
     vfs.pNext = std::ptr::null_mut();
     vfs.zName = NAME.as_ptr();
     vfs.xOpen = Some(open);
-    vfs.szOsFile = wrapped_file::object_size(vfs.szOsFile);
+    vfs.szOsFile = Slot::<DiskFile>::SIZE;
     vfs.xCurrentTime = Some(current_time);
     if vfs.iVersion >= 2 {
         vfs.xCurrentTimeInt64 = Some(current_time_int64);
@@ -108,69 +100,30 @@ unsafe extern "C" fn open(
     flags_out: *mut c_int,
 ) -> c_int {
     let Some(Some(DefaultVfs(default))) = DEFAULT.get() else { return ffi::SQLITE_CANTOPEN };
-    // SAFETY: the arguments are SQLite's own, for a VFS that has all that the default one has.
-    unsafe {
-        let Some(open) = (**default).xOpen else { return ffi::SQLITE_CANTOPEN };
-        // SQLite gives a file another number if it gets one of these, and until then what is printed is in it.
-        let _ = fill_standard();
-        let folder = new_files::folder_of_new(name, flags);
-        let code = open_named(name, |name| open(*default, name, file, flags, flags_out));
-        if code != ffi::SQLITE_OK {
-            open_files::note_last();
-            return code;
+    // If the file got a standard stream's descriptor, output could land in it before SQLite moves it.
+    let _ = fill_standard();
+    // SAFETY: SQLite passes a C string, or null for a temporary file.
+    let path = (!name.is_null()).then(|| unsafe { CStr::from_ptr(name) });
+    let folder = new_files::folder_of_new(path, flags);
+    // SAFETY: the arguments come from SQLite, and the names of temporary files are static.
+    let open =
+        |name| unsafe { InnerFile::open(*default, name, flags, flags_out, open_files::note_last) };
+    let failed = |reason, code| {
+        open_files::note(reason);
+        code
+    };
+    let inner = if name.is_null() { temporary::open(open) } else { open(name) };
+    let opened = inner.and_then(|inner| {
+        if let Some(folder) = folder {
+            paths::sync_dir(&folder)
+                .map_err(|e| failed(e.os_error(), ffi::SQLITE_IOERR_DIR_FSYNC))?;
         }
-        let synced = folder.map_or(Ok(()), |folder| paths::sync_dir(&folder));
-        let state = match synced {
-            Err(e) => Err((e.os_error(), ffi::SQLITE_IOERR_DIR_FSYNC)),
-            Ok(()) => {
-                initial_state(name, flags).map_err(|e| (e.raw_os_error(), ffi::SQLITE_IOERR_FSTAT))
-            }
-        };
-        match state {
-            Ok(state) => {
-                #[cfg(unix)]
-                if !matches!(state, FileState::Nothing) && !name.is_null() {
-                    descriptors::note(file, CStr::from_ptr(name));
-                }
-                wrap(file, state);
-            }
-            Err((reason, code)) => {
-                open_files::note(reason);
-                if let Some(methods) = (*file).pMethods.as_ref()
-                    && let Some(close) = methods.xClose
-                {
-                    close(file);
-                }
-                // So that SQLite does not close it again.
-                (*file).pMethods = std::ptr::null();
-                return code;
-            }
-        }
-        ffi::SQLITE_OK
-    }
-}
-
-/// What is kept with a file that was opened just now.
-///
-/// # Safety
-/// `name` is null or what SQLite gave to xOpen.
-unsafe fn initial_state(name: ffi::sqlite3_filename, flags: c_int) -> io::Result<FileState> {
-    if flags & ffi::SQLITE_OPEN_WAL != 0 {
-        return Ok(FileState::Writes(WalBuffer::default()));
-    }
-    if flags & ffi::SQLITE_OPEN_MAIN_DB != 0 && !name.is_null() {
-        // SAFETY: promised by the caller.
-        return ConnectionLock::of(unsafe { CStr::from_ptr(name) }).map(FileState::Lock);
-    }
-    Ok(FileState::Nothing)
-}
-
-/// Temporary files have no name.
-fn open_named(
-    name: ffi::sqlite3_filename,
-    open: impl FnOnce(ffi::sqlite3_filename) -> c_int,
-) -> c_int {
-    if name.is_null() { temporary::open(open) } else { open(name) }
+        // SAFETY: the default VFS has just opened it.
+        unsafe { DiskFile::new(inner, path, flags) }
+            .map_err(|e| failed(e.raw_os_error(), ffi::SQLITE_IOERR_FSTAT))
+    });
+    // SAFETY: `register` has set the size.
+    unsafe { Slot::fill(file, opened) }
 }
 
 fn command_time() -> Option<i64> {
@@ -254,79 +207,4 @@ unsafe extern "C" fn local_time(time: *const c_void, tm: *mut c_void) -> c_int {
     unsafe {
         _localtime64_s(tm, time)
     }
-}
-
-/// What is kept with an open file.
-pub enum FileState {
-    /// The main file of a database: what its connection has locked.
-    Lock(ConnectionLock),
-    /// A write-ahead log: its writes are gathered.
-    Writes(WalBuffer),
-    /// Any other file.
-    Nothing,
-}
-
-/// One for each table of methods that the default VFS uses (a handful); they live as long as the
-/// process.
-struct Tables(Vec<&'static WrappedMethods>);
-
-// SAFETY: tables of methods are immutable and live as long as the process.
-unsafe impl Send for Tables {}
-
-static TABLES: Mutex<Tables> = Mutex::new(Tables(Vec::new()));
-
-/// Watches the writes to `file`, and puts the methods that go with `state` in place.
-///
-/// # Safety
-/// `file` was opened by the default VFS just now, on this thread, and has the size that
-/// [`object_size`] says.
-pub unsafe fn wrap(file: *mut ffi::sqlite3_file, state: FileState) {
-    // SAFETY: an open file has methods, valid as long as the process.
-    let original = unsafe { (*file).pMethods };
-    if original.is_null() {
-        return;
-    }
-    let kind = match &state {
-        FileState::Lock(_) => Kind::Main,
-        FileState::Writes(_) => Kind::Log,
-        FileState::Nothing => Kind::Other,
-    };
-    let whole = Whole::new();
-    let mut tables = TABLES.lock();
-    let known = |t: &&WrappedMethods| std::ptr::eq(t.original, original) && t.kind == kind;
-    let known = tables.0.iter().copied().find(known);
-    let wrapped = known.unwrap_or_else(|| {
-        // SAFETY: as above.
-        let methods =
-            ffi::sqlite3_io_methods { xWrite: Some(disk_full::write), ..unsafe { *original } };
-        let methods = ffi::sqlite3_io_methods {
-            xShmMap: methods.xShmMap.and(Some(open_files::shm_map)),
-            ..methods
-        };
-        let methods = match kind {
-            Kind::Main => connection_locks::methods(methods),
-            Kind::Log => wal_writes::methods(methods),
-            _ => methods,
-        };
-        let table: &'static WrappedMethods =
-            Box::leak(Box::new(WrappedMethods { methods, original, kind }));
-        tables.0.push(table);
-        table
-    });
-    drop((tables, whole));
-    // SAFETY: promised by the caller. The methods that look there are those of the same kind.
-    unsafe {
-        match state {
-            FileState::Lock(lock) => {
-                file_state::<ConnectionLock>(file).write(Box::into_raw(Box::new(lock)))
-            }
-            FileState::Writes(buffer) => {
-                file_state::<WalBuffer>(file).write(Box::into_raw(Box::new(buffer)))
-            }
-            FileState::Nothing => {}
-        }
-    }
-    // SAFETY: the table outlives the file. The pointer is that of the whole `WrappedMethods`, so that
-    // `write` may look behind the methods.
-    unsafe { (*file).pMethods = std::ptr::from_ref(wrapped).cast() };
 }

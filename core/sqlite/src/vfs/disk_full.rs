@@ -4,12 +4,12 @@
 //! same on every node, and taking it for the first would let one statement stop the whole cluster,
 //! again after each restart. Only a write to a file can find the disk full, so the VFS watches them.
 
-use std::ffi::{c_int, c_void};
+use std::ffi::c_int;
 
 use rusqlite::ffi;
 
 use crate::runtime::context;
-use crate::vfs::wrapped_file::WrappedMethods;
+use crate::vfs::file::{File, InnerFile};
 
 /// Whether a write of this thread found the disk full since [`forget`].
 pub fn seen() -> bool {
@@ -27,27 +27,14 @@ pub(crate) fn pretend(full: bool) {
     context::with(|c| c.injected_disk_full.set(full));
 }
 
-/// Writes as the default VFS does.
-///
-/// # Safety
-/// That of xWrite, for a file that [`wrap`] was given.
-pub unsafe extern "C" fn write(
-    file: *mut ffi::sqlite3_file,
-    data: *const c_void,
-    length: c_int,
-    offset: i64,
-) -> c_int {
+/// Writes to `file`, and records whether the disk was full.
+pub(super) fn write(file: &mut InnerFile, bytes: &[u8], offset: i64) -> c_int {
     #[cfg(test)]
     if context::with(|c| c.injected_disk_full.get()) {
         context::with(|c| c.disk_full.set(true));
         return ffi::SQLITE_FULL;
     }
-    // SAFETY: only files that `wrap` was given have this method, so their methods are the first
-    // field of a `WrappedMethods`.
-    let original = unsafe { &*(*(*file).pMethods.cast::<WrappedMethods>()).original };
-    let Some(original_write) = original.xWrite else { return ffi::SQLITE_IOERR_WRITE };
-    // SAFETY: the arguments are SQLite's own for this very file.
-    let code = unsafe { original_write(file, data, length, offset) };
+    let code = file.write(bytes, offset);
     if code & 0xff == ffi::SQLITE_FULL {
         context::with(|c| c.disk_full.set(true));
     }

@@ -6,7 +6,9 @@ pub(crate) mod connection_locks;
 #[cfg(unix)]
 pub(crate) mod descriptors;
 pub(crate) mod disk;
+mod disk_file;
 pub(crate) mod disk_full;
+mod file;
 pub(crate) mod file_lock;
 pub(crate) mod file_names;
 pub(crate) mod memory;
@@ -17,4 +19,3 @@ pub(crate) mod paths;
 pub(crate) mod temporary;
 pub(crate) mod wal_index;
 pub(crate) mod wal_writes;
-pub(crate) mod wrapped_file;

@@ -10,16 +10,12 @@ use rusqlite::ffi;
 
 /// The folder of the file that opening `name` with `flags` will create; None where it is there
 /// already, or is a temporary one.
-///
-/// # Safety
-/// `name` is what SQLite gives to xOpen: null or a C string.
-pub(crate) unsafe fn folder_of_new(name: ffi::sqlite3_filename, flags: c_int) -> Option<PathBuf> {
+pub(crate) fn folder_of_new(name: Option<&CStr>, flags: c_int) -> Option<PathBuf> {
     let creates = flags & ffi::SQLITE_OPEN_CREATE != 0;
-    if name.is_null() || !creates || flags & ffi::SQLITE_OPEN_DELETEONCLOSE != 0 {
+    if !creates || flags & ffi::SQLITE_OPEN_DELETEONCLOSE != 0 {
         return None;
     }
-    // SAFETY: promised by the caller.
-    let path = path(unsafe { CStr::from_ptr(name) })?;
+    let path = path(name?)?;
     if path.exists() {
         return None;
     }

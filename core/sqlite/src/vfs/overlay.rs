@@ -8,13 +8,13 @@
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::path::Path;
 use std::sync::OnceLock;
-use std::sync::atomic::{Ordering, fence};
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::fork;
 use quorumlite_base::host::memory_folder::MemoryFolder;
 use rusqlite::{Connection, ffi};
 
+use super::file::{File, InnerFile, Slot};
 use super::wal_index;
 use super::wal_index::WalIndex;
 use crate::runtime::context;
@@ -37,36 +37,12 @@ pub(crate) fn was_refused() -> bool {
     context::with(|c| c.overlay_write_refused.take())
 }
 
-/// What SQLite sees of a file. Behind it lies the file of the VFS below.
-#[repr(C)]
+/// A read-only view of the database file or its write-ahead log.
 struct OverlayFile {
-    methods: *const ffi::sqlite3_io_methods,
-    /// Of the main file, from a `Box`; null for the write-ahead log.
-    index: *mut WalIndex,
+    inner: InnerFile,
+    /// Used only for the database file.
+    index: WalIndex,
 }
-
-static METHODS: ffi::sqlite3_io_methods = ffi::sqlite3_io_methods {
-    // No xFetch: nothing is mapped.
-    iVersion: 2,
-    xClose: Some(close),
-    xRead: Some(read),
-    xWrite: Some(write),
-    xTruncate: Some(truncate),
-    xSync: Some(sync),
-    xFileSize: Some(file_size),
-    xLock: Some(lock),
-    xUnlock: Some(unlock),
-    xCheckReservedLock: Some(check_reserved_lock),
-    xFileControl: Some(file_control),
-    xSectorSize: Some(sector_size),
-    xDeviceCharacteristics: Some(device_characteristics),
-    xShmMap: Some(shm_map),
-    xShmLock: Some(shm_lock),
-    xShmBarrier: Some(shm_barrier),
-    xShmUnmap: Some(shm_unmap),
-    xFetch: None,
-    xUnfetch: None,
-};
 
 /// The name of the VFS for the database at `path`; it is registered on the first call.
 pub fn name(path: &Path) -> Result<&'static CStr> {
@@ -97,7 +73,7 @@ fn register(name: &'static CStr, below: &CStr) -> Option<&'static CStr> {
     let mut vfs = unsafe { *below };
     vfs.pNext = std::ptr::null_mut();
     vfs.zName = name.as_ptr();
-    vfs.szOsFile = c_int::try_from(size_of::<OverlayFile>()).ok()?.checked_add(vfs.szOsFile)?;
+    vfs.szOsFile = vfs.szOsFile.max(Slot::<OverlayFile>::SIZE);
     vfs.xOpen = Some(open);
     vfs.xDelete = Some(delete);
     // SQLite keeps the pointer for the life of the process.
@@ -115,30 +91,7 @@ pub(crate) fn index_of(conn: &mut Connection) -> Result<&mut WalIndex> {
     let file = wal_index::main_file(conn)?;
     // SAFETY: the main file of such a connection is a `OverlayFile` with an index, which lives until the connection
     // closes it. The connection is borrowed for as long, so SQLite does not use it meanwhile.
-    Ok(unsafe { &mut *(*file.cast::<OverlayFile>()).index })
-}
-
-/// The file of the VFS below.
-///
-/// # Safety
-/// `file` is as large as this VFS asks for.
-unsafe fn inner_file(file: *mut ffi::sqlite3_file) -> *mut ffi::sqlite3_file {
-    // SAFETY: promised by the caller; the size of a `OverlayFile` keeps the alignment.
-    unsafe { file.cast::<OverlayFile>().add(1).cast() }
-}
-
-/// Calls a method of the file behind `file`.
-macro_rules! below {
-    ($file:expr, $method:ident($($argument:expr),*), $missing:expr) => {{
-        // SAFETY: SQLite passes an open file of this VFS, and its own arguments.
-        unsafe {
-            let file = inner_file($file);
-            match (*(*file).pMethods).$method {
-                Some(method) => method(file $(, $argument)*),
-                None => $missing,
-            }
-        }
-    }};
+    Ok(unsafe { &mut (*file.cast::<Slot<OverlayFile>>()).file.index })
 }
 
 unsafe extern "C" fn open(
@@ -148,152 +101,70 @@ unsafe extern "C" fn open(
     flags: c_int,
     flags_out: *mut c_int,
 ) -> c_int {
-    // SAFETY: `vfs` is that of an `Overlay`, the one below is registered, the arguments are SQLite's own, and `file` has
-    // room for a `OverlayFile` and for a file of the VFS below.
+    // SAFETY: `vfs` belongs to an `Overlay`, the VFS below is registered, the arguments come from
+    // SQLite, and `file` is large enough for a file of either VFS.
     unsafe {
         let below = (*vfs.cast::<Overlay>()).below;
-        (*file).pMethods = std::ptr::null();
-        let Some(open) = (*below).xOpen else { return ffi::SQLITE_CANTOPEN };
-        let is_main = flags & ffi::SQLITE_OPEN_MAIN_DB != 0;
-        if !is_main && flags & ffi::SQLITE_OPEN_WAL == 0 {
-            // There is no other journal. What has no name is temporary, and like that of any connection.
-            if !name.is_null() {
-                return ffi::SQLITE_CANTOPEN;
-            }
+        let inner = if flags & (ffi::SQLITE_OPEN_MAIN_DB | ffi::SQLITE_OPEN_WAL) != 0 {
+            InnerFile::open(below, name, flags, flags_out, || ())
+        } else if let Some(open) = (*below).xOpen.filter(|_| name.is_null()) {
+            // Temporary files are writable, as on any connection.
             return open(below, name, file, flags, flags_out);
-        }
-        let back = inner_file(file);
-        (*back).pMethods = std::ptr::null();
-        let code = open(below, name, back, flags, flags_out);
-        if code != ffi::SQLITE_OK {
-            if let Some(close) = (*back).pMethods.as_ref().and_then(|methods| methods.xClose) {
-                close(back);
-            }
-            return code;
-        }
-        let index = match is_main {
-            true => Box::into_raw(Box::<WalIndex>::default()),
-            false => std::ptr::null_mut(),
+        } else {
+            Err(ffi::SQLITE_CANTOPEN)
         };
-        file.cast::<OverlayFile>().write(OverlayFile { methods: &METHODS, index });
-        ffi::SQLITE_OK
+        Slot::fill(file, inner.map(|inner| OverlayFile { inner, index: WalIndex::default() }))
     }
 }
 
-unsafe extern "C" fn delete(_: *mut ffi::sqlite3_vfs, _: *const c_char, _: c_int) -> c_int {
+extern "C" fn delete(_: *mut ffi::sqlite3_vfs, _: *const c_char, _: c_int) -> c_int {
     ffi::SQLITE_IOERR_DELETE
 }
 
-unsafe extern "C" fn close(file: *mut ffi::sqlite3_file) -> c_int {
-    let code = below!(file, xClose(), ffi::SQLITE_IOERR_CLOSE);
-    // SAFETY: the index came from a `Box`, and SQLite has unmapped it and will not use the file again.
-    unsafe {
-        let index =
-            std::mem::replace(&mut (*file.cast::<OverlayFile>()).index, std::ptr::null_mut());
-        if !index.is_null() {
-            drop(Box::from_raw(index));
-        }
+// SAFETY: `shm_map` checks the size, and the index keeps its regions until it is dropped.
+unsafe impl File for OverlayFile {
+    fn inner(&mut self) -> Option<&mut InnerFile> {
+        Some(&mut self.inner)
     }
-    code
-}
 
-unsafe extern "C" fn read(
-    file: *mut ffi::sqlite3_file,
-    data: *mut c_void,
-    length: c_int,
-    offset: i64,
-) -> c_int {
-    below!(file, xRead(data, length, offset), ffi::SQLITE_IOERR_READ)
-}
-
-/// SQLite wants to write before a commit only where the page cache is full.
-unsafe extern "C" fn write(_: *mut ffi::sqlite3_file, _: *const c_void, _: c_int, _: i64) -> c_int {
-    context::with(|c| c.overlay_write_refused.set(true));
-    ffi::SQLITE_IOERR_WRITE
-}
-
-unsafe extern "C" fn truncate(_: *mut ffi::sqlite3_file, _: i64) -> c_int {
-    ffi::SQLITE_IOERR_TRUNCATE
-}
-
-unsafe extern "C" fn sync(_: *mut ffi::sqlite3_file, _: c_int) -> c_int {
-    ffi::SQLITE_OK
-}
-
-unsafe extern "C" fn file_size(file: *mut ffi::sqlite3_file, size: *mut i64) -> c_int {
-    below!(file, xFileSize(size), ffi::SQLITE_IOERR_FSTAT)
-}
-
-unsafe extern "C" fn lock(file: *mut ffi::sqlite3_file, level: c_int) -> c_int {
-    if level > ffi::SQLITE_LOCK_SHARED {
-        return ffi::SQLITE_BUSY;
+    /// SQLite writes before a commit only when the page cache is full.
+    fn write(&mut self, _: &[u8], _: i64) -> c_int {
+        context::with(|c| c.overlay_write_refused.set(true));
+        ffi::SQLITE_IOERR_WRITE
     }
-    below!(file, xLock(level), ffi::SQLITE_IOERR_LOCK)
-}
 
-unsafe extern "C" fn unlock(file: *mut ffi::sqlite3_file, level: c_int) -> c_int {
-    below!(file, xUnlock(level), ffi::SQLITE_IOERR_UNLOCK)
-}
-
-unsafe extern "C" fn check_reserved_lock(
-    file: *mut ffi::sqlite3_file,
-    result: *mut c_int,
-) -> c_int {
-    below!(file, xCheckReservedLock(result), ffi::SQLITE_IOERR_CHECKRESERVEDLOCK)
-}
-
-/// None is of use here, and some change the file.
-unsafe extern "C" fn file_control(_: *mut ffi::sqlite3_file, _: c_int, _: *mut c_void) -> c_int {
-    ffi::SQLITE_NOTFOUND
-}
-
-unsafe extern "C" fn sector_size(file: *mut ffi::sqlite3_file) -> c_int {
-    below!(file, xSectorSize(), 0)
-}
-
-unsafe extern "C" fn device_characteristics(file: *mut ffi::sqlite3_file) -> c_int {
-    below!(file, xDeviceCharacteristics(), 0)
-}
-
-unsafe extern "C" fn shm_map(
-    file: *mut ffi::sqlite3_file,
-    region: c_int,
-    size: c_int,
-    _: c_int,
-    place: *mut *mut c_void,
-) -> c_int {
-    let region = usize::try_from(region).unwrap_or(usize::MAX);
-    if usize::try_from(size) != Ok(wal_index::REGION) || region > usize::from(u16::MAX) {
-        return ffi::SQLITE_IOERR_SHMMAP;
+    fn truncate(&mut self, _: i64) -> c_int {
+        ffi::SQLITE_IOERR_TRUNCATE
     }
-    // SAFETY: SQLite asks the main file for it, which has an index, and passes a place for the answer.
-    unsafe {
-        let Some(index) = (*file.cast::<OverlayFile>()).index.as_mut() else {
+
+    fn sync(&mut self, _: c_int) -> c_int {
+        ffi::SQLITE_OK
+    }
+
+    fn lock(&mut self, level: c_int) -> c_int {
+        if level > ffi::SQLITE_LOCK_SHARED { ffi::SQLITE_BUSY } else { self.inner.lock(level) }
+    }
+
+    fn shm_map(&mut self, region: c_int, size: c_int, _: bool, out: &mut *mut c_void) -> c_int {
+        let (Ok(region), Ok(wal_index::REGION)) = (u16::try_from(region), usize::try_from(size))
+        else {
             return ffi::SQLITE_IOERR_SHMMAP;
         };
-        *place = index.region(region);
+        *out = self.index.region(region.into());
+        ffi::SQLITE_OK
     }
-    ffi::SQLITE_OK
-}
 
-unsafe extern "C" fn shm_lock(
-    _: *mut ffi::sqlite3_file,
-    first: c_int,
-    count: c_int,
-    flags: c_int,
-) -> c_int {
-    let takes = ffi::SQLITE_SHM_LOCK | ffi::SQLITE_SHM_EXCLUSIVE;
-    let includes = |place: c_int| (first..first.saturating_add(count)).contains(&place);
-    if flags & takes == takes && (includes(CHECKPOINT_LOCK) || includes(RECOVERY_LOCK)) {
-        return ffi::SQLITE_BUSY;
+    fn shm_lock(&mut self, first: c_int, count: c_int, flags: c_int) -> c_int {
+        let exclusive = ffi::SQLITE_SHM_LOCK | ffi::SQLITE_SHM_EXCLUSIVE;
+        let includes = |lock: c_int| (first..first.saturating_add(count)).contains(&lock);
+        if flags & exclusive == exclusive && (includes(CHECKPOINT_LOCK) || includes(RECOVERY_LOCK))
+        {
+            return ffi::SQLITE_BUSY;
+        }
+        ffi::SQLITE_OK
     }
-    ffi::SQLITE_OK
-}
 
-unsafe extern "C" fn shm_barrier(_: *mut ffi::sqlite3_file) {
-    fence(Ordering::SeqCst);
-}
-
-unsafe extern "C" fn shm_unmap(_: *mut ffi::sqlite3_file, _: c_int) -> c_int {
-    ffi::SQLITE_OK
+    fn shm_unmap(&mut self, _: c_int) -> c_int {
+        ffi::SQLITE_OK
+    }
 }

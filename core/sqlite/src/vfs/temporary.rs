@@ -44,7 +44,7 @@ impl TemporaryFiles {
 
 /// Opens a temporary file with `open`, which takes its name, or null where no connection is known.
 #[cfg(unix)]
-pub fn open(open: impl FnOnce(ffi::sqlite3_filename) -> i32) -> i32 {
+pub fn open<T>(open: impl FnOnce(ffi::sqlite3_filename) -> T) -> T {
     let Some(folder) = folder() else { return open(std::ptr::null()) };
     // Held until the file has no name any more.
     let _whole = Whole::new();
@@ -69,7 +69,7 @@ pub fn open(open: impl FnOnce(ffi::sqlite3_filename) -> i32) -> i32 {
 
 /// On Windows a file keeps its name until it is closed, so there are as many names as there were files at one time.
 #[cfg(windows)]
-pub fn open(open: impl FnOnce(ffi::sqlite3_filename) -> i32) -> i32 {
+pub fn open<T>(open: impl FnOnce(ffi::sqlite3_filename) -> T) -> T {
     /// Beyond these the folder is taken to be of no use.
     const MOST: u32 = 10_000;
     /// SQLite looks for parameters after every name, and for so many zeros before it.

@@ -15,6 +15,7 @@ use rusqlite::ffi;
 
 use super::file::OpenFile;
 use super::quota::TempQuota;
+use crate::vfs::file::Slot;
 use crate::vfs::{disk, new_files};
 
 const NAME: &CStr = c"quorumlite-memory";
@@ -52,7 +53,7 @@ fn register(clock: &CStr) -> Option<Real> {
     };
     vfs.pNext = std::ptr::null_mut();
     vfs.zName = NAME.as_ptr();
-    vfs.szOsFile = c_int::try_from(size_of::<OpenFile>()).ok()?.max(real_size);
+    vfs.szOsFile = Slot::<OpenFile>::SIZE.max(real_size);
     vfs.xOpen = Some(open);
     vfs.xDelete = Some(delete);
     vfs.xAccess = Some(access);
@@ -98,16 +99,11 @@ unsafe extern "C" fn open(
     };
     // SAFETY: SQLite passes room for a file of this VFS, aligned to eight bytes, and maybe a place for the flags.
     unsafe {
-        let Some(opened) = opened else {
-            (*file).pMethods = std::ptr::null();
-            return ffi::SQLITE_CANTOPEN;
-        };
-        file.cast::<OpenFile>().write(opened);
         if let Some(flags_out) = flags_out.as_mut() {
             *flags_out = flags;
         }
+        Slot::fill(file, opened.ok_or(ffi::SQLITE_CANTOPEN))
     }
-    ffi::SQLITE_OK
 }
 
 fn open_named(path: &Path, flags: c_int) -> Option<OpenFile> {

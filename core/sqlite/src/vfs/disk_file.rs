@@ -1,0 +1,174 @@
+//! [`DiskFile`]: a file of SQLite's default VFS, with our locking, buffering and error tracking.
+
+use std::ffi::{CStr, c_int, c_void};
+use std::io;
+
+use rusqlite::ffi;
+
+use super::connection_locks::ConnectionLock;
+#[cfg(unix)]
+use super::descriptors::Descriptor;
+use super::file::{File, InnerFile, and_then};
+use super::wal_writes::WalBuffer;
+use super::{background, disk_full, open_files};
+
+/// Fields drop in order. The descriptor and the lock must be released before the file is closed,
+/// because whoever opens the database after its last connection has to claim it again.
+pub(super) struct DiskFile {
+    descriptor: Option<Descriptor>,
+    kind: Kind,
+    inner: InnerFile,
+}
+
+enum Kind {
+    Database(ConnectionLock),
+    /// Frames still buffered at close belong to an unfinished transaction, and are discarded.
+    Wal(WalBuffer),
+    Other,
+}
+
+/// Windows has no descriptors to track.
+#[cfg(not(unix))]
+enum Descriptor {}
+
+#[cfg(not(unix))]
+impl Descriptor {
+    unsafe fn track(_: &mut InnerFile, _: &CStr) -> Option<Self> {
+        None
+    }
+
+    fn is_ours(&self) -> bool {
+        match *self {}
+    }
+
+    fn file(&self) -> &std::fs::File {
+        match *self {}
+    }
+}
+
+impl DiskFile {
+    /// # Safety
+    /// The default VFS has opened `inner`.
+    pub(super) unsafe fn new(
+        mut inner: InnerFile,
+        name: Option<&CStr>,
+        flags: c_int,
+    ) -> io::Result<Self> {
+        let kind = match name {
+            _ if flags & ffi::SQLITE_OPEN_WAL != 0 => Kind::Wal(WalBuffer::default()),
+            Some(name) if flags & ffi::SQLITE_OPEN_MAIN_DB != 0 => {
+                Kind::Database(ConnectionLock::of(name)?)
+            }
+            _ => return Ok(DiskFile { descriptor: None, kind: Kind::Other, inner }),
+        };
+        // SAFETY: the file is the default VFS's, and is dropped after the descriptor.
+        let descriptor = name.and_then(|name| unsafe { Descriptor::track(&mut inner, name) });
+        Ok(DiskFile { descriptor, kind, inner })
+    }
+
+    fn flush(&mut self) -> c_int {
+        let Kind::Wal(buffer) = &mut self.kind else { return ffi::SQLITE_OK };
+        buffer.flush(&mut |bytes, at| write_checked(&mut self.inner, &self.descriptor, bytes, at))
+    }
+}
+
+/// Writes unless the descriptor now refers to another file.
+fn write_checked(
+    file: &mut InnerFile,
+    descriptor: &Option<Descriptor>,
+    bytes: &[u8],
+    at: i64,
+) -> c_int {
+    if descriptor.as_ref().is_none_or(Descriptor::is_ours) {
+        disk_full::write(file, bytes, at)
+    } else {
+        ffi::SQLITE_IOERR_WRITE
+    }
+}
+
+// SAFETY: the default VFS provides the shared memory.
+unsafe impl File for DiskFile {
+    const EXPOSES_INNER: bool = true;
+
+    fn inner(&mut self) -> Option<&mut InnerFile> {
+        Some(&mut self.inner)
+    }
+
+    fn read(&mut self, buffer: &mut [u8], offset: i64) -> c_int {
+        and_then(self.flush(), || self.inner.read(buffer, offset))
+    }
+
+    fn write(&mut self, bytes: &[u8], offset: i64) -> c_int {
+        let DiskFile { descriptor, kind, inner } = self;
+        if let Kind::Wal(buffer) = kind {
+            return buffer.write(bytes, offset, &mut |bytes, at| {
+                write_checked(inner, descriptor, bytes, at)
+            });
+        }
+        let code = disk_full::write(inner, bytes, offset);
+        match descriptor {
+            Some(database) => {
+                and_then(code, || background::after_write(database.file(), bytes.len()))
+            }
+            None => code,
+        }
+    }
+
+    fn truncate(&mut self, size: i64) -> c_int {
+        and_then(self.flush(), || self.inner.truncate(size))
+    }
+
+    fn sync(&mut self, flags: c_int) -> c_int {
+        let mut code = self.flush();
+        if let (Kind::Wal(_), Some(wal)) = (&self.kind, &self.descriptor) {
+            code = and_then(code, || background::before_sync(wal.file()));
+        }
+        match (and_then(code, || self.inner.sync(flags)), &self.kind, &self.descriptor) {
+            // SQLite discards the WAL after this sync, so the pages must be in the right file.
+            (ffi::SQLITE_OK, Kind::Database(_), Some(database)) if !database.is_ours() => {
+                ffi::SQLITE_IOERR_FSYNC
+            }
+            (code, ..) => code,
+        }
+    }
+
+    fn size(&mut self, size: &mut i64) -> c_int {
+        and_then(self.flush(), || self.inner.size(size))
+    }
+
+    fn lock(&mut self, level: c_int) -> c_int {
+        let Kind::Database(lock) = &mut self.kind else { return self.inner.lock(level) };
+        and_then(lock.claim(&mut self.inner), || {
+            if lock.lock(level) { ffi::SQLITE_OK } else { ffi::SQLITE_BUSY }
+        })
+    }
+
+    fn unlock(&mut self, level: c_int) -> c_int {
+        let Kind::Database(lock) = &mut self.kind else { return self.inner.unlock(level) };
+        lock.unlock(level);
+        ffi::SQLITE_OK
+    }
+
+    fn check_reserved_lock(&mut self, reserved: &mut c_int) -> c_int {
+        let Kind::Database(lock) = &self.kind else {
+            return self.inner.check_reserved_lock(reserved);
+        };
+        *reserved = lock.is_reserved().into();
+        ffi::SQLITE_OK
+    }
+
+    fn shm_map(
+        &mut self,
+        region: c_int,
+        size: c_int,
+        extend: bool,
+        out: &mut *mut c_void,
+    ) -> c_int {
+        let code = self.inner.shm_map(region, size, extend, out);
+        if code != ffi::SQLITE_OK {
+            // The first call may open a file.
+            open_files::note_last();
+        }
+        code
+    }
+}
