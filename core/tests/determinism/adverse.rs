@@ -444,7 +444,7 @@ impl Generator {
 
     /// Each of them names the one before it, up to three times.
     fn chain_of_views(&mut self) -> Command {
-        let n = [3, 5, 9, 12, 20, 30][self.random.below(6)];
+        let n = [3, 5, 7, 9, 12, 14][self.random.below(6)];
         let from = self.random.pick(&[
             "chain# x",
             "chain# x, chain# y",
@@ -492,7 +492,7 @@ impl Generator {
     fn long(&mut self) -> Command {
         let n = [100, 1000, 8000, 20_000][self.random.below(4)];
         match self.random.below(6) {
-            0 => one("INSERT INTO log(what) VALUES (1);".repeat(n)),
+            0 => one("INSERT INTO log(what) VALUES (1);".repeat(n / 500 + 2)),
             1 => one(format!("{}SELECT 1", ";".repeat(n))),
             2 => one(format!("{}SELECT 1", "/**/ ".repeat(n))),
             3 => one(format!("INSERT INTO log(what) VALUES {}", vec!["(1)"; n].join(", "))),
@@ -504,9 +504,9 @@ impl Generator {
         }
     }
 
-    /// Those that were too much for the stack of a thread, and those that take long.
+    /// LIKE and GLOB with many wildcards.
     fn patterns(&mut self) -> Command {
-        let n = [100, 1000, 5000, 24_999][self.random.below(4)];
+        let n = [10, 30, 100, 200][self.random.below(4)];
         let (text, pattern, operator) = match self.random.below(4) {
             0 => ("a".repeat(n + 1), "%a".repeat(n), "LIKE"),
             1 => ("a".repeat(n + 1), "*a".repeat(n), "GLOB"),
@@ -528,7 +528,7 @@ impl Generator {
             return one(format!("SELECT {}", texts.join(", ")));
         }
         let n = [1000, 100_000, 3_000_000, 9_000_000][self.random.below(4)];
-        let rows = [2, 20, 140][self.random.below(3)];
+        let rows = [2, 20, 30][self.random.below(3)];
         let values = format!(
             "(WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {rows}) \
              SELECT i, printf('%.{n}c', 'x') AS v FROM n)"

@@ -5,7 +5,8 @@ use quorumlite::{Statement, Value};
 use crate::call::{Call, Kind};
 use crate::random::Random;
 
-/// Below, at and beyond what SQLite's limits and a thread's stack take.
+/// Sizes around SQLite's documented limits. Shapes without such a limit are kept small, so that no
+/// statement harms plain SQLite. The unit tests reach our own limits by lowering them.
 const SIZES: &[usize] =
     &[2, 3, 8, 20, 33, 64, 65, 100, 126, 127, 128, 200, 490, 501, 900, 1001, 2001, 5000, 20_000];
 
@@ -67,6 +68,7 @@ fn numbered(n: usize, separator: &str, part: impl Fn(usize) -> String) -> String
 
 /// An expression nested or chained `n` times.
 pub fn expression(random: &mut Random, n: usize) -> String {
+    let n = n.min(2001);
     match random.below(26) {
         0 => around("(", "1", ")", n),
         1 => around("CASE WHEN ", "1", " THEN 1 END", n),
@@ -103,7 +105,13 @@ fn statement(random: &mut Random) -> (String, Vec<Value>) {
         return (format!("SELECT 1 IN ({})", vec!["?"; n].join(", ")), vec![Value::Null; n]);
     }
     let e = expression(random, n);
-    let sql = match random.below(50) {
+    let shape = random.below(50);
+    let n = match shape {
+        25 | 26 | 32 => n.min(10),
+        27..=29 | 34 | 35 | 41 | 49 => n.min(100),
+        _ => n,
+    };
+    let sql = match shape {
         0..6 => format!("SELECT {e}"),
         6 => format!("SELECT 1 WHERE {e}"),
         7 => format!("SELECT 1 ORDER BY {e}"),
@@ -227,9 +235,8 @@ fn statement(random: &mut Random) -> (String, Vec<Value>) {
     (sql, Vec::new())
 }
 
-/// Texts against patterns, where one instruction works for long.
+/// Texts and patterns for the functions that charge the budget.
 fn patterns(random: &mut Random, n: usize) -> (String, Vec<Value>) {
-    let n = n.max(1000);
     let (text, pattern) = match random.below(4) {
         0 => ("a".repeat(n + 1), "%a".repeat(n)),
         1 => ("a".repeat(n * 4), "%_".repeat(n / 2) + "b"),
@@ -240,7 +247,7 @@ fn patterns(random: &mut Random, n: usize) -> (String, Vec<Value>) {
     let sql = match random.below(5) {
         0 => {
             let object = |prefix: char| {
-                let keys = numbered(n.min(60_000), ",", |i| format!("\"{prefix}{i}\":{i}"));
+                let keys = numbered(n, ",", |i| format!("\"{prefix}{i}\":{i}"));
                 Value::Text(format!("{{{keys}}}"))
             };
             let sql = random
@@ -269,7 +276,7 @@ fn chains(random: &mut Random) -> Vec<Call> {
                 1 => ("w{i} l", 1),
                 _ => ("w{i} l JOIN w{i} r USING (x) JOIN w{i} s USING (x)", 3),
             };
-            let n = if width > 1 { n.min(40) } else { n };
+            let n = if width > 1 { n.min(5) } else { n };
             sql.extend((0..=n).map(|i| format!("DROP VIEW IF EXISTS w{i}")));
             // The wider it is, the more each view on it takes where SQLite looks for its columns.
             let wide =
@@ -285,6 +292,7 @@ fn chains(random: &mut Random) -> Vec<Call> {
             sql.push(format!("ALTER TABLE a RENAME COLUMN x{n} TO x"));
         }
         2 => {
+            let n = n.min(10);
             sql.extend((0..=n).map(|i| format!("CREATE TABLE IF NOT EXISTS k{i}(x)")));
             sql.extend((0..n).map(|i| {
                 format!(

@@ -163,3 +163,20 @@ fn invalid(error: &regex::Error) -> Error {
     let reason = text.rsplit("error: ").next().unwrap_or_default().trim();
     invalid_argument(format!("REGEXP: {reason}"))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use quorumlite_base::cancel::Cancel;
+
+    use super::*;
+
+    #[test]
+    fn a_search_stops_when_its_read_has_ended() {
+        let search = || compile("b").unwrap().match_interruptibly(&[b'a'; 10_000]);
+        assert_eq!(search().unwrap(), Some(false));
+        let _read = ActiveRead::begin(Instant::now(), &Cancel::new());
+        assert!(search().is_err());
+    }
+}

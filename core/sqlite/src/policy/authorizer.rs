@@ -380,7 +380,7 @@ fn read(role: Role, request: &Request<'_>, table: &str, column: &str) -> Result<
         return Err(Denial(
             "FORBIDDEN_FUNCTION",
             format!(
-                "{table}.path may take hours below a long key, and would hold up every node: use fullkey, or ask with \
+                "{table}.path has a cost that the write budget cannot bound: use fullkey, or ask with \
                  query() and write the answer as a parameter"
             ),
         ));

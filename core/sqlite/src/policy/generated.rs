@@ -1,7 +1,5 @@
-//! A virtual generated column that names another one is computed within the computation of that one.
-//!
-//! SQLite bounds how deep one expression goes, but not such a chain, and a chain that is long enough ends the
-//! process: it goes some calls deeper for every two bytes of the table's text. So that text is bounded.
+//! Limits the length of a table definition with virtual generated columns, which bounds the stack
+//! that SQLite needs to compile them.
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use rusqlite::{Connection, OptionalExtension};

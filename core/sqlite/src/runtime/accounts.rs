@@ -78,7 +78,7 @@ impl Account {
     /// Whether so much was held that it may have been too much on another node.
     pub(crate) fn was_near_limit(&self) -> bool {
         self.refused
-            || self.most.iter().zip(&SIZE_CLASSES).any(|(most, class)| *most > class.limit / 4)
+            || self.most.iter().zip(&SIZE_CLASSES).any(|(most, class)| *most > class.limit() / 4)
     }
 }
 
@@ -146,7 +146,7 @@ impl Accounts {
         let more = account.held[class] + i64::from(bytes);
         account.most[class] = account.most[class].max(more);
         let may_take = granted
-            || more <= SIZE_CLASSES[class].limit
+            || more <= SIZE_CLASSES[class].limit()
                 && match cost(bytes, more) {
                     // Most pieces: this is called some times for each row.
                     0 => true,
@@ -185,4 +185,19 @@ fn cost(bytes: c_int, held: i64) -> c_int {
         _ if held > NOT_CHARGED => bytes * FILLED,
         _ => 0,
     }
+}
+
+impl SizeClass {
+    fn limit(&self) -> i64 {
+        #[cfg(test)]
+        return self.limit / LIMIT_DIVISOR.get();
+        #[cfg(not(test))]
+        self.limit
+    }
+}
+
+#[cfg(test)]
+thread_local! {
+    /// Lowers all limits on this thread, so that tests reach them with small inputs.
+    pub(crate) static LIMIT_DIVISOR: std::cell::Cell<i64> = const { std::cell::Cell::new(1) };
 }

@@ -191,25 +191,27 @@ fn no_function_of_fts3_is_left() {
     let reader = engine.reader();
     for sql in [
         "SELECT fts3_tokenizer('simple')",
-        "SELECT fts3_tokenizer('simple', ?1)",
+        "SELECT fts3_tokenizer(NULL, NULL) WHERE 0",
         "SELECT * FROM fts3tokenize('simple', 'a b')",
     ] {
-        let values = if sql.contains('?') { vec![Value::Blob(vec![65; 8])] } else { vec![] };
-        let statement = Statement::new(sql, values);
+        let statement = Statement::from(sql);
         let error = execute::read(&reader, &statement).unwrap_err().into_error();
         assert_eq!(error.code(), "SQLITE_ERROR", "{sql}: {error}");
         assert_eq!(engine.refused(statement).code(), "SQLITE_ERROR", "{sql}");
     }
 }
 
-/// The authorizer is asked about the argument of a table-valued pragma, whatever bytes it has.
 #[test]
 fn a_name_that_is_no_utf8_does_not_panic() {
-    let engine = Engine::new();
-    let sql = "SELECT count(*) FROM pragma_table_info(CAST(x'ff' AS TEXT))";
-    assert_eq!(engine.one(sql), Value::Integer(0));
-    let rows = execute::read(&engine.reader(), &sql.into()).unwrap();
-    assert_eq!(rows.into_values(), [[Value::Integer(0)]]);
+    use rusqlite::ffi::{SQLITE_OK, SQLITE_READ};
+
+    use crate::policy::authorizer::{UserStatement, authorize};
+    use crate::policy::request::Role;
+
+    let _user = UserStatement::begin("SELECT");
+    for role in [Role::Writer, Role::Reader] {
+        assert_eq!(authorize(role, SQLITE_READ, [Some(c"\xff"); 4]), SQLITE_OK);
+    }
 }
 
 /// What SQLite may do while it drops a table, a trigger that fires meanwhile may not.

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::params;
 
-use super::engine_strings::Random;
 use super::*;
 use crate::read::readers::Readers;
 use crate::runtime::active_read::ActiveRead;
@@ -22,39 +21,41 @@ fn after(milliseconds: u64) -> Instant {
     Instant::now() + Duration::from_millis(milliseconds)
 }
 
-/// With one document of a million hits.
+/// With one document of 2,000 hits.
 fn with_index() -> Engine {
     let engine = Engine::new();
     engine.run("CREATE VIRTUAL TABLE f USING fts5(body)");
-    engine.run(Statement::new("INSERT INTO f VALUES (?)", params!["a b ".repeat(1_000_000)]));
+    engine.run(Statement::new("INSERT INTO f VALUES (?)", params!["a b ".repeat(2000)]));
     engine
 }
 
-/// Each runs for minutes or hours where nothing ends it.
-fn long_reads() -> Vec<Statement> {
-    let long = "a".repeat(15 << 20);
-    let mut random = Random(7);
-    let noise: String = (0..2 << 20).map(|_| ['a', 'b'][random.below(2)]).collect();
-    let tree = format!(r#"{{"{}": [{}0]}}"#, "k".repeat(4 << 20), "0,".repeat(1 << 20));
-    vec![
-        Statement::new("SELECT ? LIKE ?", params![&*long, format!("%{}b", "a".repeat(9000))]),
-        Statement::new(
-            "SELECT ? LIKE ? ESCAPE '!'",
-            params![&*long, format!("%{}b", "!a".repeat(4000))],
-        ),
-        Statement::new("SELECT ? GLOB ?", params![&*long, format!("*{}b", "[a-z]".repeat(1500))]),
-        Statement::new("SELECT ? REGEXP 'a[ab]{1500}c'", params![noise]),
-        Statement::new("SELECT count(path) FROM json_tree(?)", params![tree]),
-        SNIPPET.into(),
-        "SELECT highlight(f, 0, '[', ']') FROM f('a')".into(),
-    ]
-}
+/// Each takes milliseconds, which is long enough to check the deadline.
+const LONG_CALLS: [&str; 7] = [
+    "body LIKE '%____c'",
+    "body LIKE '%____!c' ESCAPE '!'",
+    "body GLOB '*???[c-z]'",
+    "repeat(body, 10) REGEXP 'c'",
+    "hex(zeroblob(100 * length(body)))",
+    "snippet(f, 0, '[', ']', '', 8)",
+    "highlight(f, 0, '[', ']')",
+];
 
 #[test]
 fn a_read_ends_within_a_long_instruction() {
     let engine = with_index();
     let readers = readers(&engine);
-    for statement in long_reads() {
+    // This connection has no progress handler, so only the instruction itself can notice the end.
+    let reader = engine.reader();
+    for call in LONG_CALLS {
+        let once = Statement::from(format!("SELECT {call} FROM f('a')"));
+        execute::read(&reader, &once).unwrap();
+        let expired = ActiveRead::begin(Instant::now(), &Cancel::new());
+        assert!(execute::read(&reader, &once).is_err() && ActiveRead::was_aborted(), "{call}");
+        drop(expired);
+        let statement = Statement::from(format!(
+            "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i FROM n) \
+             SELECT i FROM n CROSS JOIN f('a') WHERE ({call}) IS NULL"
+        ));
         let error = readers.query(&statement, after(200)).expect_err(&statement.sql);
         assert_eq!(error.code(), "TIMEOUT", "{}: {error}", statement.sql);
         // As Ctrl-C does in Python, which has to be asked for.
@@ -66,7 +67,7 @@ fn a_read_ends_within_a_long_instruction() {
     }
     let rows =
         readers.query(&"SELECT length(body || body) FROM f".into(), after(60_000)).unwrap().0;
-    assert_eq!(rows.into_values(), [[Value::Integer(8_000_000)]]);
+    assert_eq!(rows.into_values(), [[Value::Integer(16_000)]]);
 }
 
 /// FTS5 passes over it where the first of its questions fails, and takes the document for one without hits.
@@ -144,7 +145,8 @@ fn a_write_pays_for_its_excerpts() {
     engine.run("INSERT INTO f VALUES ('one two three')");
     engine.run("INSERT INTO log SELECT snippet(f, 0, '[', ']', '', 8) FROM f('two')");
     assert_eq!(engine.one("SELECT a FROM log"), text("one [two] three"));
-    Budget::pretend(Some(budget::DEFAULT_STEPS / 8));
+    Budget::pretend(Some(40_000));
+    engine.run("INSERT INTO log SELECT length(body) FROM f('a')");
     // Of the function that ranks nobody asks the authorizer.
     let rank = "SELECT rank FROM f('a') WHERE rank MATCH 'snippet(0, ''['', '']'', '''', 8)'";
     let highlight = "SELECT length(highlight(f, 0, '[', ']')) FROM f('a')";

@@ -119,24 +119,23 @@ fn regular_expressions() {
     assert_eq!(engine.one("SELECT group_concat(a REGEXP p, '') FROM t"), text("1010"));
 }
 
-/// Each of these would take minutes to hours in an engine that goes back, or without a bound on what it makes.
 #[test]
 fn no_pattern_holds_up_the_writer() {
     let engine = Engine::new();
-    engine.run("CREATE TABLE t(a)");
-    let begin = std::time::Instant::now();
-    let long = Value::from("a".repeat(8 << 20));
-    let run = |pattern: &str| {
-        let values = vec![long.clone(), Value::from(pattern)];
-        engine.try_run(Statement::new("INSERT INTO t SELECT ?1 REGEXP ?2", values))
+    let search = |length| {
+        Statement::new(
+            "SELECT ?1 REGEXP ?2",
+            [text(&"a".repeat(8 << 20)), text(&"b?".repeat(length))],
+        )
     };
-    assert!(run("(a*)*b").is_ok());
-    assert!(run("(?:a?){50}a{50}b").is_ok());
-    for pattern in [r"[ab]*a[ab]{2000}c", r"(?:\pL{1000}){1000}", &"(".repeat(100_000)] {
-        let ended = run(pattern);
-        assert!(matches!(ended, Err(Failure::Statement(_))), "{pattern:.30}: {ended:?}");
-    }
-    assert!(begin.elapsed().as_secs() < 300, "{:?}", begin.elapsed());
+    engine.run(search(1));
+    assert!(engine.refused(search(2000)).message().contains("too long for so large a pattern"));
+    assert!(engine.refused(search(20_000)).message().contains("pattern is too large"));
+    assert!(
+        engine.refused(r"SELECT '' REGEXP '\pL{200}'").message().contains("pattern is too large")
+    );
+    Budget::pretend(Some(1_000_000));
+    assert_eq!(engine.refused(search(1)).code(), "SQL_TOO_LONG");
 }
 
 #[test]

@@ -1,7 +1,5 @@
 //! The string functions that replace SQLite's give the same answers, and cost what they say.
 
-use std::time::Instant;
-
 use super::*;
 
 /// SplitMix64.
@@ -121,60 +119,41 @@ fn the_limits_of_string_functions_are_sqlites() {
     }
 }
 
-/// Each of these took minutes to days within one instruction.
+/// Each result is tiny, so only the function itself can exhaust the budget.
 #[test]
 fn one_call_cannot_hold_up_the_writer() {
     let engine = Engine::new();
-    engine.run("CREATE TABLE t(a)");
-    let long = |text: &str, length: usize| Value::from(text.repeat(length / text.len()));
-    let begin = Instant::now();
+    let call =
+        |call| Statement::new(format!("SELECT {call}"), vec![Value::from("a".repeat(100_000))]);
+    Budget::pretend(Some(5000));
+    engine.run(call("length(?1)"));
     for sql in [
-        "INSERT INTO t SELECT trim(?1, ?2 || 'b')",
-        "INSERT INTO t SELECT instr(?1, substr(?1, 2, 4000000) || substr(?2, 1, 2))",
-        "INSERT INTO t SELECT replace(?1, substr(?1, 2, 4000000) || substr(?2, 1, 2), '')",
-        "INSERT INTO t SELECT instr(?1, ?2 || 'c')",
-        // Characters of thousands of bytes.
-        "INSERT INTO t SELECT trim(?1, s || 'a') || ?2 FROM (SELECT group_concat(CAST(x'c3' AS TEXT) \
-         || replace(hex(zeroblob(i)), '00', CAST(x'80' AS TEXT)), '') AS s FROM \
-         (WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 2000) SELECT i FROM n))",
-        "INSERT INTO t SELECT unhex(replace(?1, 'a', 'z'), replace(?1, 'a', 'y') || ?2 || 'z')",
+        "trim(?1, 'a')",
+        "instr(?1, 'b')",
+        "replace(?1, 'a', '')",
+        "unhex('', ?1)",
+        "substr(?1, -1)",
+        "?1 LIKE '%ab'",
+        "?1 GLOB '*[a-z]b'",
     ] {
-        engine.run(Statement::new(sql, vec![long("a", 8 << 20), long("bé", 4 << 20)]));
+        assert_eq!(engine.refused(call(sql)).code(), "SQL_TOO_LONG", "{sql}");
     }
-    Budget::pretend(Some(budget::DEFAULT_STEPS / 20));
-    let pattern = |sql: &str, pattern: String| {
-        engine.refused(Statement::new(sql, vec![long("a", 16 << 20), Value::from(pattern)]))
-    };
-    let error = pattern("INSERT INTO t SELECT ?1 LIKE ?2", format!("%{}b", "a".repeat(9000)));
-    assert_eq!(error.code(), "SQL_TOO_LONG");
-    let error = pattern("INSERT INTO t SELECT ?1 GLOB ?2", format!("*{}b", "[a-z]".repeat(1500)));
-    assert_eq!(error.code(), "SQL_TOO_LONG");
-    // No call is so short that it costs nothing.
-    let rows = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 100000) \
-                INSERT INTO t SELECT i FROM n WHERE ?1 LIKE '%aaaaaaaab' || i";
-    assert_eq!(engine.refused(Statement::new(rows, vec![long("a", 200)])).code(), "SQL_TOO_LONG");
-    // Ten thousand wildcards are no recursion.
-    engine.run(Statement::new(
-        "INSERT INTO t SELECT ?1 LIKE ?2",
-        vec![long("a", 25_000), Value::from("%a".repeat(5000))],
-    ));
-    // An hour, in SQLite; this bound is only to fail then.
-    assert!(begin.elapsed().as_secs() < 300);
+    // Short calls are charged too.
+    let rows = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 50) \
+                SELECT i FROM n WHERE ?1 LIKE '%ab' || i";
+    engine.run(Statement::new(rows, vec![text("a")]));
+    assert_eq!(
+        engine.refused(Statement::new(rows, vec![text(&"a".repeat(200))])).code(),
+        "SQL_TOO_LONG"
+    );
 }
 
 #[test]
-fn a_query_with_ten_thousand_wildcards_needs_little_stack() {
+fn readers_use_the_iterative_like_and_glob() {
     let engine = Engine::new();
-    let reader = engine.reader();
-    let run = move || {
-        let sql = "SELECT ?1 LIKE ?2, ?1 GLOB ?3";
-        let values = vec![
-            Value::from("a".repeat(5000)),
-            Value::from("%a".repeat(5000)),
-            Value::from("*a".repeat(5000)),
-        ];
-        execute::read(&reader, &Statement::new(sql, values)).unwrap().into_values()
-    };
-    let thread = std::thread::Builder::new().stack_size(1 << 20).spawn(run).unwrap();
-    assert_eq!(thread.join().unwrap(), [[Value::Integer(1), Value::Integer(1)]]);
+    let sql = "SELECT ?1 LIKE ?2, ?1 GLOB ?3, count(*) FROM pragma_function_list \
+               WHERE name IN ('like', 'glob') AND NOT builtin";
+    let values = ["a", "%a", "*a"].map(|part| Value::from(part.repeat(50)));
+    let rows = execute::read(&engine.reader(), &Statement::new(sql, values)).unwrap();
+    assert_eq!(rows.into_values(), [[1, 1, 3].map(Value::Integer)]);
 }

@@ -53,6 +53,7 @@ use rusqlite::Connection;
 use crate::exec::connection::{open_reader, open_writer};
 use crate::exec::cursor::StatementOutcome;
 use crate::exec::{compile, execute, precheck};
+use crate::runtime::accounts::LIMIT_DIVISOR;
 use crate::runtime::budget::Budget;
 use crate::runtime::command_context::CommandContext;
 use crate::runtime::error::Failure;

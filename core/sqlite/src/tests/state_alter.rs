@@ -20,10 +20,10 @@ fn trigger(name: &str, statements: &str) -> String {
     format!("CREATE TRIGGER {name} AFTER INSERT ON t BEGIN {statements}; END")
 }
 
-/// SQLite takes the square of the length for it, and does not end when it is told to.
+/// The estimated cost is charged before SQLite starts.
 #[test]
 fn a_long_trigger_does_not_hold_up_all_nodes_when_another_table_is_altered() {
-    let sums = vec!["new.a + new.b"; 1000].join(", ");
+    let sums = vec!["new.a + new.b"; 100].join(", ");
     let long = trigger("g", &vec![format!("SELECT {sums}"); 6].join("; "));
     let common = format!("INSERT INTO log WITH c AS (SELECT {sums} FROM t) SELECT 1 FROM c");
     for (what, setup) in [
@@ -32,8 +32,8 @@ fn a_long_trigger_does_not_hold_up_all_nodes_when_another_table_is_altered() {
         (
             "view",
             vec![
-                format!("CREATE VIEW v AS SELECT {} FROM t", vec!["t.a + t.b"; 500].join(", ")),
-                trigger("g", &vec!["INSERT INTO log SELECT 1 FROM v"; 400].join("; ")),
+                format!("CREATE VIEW v AS SELECT {} FROM t", vec!["t.a + t.b"; 100].join(", ")),
+                trigger("g", &vec!["INSERT INTO log SELECT 1 FROM v"; 100].join("; ")),
             ],
         ),
     ] {
@@ -41,6 +41,7 @@ fn a_long_trigger_does_not_hold_up_all_nodes_when_another_table_is_altered() {
         for sql in setup {
             r.execute(&[&sql]).unwrap();
         }
+        r.execute(&["PRAGMA quorumlite_write_steps = 1000000"]).unwrap();
         for sql in ALTERS {
             let refused = r.execute(&[sql]);
             assert_eq!(code(&refused), "SQL_TOO_LONG", "{what}: {sql}");
@@ -59,13 +60,14 @@ fn a_long_trigger_does_not_hold_up_all_nodes_when_another_table_is_altered() {
 #[test]
 fn short_views_of_a_wide_one_do_not_hold_up_all_nodes_when_a_table_is_altered() {
     let mut r = replica();
-    r.execute(&[&format!("CREATE VIEW v0 AS SELECT 1 AS x{}", ", 1 + 1 + 1 + 1".repeat(400))])
+    r.execute(&[&format!("CREATE VIEW v0 AS SELECT 1 AS x{}", ", 1 + 1 + 1 + 1".repeat(10))])
         .unwrap();
     for n in 1..=30 {
         // Five that double, and all others use the last of those.
         let from = if n <= 5 { format!("v{0} l, v{0} r", n - 1) } else { "v5 l, v5 r".to_owned() };
         r.execute(&[&format!("CREATE VIEW v{n} AS SELECT l.x FROM {from}")]).unwrap();
     }
+    r.execute(&["PRAGMA quorumlite_write_steps = 1000000"]).unwrap();
     for sql in ALTERS {
         let refused = r.execute(&[sql]).unwrap_err();
         assert!(refused.message().contains("most of it for the view"), "{sql}: {refused}");

@@ -5,7 +5,7 @@ use super::state_support::*;
 /// `depth` views, each of which names the one before it twice, on a view of much text.
 fn doubling(r: &mut Replica, depth: usize) {
     let sum = vec!["1"; 900].join(" + ");
-    let columns: Vec<String> = (0..50).map(|n| format!("{sum} AS c{n}")).collect();
+    let columns: Vec<String> = (0..2).map(|n| format!("{sum} AS c{n}")).collect();
     let mut all = vec![
         "CREATE TABLE t(a)".to_string(),
         "CREATE TABLE log(name)".to_string(),
@@ -22,24 +22,26 @@ fn doubling(r: &mut Replica, depth: usize) {
 #[test]
 fn views_that_double_are_bounded_also_while_a_statement_runs() {
     let mut r = Replica::new();
-    doubling(&mut r, 15);
+    doubling(&mut r, 6);
+    super::LIMIT_DIVISOR.set(32);
+    r.execute(&["PRAGMA quorumlite_write_steps = 2000000"]).unwrap();
     for (sql, refused) in [
-        ("INSERT INTO log SELECT name FROM pragma_table_info('v15')", "SQL_TOO_MUCH_MEMORY"),
-        ("INSERT INTO log SELECT name FROM pragma_table_xinfo('v15')", "SQL_TOO_MUCH_MEMORY"),
+        ("INSERT INTO log SELECT name FROM pragma_table_info('v6')", "SQL_TOO_MUCH_MEMORY"),
+        ("INSERT INTO log SELECT name FROM pragma_table_xinfo('v6')", "SQL_TOO_MUCH_MEMORY"),
         ("ALTER TABLE t RENAME TO u", "SQL_TOO_LONG"),
         ("ALTER TABLE t RENAME COLUMN a TO b", "SQL_TOO_LONG"),
     ] {
         assert_eq!(code(&r.execute(&[sql])), refused, "{sql}");
     }
     for sql in
-        ["SELECT name FROM pragma_table_info('v15')", "PRAGMA table_info(v15)", "PRAGMA table_list"]
+        ["SELECT name FROM pragma_table_info('v6')", "PRAGMA table_info(v6)", "PRAGMA table_list"]
     {
         let error = r.try_query(sql).unwrap_err();
         let bounds = ["SQL_TOO_MUCH_MEMORY", "SQL_TOO_COMPLEX"];
         assert!(bounds.contains(&error.code()), "{sql}: {error}");
     }
     // Whoever takes them away can go on.
-    let drops: Vec<String> = (0..=15).rev().map(|n| format!("DROP VIEW v{n}")).collect();
+    let drops: Vec<String> = (0..=6).rev().map(|n| format!("DROP VIEW v{n}")).collect();
     r.execute(&drops.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
     r.execute(&["ALTER TABLE t RENAME TO u"]).unwrap();
     r.try_query("PRAGMA table_list").unwrap();
