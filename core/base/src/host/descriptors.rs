@@ -3,7 +3,7 @@
 
 use std::fs::File;
 use std::io;
-use std::os::fd::{AsRawFd, FromRawFd, IntoRawFd, OwnedFd};
+use std::os::fd::{AsRawFd, IntoRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 
 use rustix::fs::{Mode, OFlags};
@@ -57,20 +57,11 @@ pub fn above_standard<T: Into<OwnedFd> + From<OwnedFd> + AsRawFd>(opened: T) -> 
     if is_above_standard(&opened) {
         return Ok(opened);
     }
-    let low: OwnedFd = opened.into();
-    // SAFETY: the descriptor is open, and the call takes a number.
-    let number = unsafe { libc::fcntl(low.as_raw_fd(), libc::F_DUPFD_CLOEXEC, FIRST) };
-    if number == -1 {
-        return Err(io::Error::last_os_error());
-    }
-    // SAFETY: the call has just made it, for us alone.
-    let moved = unsafe { OwnedFd::from_raw_fd(number) };
+    let mut low: OwnedFd = opened.into();
+    let moved = rustix::io::fcntl_dupfd_cloexec(&low, FIRST)?;
     let null = File::options().read(true).write(true).open("/dev/null")?;
     // Replaced, not closed: the number is never free in between, for somebody else's file.
-    // SAFETY: both are open descriptors that we own.
-    if unsafe { libc::dup2(null.as_raw_fd(), low.as_raw_fd()) } == -1 {
-        return Err(io::Error::last_os_error());
-    }
+    rustix::io::dup2(&null, &mut low)?;
     let _kept = low.into_raw_fd();
     Ok(T::from(moved))
 }
