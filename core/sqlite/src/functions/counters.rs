@@ -1,6 +1,6 @@
-//! [`ChangeCounters`]: what `last_insert_rowid()`, `changes()` and `total_changes()` answer in a read.
+//! `last_insert_rowid()`, `changes()` and `total_changes()` for reads.
 //!
-//! A connection of the pool has written nothing and serves everybody: who asks brings the numbers along.
+//! Pooled connections never write, so the caller supplies the values as [`ChangeCounters`].
 
 use rusqlite::Connection;
 
@@ -23,5 +23,5 @@ pub fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
 }
 
 fn current() -> ChangeCounters {
-    context::with(|c| c.counters.get())
+    context::with(|c| c.counters.get()).unwrap_or_default()
 }

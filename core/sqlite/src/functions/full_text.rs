@@ -1,6 +1,6 @@
 //! Replaces FTS5's auxiliary functions, and gives access to its per-connection cursor counter.
 
-use std::ffi::{CStr, c_char, c_int, c_void};
+use std::ffi::{CStr, c_char, c_void};
 use std::ptr;
 use std::ptr::NonNull;
 
