@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 import gc
+import inspect
 import os
 import sys
 import threading
@@ -11,6 +12,7 @@ from pathlib import Path
 
 import pytest
 import quorumlite
+import quorumlite.dbapi2
 from conftest import RunPython, check, until
 
 
@@ -350,3 +352,18 @@ def test_public_names_are_documented() -> None:
         assert "ancelled does not mean not written" in said
     assert quorumlite.open.__doc__ is not None
     assert "another SQLite" in quorumlite.open.__doc__
+
+
+def test_help_shows_every_option() -> None:
+    for function in (quorumlite.open, quorumlite.aio.open):
+        parameters = inspect.signature(function).parameters
+        assert parameters["socket"].default is True
+        for name in parameters:
+            assert f"\n    {name}: " in (inspect.getdoc(function) or "")
+
+
+def test_options_in_a_url_are_converted_to_their_types() -> None:
+    url = "quorumlite::memory:?max_log_bytes=2000000&check_interval=1.5&announce=true"
+    with pytest.raises(quorumlite.OperationalError, match="announce") as caught:
+        quorumlite.dbapi2.connect(url)
+    assert caught.value.code == quorumlite.ErrorCode.CONFIG_NEEDS_LISTEN
