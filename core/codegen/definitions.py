@@ -76,6 +76,11 @@ class Field:
         return re.findall(r"`(\w+)`", self.doc.partition("One of ")[2])
 
     @property
+    def default_note(self) -> str:
+        """A sentence with the default, unless the doc already gives it."""
+        return f" Default: `{self.default}`." if self.default and "default" not in self.doc else ""
+
+    @property
     def check(self) -> str:
         """Names the check that a binding applies to this option's value."""
         if self.kind == "u64":

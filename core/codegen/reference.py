@@ -19,8 +19,8 @@ def page():
         for f in struct.fields:
             kind = f"[{f.type}](#{f.type.lower()})" if f.kind == "struct" else f.kind
             kind = ", ".join(f"`{choice}`" for choice in f.choices) if f.kind == "enum" else kind
-            default = f" Default: `{f.default}`." if f.default else ""
-            yield f"| `{f.name}` | {'list of ' * f.repeated}{kind} | {STYLE.doc(f)}{default} |"
+            doc = STYLE.doc(f) + f.default_note
+            yield f"| `{f.name}` | {'list of ' * f.repeated}{kind} | {doc} |"
 
 
 FILES = {"docs/reference.md": page}

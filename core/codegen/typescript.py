@@ -39,8 +39,8 @@ def types():
         yield block_comment(STYLE.doc(struct))
         yield f"export interface {'NodeOptions' if struct is CONFIG else name} {{"
         for f in OPTIONS if struct is CONFIG else struct.fields:
-            default = f" Default: `{f.default}`." if f.default else ""
-            yield f"{block_comment(STYLE.doc(f) + default, '  ')}\n  {member(f, name in INPUTS)};"
+            yield block_comment(STYLE.doc(f) + f.default_note, "  ")
+            yield f"  {member(f, name in INPUTS)};"
         yield "}\n"
 
 

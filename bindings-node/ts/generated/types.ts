@@ -146,17 +146,14 @@ export interface Backups {
   continuousMs?: number | undefined;
   /** The number of full backups to keep, each with its log; 24 by default. */
   keep?: number | undefined;
-  /**
-   * Skip a full backup if nothing was written since the last one. True by default. Default:
-   * `true`.
-   */
+  /** Skip a full backup if nothing was written since the last one. True by default. */
   onlyIfChanged?: boolean | undefined;
   /**
    * Give each full backup its own name. True by default. If false, each overwrites the previous
-   * one and the log is not uploaded. Default: `true`.
+   * one and the log is not uploaded.
    */
   timestamped?: boolean | undefined;
-  /** Compress with LZ4. True by default. Default: `true`. */
+  /** Compress with LZ4. True by default. */
   compress?: boolean | undefined;
 }
 
@@ -178,7 +175,7 @@ export interface Restore {
   cluster?: string | undefined;
   /**
    * Start with an empty database if the store is reachable and has no backup. By default that
-   * is an error. Default: `false`.
+   * is an error.
    */
   orEmpty?: boolean | undefined;
 }
@@ -375,7 +372,10 @@ export interface Event {
   message: string;
 }
 
-/** The result of `check`. */
+/**
+ * The result of `check`. Among a cluster's directories, the most recent has the highest
+ * `lastLogTerm` and then the highest `lastLogIndex`. Recover a lost quorum from that one.
+ */
 export interface CheckReport {
   /** Whether nothing is damaged: no finding is an error. */
   ok: boolean;
@@ -409,7 +409,7 @@ export interface Finding {
   message: string;
 }
 
-/** What `recover_lost_quorum` has done. */
+/** The result of recovering a lost quorum. */
 export interface Recovery {
   /** The node's id, as before. */
   nodeId: string;

@@ -559,7 +559,9 @@ def make_event(fields: dict[str, Any]) -> Event:
 
 
 class CheckReport(Record):
-    """The result of ``check``."""
+    """The result of ``check``. Among a cluster's directories, the most recent has the highest
+    ``last_log_term`` and then the highest ``last_log_index``. Recover a lost quorum from that
+    one."""
 
     ok: bool
     """Whether nothing is damaged: no finding is an error."""
@@ -618,7 +620,7 @@ def make_finding(fields: dict[str, Any]) -> Finding:
 
 
 class Recovery(Record):
-    """What ``recover_lost_quorum`` has done."""
+    """The result of recovering a lost quorum."""
 
     node_id: str
     """The node's id, as before."""

@@ -43,11 +43,8 @@ pub struct Finding {
     pub message: String,
 }
 
-/// The result of [`check`].
-///
-/// Among the directories of one cluster, the most up to date has the highest `last_log_term` and
-/// then the highest `last_log_index`. Pass that one to
-/// [`recover_lost_quorum`](crate::recover::recover_lost_quorum).
+/// The result of [`check`]. Among a cluster's directories, the most recent has the highest
+/// `last_log_term` and then the highest `last_log_index`. Recover a lost quorum from that one.
 #[derive(Debug, Clone, PartialEq, Default)]
 #[non_exhaustive]
 pub struct CheckReport {

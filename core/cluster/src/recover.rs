@@ -11,7 +11,7 @@ use crate::consensus::integrity::{history, repair, startup_check};
 use crate::directory::{DataDirectory, StoredIdentity, hex};
 use crate::random::random_id;
 
-/// What [`recover_lost_quorum`] has done.
+/// The result of recovering a lost quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Recovery {

@@ -572,7 +572,8 @@ extension Event {
     }
 }
 
-/// The result of `check`.
+/// The result of `check`. Among a cluster's directories, the most recent has the highest
+/// `lastLogTerm` and then the highest `lastLogIndex`. Recover a lost quorum from that one.
 public struct CheckReport: Sendable, Hashable {
     /// Whether nothing is damaged: no finding is an error.
     public let ok: Bool
@@ -629,7 +630,7 @@ extension Finding {
     }
 }
 
-/// What `recover_lost_quorum` has done.
+/// The result of recovering a lost quorum.
 public struct Recovery: Sendable, Hashable {
     /// The node's id, as before.
     public let nodeId: String

@@ -528,7 +528,10 @@ internal fun io.quorumlite.ffi.Event.toPublic() = Event(
     message = message,
 )
 
-/** The result of `check`. */
+/**
+ * The result of `check`. Among a cluster's directories, the most recent has the highest
+ * `lastLogTerm` and then the highest `lastLogIndex`. Recover a lost quorum from that one.
+ */
 public data class CheckReport(
     /** Whether nothing is damaged: no finding is an error. */
     val ok: Boolean,
@@ -581,7 +584,7 @@ internal fun io.quorumlite.ffi.Finding.toPublic() = Finding(
     message = message,
 )
 
-/** What `recover_lost_quorum` has done. */
+/** The result of recovering a lost quorum. */
 public data class Recovery(
     /** The node's id, as before. */
     val nodeId: String,
