@@ -24,7 +24,7 @@ const SCHEMA: &[&str] = &[
 #[tokio::test(flavor = "multi_thread")]
 async fn without_the_comparison_an_update_is_lost_and_the_checker_says_so() {
     if ran_alone(
-        "node_tests_serializable::without_the_comparison_an_update_is_lost_and_the_checker_says_so",
+        "tests::serializable::without_the_comparison_an_update_is_lost_and_the_checker_says_so",
     ) {
         return;
     }
@@ -33,7 +33,7 @@ async fn without_the_comparison_an_update_is_lost_and_the_checker_says_so() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_the_look_at_the_tables_an_update_is_lost() {
-    if ran_alone("node_tests_serializable::without_the_look_at_the_tables_an_update_is_lost") {
+    if ran_alone("tests::serializable::without_the_look_at_the_tables_an_update_is_lost") {
         return;
     }
     let long = "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c LIMIT 100000) \
