@@ -56,9 +56,9 @@ demo: $(STAMPS)/demo-data
 	@rm -f $(STAMPS)/python
 	$(BIN)/python examples/python/cluster.py $(DEMO_FLAGS)
 
-# Stages joined by + run at the same time. No compiler runs beside a test.
+# Stages joined by + run at the same time. Among tests, each of the two needs about one core.
 STAGES = rust-build+tools bindings-build+rust-lint bindings-lint rust-test \
-	python-test+$(call with,NODE,node-test) $(call with,KOTLIN,kotlin-test) docs-test
+	python-test+$(call with,NODE,node-test) docs-test+$(call with,KOTLIN,kotlin-test)
 SLOW_STAGES = rust-slow-test instructions example-test django-test python-release-test \
 	$(call with,NODE,node-example-test node-release-test) \
 	$(call with,KOTLIN,kotlin-example-test $(call with,NODE,demo-mixed)) \
