@@ -2,7 +2,7 @@
 """Stands in for cargo, and builds for whichever of our targets `--target` names.
 
 It is a program so that maturin can call it too: all packages of a target are then built with
-the same settings, and the core is compiled once for them.
+the same settings.
 
     packaging/cargo_for_targets.py test --target aarch64-unknown-linux-gnu -p quorumlite
 """
