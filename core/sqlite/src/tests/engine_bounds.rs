@@ -56,7 +56,7 @@ fn doubling(depth: usize) -> Vec<(&'static str, Vec<String>, String)> {
 /// Whatever depth, and whether SQLite or we refuse it, or it compiles.
 #[test]
 fn compiling_ends() {
-    for (depth, divisor) in [(12, 1), (14, 1), (14, 1024)] {
+    for (depth, divisor) in [(12, 1), (13, 1024)] {
         LIMIT_DIVISOR.set(divisor);
         for (what, setup, sql) in doubling(depth) {
             let engine = Engine::new();

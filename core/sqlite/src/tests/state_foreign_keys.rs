@@ -11,19 +11,12 @@ fn a_parent_that_comes_for_a_row_that_was_never_counted_ends_no_node() {
     let mut replica = Replica::new();
     replica.execute(&[tree]).unwrap();
     replica.execute(&[child]).unwrap();
-    // SQLite lets this through, although there is no 3.
-    replica.execute(&["REPLACE INTO p VALUES (1, 3)"]).unwrap();
-    replica.execute(&["INSERT INTO p VALUES (2, 3), (3, NULL)"]).unwrap();
-    replica
-        .execute(&[
-            "REPLACE INTO p VALUES (4, 6)",
-            "INSERT INTO p VALUES (5, 6)",
-            "INSERT INTO p VALUES (6, NULL)",
-        ])
-        .unwrap();
     replica.execute(&["PRAGMA quorumlite_foreign_keys = OFF"]).unwrap();
     replica.execute(&["INSERT INTO c VALUES (1, 7), (2, 7)"]).unwrap();
+    replica.execute(&["INSERT INTO p VALUES (1, 3), (4, 6)"]).unwrap();
     replica.execute(&["PRAGMA quorumlite_foreign_keys = ON"]).unwrap();
+    replica.execute(&["INSERT INTO p VALUES (2, 3), (3, NULL)"]).unwrap();
+    replica.execute(&["INSERT INTO p VALUES (5, 6)", "INSERT INTO p VALUES (6, NULL)"]).unwrap();
     replica.execute(&["INSERT INTO c VALUES (3, 7)", "INSERT INTO p VALUES (7, NULL)"]).unwrap();
     assert_eq!((replica.count("p"), replica.count("c")), (7, 3));
 }
@@ -33,10 +26,12 @@ fn a_parent_that_comes_for_a_row_that_was_never_counted_ends_no_node() {
 fn a_command_does_not_pay_for_the_one_before_it() {
     let tree = "CREATE TABLE p(id INTEGER PRIMARY KEY, up INT REFERENCES p(id) ON DELETE SET NULL \
                 DEFERRABLE INITIALLY DEFERRED)";
-    let commands: [&[&str]; 4] = [
+    let commands: [&[&str]; 6] = [
         &[tree],
-        &["REPLACE INTO p VALUES (1, 3)"],
-        &["INSERT INTO p VALUES (3, NULL)"],
+        &["PRAGMA quorumlite_foreign_keys = OFF"],
+        &["INSERT INTO p VALUES (1, 3)"],
+        &["PRAGMA quorumlite_foreign_keys = ON"],
+        &["INSERT INTO p VALUES (2, 3), (3, NULL)"],
         &["INSERT INTO p VALUES (9, 99)"],
     ];
     let entries = || {
@@ -51,7 +46,7 @@ fn a_command_does_not_pay_for_the_one_before_it() {
     for results in [together, apart] {
         let codes: Vec<_> =
             results.iter().map(|r| r.as_ref().map_or_else(|e| e.code(), |_| "ok")).collect();
-        assert_eq!(codes, ["ok", "ok", "ok", "SQLITE_CONSTRAINT_FOREIGNKEY"]);
+        assert_eq!(codes, ["ok", "ok", "ok", "ok", "ok", "SQLITE_CONSTRAINT_FOREIGNKEY"]);
     }
     assert_eq!(at_once.state(), one_by_one.state());
 }

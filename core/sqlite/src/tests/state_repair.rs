@@ -114,7 +114,7 @@ fn a_node_that_cannot_make_an_index_anew_stops() {
     assert_eq!((stopped.kind(), stopped.code()), (ErrorKind::Corruption, "SQLITE_CORRUPT"));
 }
 
-/// SQLite 3.54 leaves the entry of an index on an expression in place, follows it to a row that is just being written, and
+/// SQLite 3.55 leaves the entry of an index on an expression in place, follows it to a row that is just being written, and
 /// takes the file for damaged.
 #[test]
 fn a_statement_in_which_sqlite_loses_its_way_ends_no_node() {
@@ -143,26 +143,25 @@ fn a_statement_in_which_sqlite_loses_its_way_ends_no_node() {
     assert_eq!(r.query("PRAGMA integrity_check"), [["ok".into()]]);
 }
 
-/// Whether the file is sound does not depend on a full-text index that SQLite itself has confused.
+/// Whether the file is sound does not depend on a full-text index that disagrees with its content.
 #[test]
 fn a_confused_index_is_no_damage_of_the_file() {
     let mut r = Replica::new();
-    let words = "a1 hen é eel ß fox hen a1 ß dog hen ß cat ".repeat(50);
-    let insert = format!("INSERT INTO f(a, b) VALUES (NULL, '{words}')");
     for sql in [
-        "CREATE VIRTUAL TABLE f USING fts5(a UNINDEXED, b, prefix='1', columnsize=0)",
-        "INSERT INTO f(f, rank) VALUES ('secure-delete', 1)",
-        &insert,
-        "UPDATE f SET a = b",
-        "DELETE FROM f",
+        "CREATE VIRTUAL TABLE f USING fts5(a)",
+        "INSERT INTO f VALUES ('one')",
         "CREATE TABLE cat(id INTEGER PRIMARY KEY, name TEXT, parent INTEGER REFERENCES cat(id))",
         "CREATE INDEX lower_name ON cat(lower(name)) WHERE parent IS NOT NULL",
         "INSERT INTO cat VALUES (1, 'a', NULL), (2, 'b', 1), (3, 'c', 2), (4, 'd', 2)",
     ] {
         r.execute(&[sql]).unwrap();
     }
-    let checked = r.query("PRAGMA integrity_check");
-    assert_ne!(checked, [["ok".into()]], "SQLite has learned it: another example is needed");
+    // Change the text without updating the index.
+    let conn = crate::exec::connection::open_writer(&r.db.shared.files.main).unwrap();
+    conn.set_db_config(rusqlite::config::DbConfig::SQLITE_DBCONFIG_DEFENSIVE, false).unwrap();
+    conn.execute_batch("UPDATE f_content SET c0 = 'two'").unwrap();
+    drop(conn);
+    assert_ne!(r.query("PRAGMA quick_check"), [["ok".into()]]);
     _ = r.execute(&["UPDATE cat SET id = id"]);
     r.execute(&["INSERT INTO cat VALUES (5, 'e', NULL)"]).unwrap();
 }
