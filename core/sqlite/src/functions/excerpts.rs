@@ -33,6 +33,9 @@ const TOKENIZED_PER_STEP: u64 = 2;
 const PASSED_PER_STEP: u64 = 64;
 const MEASURED_PER_STEP: u64 = 512;
 
+/// The limit on merging hits. It is lower in unit tests, so that a small input reaches it.
+const MAX_MERGE_STEPS: u64 = if cfg!(test) { 100_000 } else { DEFAULT_STEPS };
+
 /// The column, and what goes before and after a hit. `snippet()` has more.
 const ARGUMENTS_OF_HIGHLIGHT: c_int = 3;
 
@@ -74,7 +77,7 @@ pub(super) unsafe extern "C" fn metered(
         };
         // FTS5 first merges the hits of all phrases, which cannot be interrupted.
         let merging = hits.saturating_mul(phrases) / HITS_PER_STEP;
-        if merging > DEFAULT_STEPS {
+        if merging > MAX_MERGE_STEPS {
             let advice =
                 c"too many words of the search occur too often in one document for snippet() and \
                            highlight(): search for fewer";

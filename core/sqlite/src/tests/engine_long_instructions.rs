@@ -167,6 +167,6 @@ fn excerpts_of_too_many_hits_of_too_many_words_are_refused() {
     let engine = Engine::new();
     engine.run("CREATE VIRTUAL TABLE f USING fts5(body)");
     engine.run(Statement::new("INSERT INTO f VALUES (?)", params!["a ".repeat(200)]));
-    let search = format!("SELECT highlight(f, 0, '[', ']') FROM f('{}')", "a ".repeat(2000));
+    let search = format!("SELECT highlight(f, 0, '[', ']') FROM f('{}')", "a ".repeat(50));
     assert!(read_error(&engine, &search).message().contains("search for fewer"));
 }
