@@ -20,7 +20,7 @@ async fn script(dir: &Path, watch: &Watch) -> Result<(), Error> {
     watch.doing(OPENING);
     let node = Node::open(ledger::config(dir)).await?;
     watch.doing(RUNNING);
-    let result = writes(&node, &mut ledger, watch).await;
+    let result = writes(&node, dir, &mut ledger, watch).await;
     if let Err(e) = &result
         && e.code() != "SQLITE_CONSTRAINT_PRIMARYKEY"
     {
@@ -41,7 +41,7 @@ async fn script(dir: &Path, watch: &Watch) -> Result<(), Error> {
     watch.doing(RUNNING);
     let result = async {
         ledger.small(&node, 2).await?;
-        wait_for_checkpoint(&node, watch, 0).await;
+        wait_for_checkpoint(&node, dir, watch, 0).await;
         ledger.small(&node, 2).await
     };
     let result = result.await;
@@ -67,7 +67,12 @@ pub fn may_be_silent(fault: Fault, doing: &str, path: &Path) -> bool {
     end_of_log || last_mark || by_sqlite
 }
 
-async fn writes(node: &Node, ledger: &mut Ledger<'_>, watch: &Watch) -> Result<(), Error> {
+async fn writes(
+    node: &Node,
+    dir: &Path,
+    ledger: &mut Ledger<'_>,
+    watch: &Watch,
+) -> Result<(), Error> {
     ledger.create(node).await?;
     ledger.small(node, 4).await?;
     ledger.batch(node).await?;
@@ -80,15 +85,24 @@ async fn writes(node: &Node, ledger: &mut Ledger<'_>, watch: &Watch) -> Result<(
     .await;
     let before = node.status()?.applied_index;
     ledger.large(node, 5).await?;
-    wait_for_checkpoint(node, watch, before).await;
+    wait_for_checkpoint(node, dir, watch, before).await;
     ledger.small(node, 3).await
 }
 
-/// Waits until a checkpoint has come further than `index`; where something has failed it may never.
-async fn wait_for_checkpoint(node: &Node, watch: &Watch, index: u64) {
+/// Waits until the database is durable beyond `index` and no checkpoint is running or due, or until
+/// a call has failed. A checkpoint that outlasted the script would have no write to report to.
+async fn wait_for_checkpoint(node: &Node, dir: &Path, watch: &Watch, index: u64) {
+    let wal = dir.join("state/quorumlite.replica-wal");
     eventually("a checkpoint, or something has failed", || async {
         let status = node.status().expect("a status");
-        (status.durable_index > index || watch.injected() > 0).then_some(())
+        let done = match watch.failed() {
+            // The checkpoint's thread needs a moment to record its failure.
+            Some((_, path)) if path.ends_with("quorumlite.replica") => status.state == "stopped",
+            Some(_) => true,
+            // An idle node truncates a WAL of 4 MiB or more.
+            None => status.durable_index > index && wal.metadata().expect("a WAL").len() < 4 << 20,
+        };
+        done.then_some(())
     })
     .await;
 }
