@@ -329,7 +329,12 @@ impl Session {
         let mut version = None;
         if !private && DescriptionCache::accepts(sql) {
             let options = self.read_options(self.inner.closing.clone());
-            let rows = self.inner.node.query_with(Statement::from(SCHEMA_VERSION), options).await;
+            let (node, statement) = (&self.inner.node, Statement::from(SCHEMA_VERSION));
+            // This read takes microseconds. A thread switch would cost most of what the cache saves.
+            let rows = match node.query_here(&statement, &options, true).transpose() {
+                Some(rows) => rows,
+                None => node.query_with(statement, options).await,
+            };
             version = rows.ok().and_then(|rows| rows.into_values().pop()?.pop());
         }
         let cache = &self.inner.descriptions;
