@@ -1,5 +1,11 @@
-//! SQLite as the state machine: the only folder that names rusqlite. One writer applies commands
-//! deterministically, many readers answer queries, checkpoints and page images are ours.
+//! SQLite as a replicated state machine: one writer applies commands deterministically, and a pool
+//! of readers answers queries. This is the only crate that uses rusqlite.
+//!
+//! Each module imports only those before it: `sql`, `runtime`, `vfs`, `functions`, `policy`,
+//! `state`, `exec`, `speculative`, `read`, `watchdog`, `storage`, `apply`.
+//!
+//! A *local failure* (disk, memory, corruption) may differ between nodes, so it stops the node
+//! instead of becoming a result. A *cold* connection has empty caches, as after a restart.
 //!
 //! This is an internal crate with no stable API. Applications use the `quorumlite` crate.
 

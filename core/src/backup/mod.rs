@@ -3,7 +3,7 @@
 //!
 //! [`make`] says what happens. [`target`] sees to it that there is never half a file under the name that was asked for.
 //! [`steps`] and [`upload`] are the same for streams, [`packed`] is their compression.
-//! What goes into it is SQLite's affair (`sqlite/storage/copy.rs`, `sqlite/dump.rs`).
+//! What goes into it is SQLite's affair (`sqlite/storage/copy.rs`, `sqlite/storage/dump.rs`).
 
 mod load;
 mod make;

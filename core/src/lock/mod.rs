@@ -1,7 +1,7 @@
 //! Locks of the whole cluster, which run out unless they are renewed.
 //!
 //! [`acquire`] asks and waits for one, [`held`] is what its holder has, [`keeper`] the task that takes, renews and
-//! releases it, and [`watch`] tells who holds it. What the log decides is in `sqlite/apply/leases.rs`.
+//! releases it, and [`watch`] tells who holds it. What the log decides is in `sqlite/exec/leases.rs`.
 
 mod acquire;
 mod held;

@@ -3,7 +3,7 @@
 //!
 //! [`Transaction`] is the handle, [`call`] carries out its statements, [`record`] is what is kept of each, [`commit`] sends it, and
 //! [`attempts`] runs a callback until its transaction goes through. What SQLite does on trial is in
-//! `sqlite/overlay`, what every replica does at the commit in `sqlite/apply/replay.rs`.
+//! `sqlite/speculative`, what every replica does at the commit in `sqlite/apply/replay.rs`.
 
 mod attempts;
 mod call;

@@ -1,4 +1,4 @@
-//! [`Command`]: what is applied all or not at all, and how it is run within a transaction.
+//! [`Command`]: the atomic unit of a write, and its execution inside the writer's transaction.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ pub struct Command {
     pub seed: u64,
     /// The statements; on the leader they are the caller's own.
     pub statements: Arc<[Statement]>,
-    /// Of a transaction that was tried: what belongs to each statement. Empty for all others.
+    /// For an interactive transaction, one step per statement. Otherwise empty.
     pub steps: Vec<Step>,
     /// Its idempotency key, where it has one.
     pub key: Option<Key>,
@@ -51,31 +51,31 @@ impl Command {
 }
 
 /// How one command ended.
-pub enum Outcome {
+pub(crate) enum Outcome {
     Done(CommandResult),
-    /// It took the whole transaction with it (`INSERT OR ROLLBACK`).
+    /// The command rolled back the whole transaction (`INSERT OR ROLLBACK`).
     RolledBack(Verdict),
-    /// It failed without a savepoint, and nobody knows what it left behind; `close`: it came near to a
-    /// bound.
+    /// The command ran without a savepoint and failed or came near a limit. It may have left
+    /// changes.
     Unprotected {
         near_limit: bool,
     },
 }
 
-/// What is known of a command that has taken its transaction with it.
+/// How to treat a command that rolled back its transaction in an earlier attempt.
 #[derive(Debug, Clone)]
-pub enum Verdict {
-    /// It fails so, and is not run again.
+pub(crate) enum Verdict {
+    /// Return this error without running the command.
     Fails(Error),
-    /// It came near to a bound: a connection that remembers nothing must decide.
+    /// The command came near a limit, so a run on a cold connection decides.
     NearLimit,
-    /// It found an index damaged. `close`: it came near to a bound as well.
+    /// The command found a corrupt index.
     Damage { repairs: Repairs, near_limit: bool },
 }
 
 impl Verdict {
-    /// With what was known before of the same command.
-    pub fn after(self, before: Option<Verdict>) -> Verdict {
+    /// Merges this verdict with an earlier one for the same command.
+    pub(crate) fn after(self, before: Option<Verdict>) -> Verdict {
         match (self, before) {
             (Verdict::NearLimit, Some(Verdict::Damage { repairs, .. }))
             | (
@@ -87,15 +87,15 @@ impl Verdict {
     }
 }
 
-/// A command at its place in the log, about to be run in the open transaction of `conn`.
-pub struct CommandRun<'a> {
+/// A command that is about to run in the open transaction of `conn`.
+pub(crate) struct CommandRun<'a> {
     pub conn: &'a Connection,
     pub index: u64,
-    /// Its place within that entry, from 0.
+    /// The command's zero-based position in its entry.
     pub slot: usize,
     pub timestamp_us: i64,
     pub command: &'a Command,
-    /// Somebody may ask for `changes()`.
+    /// A statement may call `changes()`.
     pub uses_changes: bool,
     /// There may be virtual tables.
     pub virtual_tables: bool,
@@ -103,17 +103,17 @@ pub struct CommandRun<'a> {
     pub references: bool,
     /// What the command may use, in steps.
     pub budget: u64,
-    /// Whether the content has foreign keys checked.
+    /// The replicated foreign key setting.
     pub foreign_keys: bool,
     /// See [`Verdict::Damage`].
     pub repairs: Option<&'a Repairs>,
-    /// The place of the statement that runs.
+    /// The position of the running statement.
     pub position: Cell<usize>,
 }
 
 impl CommandRun<'_> {
-    /// Runs a command in a savepoint. Where it comes near to a bound, or is known to (`close`), the
-    /// run of a connection that remembers nothing counts.
+    /// Runs the command in a savepoint. If it comes near a limit, or is known to, the result of a
+    /// run on a cold connection counts.
     pub(crate) fn protected(
         &self,
         stale_statistics: &mut bool,
@@ -123,19 +123,19 @@ impl CommandRun<'_> {
         let mut cold = near_limit;
         let result = loop {
             internal::run(conn, "SAVEPOINT quorumlite_command")?;
-            // After the savepoint, at which a full-text index writes what earlier commands left to it.
+            // Reload after the savepoint, which flushes the pending writes of full-text indexes.
             if std::mem::take(stale_statistics) || cold {
                 analyze::reload(conn)?;
             }
             let ran = self.run(cold);
             if command.mentions("defer_foreign_keys") {
-                // The flag outlives the command otherwise; it is set when the text is parsed, so a
-                // cached statement would not do. What was compiled with it lacks checks, also where SQLite has
-                // cleared it with a rollback of its own.
+                // The flag would outlive the command. It changes at parse time, so a cached
+                // statement cannot reset it. Statements compiled under it lack checks, even after
+                // SQLite's own rollback.
                 internal::batch(conn, "PRAGMA defer_foreign_keys = OFF")?;
                 conn.flush_prepared_statement_cache();
             }
-            // Only now: a damaged index has the command run again.
+            // Reset the flag before returning an error: a corrupt index reruns the command.
             let (result, near_limit) = ran?;
             if near_limit && result.is_err() && self.virtual_tables && !conn.is_autocommit() {
                 // After a refused allocation in its tokenizer, FTS5 rejects everything including
@@ -156,9 +156,9 @@ impl CommandRun<'_> {
             }
             internal::run(conn, "RELEASE quorumlite_command")?;
             let undone = undone || command.steps.iter().any(Step::is_undone);
-            // What a virtual table called its own stays marked so when that is gone, until the schema is read anew. And
-            // after a change of the schema SQLite disconnects virtual tables whenever something is rolled back, until the
-            // transaction ends: how soon it does is another thing on each node.
+            // Shadow tables stay marked after their virtual table is dropped, until the schema is
+            // reloaded. Also, after a schema change each rollback disconnects virtual tables until
+            // the transaction ends, which differs between nodes.
             let releases =
                 self.virtual_tables && distinct_texts(&command.statements).any(analyze::changes);
             *stale_statistics =
@@ -171,7 +171,7 @@ impl CommandRun<'_> {
         Ok(Outcome::Done(result))
     }
 
-    /// Runs a command of one statement as it is.
+    /// Runs a single-statement command without a savepoint.
     pub(crate) fn unprotected(&self) -> Result<Outcome> {
         let (result, near_limit) = self.run(false)?;
         match (self.conn.is_autocommit(), result) {
@@ -183,9 +183,8 @@ impl CommandRun<'_> {
         }
     }
 
-    /// Runs the statements of a command up to the first that fails; also says whether that came to the
-    /// end of half of its budget, or near to another bound. `cold`: on a connection that remembered nothing
-    /// when the command began, with all of the budget.
+    /// Runs the statements up to the first failure, and reports whether they came near a limit. A
+    /// `cold` run gets the whole budget, any other half of it.
     fn run(&self, cold: bool) -> Result<(CommandResult, bool)> {
         let _budget = Budget::begin(if cold { self.budget } else { self.budget / 2 }, cold);
         directives::begin();
@@ -223,7 +222,7 @@ impl CommandRun<'_> {
         Ok(results)
     }
 
-    /// To be called before each statement.
+    /// Call this before each statement.
     pub(crate) fn before_statement(&self, position: usize) -> Result<()> {
         self.position.set(position);
         match self.repairs {
@@ -255,8 +254,8 @@ impl CommandRun<'_> {
                 results.push(ExecuteResult { index, ..ExecuteResult::default() });
                 continue;
             }
-            // Nor does what a virtual table took from the statistics when it connected, which some nodes have had
-            // it do already.
+            // Drop cached state, including the statistics that virtual tables read when they
+            // connected. Only some nodes have connected them already.
             let outcome = match last {
                 Some((_, true)) => compile::forget_all(conn),
                 _ => Ok(()),
@@ -294,11 +293,10 @@ fn deferred_foreign_keys(conn: &Connection) -> Result<bool> {
     Ok(internal::status(conn, ffi::SQLITE_DBSTATUS_DEFERRED_FKS)? != 0)
 }
 
-/// Has SQLite count anew what COMMIT asks for. It counts a row that lacks its parent up, and down when the parent
-/// comes; some it has never counted up (`REPLACE` into a table that refers to itself with `SET NULL`, a row from when
-/// foreign keys were off). What is below zero then would fail the COMMIT of a command that has done nothing wrong, or
-/// make up for what the next command in the transaction does.
+/// Resets SQLite's count of deferred violations. The count can go negative (`REPLACE` into a
+/// self-referencing table with `SET NULL`, or rows written with foreign keys off). That would fail
+/// a valid command's COMMIT or hide the next command's violation.
 fn forget_foreign_keys(conn: &Connection) -> Result<()> {
-    // The counters go when the text is parsed. Were it run, every compiled statement would have to be compiled again.
+    // Parsing resets the counters. Running the pragma would invalidate all compiled statements.
     internal::parse(conn, "PRAGMA defer_foreign_keys = OFF")
 }

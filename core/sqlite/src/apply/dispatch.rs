@@ -1,5 +1,4 @@
-//! What the [`Writer`] does about one command: whether it was applied before, whether it needs a savepoint, and what it
-//! may leave behind in the connection.
+//! The [`Writer`]'s decisions for one command: deduplication, savepoints and cache invalidation.
 
 use std::cell::Cell;
 
@@ -17,7 +16,7 @@ use crate::exec::directives::{Directive, directive};
 use crate::exec::plain_dml::is_plain_dml;
 use crate::policy::analyze;
 use crate::policy::modules::makes_virtual_table;
-use crate::runtime::error::is_damage;
+use crate::runtime::error::is_corruption;
 use crate::runtime::internal;
 use crate::sql::{distinct_texts, is_dml};
 use crate::state::dedup::Known;
@@ -25,7 +24,7 @@ use crate::state::record::RequestId;
 use crate::state::{dedup, keys, settings};
 
 impl Writer {
-    /// Runs one command in the open transaction, or finds its answer from before.
+    /// Runs one command in the open transaction, or returns its stored result.
     pub(crate) fn command(
         &mut self,
         (index, slot): (u64, usize),
@@ -33,7 +32,7 @@ impl Writer {
         command: &Command,
         verdict: Option<&Verdict>,
     ) -> Result<Outcome> {
-        // First: it may ask for a savepoint.
+        // Load the settings first, as that may make a savepoint necessary.
         if self.stale_settings {
             self.load_settings()?;
         }
@@ -68,7 +67,8 @@ impl Writer {
         if let Some(key) = &command.key
             && let Some(answer) = key.answer(conn, key_limits, timestamp_us)?
         {
-            // Whoever asks once more finds the same here, but for room: a late copy must not be applied then.
+            // A retry gets the same answer from the key table, except `BUSY_KEYS`. Record that, so
+            // that a late duplicate is not applied.
             if answer.as_ref().is_err_and(|e| e.index().is_none()) {
                 self.dedup.record(index, &request_id, &answer, false);
             }
@@ -100,7 +100,7 @@ impl Writer {
             _ => running.protected(&mut self.stale_statistics, false),
         };
         let outcome = match outcome {
-            Err(e) if is_damage(&e) => {
+            Err(e) if is_corruption(&e) => {
                 let repairs = match running.repairs {
                     None => Some(Repairs::default()),
                     Some(repairs) => repairs.with(running.position.get()),
@@ -109,12 +109,13 @@ impl Writer {
                     Some(repairs) => {
                         Outcome::RolledBack(Verdict::Damage { repairs, near_limit: false })
                     }
-                    // The command itself has done it, and would on every node.
+                    // The command itself corrupts the index, on every node.
                     None if e.code() == "SQLITE_CORRUPT_INDEX" => {
                         Outcome::RolledBack(Verdict::Fails(damages_an_index()))
                     }
                     None => {
-                        // Nothing can be written any more until then, and what is damaged in the file is there after it.
+                        // SQLite accepts no writes before the rollback, and real corruption
+                        // survives it.
                         if !conn.is_autocommit() {
                             internal::run(conn, "ROLLBACK")?;
                         }
@@ -137,7 +138,7 @@ impl Writer {
                 self.stale_statistics = may_touch_virtual_table(conn, &command.statements)?;
             }
             self.dedup.record(index, &request_id, result, !command.steps.is_empty());
-            // What failed has no effect, and leaves its key free.
+            // A failed command leaves its key unused.
             if let (Some(key), Ok(_)) = (&command.key, result)
                 && !Mistake::ForgetKeys.is_made()
             {
@@ -152,7 +153,7 @@ impl Writer {
     /// depends on this.
     fn needs_savepoint(&mut self, command: &Command, is_plain_dml: bool) -> bool {
         let lone = is_plain_dml || self.note_side_effects(command);
-        // Those that were tried fail often.
+        // Interactive transactions often conflict.
         !lone
             || !command.steps.is_empty()
             || self.virtual_tables
@@ -160,7 +161,8 @@ impl Writer {
             || self.savepoint_countdown > 0
     }
 
-    /// Takes note of what a command may change beside rows. Whether it is one statement that changes nothing else.
+    /// Records what the command may change besides rows. Returns whether it is a single DML
+    /// statement.
     fn note_side_effects(&mut self, command: &Command) -> bool {
         let creates_virtual = |s: &Statement| makes_virtual_table(&s.sql);
         self.virtual_tables |= distinct_texts(&command.statements).any(creates_virtual);
@@ -180,8 +182,8 @@ impl Writer {
     }
 }
 
-/// Whether one of `statements` may touch a virtual table. Many of them are not asked about: that would take longer than
-/// what it saves.
+/// Whether one of `statements` may touch a virtual table. Assumed for long lists, where checking
+/// costs more than it saves.
 fn may_touch_virtual_table(conn: &Connection, statements: &[Statement]) -> Result<bool> {
     const MANY: usize = 16;
     let mut texts = distinct_texts(statements);
@@ -197,10 +199,10 @@ fn damages_an_index() -> Error {
     Error::new(
         ErrorKind::Sql,
         "SQLITE_CORRUPT_INDEX",
-        "SQLite damages an index when it carries this statement out, so it has no effect: REPLACE deletes a row here, \
-         and a foreign key or a trigger then changes the one that is being written. Delete that row first, in a \
-         statement of its own. Or it did so before, and a row with the same value in a UNIQUE column was let in since: \
-         delete the newer one first",
+        "SQLite damages an index when it executes this statement, so it has no effect: REPLACE \
+         deletes a row here, and a foreign key or a trigger then changes the one that is being \
+         written. Delete that row first, in a statement of its own. Or it did so before, and a \
+         row with the same value in a UNIQUE column was let in since: delete the newer one first",
     )
 }
 
@@ -210,9 +212,9 @@ fn spurious_corruption() -> Error {
     Error::new(
         ErrorKind::Sql,
         "SQLITE_CORRUPT",
-        "SQLite cannot carry this statement out, though the data are sound, so it has no effect: it writes the key of \
-         rows that a foreign key refers to, in a table with an index on an expression. Leave the key out of SET where it \
-         stays the same, or drop that index first",
+        "SQLite cannot execute this statement, though the data is intact, so it has no effect: \
+         it writes the key of rows that a foreign key refers to, in a table with an index on an \
+         expression. Leave the key out of SET where it stays the same, or drop that index first",
     )
     .with_sqlite_code(ffi::SQLITE_CORRUPT)
 }

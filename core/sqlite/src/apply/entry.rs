@@ -9,9 +9,7 @@ use crate::state::meta::Position;
 /// A committed entry of the log.
 #[derive(Debug, Clone)]
 pub struct Entry {
-    /// Where it stands in the log.
     pub position: Position,
-    /// What it carries.
     pub kind: EntryKind,
 }
 
@@ -26,17 +24,16 @@ pub enum EntryKind {
     Commands {
         /// The leader's clock when it proposed, in microseconds since 1970 (UTC).
         timestamp_us: i64,
-        /// The commands.
         commands: Vec<Command>,
     },
-    /// The commands of the entry with this index, which stands before it, were taken back: nobody
-    /// has applied them. With 0 it was decided to take nothing back.
+    /// Voids the commands of the earlier entry with this index, which no node has applied. 0
+    /// records the decision to void nothing.
     Void(u64),
-    /// The time of the commands after it begins here, whatever it was before.
+    /// Sets the clock for later commands, even backwards.
     ResetClock(i64),
-    /// What the entries after it mean; see [`Levels`].
+    /// What the entries after it mean; see `Levels`.
     Level(u32),
-    /// The content is replaced by that of a file, or comes nearer to it.
+    /// One step of replacing the database with a file.
     Load(LoadStep),
 }
 

@@ -1,8 +1,7 @@
-//! Making a replica of a database of somebody else's: a file of SQLite that a new cluster begins with, or that takes the
-//! place of the content of one.
+//! Converts an external SQLite file into a replica, for bootstrap or for a load.
 //!
-//! It is written anew, with the pages that a replica has and the same rowids. What it declares is run once in an empty
-//! database, under the rules of the writer: so it is refused for what writes are refused for.
+//! The file is rewritten with a replica's page size and the same rowids. Its schema is first run in
+//! an empty database under the writer's rules, so the same things are refused as in writes.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -26,7 +25,7 @@ use crate::policy::analyze::read_statistics;
 use crate::policy::modules;
 use crate::runtime::callbacks::missing_function;
 use crate::runtime::internal::{INTERNAL_PREFIX, reload_schema};
-use crate::runtime::limits::LONGEST_VALUE;
+use crate::runtime::limits::MAX_VALUE_BYTES;
 use crate::runtime::stack::with_deep_stack;
 use crate::runtime::{error, internal};
 use crate::sql::{identifier, quote, tokens};
@@ -37,7 +36,8 @@ use crate::storage::database::Database;
 use crate::storage::image::{open_immutable, open_immutable_for, open_to_read};
 use crate::vfs::paths::{Files, beside, disk_error};
 
-/// Where such a database stands in the log: behind an entry that nobody has, so that members who join are sent a copy.
+/// The log position of an imported database. No node has this entry, so joining members receive a
+/// snapshot.
 pub(crate) const FIRST: Position = Position { term: 1, index: 1 };
 
 impl Database {
@@ -62,12 +62,12 @@ impl Database {
     }
 }
 
-/// Writes what is in `file` into `main`, which is empty or not there, as a replica has it, if the disk has room for it;
-/// tries it out in a folder that it makes in `dir`.
+/// Rewrites `file` as a replica into `main`, which is empty or missing. Validates the schema in a
+/// new folder in `dir`.
 ///
 /// # Errors
-/// `Config` (`CONFIG_LOAD`) where the file cannot be read, or is damaged; those of the statement that made what
-/// cannot be replicated; what `cancel` says; the disk failed.
+/// `Config` (`CONFIG_LOAD`) if the file is unreadable or corrupt; the error of a schema statement
+/// that cannot be replicated; cancellation; disk errors.
 pub fn content(dir: &Path, file: &Path, main: &Path, cancel: &Cancel) -> Result<()> {
     // SQLite compiles some of a schema when it copies it.
     with_deep_stack(|| {
@@ -81,7 +81,7 @@ pub fn content(dir: &Path, file: &Path, main: &Path, cancel: &Cancel) -> Result<
             .progress_handler(INSTRUCTIONS, Some(move || ends.ended()))
             .map_err(error::internal)?;
         let objects = objects(&source, file, refused)?;
-        // First: what is refused here would hold up or end what follows.
+        // Validate first: a refused schema could stall or crash the later steps.
         validate_schema(&dir.join("trial"), objects).map_err(|e| e.context(file.display()))?;
         rewrite(&source, file, main, refused)?;
         drop(source);
@@ -96,7 +96,7 @@ pub fn content(dir: &Path, file: &Path, main: &Path, cancel: &Cancel) -> Result<
     .map_err(error::internal)?
 }
 
-/// What the schema declares, to be made in this order.
+/// The schema's objects in creation order.
 fn objects(
     conn: &Connection,
     file: &Path,
@@ -106,11 +106,11 @@ fn objects(
         internal::with(conn, "PRAGMA encoding", |s| s.query_row([], |row| row.get(0)))
             .map_err(&refused)?;
     if encoding != "UTF-8" {
-        let advice = "is the encoding of its texts, and UTF-8 is that of a node: write it anew with \
-                      sqlite3 old.db .dump | sqlite3 new.db";
+        let advice = "is the encoding of its texts, and UTF-8 is that of a node: rewrite it with sqlite3 \
+         old.db .dump | sqlite3 new.db";
         return Err(unusable(file, format!("{encoding} {advice}")));
     }
-    // Virtual tables first: they make others.
+    // Virtual tables come first because they create shadow tables.
     let sql = "SELECT type, name, sql FROM sqlite_schema ORDER BY type <> 'table', type = 'table' AND rootpage > 0, rowid";
     let all: Vec<(String, String, Option<String>)> = internal::with(conn, sql, |s| {
         s.query_map([], |row| Ok((row.get(0)?, row.get(1)?, row.get(2)?)))?.collect()
@@ -123,8 +123,8 @@ fn objects(
             return Err(unusable(file, "it is the database of a node: take a backup of that node"));
         }
         match sql {
-            // Every node would take these for what SQLite has made there.
-            Some(sql) if lower.starts_with("sqlite_") && !OF_SQLITE.contains(&&*sql) => {
+            // Every node would mistake such a table for SQLite's own.
+            Some(sql) if lower.starts_with("sqlite_") && !SQLITE_TABLES.contains(&&*sql) => {
                 let why = format!("{name} is not what SQLite means by that name: drop it");
                 return Err(unusable(file, why));
             }
@@ -141,7 +141,7 @@ fn objects(
 }
 
 /// The tables that SQLite makes by itself, as it declares them.
-const OF_SQLITE: [&str; 5] = [
+const SQLITE_TABLES: [&str; 5] = [
     "CREATE TABLE sqlite_sequence(name,seq)",
     "CREATE TABLE sqlite_stat1(tbl,idx,stat)",
     "CREATE TABLE sqlite_stat2(tbl,idx,sampleno,sample)",
@@ -149,7 +149,7 @@ const OF_SQLITE: [&str; 5] = [
     "CREATE TABLE sqlite_stat4(tbl,idx,neq,nlt,ndlt,sample)",
 ];
 
-/// What every node reads when it opens its database must be readable: there would be no way back.
+/// Checks that nodes can open the database, since installing it cannot be undone.
 fn open_as_nodes_do(main: &Path) -> Result<()> {
     let conn = connection::open_writer(main)?;
     reload_schema(&conn)?;
@@ -177,7 +177,7 @@ fn rewrite(
     check_rowids(conn, &open_immutable(main)?, file)
 }
 
-/// SQLite counts them anew where it writes indexes in another format than the file has, that of before 2012.
+/// Detects renumbered rowids, which VACUUM produces for files in the pre-2012 index format.
 fn check_rowids(before: &Connection, after: &Connection, file: &Path) -> Result<()> {
     for (table, rowid) in tables_with_rowids(after)? {
         let all = format!(
@@ -188,15 +188,15 @@ fn check_rowids(before: &Connection, after: &Connection, file: &Path) -> Result<
             internal::with(conn, &all, |s| s.query_row([], |row| row.get::<_, Option<String>>(0)))
         };
         if of(before)? != of(after)? {
-            let advice = "the rows of so old a file would get other rowids: write it anew with sqlite3 old.db \
-                          '.dump --preserve-rowids' | sqlite3 new.db";
+            let advice = "the rows of so old a file would get other rowids: rewrite it with sqlite3 old.db \
+             '.dump --preserve-rowids' | sqlite3 new.db";
             return Err(unusable(file, advice));
         }
     }
     Ok(())
 }
 
-/// The tables of which the rowid has a name, with that.
+/// The tables whose rowid is accessible, each with the name that reaches it.
 fn tables_with_rowids(conn: &Connection) -> Result<Vec<(String, &'static str)>> {
     let tables = "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage > 0";
     let tables: Vec<String> =
@@ -240,8 +240,8 @@ fn open(file: &Path, main: &Path) -> Result<Connection> {
     Ok(conn)
 }
 
-/// Other versions of SQLite write some numbers with other digits, and indexes on expressions keep them. One on a function of
-/// the application stays as it is.
+/// Rebuilds indexes, because other SQLite versions format some numbers differently in expression
+/// indexes. Skips indexes on user-defined functions.
 fn reindex(conn: &Connection) -> Result<()> {
     let is_missed =
         |result: &Result<()>| result.as_ref().err().and_then(missing_function).is_some();
@@ -281,18 +281,19 @@ fn check(conn: &Connection, file: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Nobody could read a row that is larger than one may be.
+/// Refuses rows over the size limit, which would be unreadable.
 fn check_rows(conn: &Connection, file: &Path) -> Result<()> {
     let large = "SELECT name FROM dbstat WHERE mx_payload > ?1 LIMIT 1";
-    let large: Option<String> =
-        internal::with(conn, large, |s| s.query_row([LONGEST_VALUE], |row| row.get(0)).optional())?;
+    let large: Option<String> = internal::with(conn, large, |s| {
+        s.query_row([MAX_VALUE_BYTES], |row| row.get(0)).optional()
+    })?;
     large.map_or(Ok(()), |table| {
-        let why = format!("a row of {table} has more than {} MiB: split it", LONGEST_VALUE >> 20);
+        let why = format!("a row of {table} has more than {} MiB: split it", MAX_VALUE_BYTES >> 20);
         Err(unusable(file, why))
     })
 }
 
-/// Makes all that the schema has in an empty database.
+/// Creates all objects in an empty database.
 fn validate_schema(dir: &Path, objects: Vec<(String, String, String)>) -> Result<()> {
     files::create_dir_all(dir).map_err(|e| disk_error("create", dir, e))?;
     let (database, mut writer) = Database::open(dir)?;
@@ -317,7 +318,7 @@ fn validate_schema(dir: &Path, objects: Vec<(String, String, String)>) -> Result
     run("PRAGMA quorumlite_dqs_ddl = ON".into(), Vec::new())?;
     let mut made = Ok(());
     for (kind, name, sql) in objects {
-        // Virtual tables have made theirs.
+        // Shadow tables already exist.
         let exists = format!(
             "SELECT 1 FROM sqlite_schema WHERE type = '{kind}' AND name = '{}' COLLATE NOCASE",
             name.replace('\'', "''")
@@ -328,7 +329,7 @@ fn validate_schema(dir: &Path, objects: Vec<(String, String, String)>) -> Result
             outcome = run(sql.clone(), Vec::new());
         }
         if kind == "index" && outcome.as_ref().err().and_then(missing_function).is_some() {
-            // Its table is empty: nothing is asked of them.
+            // The table is empty, so the functions are never called.
             let answers =
                 Some(Arc::new(RecordedCalls { names: called_in(&sql), given: Vec::new() }));
             outcome = run(sql, vec![Step { answers, ..Step::default() }]).or(outcome);

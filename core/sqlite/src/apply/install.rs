@@ -1,4 +1,4 @@
-//! Putting a received page image in the place of the database.
+//! Replaces the database with a received page image.
 
 use std::mem;
 use std::path::Path;
@@ -24,17 +24,16 @@ use crate::vfs::paths::disk_error;
 /// How often a swap is tried while reads are in the way.
 const ATTEMPTS: u32 = 30;
 /// How long reads may go on before they are interrupted.
-const PATIENCE: Duration = Duration::from_secs(1);
+const GATE_WAIT: Duration = Duration::from_secs(1);
 
 impl Writer {
-    /// Checks the image in `image_file` and puts it in the place of the database; the file is gone
-    /// then. Reads wait meanwhile, and are interrupted where they take long. After a crash at any
-    /// moment there is the old database or the new one.
+    /// Verifies `image_file` and renames it over the database. New reads wait and long ones are
+    /// interrupted. A crash leaves either the old or the new database.
     ///
     /// # Errors
-    /// `Corruption` where the image is damaged, `Conflict` where it is older than the database:
-    /// the old database goes on then. After other errors [`Writer::applied`] tells; where the
-    /// database could not be opened again, this node must stop.
+    /// `Corruption` for a corrupt image and `Conflict` for one older than the database; the old
+    /// database stays in use. After other errors, see [`Writer::applied`]. If reopening fails, the
+    /// node must stop.
     pub fn install_with_retries(&mut self, image_file: &Path) -> Result<Applied> {
         let lock = self.check_image(image_file)?;
         self.swap_with_retries(image_file, &lock)
@@ -56,7 +55,7 @@ impl Writer {
         for _ in 1..ATTEMPTS {
             match self.swap(image_file, lock) {
                 Err(e) if e.kind() == ErrorKind::Busy => {
-                    tracing::warn!(error = %e, "another database does not take the place of this one yet");
+                    tracing::warn!(error = %e, "the database cannot be replaced yet");
                 }
                 result => return result,
             }
@@ -64,7 +63,7 @@ impl Writer {
         self.swap(image_file, lock)
     }
 
-    /// The first half of [`Writer::install_with_retries`]: all that takes long, while everybody reads and writes.
+    /// The slow part of [`Writer::install_with_retries`]. Reads and writes continue.
     pub(crate) fn check_image(&self, image_file: &Path) -> Result<Arc<FileLock>> {
         let shared = self.shared.clone();
         shared.check()?;
@@ -86,15 +85,15 @@ impl Writer {
             image::change_owner(image_file, owner)?;
         }
         files::sync(image_file).map_err(|e| disk_error("sync", image_file, e))?;
-        // Before the file has the name that others may know.
+        // Lock the file before it gets its public name.
         Ok(Arc::new(FileLock::take(image_file)?))
     }
 
-    /// The other half. Again after `Busy`: reads did not end.
+    /// Swaps the files. Retry after `Busy`.
     pub fn swap(&mut self, image_file: &Path, lock: &Arc<FileLock>) -> Result<Applied> {
         let shared = self.shared.clone();
         let mut checkpointer = shared.checkpointer.lock();
-        let Some(gate) = shared.readers.gate_within(PATIENCE, true) else {
+        let Some(gate) = shared.readers.gate_within(GATE_WAIT, true) else {
             return Err(Error::new(
                 ErrorKind::Busy,
                 "BUSY_READS",
@@ -132,7 +131,7 @@ impl Writer {
             let again = FileLock::take(&shared.files.main).map_err(|e| shared.fail(e))?;
             self.keep_lock(Arc::new(again));
         }
-        // An image of the file of before holds no checkpoint up any more: so it must end where that file has stayed.
+        // An open image no longer blocks checkpoints, so end it if its file was not replaced.
         let image = mem::take(&mut *shared.image.lock()).upgrade();
         if let Some(image) = image.filter(|_| replaced.is_err()) {
             image.end();

@@ -1,9 +1,8 @@
-//! Replacing the whole content by that of a file, in steps of the log.
+//! Replaces the whole database with a file, through the log.
 //!
-//! The file comes over in pieces, which lie in a table of ours until the last one is there: so a member that joins, is
-//! sent a copy or starts again meanwhile has them as well. Then every replica puts them together beside its database, adds
-//! what the node keeps there for itself, and lets the new file take the place of the old one. All of that is a function of
-//! the log; a crash at any moment leaves the old content, of which the log goes on, or the new one.
+//! The file's chunks collect in an internal table, so members that join or restart meanwhile have
+//! them too. After the last chunk each replica assembles the file, adds its internal tables and
+//! swaps it in. A crash leaves either the old or the new database.
 
 use std::io::{Read, Write};
 use std::path::Path;
@@ -18,7 +17,7 @@ use rusqlite::{Connection, params, params_from_iter};
 
 use crate::apply::entry::{Entry, EntryKind};
 use crate::apply::load_step::{
-    LOADED, LoadAction, LoadStep, UNDER_WAY, damaged, superseded, unpack,
+    IN_PROGRESS, LOADED, LoadAction, LoadStep, damaged, superseded, unpack,
 };
 use crate::apply::writer::{Writer, connection, voided};
 use crate::exec::connection::prepare_to_check;
@@ -33,11 +32,11 @@ use crate::vfs::file_lock::FileLock;
 use crate::vfs::paths::{disk_error, remove_with_journals};
 use crate::watchdog::commit_guard::RolledBack;
 
-/// The table of the pieces; that there is one says that a load is under way.
+/// The table of chunks. It exists only during a load.
 const TABLE: &str = "_quorumlite_load";
 
 impl Entry {
-    /// Whether it replaces the database's file, which no other entry has a part in.
+    /// Whether the entry replaces the database file, and so must be applied alone.
     fn installs(&self) -> bool {
         matches!(&self.kind, EntryKind::Load(LoadStep { act: LoadAction::Install { .. }, .. }))
     }
@@ -62,7 +61,7 @@ impl Writer {
         Ok(results)
     }
 
-    /// Puts what was loaded in the place of the content, and answers what every replica does.
+    /// Installs the loaded file. The result is the same on every replica.
     fn load(&mut self, entry: &Entry) -> Result<CommandResult> {
         let (at, kind) = (entry.position, &entry.kind);
         let EntryKind::Load(LoadStep { load, act: LoadAction::Install { chunks } }) = kind else {
@@ -74,7 +73,7 @@ impl Writer {
             answer
         } else {
             self.mark.begin(at.index, at.index);
-            // As long as it takes: how long that is depends on the disk.
+            // No time limit, since the duration depends on the disk.
             self.mark.allow(u64::MAX);
             self.mark.command(Some(at.index));
             let replaced = self.replace(at, *load, *chunks);
@@ -131,7 +130,7 @@ impl Writer {
             problems => problems?.into_iter().next(),
         };
         if let Some(problem) = problem {
-            // Of the file that all replicas have got, or of this one's disk.
+            // Distinguish a corrupt upload from a fault of this node's disk.
             is_as_loaded(conn, image, chunks)?;
             return Ok(Err(damaged(&problem)));
         }
@@ -140,13 +139,13 @@ impl Writer {
         self.check_image(image).map(Ok)
     }
 
-    /// None where all pieces of `load` are there, and nothing was made of them yet; otherwise the answer.
+    /// `None` if all chunks are present and not yet installed; otherwise the command's result.
     fn is_complete(&self, load: u64, chunks: u64) -> Result<Option<CommandResult>> {
         let (conn, name) = (connection(&self.conn)?, load.cast_signed());
         if meta::integer(conn, LOADED)? == Some(name) {
             return Ok(Some(Ok(Vec::new())));
         }
-        if meta::integer(conn, UNDER_WAY)? != Some(name) {
+        if meta::integer(conn, IN_PROGRESS)? != Some(name) {
             return Ok(Some(Err(superseded())));
         }
         // They are numbered from 0 on.
@@ -158,12 +157,12 @@ impl Writer {
     }
 }
 
-/// Writes the file that the pieces make.
+/// Concatenates the chunks into a file.
 fn assemble(conn: &Connection, path: &Path, chunks: u64, cancel: &Cancel) -> Result<()> {
     remove_with_journals(path)?;
     let failed = |e| disk_error("write", path, e);
     let mut file = File::create(path).map_err(failed)?;
-    // Writes wait until it is synced: the disk begins at once.
+    // Start writing back now, since writes wait for the sync.
     let mut disk = WriteBack::default();
     each_chunk(conn, chunks, |chunk| {
         check_cancelled(cancel)?;
@@ -172,7 +171,7 @@ fn assemble(conn: &Connection, path: &Path, chunks: u64, cancel: &Cancel) -> Res
 }
 
 /// # Errors
-/// `Corruption` where the file is not what [`assemble`] has written: this node's disk has changed it.
+/// `Corruption` if the file is not what [`assemble`] has written: this node's disk has changed it.
 fn is_as_loaded(conn: &Connection, path: &Path, chunks: u64) -> Result<()> {
     let failed = |e| disk_error("read", path, e);
     let mut file = File::open(path).map_err(failed)?;
@@ -198,7 +197,7 @@ fn each_chunk(
     Ok(())
 }
 
-/// Gives the new database what the node keeps in the old one, and `applied`.
+/// Copies the internal tables to the new database and stores `applied`.
 fn carry_over(old: &Connection, new: &Connection, applied: &Applied, load: u64) -> Result<()> {
     let own = "SELECT name, sql FROM sqlite_schema WHERE type = 'table' AND substr(name, 1, ?1) = ?2 AND name <> ?3";
     let own: Vec<(String, String)> = internal::with(old, own, |s| {
@@ -213,11 +212,12 @@ fn carry_over(old: &Connection, new: &Connection, applied: &Applied, load: u64) 
         internal::run(new, &sql)?;
         copy_rows(old, new, &name)?;
     }
-    internal::with(new, "DELETE FROM _quorumlite_meta WHERE key = ?1", |s| s.execute([UNDER_WAY]))?;
+    internal::with(new, "DELETE FROM _quorumlite_meta WHERE key = ?1", |s| {
+        s.execute([IN_PROGRESS])
+    })?;
     meta::put(new, LOADED, load.cast_signed())?;
     applied.store(&Applied::default(), false, new)?;
     internal::run(new, "COMMIT")?;
-    // As that of every replica.
     keep_journal(new, "wal")
 }
 

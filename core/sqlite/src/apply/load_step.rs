@@ -9,90 +9,84 @@ use crate::runtime::internal::node_error;
 use crate::state::meta;
 use crate::state::record::CommandResult;
 
-/// Which load that is, among what the node keeps for itself.
-pub(crate) const UNDER_WAY: &str = "load";
+/// The meta key of the load in progress.
+pub(crate) const IN_PROGRESS: &str = "load";
 
-/// Which load has the content come from, if any.
+/// The meta key of the last installed load.
 pub(crate) const LOADED: &str = "loaded";
 
-/// Bytes of a piece before it is compressed. Each is an entry of the log.
+/// The uncompressed size of a chunk in bytes. Each chunk is one log entry.
 pub const CHUNK: usize = 256 << 10;
 
 /// One step of a load.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LoadStep {
-    /// Names the load; drawn by whoever began it.
+    /// A random ID chosen by the initiator.
     pub load: u64,
-    /// What is done.
     pub act: LoadAction,
 }
 
 /// What a [`LoadStep`] does.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LoadAction {
-    /// Keeps a piece of the file. The first one, number 0, ends all other loads.
+    /// Stores a chunk. Chunk 0 cancels all other loads.
     Keep {
-        /// Its place among the pieces.
         number: u64,
         /// The CRC32C of its bytes.
         crc: u32,
         /// Its bytes, LZ4-compressed with their size in front.
         bytes: Bytes,
     },
-    /// Lets the file take the place of the content.
-    Install {
-        /// How many pieces it has.
-        chunks: u64,
-    },
-    /// Forgets the pieces.
+    /// Replaces the database with the file.
+    Install { chunks: u64 },
+    /// Discards the chunks.
     Abandon,
 }
 
 impl LoadStep {
-    /// What it, and what comes of it, needs on the disk of a node, in bytes.
+    /// The disk space that a node needs for this step, in bytes.
     pub fn disk_bytes(&self) -> u64 {
         match &self.act {
-            // In the log, in SQLite's own log, in the database, and in the new one.
+            // One copy each in the Raft log, the WAL, the database and the new file.
             LoadAction::Keep { bytes, .. } => 4 * bytes.len() as u64,
             LoadAction::Install { chunks } => chunks * CHUNK as u64,
             LoadAction::Abandon => 0,
         }
     }
 
-    /// Carries out what happens within the database. Runs in the transaction of the entry. Says also whether the schema
-    /// has changed.
+    /// Applies the step in the entry's transaction. Also returns whether the schema changed.
     ///
     /// # Errors
-    /// This node's own.
+    /// A local failure.
     pub fn apply(&self, conn: &Connection) -> Result<(CommandResult, bool)> {
         let name = self.load.cast_signed();
-        let is_under_way = meta::integer(conn, UNDER_WAY)? == Some(name);
+        let is_in_progress = meta::integer(conn, IN_PROGRESS)? == Some(name);
         let done = Ok(Vec::new());
         match &self.act {
-            // Asked for once more, after a lost answer.
+            // A retry after a lost response.
             _ if meta::integer(conn, LOADED)? == Some(name) => Ok((done, false)),
             LoadAction::Keep { number, crc, bytes } => {
-                let begins = *number == 0 && !is_under_way;
-                if !is_under_way && !begins {
+                let begins = *number == 0 && !is_in_progress;
+                if !is_in_progress && !begins {
                     return Ok((Err(superseded()), false));
                 }
-                // Here it is the same on every node. What is wrong with it later is wrong on one.
+                // A bad checksum here is the same on every node. A later one is a local fault.
                 if unpack(bytes, *crc).is_none() {
-                    return Ok((Err(damaged("a piece of it was changed on its way")), false));
+                    return Ok((Err(damaged("a chunk was corrupted in transit")), false));
                 }
                 if begins {
                     forget(conn)?;
                     let table = "CREATE TABLE _quorumlite_load(number INTEGER PRIMARY KEY, crc INTEGER NOT NULL, \
                                  bytes BLOB NOT NULL)";
                     internal::run(conn, table)?;
-                    meta::put(conn, UNDER_WAY, name)?;
+                    meta::put(conn, IN_PROGRESS, name)?;
                 }
                 let number = meta::to_integer(*number)?;
                 let sql = "REPLACE INTO _quorumlite_load VALUES (?1, ?2, ?3)";
                 internal::with(conn, sql, |s| s.execute(params![number, crc, &bytes[..]]))?;
                 Ok((done, begins))
             }
-            LoadAction::Abandon if is_under_way => forget(conn).map(|()| (done, true)),
+            LoadAction::Abandon if is_in_progress => forget(conn).map(|()| (done, true)),
             LoadAction::Abandon => Ok((done, false)),
             LoadAction::Install { .. } => {
                 Err(node_error("APPLY_OUT_OF_ORDER", "a load is no part of a transaction"))
@@ -101,17 +95,17 @@ impl LoadStep {
     }
 }
 
-/// The bytes of a piece, if they are what they were.
+/// Decompresses a chunk and verifies its checksum.
 pub(crate) fn unpack(bytes: &[u8], crc: u32) -> Option<Vec<u8>> {
     let chunk = lz4_flex::block::decompress_size_prepended(bytes).ok()?;
     (crc32c::crc32c(&chunk) == crc).then_some(chunk)
 }
 
-/// Takes away what another load has left.
+/// Discards the chunks of an earlier load.
 fn forget(conn: &Connection) -> Result<()> {
     internal::run(conn, "DROP TABLE IF EXISTS _quorumlite_load")?;
     internal::with(conn, "DELETE FROM _quorumlite_meta WHERE key = ?1", |s| {
-        s.execute([UNDER_WAY])
+        s.execute([IN_PROGRESS])
     })?;
     Ok(())
 }

@@ -1,5 +1,5 @@
-//! How a command becomes rows: the writer, its transaction, one command, one statement, and what is
-//! remembered of it so that it is never applied twice.
+//! The [`writer::Writer`]: applies log entries exactly once, and installs snapshots and loaded
+//! files.
 
 pub(crate) mod command;
 pub(crate) mod dispatch;

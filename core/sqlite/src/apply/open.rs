@@ -30,7 +30,7 @@ impl Database {
     /// holds the directory's lock: a database must be open only once.
     ///
     /// # Errors
-    /// `Corruption` where the file is damaged or not ours, `Unavailable` where the disk refuses.
+    /// `Corruption` if the file is damaged or not ours, `Unavailable` if the disk refuses.
     pub fn open(dir: &Path) -> Result<(Database, Writer)> {
         Database::open_with(dir, Limits::default())
     }

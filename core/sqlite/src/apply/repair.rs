@@ -1,12 +1,11 @@
-//! Making indexes anew that SQLite has left damaged.
+//! Rebuilds corrupt indexes, so that a command can be run again.
 //!
-//! It does so on every node alike: `UPDATE OR REPLACE`, where the row that goes takes a foreign key action on the row that
-//! is updated, writes what that had before. The content of the tables is sound. Whoever deletes such a row, or comes to it
-//! by the index, meets an error, and the command is run again with what is written here.
+//! SQLite can leave an index inconsistent with its table when REPLACE triggers a foreign key
+//! action. That happens on every node, and the table stays correct.
 //!
-//! One node alone may have a damaged index, too: its disk did it. So what is done before the command's first statement
-//! is not charged to its budget and counts for no bound. After that all nodes have the same, and what is damaged then the
-//! command itself has damaged.
+//! A disk fault can also corrupt an index on one node only. So repairs before a command's first
+//! statement count toward no limit. After them all nodes are equal, and any further corruption
+//! comes from the command itself.
 
 use std::collections::BTreeSet;
 
@@ -18,25 +17,24 @@ use crate::exec::compile;
 use crate::runtime::internal;
 use crate::sql::{distinct_texts, quote};
 
-/// In so many places one command may damage an index that it needs later. Each time it is run anew.
+/// The maximum number of repairs within one command. Each reruns the command.
 const MAX_REPAIRS: usize = 4;
 
-/// Before which statements of a command indexes are made anew, beside the first one.
+/// The positions of the statements, besides the first, before which indexes are rebuilt.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Repairs(Vec<usize>);
+pub(crate) struct Repairs(Vec<usize>);
 
 impl Repairs {
-    /// With those that the statement at `position` needs, where it has found one damaged. None where that is no help: the
-    /// statement itself has damaged it, or there were too many.
+    /// Adds a repair before `position`. `None` if that was already tried or there are too many.
     pub(crate) fn with(&self, position: usize) -> Option<Repairs> {
         let is_new = position > 0 && !self.0.contains(&position) && self.0.len() < MAX_REPAIRS;
         is_new.then(|| Repairs(self.0.iter().copied().chain([position]).collect()))
     }
 
-    /// To be called before the statement at `position` runs.
+    /// Call this before the statement at `position` runs.
     ///
     /// # Errors
-    /// A table is damaged too, which is this node's own trouble: then nothing says that the others fail as well.
+    /// A table is damaged too, which is a local failure: then nothing says that the others fail as well.
     pub(crate) fn before(
         &self,
         conn: &Connection,
@@ -51,14 +49,14 @@ impl Repairs {
     }
 }
 
-/// Makes the indexes anew of the tables that `statements` read and write.
+/// Rebuilds the indexes of the tables that `statements` use.
 fn repair(conn: &Connection, statements: &[Statement]) -> Result<()> {
     for table in touched(conn, statements) {
         let sql =
             "SELECT name FROM sqlite_schema WHERE type = 'index' AND tbl_name = ?1 ORDER BY name";
         let indexes: Vec<String> =
             internal::with(conn, sql, |s| s.query_map([&table], |row| row.get(0))?.collect())?;
-        // One by one: what cannot be made anew is no hindrance to the others.
+        // Rebuild one at a time, so that a failure does not affect the others.
         for index in indexes {
             match internal::batch(conn, &format!("REINDEX main.{}", quote(&index))) {
                 // Rows that a damaged index has let in twice are there on every node.
@@ -70,8 +68,8 @@ fn repair(conn: &Connection, statements: &[Statement]) -> Result<()> {
     Ok(())
 }
 
-/// In the order of their names. What does not compile yet, since the command makes its table first, has no index that was
-/// damaged before.
+/// The tables used, by name. A statement that does not compile yet uses a new table, whose indexes
+/// are intact.
 fn touched(conn: &Connection, statements: &[Statement]) -> BTreeSet<String> {
     distinct_texts(statements)
         .filter_map(|statement| compile::tables_of(conn, &statement.sql))

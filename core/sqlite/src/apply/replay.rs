@@ -1,9 +1,8 @@
-//! Applying a transaction that was tried: every statement runs again, at its place in the log, and must show
-//! its caller what it showed him then. Otherwise nothing of it is applied. A read is left out where the log itself says
-//! that it would ([`Step::holds_after`]).
+//! Commits an interactive transaction with optimistic concurrency control.
 //!
-//! So what is committed is what its caller saw, as if he had been alone: transactions are strictly
-//! serializable, by their places in the log.
+//! Every statement runs again at the commit's log position and must return what its caller
+//! observed; otherwise nothing is applied. Reads known to be unchanged are skipped
+//! ([`Step::holds_after`]). Transactions are therefore strictly serializable in log order.
 
 use quorumlite_base::env::Mistake;
 use quorumlite_base::error::{Error, ErrorKind, Result};
@@ -61,7 +60,7 @@ impl CommandRun<'_> {
             if self.slot == 0 && step.holds_after.is_some_and(|last| last == index - 1) {
                 continue;
             }
-            // On trial it had no effect, whatever it had done until it failed.
+            // A statement that failed during speculative execution had no effect there.
             let fails = step.seen.error.is_some();
             if fails {
                 internal::run(conn, "SAVEPOINT quorumlite_statement")?;
@@ -104,7 +103,7 @@ impl CommandRun<'_> {
     }
 }
 
-/// Tells this node's trouble, outside, from what is the same on every node.
+/// Splits a failure into a local error (outer) and a deterministic one (inner).
 fn known<T>(result: Result<T, Failure>) -> Result<Result<T, Error>> {
     match result {
         Ok(value) => Ok(Ok(value)),
@@ -124,8 +123,8 @@ fn conflict(number: usize, step: &Step, difference: &str) -> Error {
         ErrorKind::Conflict,
         "CONFLICT",
         format!(
-            "somebody else wrote meanwhile: statement {number} of the transaction{of} would now {difference}. \
-             Nothing of it was applied: run the transaction again"
+            "a concurrent write conflicts: statement {number} of the transaction{of} would now \
+             {difference}. Nothing of it was applied: run the transaction again"
         ),
     )
 }

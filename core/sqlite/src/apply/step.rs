@@ -1,4 +1,4 @@
-//! [`Step`]: one statement of a transaction as it was tried, with what its caller saw of it. The digest is part
+//! [`Step`]: a speculatively executed statement and what its caller observed. The digests are part
 //! of the replicated format.
 
 use std::sync::Arc;
@@ -15,18 +15,17 @@ use crate::state::hashing::{TEXT, half, hash_row, update};
 /// What a step does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum StepKind {
-    /// It runs its statement.
+    /// Runs the statement.
     #[default]
     Run,
-    /// It marks a place; these nest.
+    /// Opens a savepoint.
     Savepoint,
-    /// It takes back all since the last such place, which is forgotten.
+    /// Rolls back to the last savepoint and releases it.
     Return,
-    /// It forgets the last such place.
+    /// Releases the last savepoint.
     Release,
 }
 
-/// See the module's documentation.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Step {
     /// What it does; all but [`StepKind::Run`] have an empty statement and saw nothing.
@@ -39,10 +38,10 @@ pub struct Step {
     pub seen: Observed,
     /// The tables that it reads and writes, for messages.
     pub tables: Vec<String>,
-    /// Of a statement that only reads: a log index up to which nobody has written what it depends on. Where the transaction is the
-    /// very next command, it does not run again.
+    /// For a read: the log index up to which its read set is unchanged. If the transaction is the
+    /// very next command, the read is skipped.
     pub holds_after: Option<u64>,
-    /// Of a write that calls functions of the application.
+    /// The results of the user-defined functions that a write called.
     pub answers: Option<Arc<RecordedCalls>>,
 }
 
@@ -53,7 +52,7 @@ impl Step {
         108 + answers + self.tables.iter().map(|table| table.len() + 6).sum::<usize>()
     }
 
-    /// Whether something is taken back within the transaction.
+    /// Whether the step rolls something back.
     pub(crate) fn is_undone(&self) -> bool {
         self.act == StepKind::Return || self.seen.error.is_some()
     }
@@ -62,18 +61,16 @@ impl Step {
 /// What the caller looked at: it must be the same when the transaction is applied.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Observed {
-    /// Its error, by [`digest_error`]; none where it succeeded, which every caller sees.
+    /// Its error, by [`digest_error`]; `None` if it succeeded, which every caller sees.
     pub error: Option<[u8; 16]>,
     /// Its rows, by [`digest`].
     pub rows: Option<[u8; 16]>,
-    /// `rows_affected`.
     pub rows_affected: Option<u64>,
-    /// `last_insert_rowid`.
     pub last_insert_rowid: Option<i64>,
 }
 
 impl Observed {
-    /// What would be another now than it was, if anything. `now` is what came of `statement`.
+    /// Describes how `now`, the new result of `statement`, differs from the observed one.
     pub(crate) fn difference(
         &self,
         statement: &Statement,
@@ -82,7 +79,7 @@ impl Observed {
         let now = match (now, self.error) {
             (Err(error), Some(seen)) if digest_error(error) == seen => return None,
             (Err(error), _) if RecordedCalls::is_missing_call(error) => {
-                return Some("call a function of the application with other values");
+                return Some("call a user-defined function with other values");
             }
             (Err(_), Some(_)) => return Some("fail for another reason"),
             (Err(_), None) => return Some("fail"),
@@ -102,8 +99,8 @@ impl Observed {
     }
 }
 
-/// 128 bits that stand for the names of the columns and the rows of `statement`. Their order counts only where it asks
-/// for one: otherwise another plan may give another one.
+/// A 128-bit hash of the column names and rows. Row order counts only with ORDER BY, since it
+/// otherwise depends on the plan.
 pub fn digest(statement: &Statement, rows: &Rows) -> [u8; 16] {
     let mut each: Vec<[u8; 32]> = rows.values().iter().map(|row| hash_row(row)).collect();
     if each.len() > 1 && !has_keyword(&statement.sql, "ORDER") {
@@ -118,7 +115,7 @@ pub fn digest(statement: &Statement, rows: &Rows) -> [u8; 16] {
     half(all)
 }
 
-/// 128 bits that stand for an error: its code, and its message, which says which column it is about.
+/// A 128-bit hash of an error's code and message.
 pub fn digest_error(error: &Error) -> [u8; 16] {
     let mut hash = Sha256::new();
     update(&mut hash, TEXT, error.code().as_bytes());

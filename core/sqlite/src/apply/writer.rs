@@ -25,20 +25,21 @@ use crate::vfs::file_lock::FileLock;
 use crate::watchdog::commit_guard::RolledBack;
 use crate::watchdog::crash_marker::CrashMarker;
 
-/// The only one who changes the database.
+/// The only writer of the database.
 ///
-/// After an error that is this node's own (a full disk, say) it refuses everything: what was
-/// committed stands, the rest is applied again from the log after a restart.
+/// After a local failure, such as a full disk, it refuses all calls. Uncommitted entries are
+/// applied from the log after a restart.
 pub struct Writer {
     pub(crate) shared: Arc<Shared>,
     /// None only when reopening after an install failed.
     pub(crate) conn: Option<Connection>,
     pub(crate) dedup: DedupTable,
     pub applied: Applied,
-    /// The planner's statistics in memory, or the options of a full-text index, may not be those of
-    /// the file: the next command begins with reading the schema anew.
+    /// Cached statistics or full-text options may differ from the file, so the next command reloads
+    /// the schema.
     pub(crate) stale_statistics: bool,
-    /// The open transaction may have made other statistics, which transactions on trial do not notice.
+    /// The open transaction may have changed the statistics, which speculative connections cannot
+    /// detect.
     pub(crate) new_statistics: bool,
     /// There may be virtual tables. They write what they hold back at each savepoint, so there must
     /// be one for each command.
@@ -47,29 +48,29 @@ pub struct Writer {
     pub references: bool,
     /// A statement, or a trigger or view, may ask for `changes()`.
     pub(crate) uses_changes: bool,
-    /// How many transactions are to come in which each command gets a savepoint: after a failure
-    /// another one is likely.
+    /// The number of coming transactions in which every command gets a savepoint, as failures come
+    /// in groups.
     pub(crate) savepoint_countdown: u32,
-    /// What one command may use, in steps: part of the content, or of a content that was rolled back
-    /// where the settings are stale. The switches are in force on the connection.
+    /// The step budget of one command. It may come from a rolled-back setting while
+    /// `stale_settings` is set.
     pub(crate) budget: u64,
     pub(crate) stale_settings: bool,
     pub(crate) switches: Switches,
     pub mark: CrashMarker,
-    /// Entries that are not applied yet, and that a committed entry after them takes back.
+    /// Unapplied entries that a later committed entry voids.
     pub voids: BTreeSet<u64>,
-    /// Whose database it is, where it says.
+    /// The ID of the data directory, if stored.
     pub owner: Option<Owner>,
     /// What this build can apply.
     pub levels: Levels,
     pub(crate) integrity_cache: IntegrityCache,
-    /// Goes after the connection.
+    /// Declared last, so that it is dropped after the connection.
     pub lock: Arc<FileLock>,
 }
 
-/// So many bytes of rows may wait for the commit of what was applied together: hundreds of commands, each of which may
-/// return 16 MiB. Those beyond are told that they were applied, and to ask again for their rows.
-const MOST_HELD: usize = if cfg!(test) { 40 << 20 } else { 256 << 20 };
+/// The maximum bytes of result rows buffered until the commit. Further commands get
+/// `RESULT_DROPPED`.
+const MAX_BUFFERED_BYTES: usize = if cfg!(test) { 40 << 20 } else { 256 << 20 };
 
 /// The [`Writer::savepoint_countdown`] after a failure. Few in tests, which are full of failures.
 const SAVEPOINT_TRANSACTIONS: u32 = if cfg!(test) { 1 } else { 16 };
@@ -77,14 +78,13 @@ const SAVEPOINT_TRANSACTIONS: u32 = if cfg!(test) { 1 } else { 16 };
 /// How one try at a transaction ended.
 enum Attempt {
     Committed(Vec<Vec<CommandResult>>),
-    /// A command took the whole transaction with it (`INSERT OR ROLLBACK`); nothing was applied.
+    /// A command rolled back the whole transaction (`INSERT OR ROLLBACK`).
     RolledBack {
         entry: usize,
         slot: usize,
         verdict: Verdict,
     },
-    /// A command without a savepoint failed, and nobody knows what it left behind; the transaction
-    /// is still open.
+    /// A command failed without a savepoint. The transaction is still open.
     Unprotected,
     /// One of its entries was voided meanwhile.
     Voided,
@@ -93,23 +93,23 @@ enum Attempt {
 }
 
 /// Is asked before a transaction is committed, maybe more than once, whether the log has committed its entries.
-pub type IsCommitted<'a> = &'a mut dyn FnMut() -> bool;
+pub(crate) type IsCommitted<'a> = &'a mut dyn FnMut() -> bool;
 
-/// Commands that are known to take the transaction with them, by entry and slot.
+/// The commands known to roll back the transaction, by entry and slot.
 type Verdicts = HashMap<(usize, usize), Verdict>;
 
 impl Writer {
-    /// How far the database has come.
+    /// The applied state.
     pub fn applied(&self) -> Applied {
         self.applied.clone()
     }
 
-    /// Whose database it is, where it says.
+    /// The ID of the data directory, if stored.
     pub fn owner(&self) -> Option<Owner> {
         self.owner
     }
 
-    /// Says whose database it is. Durable with what is applied next, or with a barrier.
+    /// Stores the ID of the data directory. It becomes durable with the next entry or barrier.
     ///
     /// # Errors
     /// This node must stop.
@@ -128,7 +128,7 @@ impl Writer {
         crate::exec::leases::forget_all(connection(&self.conn)?)
     }
 
-    /// Applies `entries`, which follow what was applied in rising order, and answers one list of
+    /// Applies `entries`, which follow what was applied in ascending order, and answers one list of
     /// results per entry (empty for an entry without commands). Usually one transaction.
     ///
     /// # Errors
@@ -139,7 +139,7 @@ impl Writer {
         self.apply_all(&entries).map_err(|e| self.failed(e))
     }
 
-    /// As [`Writer::apply`], for an entry of commands that the log is about to commit. None where that did not: then all is as
+    /// As [`Writer::apply`], for an entry of commands that the log is about to commit. `None` if that did not: then all is as
     /// before.
     ///
     /// # Errors
@@ -198,8 +198,7 @@ impl Writer {
         Ok(())
     }
 
-    /// A committed entry takes back the commands of entry `index`: they are skipped if they were not
-    /// applied yet.
+    /// Skips the commands of entry `index` if they are not yet applied.
     pub fn void(&mut self, index: u64) {
         if index > self.applied.index() {
             self.voids.insert(index);
@@ -218,7 +217,7 @@ impl Writer {
         self.mark.clear();
     }
 
-    /// Says what is not applied any more because it ended the process before.
+    /// Publishes the entry that is halted because it crashed the process.
     pub(crate) fn publish_halted(&mut self) {
         self.mark.ended(self.applied.index());
         let halted = self.mark.halted().filter(|h| !self.voids.contains(&h.index));
@@ -239,7 +238,7 @@ impl Writer {
         self.budget = settings::write_steps(conn)?;
         let switches = settings::switches(conn)?;
         switches.apply_to(conn)?;
-        // SQLite remembers what the columns of a view are, which it worked out by the old ones.
+        // SQLite caches view columns, which it resolved under the old switches.
         self.stale_statistics |= std::mem::replace(&mut self.switches, switches) != switches;
         Ok(())
     }
@@ -277,12 +276,11 @@ impl Writer {
                     range = range.end..entries.len();
                 }
                 Ok(Attempt::RolledBack { entry, slot, verdict }) => {
-                    // With a savepoint of its own the next one may not take along what was done before it.
+                    // With savepoints, the next failure may not roll back earlier commands.
                     self.savepoint_countdown = SAVEPOINT_TRANSACTIONS;
-                    // The command as a whole has no effect and its error is known, so in the next
-                    // attempt it is not run, or it is run in a way that does not depend on what came
-                    // before: no replica can tell how many attempts there were. An
-                    // entry stays in one transaction; those before it go first, to be done once.
+                    // The next attempt skips the command or runs it cold, so results do not depend
+                    // on the number of attempts. An entry stays in one transaction; earlier entries
+                    // commit first, so that they are not repeated again.
                     self.dedup.rolled_back();
                     let before = verdicts.remove(&(entry, slot));
                     verdicts.insert((entry, slot), verdict.after(before));
@@ -319,12 +317,12 @@ impl Writer {
         Ok(results)
     }
 
-    /// Rolls the open transaction back, and trusts nothing that the connection remembers of it.
+    /// Rolls back the open transaction and invalidates the connection's caches.
     fn roll_back(&mut self) -> Result<()> {
         self.dedup.rolled_back();
         let conn = connection(&self.conn)?;
         if !conn.is_autocommit() {
-            // An R*Tree keeps one of its own under way, and with it the interrupt.
+            // An R*Tree keeps a statement active, which keeps the interrupt pending.
             internal::reset_statements(conn);
             internal::run(conn, "ROLLBACK")?;
         }
@@ -332,7 +330,7 @@ impl Writer {
         Ok(())
     }
 
-    /// `entries` were rolled back: what the planner made of them is not.
+    /// Invalidates cached statistics after `entries` were rolled back.
     fn check_statistics(&mut self, entries: &[Entry]) -> Result<()> {
         // See `Writer::command`.
         self.stale_statistics |= self.virtual_tables;
@@ -396,16 +394,16 @@ impl Writer {
                         let outcome = self.command((at.index, slot), now, command, verdict)?;
                         self.mark.command(None);
                         match outcome {
-                            // What refused the command is there once this entry is applied; an
-                            // answer that was kept has the index of its own entry already.
+                            // The cause of the error is visible once this entry is applied. A
+                            // stored result already has its own index.
                             Outcome::Done(Err(error)) if error.index().is_none() => {
                                 answers.push(Err(error.with_index(at.index)));
                             }
                             Outcome::Done(result) => {
                                 let size =
                                     result.as_ref().map_or(0, |results| size_of_rows(results));
-                                // Only rows make room: what has none is answered as ever.
-                                let is_kept = size == 0 || held + size <= MOST_HELD;
+                                // Results without rows are never dropped.
+                                let is_kept = size == 0 || held + size <= MAX_BUFFERED_BYTES;
                                 held += if is_kept { size } else { 0 };
                                 answers.push(if is_kept {
                                     result
@@ -444,7 +442,7 @@ impl Writer {
                     self.stale_statistics |= changes_schema;
                     answers.push(result.map_err(|e| e.with_index(at.index)));
                 }
-                // Nothing is taken back after all.
+                // The leader decided to void nothing.
                 EntryKind::Void(0) => {}
                 EntryKind::Void(index) => {
                     if !applied.voided.contains(index) {
@@ -458,7 +456,7 @@ impl Writer {
         let conn = connection(&self.conn)?;
         let carried = self.dedup.store(conn, &applied)?;
         applied.store(&self.applied, carried, conn)?;
-        // First: what is committed meanwhile may take it back.
+        // Check this first: an entry committed meanwhile may void this one.
         if !is_committed() {
             return Ok(Attempt::Uncommitted);
         }
@@ -485,13 +483,14 @@ impl Writer {
     }
 }
 
-/// The result of every command of an entry that was taken back.
-pub fn voided() -> Error {
+/// The result of each command in a voided entry.
+pub(crate) fn voided() -> Error {
     Error::new(
         ErrorKind::Sql,
         "COMMAND_VOIDED",
-        "the write was taken back before any node had applied it, and has no effect: it, or another write \
-         in its log entry, held up the cluster for minutes, or had ended the nodes that applied it",
+        "the write was voided before any node had applied it, and has no effect: it, or another \
+         write in its log entry, stalled the cluster for minutes, or crashed the nodes that \
+         applied it",
     )
 }
 
@@ -506,6 +505,6 @@ fn applied_before(index: u64, at: u64) -> Error {
     )
 }
 
-pub fn connection(conn: &Option<Connection>) -> Result<&Connection> {
+pub(crate) fn connection(conn: &Option<Connection>) -> Result<&Connection> {
     conn.as_ref().ok_or_else(Error::closed)
 }

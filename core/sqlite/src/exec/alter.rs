@@ -1,11 +1,11 @@
-//! What an ALTER TABLE changes beside what SQLite sees to.
+//! Checks and repairs that ALTER TABLE needs beyond SQLite's own.
 //!
-//! What SQLite takes for a literal is a column as soon as there is one of that name, and the other way round: `true`,
-//! `false`, and a string in double quotes, where the content has those switched on. An index then holds what the expression
-//! was before, and whoever deletes a row finds it damaged. SQLite mends only strings, and not where a column is added
+//! `true`, `false` and (if enabled) double-quoted strings mean a column if one has that name, and a
+//! literal otherwise. Adding, renaming or dropping such a column changes index expressions and
+//! leaves the indexes stale. SQLite fixes only strings, and not for added columns
 //! (`renameFixQuotes()`).
 //!
-//! And its authorizer is not told to which name a table is renamed.
+//! The authorizer is also not told a table's new name.
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use rusqlite::Connection;
@@ -16,11 +16,11 @@ use crate::policy::authorizer;
 use crate::policy::authorizer::UserStatement;
 use crate::policy::request::Role;
 use crate::runtime::callbacks::missing_function;
-use crate::runtime::error::{Failure, is_of_statement};
+use crate::runtime::error::{Failure, is_deterministic};
 use crate::runtime::{budget, internal};
 use crate::sql::{identifier, quote, tokens};
 
-/// What is a literal as long as no column is called so.
+/// Words that are literals unless a column has that name.
 const LITERALS: [&str; 2] = ["true", "false"];
 
 /// An ALTER TABLE, as far as it matters here.
@@ -46,14 +46,14 @@ enum Change {
     Dropped(String),
 }
 
-/// Refuses a new name for a table that a new table could not have, and a new column that could not be in one.
+/// Applies the rules for new tables to a new table name or column.
 ///
 /// # Errors
 /// `Forbidden`.
 pub(crate) fn check_text(sql: &str) -> Result<()> {
     match Alter::of(sql) {
         Some(Alter { change: Change::Table(name), .. }) => authorizer::check_new_table(&name),
-        // SQLite asks about none of the functions in its CHECK.
+        // SQLite does not authorize the functions in the column's CHECK.
         Some(Alter { change: Change::Added { .. }, .. }) => {
             authorizer::local_function(sql).map_or(Ok(()), Err)
         }
@@ -61,7 +61,7 @@ pub(crate) fn check_text(sql: &str) -> Result<()> {
     }
 }
 
-/// Refuses a column that `sql` has just added and that no node could work out: SQLite does not look at its functions.
+/// Refuses a newly added column that calls an unknown function, which SQLite does not check.
 ///
 /// # Errors
 /// That of a query for it.
@@ -82,8 +82,7 @@ pub(crate) fn check_added(
     Ok(())
 }
 
-/// Refuses a new name for a full-text index that could not be used by it, and one of which SQLite would leave a part behind
-/// under the old name.
+/// Refuses to rename a full-text index if it would become unusable or be renamed only in part.
 ///
 /// # Errors
 /// `Forbidden`.
@@ -103,7 +102,7 @@ pub(crate) fn check_index(conn: &Connection, sql: &str) -> Result<(), Failure> {
                 ),
             )));
         }
-        Err(error) if !is_of_statement(&error) => return Err(Failure::Node(error)),
+        Err(error) if !is_deterministic(&error) => return Err(Failure::Node(error)),
         // One that cannot be opened as it is may get another name.
         _ => {}
     }
@@ -121,10 +120,10 @@ pub(crate) fn check_index(conn: &Connection, sql: &str) -> Result<(), Failure> {
     }
 }
 
-/// Charges what SQLite will do for `sql` without counting it.
+/// Charges for the work that SQLite does not count as instructions.
 ///
 /// # Errors
-/// `Sql` (`SQL_TOO_LONG`) where the command has not so much left.
+/// `Sql` (`SQL_TOO_LONG`) if the budget is too small.
 pub(crate) fn charge(conn: &Connection, sql: &str) -> Result<(), Failure> {
     let table = match Alter::of(sql) {
         Some(Alter { change: Change::Added { .. }, .. }) => return Ok(()),
@@ -135,11 +134,10 @@ pub(crate) fn charge(conn: &Connection, sql: &str) -> Result<(), Failure> {
     if budget::charge(cost.steps) { Ok(()) } else { Err(Failure::Statement(cost.refusal())) }
 }
 
-/// What makes the indexes of the table anew in which `sql` has given a column its name, or taken one away, where one of
-/// them may have held something else of that name.
+/// The REINDEX statement to run if `sql` may have changed the meaning of an index expression.
 ///
 /// # Errors
-/// Only this node's own trouble.
+/// A local failure.
 pub(crate) fn reindex(conn: &Connection, sql: &str) -> Result<Option<String>> {
     let Some(Alter { table, change }) = Alter::of(sql) else { return Ok(None) };
     let is_literal = |column: &String| LITERALS.contains(&column.as_str());
@@ -199,7 +197,7 @@ mod tests {
     use super::{Alter, Change};
 
     #[test]
-    fn what_is_altered_is_found_however_it_is_written() {
+    fn alter_table_is_parsed_in_every_spelling() {
         let added = |column: &str, quoted| Change::Added { column: column.into(), quoted };
         for (sql, table, change) in [
             ("ALTER TABLE \"a b\" ADD COLUMN C", "a b", added("c", false)),

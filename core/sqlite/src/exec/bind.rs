@@ -1,4 +1,4 @@
-//! Binding the parameters of a statement, by place or by name.
+//! Binds parameters by position or by name.
 
 use std::collections::HashMap;
 
@@ -12,14 +12,14 @@ use rusqlite::{CachedStatement, ToSql};
 use crate::runtime::budget;
 use crate::runtime::budget::too_long;
 
-/// So many names are passed by in the time of an instruction.
+/// The number of names that SQLite scans in the time of one instruction.
 const NAMES_PER_STEP: u64 = 16;
 
 /// Why parameters could not be bound.
 pub(crate) enum BindError {
-    /// They are not those of the statement.
+    /// The parameters do not match the statement.
     Parameters(Error),
-    /// SQLite took one of them not.
+    /// SQLite rejected a value.
     Sqlite(rusqlite::Error),
 }
 
@@ -69,7 +69,7 @@ fn bind_positional(
         }
         return Ok(());
     };
-    // `$1` and the like are names to SQLite, and places to users of other databases.
+    // SQLite treats `$1` as a name, but users of other databases mean a position.
     let positions = names.iter().map(|name| position(*name)).collect::<Option<Vec<usize>>>();
     let Some(positions) = positions else {
         let error = format!("the statement names its parameters (:{name}): give them by name");
@@ -130,8 +130,8 @@ fn bind_named(
     Ok(())
 }
 
-/// The names of all parameters, with their prefix; none for `?`. For each of them SQLite goes through the names from the
-/// first one on, for a `?` through all, which is paid for.
+/// The parameter names with their prefixes; `None` for `?`. Charges for SQLite's linear search per
+/// name.
 fn names<'a>(
     prepared: &'a CachedStatement<'_>,
     expected: usize,
@@ -149,7 +149,7 @@ fn bare(name: Option<&str>) -> Option<&str> {
     name?.strip_prefix([':', '@', '$'])
 }
 
-/// The place, from 1, that a name says, as `$2` does.
+/// The one-based position in a name such as `$2`.
 fn position(name: Option<&str>) -> Option<usize> {
     let name = bare(name)?;
     let digits = name.bytes().all(|b| b.is_ascii_digit()) && !name.starts_with('0');

@@ -1,5 +1,4 @@
-//! Compiling a statement within bounds, so that each node comes to the same verdict whatever it has
-//! compiled before.
+//! Compiles statements within limits, with the same outcome on every node regardless of its caches.
 
 use quorumlite_base::error::{Error, ErrorKind};
 use rusqlite::{CachedStatement, Connection};
@@ -19,19 +18,18 @@ use crate::runtime::{budget, error, internal};
 use crate::sql;
 use crate::sql::{first_keyword, only_statement, trim};
 
-/// Compiles a statement, or finds it compiled.
+/// Compiles a statement or takes it from the cache.
 ///
-/// What that takes is bounded but not charged, since some nodes have done it before. It depends a
-/// little on what a connection remembers of its views: near the bound the whole command is to run again on
-/// one that remembers nothing, which decides.
-pub fn compile<'conn>(
+/// Compilation is limited but not charged, since some nodes have a cache hit. Its cost varies with
+/// the cached views, so near the limit the command reruns on a cold connection.
+pub(crate) fn compile<'conn>(
     conn: &'conn Connection,
     sql: &str,
     role: Role,
     user: &UserStatement,
 ) -> Result<CachedStatement<'conn>, Failure> {
-    // The cache of compiled statements leaves away what looks like a blank at the end, and is part of a name in SQL.
-    let ended = sql::ends_with_no_blank(sql).then(|| format!("{sql};"));
+    // The statement cache trims trailing Unicode whitespace, which in SQL is part of a name.
+    let ended = sql::ends_with_unicode_space(sql).then(|| format!("{sql};"));
     let sql = ended.as_deref().unwrap_or(sql);
     let attempt = || {
         let _free = Budget::free();
@@ -48,8 +46,7 @@ pub fn compile<'conn>(
     let (result, near_limit) = attempt();
     match role {
         Role::Reader => match result {
-            // SQLite compiles with the schema that this connection read last, and of some errors it
-            // does not ask whether that is still the one in the file.
+            // For some errors SQLite does not check whether its cached schema is stale.
             Err(_) if !near_limit => {
                 drop(user.denial());
                 user.pause();
@@ -70,18 +67,18 @@ pub fn compile<'conn>(
     }
 }
 
-/// Goes back to a savepoint with a statement of ours, and forgets the schema that was taken back with the rest: SQLite
-/// does not, once it was read anew in the open transaction.
+/// Rolls back to a savepoint and refreshes the schema. SQLite does not refresh one that was
+/// reloaded within the transaction.
 ///
 /// # Errors
-/// This node's own.
+/// A local failure.
 pub(crate) fn roll_back_to(conn: &Connection, sql: &str) -> quorumlite_base::error::Result<()> {
     internal::run(conn, sql)?;
     reload_schema(conn)
 }
 
-/// Has virtual tables write what they hold back, within the transaction. They would do so at the next
-/// savepoint or COMMIT, where an error is nobody's.
+/// Flushes the pending writes of virtual tables. At the next savepoint or COMMIT, an error could
+/// not be attributed to a command.
 pub(crate) fn flush_virtual_tables(conn: &Connection) -> Result<(), Failure> {
     let user = UserStatement::begin("");
     user.pause();
@@ -99,11 +96,10 @@ pub(crate) fn flush_virtual_tables(conn: &Connection) -> Result<(), Failure> {
 /// What it costs to read a table, an index, a view or a trigger of the schema, in steps.
 const READ_OF_SCHEMA: u64 = 500;
 
-/// Makes the writer's connection one that remembers nothing, as after a restart, at any place within
-/// a transaction.
+/// Makes the connection cold, as after a restart. May be called anywhere in a transaction.
 pub(crate) fn forget_all(conn: &Connection) -> Result<(), Failure> {
     flush_virtual_tables(conn)?;
-    // Where the budget ends, the next statement finds that soon enough.
+    // If this exhausts the budget, the next statement fails.
     budget::charge(cost_of_schema(conn).map_err(Failure::Node)?);
     analyze::reload(conn).map_err(Failure::Node)
 }
@@ -116,7 +112,7 @@ pub(crate) fn cost_of_schema(conn: &Connection) -> quorumlite_base::error::Resul
     Ok(READ_OF_SCHEMA * u64::try_from(count?).unwrap_or(0))
 }
 
-/// The tables that `sql` reads and writes, also through views, triggers and foreign keys; none where it does not compile,
+/// The tables that `sql` reads and writes, also through views, triggers and foreign keys; `None` if it does not compile,
 /// or would act while it is compiled.
 pub(crate) fn tables_of(conn: &Connection, sql: &str) -> Option<Tables> {
     let sql = only_statement(trim(sql)).ok()?;
@@ -128,7 +124,7 @@ pub(crate) fn tables_of(conn: &Connection, sql: &str) -> Option<Tables> {
     let _user = UserStatement::begin(keyword);
     let (_free, _memory_limit) = (Budget::free(), MemoryLimit::compiling());
     let _compile_cost = CompileCost::begin(sql);
-    // Not from the cache: SQLite does not say again of what it has compiled.
+    // Bypass the cache, as the authorizer only runs during compilation.
     let compiled = conn.prepare(sql).is_ok();
     recorder.end().filter(|_| compiled)
 }
@@ -146,7 +142,7 @@ pub(crate) fn may_touch_virtual_table(
     })
 }
 
-/// The error of a statement that does not get done with being compiled.
+/// The error of a statement that exceeds the compilation limits.
 pub fn too_complex() -> Error {
     Error::new(
         ErrorKind::Sql,

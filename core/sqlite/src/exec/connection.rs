@@ -1,4 +1,4 @@
-//! The two ways to open the database file: one writer, many readers.
+//! Opens and configures each kind of connection.
 
 use std::ffi::CStr;
 use std::path::Path;
@@ -25,13 +25,13 @@ use crate::vfs::paths::absolute;
 /// Statements that each connection keeps compiled.
 const STATEMENT_CACHE: usize = 256;
 
-/// The most pages that a transaction on trial may have changed: they stay in memory.
+/// The maximum number of dirty pages in a speculative transaction. They stay in memory.
 pub(crate) const SPECULATIVE_PAGES: u32 = 16 << 10;
-/// What such a connection may keep in memory of what is not changed, in KiB.
+/// A speculative connection's cache of clean pages, in KiB.
 pub(crate) const SPECULATIVE_CACHE: usize = 4096;
 
-/// Also for those who only read, which `query_only` and the authorizer see to: the locks of a file that
-/// is opened read-only are the system's, not those within this process.
+/// Readers also open the file read-write, since a read-only file would use system locks instead of
+/// in-process ones. `query_only` and the authorizer prevent writes.
 const SHARED: OpenFlags = OpenFlags::SQLITE_OPEN_READ_WRITE.union(OpenFlags::SQLITE_OPEN_NO_MUTEX);
 
 const SWITCHES: &[(DbConfig, bool)] = &[
@@ -59,18 +59,18 @@ pub(crate) fn limits() -> String {
 /// the file to an earlier transaction, never tear it; the log replays the rest).
 ///
 /// # Errors
-/// `Corruption` where the file is not a database, `Unavailable` where it cannot be opened.
+/// `Corruption` if the file is not a database, `Unavailable` if it cannot be opened.
 pub(crate) fn open_writer(path: &Path) -> quorumlite_base::error::Result<Connection> {
     let mut conn = open(path, SHARED | OpenFlags::SQLITE_OPEN_CREATE)?;
     // Before anything reads the schema: tables that were loaded with their samples stay marked so, and
     // the planner asks for that mark even where it disregards the samples.
     planner::install(&conn);
-    // Not before that: a query may read the schema.
+    // This must come second, since a query may load the schema.
     if let Some(known) = modules::known_functions() {
         modules::check(&conn, known)?;
     }
     conn.busy_timeout(Duration::from_secs(5)).map_err(error::internal)?;
-    // Apple's fsync leaves all in the drive's cache, in any order. Whenever the write-ahead log begins anew, its header
+    // Apple's fsync leaves all in the drive's cache, in any order. Whenever the write-ahead log begins again, its header
     // must be on the disk before old frames are written over.
     #[cfg(target_vendor = "apple")]
     conn.execute_batch("PRAGMA fullfsync = ON").map_err(error::internal)?;
@@ -94,7 +94,7 @@ pub(crate) fn open_writer(path: &Path) -> quorumlite_base::error::Result<Connect
          PRAGMA cache_size = -16384; PRAGMA cache_spill = 16384",
     )
     .map_err(error::internal)?;
-    bind_to_rules(&mut conn, || false)?;
+    make_deterministic(&mut conn, || false)?;
     Ok(conn)
 }
 
@@ -111,8 +111,8 @@ pub(crate) fn open_checkpointer(path: &Path) -> quorumlite_base::error::Result<C
     Ok(conn)
 }
 
-/// What makes a connection compute what every replica computes. `must_end` may end its statements, too.
-fn bind_to_rules(
+/// Makes a connection deterministic. `must_end` interrupts its statements.
+fn make_deterministic(
     conn: &mut Connection,
     must_end: impl FnMut() -> bool + Send + 'static,
 ) -> quorumlite_base::error::Result<()> {
@@ -129,8 +129,8 @@ fn bind_to_rules(
     Ok(())
 }
 
-/// Opens a connection on which a transaction is tried, under the rules of the writer. `prepare` is called
-/// before it reads anything; `must_end` ends its statements.
+/// Opens a connection for speculative execution under the writer's rules. `prepare` runs before the
+/// first read; `must_end` interrupts statements.
 ///
 /// # Errors
 /// As [`open_writer`].
@@ -141,7 +141,7 @@ pub(crate) fn open_speculative(
 ) -> quorumlite_base::error::Result<Connection> {
     let mut conn = open_unread(path, SHARED, crate::vfs::overlay::name(path)?)?;
     planner::install(&conn);
-    // It is alone with its locks.
+    // Its locks are private, so it never waits.
     conn.busy_timeout(Duration::ZERO).map_err(error::internal)?;
     prepare(&mut conn)?;
     touch(&conn, path)?;
@@ -150,7 +150,7 @@ pub(crate) fn open_speculative(
          PRAGMA cache_spill = {SPECULATIVE_PAGES}"
     ))
     .map_err(error::internal)?;
-    bind_to_rules(&mut conn, must_end)?;
+    make_deterministic(&mut conn, must_end)?;
     Ok(conn)
 }
 
@@ -160,7 +160,7 @@ pub(crate) fn open_speculative(
 /// As [`open_writer`].
 pub(crate) fn open_compiler(path: &Path) -> quorumlite_base::error::Result<Connection> {
     let conn = open(path, SHARED)?;
-    // What does not compile is not looked at: rather too much than too little does.
+    // Be lenient: a statement that fails to compile here goes unchecked.
     for switch in [DbConfig::SQLITE_DBCONFIG_DQS_DML, DbConfig::SQLITE_DBCONFIG_DQS_DDL] {
         conn.set_db_config(switch, true).map_err(error::internal)?;
     }
@@ -232,7 +232,7 @@ fn make_reader(conn: &Connection, path: &Path) -> quorumlite_base::error::Result
     internal::reload_schema(conn)
 }
 
-/// Opens a connection that asks whether the pages of the database are sound, and runs nothing of users'.
+/// Opens a connection for integrity checks, which runs no user code.
 ///
 /// # Errors
 /// As [`open_writer`].
@@ -253,7 +253,7 @@ fn open(path: &Path, flags: OpenFlags) -> quorumlite_base::error::Result<Connect
     Ok(conn)
 }
 
-/// The file is opened lazily: reads it now, so that a file that is no database is told here.
+/// Forces the lazy open, so that an invalid file is reported now.
 fn touch(conn: &Connection, path: &Path) -> quorumlite_base::error::Result<()> {
     conn.query_row("PRAGMA schema_version", [], |_| Ok(()))
         .map_err(|e| error::internal(e).context(path.display()))
@@ -278,8 +278,7 @@ fn open_unread(
     Ok(conn)
 }
 
-/// Makes a connection that was just opened one on which `PRAGMA quick_check` asks for the soundness
-/// of pages, and nothing of users' is run.
+/// Configures a new connection so that `PRAGMA quick_check` checks pages and runs no user code.
 ///
 /// # Errors
 /// SQLite refuses: the file may be damaged.
@@ -292,10 +291,9 @@ pub(crate) fn prepare_to_check(conn: &Connection) -> Result<()> {
     // The database and its write-ahead log are to stay as they are.
     conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)
         .map_err(error::internal)?;
-    // Indexes and columns may be made of them.
+    // Indexes and generated columns may call our functions.
     functions::install(conn)?;
-    // Whether pages are sound is asked here, not whether users keep their own promises: a CHECK
-    // may fail, or a full-text index lag behind, in a replica as good as all others.
+    // Check only pages: a healthy replica may have a failing CHECK or an outdated full-text index.
     conn.execute_batch(
         "PRAGMA trusted_schema = OFF; PRAGMA ignore_check_constraints = ON;
          PRAGMA cell_size_check = ON;",

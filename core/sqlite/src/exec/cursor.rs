@@ -31,8 +31,8 @@ use crate::runtime::{budget, context, error, memory};
 use crate::sql::{first_keyword, trim};
 use crate::vfs::temporary::TemporaryFiles;
 
-/// What a row and a value count towards [`RESULT_LIMIT`] beside their bytes: about the memory that
-/// they take. Fixed numbers, as each node must come to the same sum.
+/// The overhead that a row and a value count toward the result limit. Fixed, so that all nodes
+/// agree.
 const ROW_SIZE: usize = 24;
 
 const VALUE_SIZE: usize = 32;
@@ -46,19 +46,19 @@ pub struct StatementOutcome {
     pub last_insert_rowid: i64,
     /// The rows of SELECT or RETURNING.
     pub rows: Rows,
-    /// What the rows count towards [`COMMAND_RESULT_LIMIT`].
+    /// What the rows count towards `COMMAND_RESULT_LIMIT`.
     pub result_bytes: usize,
 }
 
-/// What is compiled of a text that comes again at once. To put it into the cache and find it there takes half as long as
-/// to insert a row.
+/// A compiled statement kept for an immediate repeat. A round trip through the cache costs half as
+/// much as inserting a row.
 pub(crate) type Held<'conn> = Option<CachedStatement<'conn>>;
 
 /// The names of a result's columns, and the types that they were declared with.
-pub type Columns = (Vec<String>, DeclaredTypes);
+pub(crate) type Columns = (Vec<String>, DeclaredTypes);
 
 /// Takes a row, and the statement that it comes from.
-pub type EachRow<'a> =
+pub(crate) type EachRow<'a> =
     &'a mut dyn FnMut(&rusqlite::Statement<'_>, Vec<Value>, usize) -> Result<(), Failure>;
 
 pub(crate) fn step_all<'conn>(
@@ -90,7 +90,7 @@ pub(crate) fn step_all<'conn>(
     Ok((Rows::new(columns, values).with_types(types), size))
 }
 
-/// Keeps nothing compiled: SQLite asks about a statement only when it is compiled.
+/// Flushes the statement cache, so that the authorizer sees the statement again next time.
 struct FlushCacheOnDrop<'conn>(&'conn Connection);
 
 impl Drop for FlushCacheOnDrop<'_> {
@@ -128,11 +128,10 @@ pub(crate) fn step_each<'conn>(
     let keyword = if is_checked { keyword } else { first_keyword(sql) };
     let looks = |word: &str| role == Role::Reader && keyword.eq_ignore_ascii_case(word);
     if looks("EXPLAIN") {
-        // One that was compiled with an older schema would go on showing the plan of then: nothing
-        // makes SQLite compile it again.
+        // SQLite never recompiles a cached EXPLAIN, so it would show an outdated plan.
         conn.flush_prepared_statement_cache();
     }
-    // Which names are taken SQLite asks of the schema in its memory, which a rollback may have emptied.
+    // SQLite checks new names against its cached schema, which a rollback may have emptied.
     let names = role == Role::Writer && keyword.eq_ignore_ascii_case("CREATE");
     if names || looks("PRAGMA") || looks("EXPLAIN") {
         reload_schema(conn).map_err(Failure::Node)?;
@@ -144,8 +143,7 @@ pub(crate) fn step_each<'conn>(
     let user = UserStatement::begin(keyword);
     let fail = |error: rusqlite::Error| explain(&user, error);
 
-    // From compiling on: what ANALYZE compiles without samples does not count the rows that it would
-    // run over with them, and writes past its memory if it gets them.
+    // Sampling must have the same setting when ANALYZE is compiled as when it runs.
     let analyzes = role == Role::Writer && keyword.eq_ignore_ascii_case("ANALYZE");
     let _sampling = analyzes.then(|| {
         conn.flush_prepared_statement_cache();
@@ -160,15 +158,15 @@ pub(crate) fn step_each<'conn>(
         && fts_state::exposes_connection_state(conn, &user).map_err(Failure::Node)?
     {
         if !Budget::is_decisive() {
-            // The whole command runs again, on a connection that remembers nothing.
+            // Rerun the whole command on a cold connection.
             prepared.discard();
             budget::mark_near_limit();
             return Err(Failure::Statement(compile::too_complex()));
         }
         forgetting = Some(FlushCacheOnDrop(conn));
     }
-    // EXPLAIN only shows the program. Of the pragmas the authorizer lets through those that look;
-    // SQLite says of some of them that they could write.
+    // EXPLAIN runs nothing. The authorizer allows only read-only pragmas, though SQLite flags some
+    // as writes.
     let only_looks = prepared.is_explain() != 0 || looks("PRAGMA");
     if role == Role::Reader
         && !only_looks
@@ -260,7 +258,7 @@ pub(crate) fn step_each<'conn>(
     Ok((columns, types))
 }
 
-pub fn columns(prepared: &rusqlite::Statement<'_>) -> rusqlite::Result<Columns> {
+pub(crate) fn columns(prepared: &rusqlite::Statement<'_>) -> rusqlite::Result<Columns> {
     if prepared.column_count() == 0 {
         return Ok(Columns::default());
     }
@@ -268,7 +266,7 @@ pub fn columns(prepared: &rusqlite::Statement<'_>) -> rusqlite::Result<Columns> 
     let names = (0..prepared.column_count()).map(|i| prepared.column_name(i).map(name));
     let names = names.collect::<rusqlite::Result<Vec<String>>>()?;
     let mut types = DeclaredTypes::default();
-    // Not before all names are known to be there: it panics where one is not.
+    // `columns()` requires the names to exist, so it comes second.
     prepared.columns().enumerate().for_each(|(i, column)| types.add(i, column.decl_type()));
     Ok((names, types))
 }

@@ -1,4 +1,4 @@
-//! [`StatementInfo`]: what a statement takes and gives, found by compiling it.
+//! [`StatementInfo`]: a statement's parameters and columns, found by compiling it.
 
 use quorumlite_base::error::Result;
 use quorumlite_base::statement::Rows;
@@ -19,41 +19,41 @@ use crate::runtime::memory::MemoryLimit;
 use crate::runtime::stack::with_deep_stack;
 use crate::sql::{first_keyword, first_statement};
 
-/// What a statement takes and gives: `Session::describe`.
+/// A statement's parameters and result columns, from `Session::describe`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct StatementInfo {
     /// One for each parameter, by its number: its name with its prefix, if it has one.
     pub parameters: Vec<Option<String>>,
-    /// Those of the rows that it gives; none where it gives no rows.
+    /// The result columns; empty if the statement returns no rows.
     pub columns: Vec<ColumnInfo>,
     /// Whether it leaves the database as it is.
     pub read_only: bool,
-    /// What comes after the first statement of the text, and was not looked at.
+    /// The unparsed text after the first statement.
     pub tail: String,
 }
 
-/// A column of the rows that a statement gives. Where it is an expression, only the name is there.
+/// A result column. For an expression, only the name is set.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ColumnInfo {
-    /// As in the rows.
+    /// The name in the result.
     pub name: String,
-    /// The type as CREATE TABLE has it.
+    /// The type declared in CREATE TABLE.
     pub declared_type: Option<String>,
-    /// Its name in the table that it comes from.
+    /// The name in the source table.
     pub origin: Option<String>,
-    /// That table.
+    /// The source table.
     pub table: Option<String>,
-    /// And its database: `main`.
+    /// The source database, such as `main`.
     pub database: Option<String>,
 }
 
 impl StatementInfo {
-    /// That of a statement which gives no rows and leaves the database as it is.
+    /// Describes a read-only statement without rows.
     pub fn without_rows(tail: &str) -> StatementInfo {
         StatementInfo { read_only: true, tail: tail.to_string(), ..StatementInfo::default() }
     }
 
-    /// That of one that would give `rows`.
+    /// Describes a read-only statement that returns `rows`.
     pub fn of_rows(rows: &Rows, tail: &str) -> StatementInfo {
         let column = |name: &String| ColumnInfo { name: name.clone(), ..ColumnInfo::default() };
         let columns = rows.columns().iter().map(column).collect();
@@ -65,7 +65,7 @@ impl StatementInfo {
 ///
 /// # Errors
 /// As for running it.
-pub fn describe(
+pub(crate) fn describe(
     conn: &Connection,
     sql: &str,
     callbacks: &Callbacks,
@@ -89,7 +89,7 @@ fn compile(conn: &Connection, sql: &str, role: Role) -> Result<StatementInfo, Fa
     };
     reload_schema(conn).map_err(Failure::Node)?;
     let user = UserStatement::begin(match role {
-        // As if it were to be explained: a connection that only reads takes a CREATE TABLE then, too.
+        // Treat it as EXPLAIN, so that a read connection also compiles DDL.
         Role::Reader => "EXPLAIN",
         Role::Writer => first_keyword(first),
     });

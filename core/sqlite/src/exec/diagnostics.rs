@@ -1,4 +1,4 @@
-//! What a user is told of a statement that fails.
+//! Converts a statement's failure into the error that the user sees.
 
 use quorumlite_base::error::{Error, ErrorKind};
 use rusqlite::ffi;
@@ -13,8 +13,8 @@ use crate::runtime::limits::{COMMAND_RESULT_LIMIT, RESULT_LIMIT};
 use crate::runtime::{allocator, command_context, error, limits, memory};
 use crate::vfs::{disk, disk_full};
 
-/// Turns what SQLite says into what the user should know.
-pub fn explain(user: &UserStatement, error: rusqlite::Error) -> Failure {
+/// Finds the actual cause of an SQLite error.
+pub(crate) fn explain(user: &UserStatement, error: rusqlite::Error) -> Failure {
     if let Some(denial) = user.denial() {
         return Failure::Statement(denial);
     }
@@ -31,7 +31,7 @@ pub fn explain(user: &UserStatement, error: rusqlite::Error) -> Failure {
         Failure::Node(e) if e.code().ends_with("NOMEM") && memory::was_refused() => {
             Failure::Statement(too_much_memory())
         }
-        // SQLite has not asked for it.
+        // SQLite refused the size without calling the allocator.
         Failure::Node(e)
             if e.code() == "SQLITE_NOMEM"
                 && !memory::was_exhausted()
@@ -39,8 +39,7 @@ pub fn explain(user: &UserStatement, error: rusqlite::Error) -> Failure {
         {
             Failure::Statement(too_much_memory())
         }
-        // No write to a file found the disk full, so it is the other thing that SQLite says in
-        // these words, which is the same on each node.
+        // No write found the disk full, so AUTOINCREMENT is exhausted, as on every node.
         Failure::Node(e) if e.code() == "SQLITE_FULL" && !disk_full::seen() => Failure::Statement(
             Error::new(
                 ErrorKind::Sql,
@@ -63,7 +62,7 @@ pub fn explain(user: &UserStatement, error: rusqlite::Error) -> Failure {
     }
 }
 
-/// Fails a statement that was refused memory, though SQLite says nothing of it: it may have left something out.
+/// Fails a statement that was refused memory, even if SQLite continued: it may have skipped work.
 pub(crate) fn check_memory() -> Result<(), Failure> {
     check_not_aborted()?;
     match memory::was_refused() {
@@ -73,7 +72,7 @@ pub(crate) fn check_memory() -> Result<(), Failure> {
     }
 }
 
-/// Fails a statement whose read was cut short, whatever SQLite says of it.
+/// Fails a statement whose read was aborted, even if SQLite continued.
 pub(crate) fn check_not_aborted() -> Result<(), Failure> {
     if !ActiveRead::was_aborted() {
         return Ok(());
@@ -85,7 +84,7 @@ pub(crate) fn check_not_aborted() -> Result<(), Failure> {
 pub(crate) fn result_too_large(role: Role) -> Error {
     let (limit, advice) = match role {
         Role::Writer => (COMMAND_RESULT_LIMIT, ""),
-        Role::Reader => (RESULT_LIMIT, ", or read it in pieces, with query_stream()"),
+        Role::Reader => (RESULT_LIMIT, ", or read it in batches, with query_stream()"),
     };
     Error::new(
         ErrorKind::Busy,

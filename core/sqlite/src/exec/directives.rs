@@ -1,5 +1,5 @@
-//! What a session brings along into a command, as statements that go before its own: that foreign keys are not
-//! checked, and which rowid was inserted last. Both hold for the one command, equally on every node.
+//! [`Directive`]: session state that is sent as pseudo-pragmas before a command's statements. Each
+//! holds for that one command, on every node.
 
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::Statement;
@@ -12,7 +12,7 @@ use crate::runtime::{context, error, internal};
 ///
 /// SQLite's own PRAGMA has no effect within a transaction, and every command is applied within one.
 pub const FOREIGN_KEYS_OFF: &str = "PRAGMA quorumlite_command_foreign_keys = OFF";
-/// They are, though the content says that they are not.
+/// Enforces foreign keys in the command even if the replicated setting is off.
 pub const FOREIGN_KEYS_ON: &str = "PRAGMA quorumlite_command_foreign_keys = ON";
 
 /// As the PRAGMA of SQLite's, for the whole command.
@@ -20,20 +20,20 @@ pub const DEFER_FOREIGN_KEYS: &str = "PRAGMA quorumlite_command_defer_foreign_ke
 
 const LAST_INSERT_ROWID: &str = "PRAGMA quorumlite_command_last_insert_rowid = ";
 
-/// What makes `last_insert_rowid()` answer `rowid` until the command inserts something.
+/// The directive that makes `last_insert_rowid()` return `rowid` until the next insert.
 pub fn last_insert_rowid_is(rowid: i64) -> String {
     format!("{LAST_INSERT_ROWID}{rowid}")
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Directive {
+pub(crate) enum Directive {
     ForeignKeys(bool),
     DeferForeignKeys,
     LastInsertRowid(i64),
 }
 
-/// What `statement` brings along, if it is one of these.
-pub fn directive(statement: &Statement) -> Option<Directive> {
+/// Parses `statement` as a directive.
+pub(crate) fn directive(statement: &Statement) -> Option<Directive> {
     let sql = &*statement.sql;
     if !statement.params.is_empty() || !sql.starts_with("PRAGMA quorumlite_command_") {
         return None;
@@ -46,7 +46,7 @@ pub fn directive(statement: &Statement) -> Option<Directive> {
     }
 }
 
-/// Says in `error` which of several statements it is about: `at`, counted without what was brought along.
+/// Adds the number of statement `at` to `error`, not counting directives.
 pub(crate) fn located(statements: &[Statement], at: usize, error: Error) -> Error {
     let own =
         |statements: &[Statement]| statements.iter().filter(|s| directive(s).is_none()).count();
@@ -56,8 +56,7 @@ pub(crate) fn located(statements: &[Statement], at: usize, error: Error) -> Erro
     error
 }
 
-/// Which of several statements an error is about, counted from 1, and what it is without that: what [`located`] has
-/// put together.
+/// The inverse of [`located`]: the one-based statement number and the remaining message.
 pub fn location(error: &Error) -> Option<(usize, &str)> {
     let (number, message) = error.message().strip_prefix("statement ")?.split_once(": ")?;
     Some((number.parse().ok()?, message))
@@ -69,11 +68,11 @@ impl Directive {
         self == Directive::ForeignKeys(true)
     }
 
-    /// Lets it hold from here on, until the command ends.
+    /// Applies the directive until the command ends.
     ///
     /// # Errors
-    /// This node's own.
-    pub fn apply(self, conn: &Connection) -> Result<()> {
+    /// A local failure.
+    pub(crate) fn apply(self, conn: &Connection) -> Result<()> {
         match self {
             Directive::ForeignKeys(on) => {
                 context::with(|c| c.foreign_keys_overridden.set(true));
@@ -90,15 +89,15 @@ impl Directive {
 }
 
 /// A command begins on this thread.
-pub fn begin() {
+pub(crate) fn begin() {
     context::with(|c| c.foreign_keys_overridden.set(false));
 }
 
-/// It has ended: foreign keys are checked again as the content has it.
+/// Restores the replicated foreign key setting after a command.
 ///
 /// # Errors
-/// This node's own.
-pub fn end(conn: &Connection, foreign_keys: bool) -> Result<()> {
+/// A local failure.
+pub(crate) fn end(conn: &Connection, foreign_keys: bool) -> Result<()> {
     if context::with(|c| c.foreign_keys_overridden.take()) {
         switch(conn, foreign_keys)
     } else {
@@ -108,7 +107,7 @@ pub fn end(conn: &Connection, foreign_keys: bool) -> Result<()> {
 
 fn switch(conn: &Connection, on: bool) -> Result<()> {
     conn.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY, on).map_err(error::internal)?;
-    // What is compiled holds the checks, or holds none.
+    // Compiled statements have the old setting built in.
     conn.flush_prepared_statement_cache();
     Ok(())
 }
@@ -118,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_a_session_sends_is_taken() {
+    fn only_exact_directives_are_recognized() {
         let of = |sql: &str| directive(&sql.into());
         assert_eq!(of(FOREIGN_KEYS_OFF), Some(Directive::ForeignKeys(false)));
         assert_eq!(of(&last_insert_rowid_is(-7)), Some(Directive::LastInsertRowid(-7)));

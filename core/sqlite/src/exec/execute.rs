@@ -1,4 +1,4 @@
-//! Running one statement of a user's: compile (cached), bind, step, collect.
+//! Entry points for running one user statement as a read or a write.
 
 use quorumlite_base::error::Result;
 use quorumlite_base::statement::{Rows, Statement};
@@ -29,7 +29,7 @@ use crate::vfs::disk_full;
 ///
 /// # Errors
 /// [`Failure::Statement`] is the same on every node; [`Failure::Node`] is this node's trouble.
-pub fn run(
+pub(crate) fn run(
     conn: &Connection,
     statement: &Statement,
     result_limit: usize,
@@ -37,7 +37,7 @@ pub fn run(
     run_holding(conn, statement, result_limit, &mut None)
 }
 
-/// As [`run`]. `held` is what the call before has left there, if that had the same text and nothing has run since; else none.
+/// As [`run`]. `held` must be empty unless the previous statement had the same text.
 ///
 /// # Errors
 /// As [`run`].
@@ -66,8 +66,8 @@ pub(crate) fn run_holding<'conn>(
     }
     let (rows, result_bytes) = result?;
     if !is_plain_dml && modules::makes_virtual_table(&statement.sql) {
-        // A new one takes part in the savepoints from the next one on. What it held back until then would outlive a
-        // rollback of those that there are.
+        // A new virtual table joins only later savepoints, so its pending writes would survive a
+        // rollback of the existing ones.
         compile::flush_virtual_tables(conn)?;
     }
     let rowid = conn.last_insert_rowid();
@@ -83,7 +83,7 @@ pub(crate) fn run_holding<'conn>(
     })
 }
 
-/// Runs what looks like a pragma and is done by us.
+/// Runs the pseudo-pragmas that Quorumlite implements itself.
 fn run_own(
     conn: &Connection,
     statement: &Statement,
@@ -111,8 +111,8 @@ fn run_own(
 /// Runs `statement` on a reader connection.
 ///
 /// # Errors
-/// Also [`ErrorKind::Forbidden`] where the statement writes.
-pub fn read(conn: &Connection, statement: &Statement) -> Result<Rows, Failure> {
+/// Also `ErrorKind::Forbidden` where the statement writes.
+pub(crate) fn read(conn: &Connection, statement: &Statement) -> Result<Rows, Failure> {
     match settings::request(statement) {
         None => {}
         Some(Err(error)) => return Err(Failure::Statement(error)),
@@ -130,11 +130,11 @@ pub fn read(conn: &Connection, statement: &Statement) -> Result<Rows, Failure> {
 
 /// Makes `last_insert_rowid()` 0, and `changes()` too where somebody may ask for it, as on a fresh
 /// connection: what an earlier command left there depends on how commands were spread over
-/// transactions and restarts. To be called before each command, inside its transaction, on a
+/// transactions and restarts. Call this before each command, inside its transaction, on a
 /// database that has the meta table.
 ///
 /// # Errors
-/// Only this node's own trouble.
+/// A local failure.
 pub(crate) fn reset_connection_state(
     conn: &Connection,
     uses_changes: bool,
@@ -161,8 +161,8 @@ pub(crate) fn read_each(
     with_stack(|| step_each(conn, statement, Role::Reader, RESULT_LIMIT, &mut None, each))
 }
 
-/// Runs one statement of a transaction, on trial and when it is applied. Virtual tables write what they hold back:
-/// otherwise that would count as what a later statement did, or fail at a savepoint.
+/// Runs one statement of a transaction, speculatively or during apply. Then flushes virtual tables,
+/// so that their writes are attributed to this statement.
 pub(crate) fn run_in_transaction(
     conn: &Connection,
     statement: &Statement,
@@ -177,8 +177,8 @@ pub(crate) fn run_in_transaction(
     Ok(outcome)
 }
 
-/// The same on trial and when a transaction is applied.
-pub const SAVEPOINT: &str = "SAVEPOINT quorumlite_nested";
+/// Shared by speculative execution and apply.
+pub(crate) const SAVEPOINT: &str = "SAVEPOINT quorumlite_nested";
 
 pub(crate) const RETURN_TO_SAVEPOINT: &str = "ROLLBACK TO quorumlite_nested";
 

@@ -1,5 +1,5 @@
-//! `PRAGMA foreign_key_check` of all tables, in a write: SQLite goes through them in the order of a hash table, which is
-//! another one on each node, and so is the first error that it finds.
+//! A deterministic `PRAGMA foreign_key_check` for writes. SQLite's visits tables in hash order,
+//! which differs between nodes.
 
 use quorumlite_base::error::{Error, ErrorKind};
 use quorumlite_base::statement::{Rows, Statement};
@@ -12,15 +12,15 @@ use crate::runtime::error::Failure;
 use crate::runtime::internal;
 use crate::sql::{quote, tokens};
 
-pub const COLUMNS: [&str; 4] = ["table", "rowid", "parent", "fkid"];
+pub(crate) const COLUMNS: [&str; 4] = ["table", "rowid", "parent", "fkid"];
 
-/// The same as a statement that fails where a row is found, and its write with it.
+/// A statement that fails its write if any foreign key is violated.
 pub const FOREIGN_KEYS_HOLD: &str = "PRAGMA quorumlite_references_hold";
 
-/// Whether `statement` is that.
+/// Whether `statement` is `PRAGMA foreign_key_check` without a table.
 pub(crate) fn is_check_of_all(statement: &Statement) -> bool {
     let sql = &*statement.sql;
-    // Asked for each write: most are longer, and do not begin so.
+    // A fast path for most writes.
     if sql.len() > 200 || !statement.params.is_empty() {
         return false;
     }

@@ -1,7 +1,7 @@
-//! [`Lease`]: who holds a lock, as a row of `_quorumlite_meta`, and the statements that change it.
+//! [`Lease`]: the holder of a distributed lock, stored in `_quorumlite_meta`.
 //!
-//! They look like pragmas and are parts of ordinary commands, so each is applied once. The rows are the state machine's
-//! own: no statement of a user's writes them, no backup has them, and a load keeps them.
+//! Leases change through pseudo-pragmas in ordinary commands, so each change is applied once. Users
+//! cannot write these rows, backups omit them, and a load keeps them.
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{Params, Rows, Statement};
@@ -23,11 +23,12 @@ const FIND: &str = "SELECT value FROM _quorumlite_meta WHERE key = ?1";
 /// The longest name of a lock, in bytes.
 pub const LONGEST_NAME: usize = 255;
 
-/// Somebody who wants a lock.
+/// A request for a lock.
 #[derive(Debug, Clone)]
 pub struct Claim {
     pub name: String,
-    /// Drawn for one acquisition: who has not heard its token can still take it back.
+    /// A random ID per acquisition, so that a caller who never received the token can still
+    /// release.
     pub holder: i64,
     pub ttl_us: i64,
     pub node_id: String,
@@ -39,7 +40,7 @@ impl Claim {
         self.statement(TAKE)
     }
 
-    /// Lets the time begin anew where the lock is this claim's own. Answers an [`Answer`].
+    /// Renews the lease if this claim holds it. Returns an [`Answer`].
     pub fn renew(&self) -> Statement {
         self.statement(RENEW)
     }
@@ -63,7 +64,7 @@ impl Claim {
     }
 }
 
-/// What came of taking or renewing.
+/// The result of acquiring or renewing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Answer {
     Held {
@@ -115,7 +116,7 @@ impl Lease {
         Lease::parse(rows.get(0)?[0].as_str()?)
     }
 
-    /// How long it lasts from `now_us` on; 0 where it has run out.
+    /// How long it lasts from `now_us` on; 0 if it has run out.
     pub fn left_us(&self, now_us: i64) -> i64 {
         self.renewed_us.saturating_add(self.ttl_us).saturating_sub(now_us).max(0)
     }
@@ -148,7 +149,7 @@ fn key(name: &str) -> String {
     format!("lock:{name}")
 }
 
-/// Frees all of them.
+/// Releases all locks.
 pub(crate) fn forget_all(conn: &Connection) -> Result<()> {
     internal::run(conn, "DELETE FROM _quorumlite_meta WHERE key >= 'lock:' AND key < 'lock;'")
 }
@@ -158,7 +159,7 @@ pub fn guard(name: &str, token: u64) -> String {
     format!("{GUARD}'{token} {}'", name.replace('\'', "''"))
 }
 
-/// Whether `statement` is one of those that are carried out here.
+/// Whether `statement` is one of those that are executed here.
 pub(crate) fn is_about_locks(statement: &Statement) -> bool {
     [TAKE, RENEW, RELEASE].contains(&&*statement.sql) || guarded(statement).is_some()
 }
@@ -170,8 +171,8 @@ fn guarded(statement: &Statement) -> Option<(u64, String)> {
     Some((token.parse().ok()?, name.to_owned()))
 }
 
-/// Runs `statement`, if it is a [`guard`]. It does not ask for the time: while nobody else has taken a lock that has run
-/// out, its holder is still alone. So it means the same on trial and when it is applied.
+/// Runs `statement` if it is a [`guard`]. Expiry is ignored: the holder is exclusive until another
+/// takes the lock. So speculative execution and apply agree.
 pub(crate) fn run_guard(
     conn: &Connection,
     statement: &Statement,
@@ -225,11 +226,11 @@ fn decide(conn: &Connection, sql: &str, claim: Claim, index: u64, now_us: i64) -
     Ok(Answer::Held { token })
 }
 
-/// The error of who takes a lock for his own that is not.
+/// The error for a stale fencing token.
 pub fn lock_lost(name: &str, token: u64) -> Error {
     let message = format!(
-        "the lock {name:?} is no longer held with the token {token}: somebody else may have it. Take it again, and \
-         look at what was done meanwhile"
+        "the lock {name:?} is no longer held with the token {token}: another client may hold it. \
+         Take it again, and look at what was done meanwhile"
     );
     Error::new(ErrorKind::Conflict, "LOCK_LOST", message).with_retryable(false)
 }

@@ -1,5 +1,5 @@
-//! Most commands have one statement, and the text of the one before. What they are to be looked through for is decided
-//! once for such a text.
+//! Recognizes statements that need no special handling. The last result is cached, as most commands
+//! repeat the previous text.
 
 use crate::policy::analyze;
 use crate::runtime::context::CACHE;
@@ -35,7 +35,7 @@ mod tests {
     use super::{CACHED_SQL, is_plain_dml};
 
     #[test]
-    fn what_asks_for_more_than_rows_is_not_ordinary() {
+    fn only_row_statements_are_plain_dml() {
         let long = format!("INSERT INTO t VALUES ('{}')", "x".repeat(CACHED_SQL));
         for (sql, expected) in [
             ("INSERT INTO t VALUES (?)", true),

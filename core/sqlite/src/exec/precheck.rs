@@ -1,8 +1,7 @@
-//! What can be refused before a statement is proposed: it costs no place in the log then.
+//! Refuses statements before they are proposed, which saves a log entry.
 //!
-//! Only what no replica would ever take, whatever its schema: the node that is asked may not have
-//! applied a table that the statement needs. All else is decided when the statement is applied,
-//! and equally on each node.
+//! The checks ignore the schema, because this node may be behind. Everything else is decided during
+//! apply.
 
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::Statement;
@@ -18,7 +17,7 @@ use crate::state::settings;
 /// The one that applying the command would give.
 pub fn refuse_early(statements: &[Statement]) -> Result<()> {
     for (i, statement) in statements.iter().enumerate() {
-        // Only of a pragma may the parameters matter.
+        // Parameters only matter for pragmas.
         let is_known = i > 0 && statements[i - 1].sql == statement.sql && is_dml(&statement.sql);
         if !is_known && let Some(error) = refusal(statement) {
             return Err(directives::located(statements, i, error));
@@ -31,7 +30,7 @@ fn refusal(statement: &Statement) -> Option<Error> {
     let sql = trim(&statement.sql);
     let keyword = first_keyword(sql);
     let is = |words: &[&str]| is_one_of(keyword, words);
-    // Most of them.
+    // The common case.
     if is_dml(sql) {
         return only_statement(sql).err();
     }
@@ -93,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_no_replica_would_take_is_known_by_its_text() {
+    fn unreplicable_statements_are_refused_by_text() {
         for (sql, code) in [
             ("begin", "FORBIDDEN_TRANSACTION_CONTROL"),
             (" /* x */ ;Rollback TO a", "FORBIDDEN_TRANSACTION_CONTROL"),
@@ -116,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_replica_may_take_passes() {
+    fn replicable_statements_pass() {
         for sql in [
             "",
             ";",

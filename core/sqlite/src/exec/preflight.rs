@@ -1,9 +1,7 @@
-//! [`Preflight`]: compiles what is to be proposed on a connection of its own, under a deadline. A
-//! statement whose compilation does not end, or ends the process, must not reach the log, where every
-//! replica would meet it.
+//! [`Preflight`]: compiles writes on a separate connection, under a deadline, before they are
+//! proposed. A statement that stalls or crashes the compiler must not reach the replicas.
 //!
-//! Nothing else is decided here: the schema may be older than the one to which the statement will be
-//! applied, so what is wrong with it is said when it is applied, equally on each node.
+//! Other errors are left to apply, because this node's schema may be behind.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
@@ -27,26 +25,25 @@ use crate::runtime::memory::MemoryLimit;
 use crate::runtime::{context, error, internal, stack};
 use crate::sql::{begins_with, first_keyword};
 
-/// How long a processor may work on compiling one statement: the slowest honest one takes some milliseconds.
+/// The CPU time limit for one compilation. Normal statements take milliseconds at most.
 const COMPILE_TIME: Duration = Duration::from_secs(1);
-/// How long for all statements of a write. Of those that take less than `SHORT` their number is bound enough.
+/// The limit for all statements of a write. Those faster than `SHORT` are not counted.
 const COMPILE_ALL: Duration = Duration::from_secs(10);
 const SHORT: Duration = Duration::from_micros(200);
-/// Steps of the compiler between two looks at the clock: some take long.
+/// Compiler steps between clock checks. A single step can be slow.
 const STEPS: i32 = 1;
 /// Texts that are known to compile.
 const KNOWN: usize = 8192;
 /// Compilations at once.
 const CONNECTIONS: usize = 2;
-/// How long one waits for one of them before it looks at the next.
+/// How long to wait for one connection before trying the next.
 const LOCK_WAIT: Duration = Duration::from_millis(20);
-/// Statements that begin so cost something to compile. Of the others some act while they are
-/// compiled.
+/// The statements worth compiling. Some others take effect during compilation.
 const COMPILED: [&str; 8] =
     ["INSERT", "REPLACE", "UPDATE", "DELETE", "WITH", "SELECT", "VALUES", "CREATE"];
 
 impl CompileDeadline {
-    /// For this thread, which had used the processor for so long when it began.
+    /// The deadline for a compilation that starts at this thread's CPU time `begun`.
     fn after(begun: Duration) -> CompileDeadline {
         CompileDeadline { earliest: env::now() + COMPILE_TIME, processor: begun + COMPILE_TIME }
     }
@@ -56,18 +53,17 @@ impl CompileDeadline {
     }
 }
 
-/// See the module's documentation.
 pub struct Preflight {
     path: PathBuf,
     connections: [Mutex<Option<Connection>>; CONNECTIONS],
     /// Hashes of texts that have compiled with this schema.
     known: Mutex<foldhash::HashSet<u64>>,
-    /// How long a processor took for those that are not short.
+    /// The CPU time of slow compilations.
     long: Mutex<HashMap<u64, Duration>>,
     hasher: RandomState,
 }
 
-/// No connection of a [`Preflight`] is open while it lives.
+/// No connection of a [`Preflight`] is open while it exists.
 pub struct Closed<'a>(#[expect(dead_code)] [MutexGuard<'a, Option<Connection>>; CONNECTIONS]);
 
 impl Preflight {
@@ -82,7 +78,7 @@ impl Preflight {
         }
     }
 
-    /// The schema may have changed: what compiled at once may not any more.
+    /// Clears the cache after a possible schema change.
     pub fn forget(&self) {
         self.known.lock().clear();
         self.long.lock().clear();
@@ -186,12 +182,12 @@ impl Preflight {
         ))
     }
 
-    /// Compiles what [`Preflight::unknown_texts`] gave, each of them: nothing is passed for want of time.
-    /// Blocks, and says with `begun` when others that are compiled have made room for it.
+    /// Compiles every text from [`Preflight::unknown_texts`]. Blocks, and calls `begun` once it has
+    /// a connection.
     ///
     /// # Errors
-    /// `Sql` (`SQL_TOO_COMPLEX`) where one does not end in time, `Timeout` where `deadline` has passed
-    /// before it was looked at. Whatever else is wrong with it is not told here.
+    /// `Sql` (`SQL_TOO_COMPLEX`) if one exceeds a limit; `Timeout` if `deadline` passes first.
+    /// Other statement errors are not reported.
     pub fn check(
         &self,
         texts: &[(u64, String)],
@@ -230,7 +226,8 @@ impl Preflight {
                 (code, threads::processor_time().saturating_sub(begun))
             })
             .map_err(error::internal)?;
-            // SQLite does not ask everywhere whether it is to end, and then gives other codes too.
+            // Check the time again: SQLite does not poll everywhere, and reports interrupts under
+            // various codes.
             if code.is_none() || took >= COMPILE_TIME {
                 return Err(compile::too_complex());
             }
@@ -258,13 +255,13 @@ fn open(path: &Path) -> Result<Connection> {
     Ok(conn)
 }
 
-/// Compiles the first statement of `sql` and answers SQLite's primary result code; none where it is
+/// Compiles the first statement of `sql` and answers SQLite's primary result code; `None` if it is
 /// beyond the bound that applying it has.
 fn compile(conn: &Connection, sql: &str, bound: CompileDeadline) -> Option<i32> {
     let Ok(length) = i32::try_from(sql.len()) else { return Some(ffi::SQLITE_TOOBIG) };
     let user = UserStatement::begin(first_keyword(sql));
     let compile_cost = CompileCost::begin(sql);
-    // While it puts views in their places SQLite asks nobody, neither for the time.
+    // SQLite calls no hook but the allocator while it expands views.
     let memory_limit = MemoryLimit::compiling();
     let _deadline = context::scoped(|c| &c.compile_deadline, Some(bound));
     let mut statement = ptr::null_mut();
@@ -294,7 +291,7 @@ mod tests {
 
     /// A process that is paused, or a processor that is busy with others, is no fault of the statement's.
     #[test]
-    fn only_work_brings_a_compilation_to_its_bound() {
+    fn the_compile_deadline_counts_cpu_time() {
         let processor = threads::processor_time() + Duration::from_millis(50);
         let bound = CompileDeadline { earliest: Instant::now(), processor };
         std::thread::sleep(Duration::from_millis(100));

@@ -14,17 +14,18 @@ use crate::runtime::stack::with_deep_stack;
 use crate::sql::{begins_with, only_statement, trim};
 
 /// Statements that begin otherwise change more than rows, or act while they are compiled.
-const OF_ROWS: [&str; 7] = ["SELECT", "VALUES", "WITH", "INSERT", "REPLACE", "UPDATE", "DELETE"];
+const DML_KEYWORDS: [&str; 7] =
+    ["SELECT", "VALUES", "WITH", "INSERT", "REPLACE", "UPDATE", "DELETE"];
 
 /// Every loop has one of the first six; each of the others may take any time by itself.
 const UNBOUNDED: &str = "Rewind Next Prev SorterNext RowSetRead Yield \
                          Count Clear Program Function PureFunc AggStep Concat VOpen VUpdate";
-/// A brief program has no more instructions.
+/// The maximum length of a brief program.
 const BRIEF: usize = 400;
 
-/// See the module's documentation. Tables and indexes are named by their root pages.
+/// Tables and indexes are named by their root pages.
 #[derive(Debug, Default)]
-pub struct Program {
+pub(crate) struct Program {
     /// What it may read or write.
     pub opened: BTreeSet<i64>,
     /// What it may write.
@@ -40,15 +41,15 @@ pub struct Program {
 }
 
 impl Program {
-    /// None where `sql` does not compile, or is about more than rows.
-    pub fn of(conn: &Connection, sql: &str) -> Option<Program> {
+    /// `None` if `sql` does not compile, or is about more than rows.
+    pub(crate) fn of(conn: &Connection, sql: &str) -> Option<Program> {
         Program::compile(conn, sql).ok()?
     }
 
-    /// As [`Program::of`], and says why it does not compile.
-    pub fn compile(conn: &Connection, sql: &str) -> rusqlite::Result<Option<Program>> {
+    /// As [`Program::of`], and returns why it does not compile.
+    pub(crate) fn compile(conn: &Connection, sql: &str) -> rusqlite::Result<Option<Program>> {
         let Ok(sql) = only_statement(trim(sql)) else { return Ok(None) };
-        if !begins_with(sql, &OF_ROWS) {
+        if !begins_with(sql, &DML_KEYWORDS) {
             return Ok(None);
         }
         let _bounds = (Budget::free(), MemoryLimit::compiling());
@@ -86,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_goes_by_keys_is_brief() {
+    fn only_key_lookups_are_brief() {
         let conn = Connection::open_in_memory().unwrap();
         conn.execute_batch(
             "CREATE TABLE t(id INTEGER PRIMARY KEY, name TEXT UNIQUE, n); CREATE INDEX by_n ON t(n);

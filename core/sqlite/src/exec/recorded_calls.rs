@@ -1,10 +1,10 @@
-//! [`RecordedCalls`]: what functions of the application said to one statement while it was tried. They travel with the
-//! transaction, and stand in for the functions when it is applied: no replica needs the application's code, now or at a
-//! restart, and none can compute something else. A question that was not asked on trial fails the statement, which makes
-//! the commit a conflict.
+//! [`RecordedCalls`]: the results of user-defined functions during speculative execution.
 //!
-//! The functions exist for the time of the statement alone. Afterwards the connection must be one that has never known
-//! them, as that of a node which was restarted is.
+//! They are replicated with the transaction and replace the functions during apply, so no replica
+//! needs the application's code. A call that was not recorded makes the commit a conflict.
+//!
+//! The functions exist for one statement only. Afterwards the connection must behave like that of a
+//! restarted node.
 
 use std::sync::Arc;
 
@@ -22,28 +22,27 @@ use crate::exec::execute::run_in_transaction;
 use crate::exec::with_callbacks::to_sql;
 use crate::policy::analyze;
 use crate::runtime::error::Failure;
-use crate::runtime::limits::MOST_ARGUMENTS;
+use crate::runtime::limits::MAX_ARGUMENTS;
 use crate::runtime::{budget, error, internal, memory};
 use crate::state::hashing::{BLOB, INTEGER, NULL, REAL, TEXT, half, update};
 
-/// 128 bits that stand for the name of a function and its arguments. Part of the replicated format.
-pub type CallKey = [u8; 16];
+/// A 128-bit hash of a function's name and arguments. Part of the replicated format.
+pub(crate) type CallKey = [u8; 16];
 
-/// What an answer takes in a message beside its value, at most.
+/// The maximum encoded overhead of one result, in bytes.
 pub(crate) const ANSWER_SIZE: usize = 25;
 
 /// What a call costs in steps of the budget, and how many bytes of its arguments cost one more.
 const CALL_STEPS: u64 = 40;
 const BYTES_PER_STEP: usize = 2;
 
-const NOT_RECORDED: &str = "a function of the application was not asked this on trial";
+const NOT_RECORDED: &str = "this call of a user-defined function was not recorded";
 
-/// See the module's documentation.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct RecordedCalls {
     /// The functions, in lower case; also those that were only compiled.
     pub names: Vec<String>,
-    /// In the order of the questions.
+    /// Sorted by key.
     pub given: Vec<(CallKey, Value)>,
 }
 
@@ -54,7 +53,7 @@ impl RecordedCalls {
         names + self.given.iter().map(|(_, value)| ANSWER_SIZE + value.size()).sum::<usize>()
     }
 
-    /// Runs `statement` as [`run_in_transaction`] does, with these in the place of the functions.
+    /// Runs `statement` as [`run_in_transaction`] does, with these in place of the functions.
     pub(crate) fn replay(
         self: &Arc<Self>,
         conn: &Connection,
@@ -70,25 +69,26 @@ impl RecordedCalls {
         Functions(&self.names).run(conn, statement, virtual_tables, answer)
     }
 
-    /// Whether a statement has failed because it had no answer.
+    /// Whether the statement failed on a call that was not recorded.
     pub(crate) fn is_missing_call(error: &Error) -> bool {
         error.message() == NOT_RECORDED
     }
 }
 
 /// Functions that a connection is to have for one write.
-pub struct Functions<'a>(pub &'a [String]);
+pub(crate) struct Functions<'a>(pub &'a [String]);
 
 impl Functions<'_> {
     /// Runs `statement` as [`run_in_transaction`] does, while `answer` says what the functions give. Where it fails it has no effect.
-    pub fn run(
+    pub(crate) fn run(
         &self,
         conn: &Connection,
         statement: &Statement,
         virtual_tables: bool,
         answer: impl Fn(&str, CallKey, &Context<'_>) -> rusqlite::Result<Value> + Clone + Send + 'static,
     ) -> Result<StatementOutcome, Failure> {
-        // SQLite changes no function while a statement is under way, and virtual tables keep theirs so until a savepoint.
+        // SQLite cannot change functions while a statement is active, and virtual tables keep
+        // theirs active until a savepoint.
         internal::run(conn, "SAVEPOINT quorumlite_answers").map_err(Failure::Node)?;
         // What SQLite makes of an index depends on the functions that it knows when it reads the schema.
         internal::reload_schema(conn).map_err(Failure::Node)?;
@@ -98,9 +98,10 @@ impl Functions<'_> {
                 names.push(name);
             }
         }
-        // With any number of arguments, since SQLite takes a schema for damaged that calls a function which it knows with
-        // another one. Each by itself: one that was removed leaves an empty place, which SQLite would find first.
-        let arities = || (0..=MOST_ARGUMENTS).map(i32::from);
+        // Define every arity, since SQLite treats a schema that calls a known function with another
+        // arity as corrupt. A variadic definition would be hidden by the entries that removed
+        // functions leave behind.
+        let arities = || (0..=MAX_ARGUMENTS).map(i32::from);
         let each = || names.iter().flat_map(|name| arities().map(move |n| (*name, n)));
         conn.flush_prepared_statement_cache();
         let outcome = each()
@@ -113,7 +114,7 @@ impl Functions<'_> {
             .try_for_each(|(name, arity)| conn.remove_function(&**name, arity))
             .map_err(node_failure)?;
         if matches!(outcome, Err(Failure::Node(_))) || conn.is_autocommit() {
-            // The transaction is lost; where it had changed the schema, SQLite reads that anew.
+            // The transaction is lost; where it had changed the schema, SQLite reads that again.
             internal::batch(conn, "PRAGMA writable_schema = RESET").map_err(Failure::Node)?;
             return outcome;
         }
@@ -123,7 +124,7 @@ impl Functions<'_> {
         if remembers {
             budget::charge(compile::cost_of_schema(conn).map_err(Failure::Node)?);
         }
-        // Virtual tables may have had the schema read anew, at a savepoint. Not charged: whether there may be any is not
+        // Virtual tables may have had the schema read again, at a savepoint. Not charged: whether there may be any is not
         // the same on each node.
         if remembers || virtual_tables {
             analyze::reload(conn).map_err(Failure::Node)?;
@@ -138,18 +139,19 @@ fn end_savepoint(conn: &Connection, failed: bool) -> Result<()> {
     }
     if failed {
         internal::run(conn, "ROLLBACK TO quorumlite_answers")?;
-        // Virtual tables end what they had under way.
+        // Virtual tables end what they had in progress.
         internal::run(conn, "SAVEPOINT quorumlite_answers")?;
         internal::run(conn, "RELEASE quorumlite_answers")?;
     }
     internal::run(conn, "RELEASE quorumlite_answers")
 }
 
-/// Whether a function may be called `name` for a while. One that SQL has would be gone afterwards.
+/// Whether `name` can be defined temporarily. Removing it would also remove a built-in of that
+/// name.
 ///
 /// # Errors
-/// This node's own.
-pub fn is_free(conn: &Connection, name: &str) -> Result<bool> {
+/// A local failure.
+pub(crate) fn is_free(conn: &Connection, name: &str) -> Result<bool> {
     let is_plain = name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_');
     if !is_plain || name.is_empty() || name.len() > 255 || name.starts_with("sqlite_") {
         return Ok(false);
@@ -216,6 +218,6 @@ fn node_failure(error: rusqlite::Error) -> Failure {
     let error = error::internal(error);
     Failure::Node(internal::node_error(
         "SQLITE_MISUSE",
-        format!("a function of the application cannot be defined or removed: {}", error.message()),
+        format!("a user-defined function cannot be defined or removed: {}", error.message()),
     ))
 }

@@ -1,43 +1,41 @@
-//! [`StaleCaches`]: what a transaction takes back of itself, and a connection remembers all the same.
+//! [`StaleCaches`]: tracks connection caches that a rollback within a transaction leaves stale.
 //!
-//! The planner keeps statistics and full-text indexes keep options in memory, where no rollback reaches them. So the
-//! connection has to forget everything before the next statement that may ask for it. That takes as long as reading
-//! the whole schema, and an import may pass over a hundred thousand rows that fail: these leave nothing behind.
+//! Planner statistics and full-text options survive rollbacks. Clearing them reloads the whole
+//! schema, so it is done only when needed: an import may skip 100,000 failing rows.
 //!
-//! The same on trial and when the transaction is applied, so that both cost the same and see the same.
+//! Speculative execution and apply both use this type, so their costs and results match.
 
 use quorumlite_base::statement::Statement;
 
 use crate::policy::{analyze, fts_state};
 use crate::sql::{begins_with, has_keyword};
 
-/// See the module's documentation.
 #[derive(Debug, Default)]
-pub struct StaleCaches {
-    /// There is something to forget.
+pub(crate) struct StaleCaches {
+    /// The caches are stale.
     due: bool,
-    /// For each savepoint that is open, whether something is once it is taken back.
+    /// For each open savepoint, whether rolling it back makes the caches stale.
     savepoints: Vec<bool>,
 }
 
 impl StaleCaches {
     /// A savepoint begins.
-    pub fn savepoint(&mut self) {
+    pub(crate) fn savepoint(&mut self) {
         self.savepoints.push(false);
     }
 
     /// The last savepoint ends, and what was done since stays.
-    pub fn release(&mut self) {
+    pub(crate) fn release(&mut self) {
         let lasts = self.savepoints.pop().unwrap_or(false);
         self.note(lasts);
     }
 
-    /// The last savepoint is taken back, and ends.
+    /// Rolls back and releases the last savepoint.
     pub(crate) fn returns(&mut self) {
         self.due |= self.savepoints.pop().unwrap_or(false);
     }
 
-    /// `statement` has run; `fails`: and was taken back.
+    /// Records that `statement` ran, and was rolled back if it `fails`.
     pub(crate) fn ran(&mut self, statement: &Statement, fails: bool) {
         let changes = analyze::changes(statement) || analyze::is_about_statistics(statement);
         let sets_options = fts_state::may_set_options(&statement.sql);
@@ -45,9 +43,9 @@ impl StaleCaches {
         self.note(changes || sets_options);
     }
 
-    /// Whether the connection has to forget everything now, before `statement` runs.
-    pub fn is_due(&mut self, statement: &Statement) -> bool {
-        self.due && !asks_nothing(&statement.sql) && std::mem::take(&mut self.due)
+    /// Whether the caches must be cleared before `statement` runs.
+    pub(crate) fn is_due(&mut self, statement: &Statement) -> bool {
+        self.due && !ignores_caches(&statement.sql) && std::mem::take(&mut self.due)
     }
 
     fn note(&mut self, lasts: bool) {
@@ -57,9 +55,8 @@ impl StaleCaches {
     }
 }
 
-/// Whether `sql` is carried out alike whatever the planner knows: a migration makes hundreds of tables and indexes, one
-/// after the other.
-fn asks_nothing(sql: &str) -> bool {
+/// Whether `sql` is independent of the planner's caches. Migrations run hundreds of these in a row.
+fn ignores_caches(sql: &str) -> bool {
     let has = |word: &str| has_keyword(sql, word);
     begins_with(sql, &["CREATE"]) && !has("SELECT") && !has("VIRTUAL")
 }
@@ -73,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_outlives_a_rollback_is_to_be_forgotten() {
+    fn caches_are_cleared_only_when_stale() {
         let mut undone = StaleCaches::default();
         for (sql, when_it_works, when_it_fails) in [
             ("INSERT INTO t VALUES (1)", false, false),
@@ -90,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_savepoint_answers_for_those_within_it() {
+    fn a_savepoint_includes_nested_ones() {
         let mut undone = StaleCaches::default();
         undone.savepoint();
         undone.savepoint();
@@ -106,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_migration_forgets_once() {
+    fn a_migration_clears_caches_once() {
         let mut undone = StaleCaches::default();
         for (sql, expected) in [
             ("CREATE TABLE t(a)", false),

@@ -11,7 +11,7 @@ use crate::runtime::internal::INTERNAL_MARK;
 use crate::runtime::limits::CACHED_SQL;
 use crate::sql::{after_blanks, only_statement, tokens};
 
-/// The most of them in what the schema keeps: each ALTER TABLE works them out again, which nothing bounds.
+/// The limit per schema object. Each ALTER TABLE resolves them again, without any limit.
 const NATURAL_JOINS: usize = 8;
 
 /// The one statement in `sql`.
@@ -27,7 +27,6 @@ pub(crate) fn check<'a>(sql: &'a str, keyword: &str, role: Role) -> Result<&'a s
     Ok(only)
 }
 
-/// What can be said about a text before SQLite sees it.
 fn check_text(sql: &str, keyword: &str, role: Role) -> Result<(), Error> {
     if sql.as_bytes().contains(&0) {
         return Err(Error::new(
@@ -81,7 +80,7 @@ fn check_text(sql: &str, keyword: &str, role: Role) -> Result<(), Error> {
     if role == Role::Writer && keyword.eq_ignore_ascii_case("ALTER") {
         alter::check_text(sql)?;
     }
-    // A foreign key or a new name that refers to our tables is nothing that the authorizer sees.
+    // The authorizer does not see foreign keys or new names that refer to internal tables.
     if role == Role::Writer
         && (keyword.eq_ignore_ascii_case("CREATE") || keyword.eq_ignore_ascii_case("ALTER"))
         && sql.to_ascii_lowercase().contains(internal::INTERNAL_PREFIX)

@@ -1,8 +1,8 @@
-//! [`CallbackScope`]: the callbacks of a session, on a connection that serves everybody, for the time of one statement.
+//! Installs a session's callbacks on a shared connection for one statement.
 //!
-//! A function or collation is defined when SQLite says that it lacks it, and removed afterwards. So none takes the place of one
-//! that SQL has, and those that nobody calls cost nothing. Never on the writer's connection: a write
-//! takes their answers along (`overlay/answering.rs`).
+//! A function or collation is defined only when SQLite reports it missing, and removed afterwards.
+//! So none overrides a built-in, and unused ones cost nothing. The writer never runs callbacks: it
+//! uses [`super::recorded_calls`].
 
 use std::cell::{Cell, RefCell};
 use std::cmp::Ordering;
@@ -25,10 +25,10 @@ use crate::runtime::callback_registry::{Aggregate, Begin, Body, Function};
 use crate::runtime::callbacks::{Callbacks, Missing, not_deterministic};
 use crate::runtime::context::{CallbackScope, Purpose};
 use crate::runtime::error::Failure;
-use crate::runtime::limits::MOST_ARGUMENTS;
+use crate::runtime::limits::MAX_ARGUMENTS;
 use crate::runtime::{context, error, memory};
 
-/// How callbacks have made a statement do what it would not do without them; the last one that applies.
+/// How callbacks affected a statement. The last applicable variant counts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum CallbackEffect {
     #[default]
@@ -37,11 +37,11 @@ pub enum CallbackEffect {
     Stopped,
     /// It has used a function or a collation.
     Computed,
-    /// The authorizer had something ignored, which virtual tables remember until the schema is read anew.
+    /// The authorizer had something ignored, which virtual tables remember until the schema is read again.
     Masked,
 }
 
-/// While it lives, [`CALLING`] is set.
+/// Removes the callbacks from the context when dropped.
 struct Entered;
 
 impl Drop for Entered {
@@ -51,10 +51,10 @@ impl Drop for Entered {
 }
 
 impl CallbackScope {
-    /// Calls `statement`, which compiles and runs one on `conn`, until that does not fail for want of one of `callbacks`.
+    /// Runs `statement` on `conn`, defining each missing callback and retrying.
     ///
-    /// After a [`Failure::Node`] they may be left on the connection.
-    pub fn run<T>(
+    /// After a [`Failure::Node`], callbacks may remain on the connection.
+    pub(crate) fn run<T>(
         conn: &Connection,
         callbacks: &Callbacks,
         purpose: Purpose,
@@ -74,7 +74,8 @@ impl CallbackScope {
         });
         let entered = Entered;
         if calling.all.authorizer.is_some() && purpose != Purpose::Compile {
-            // SQLite asks only while it compiles. To set the authorizer again has virtual tables compile their statements anew.
+            // The authorizer runs only during compilation. Reinstalling it makes virtual tables
+            // recompile too.
             conn.flush_prepared_statement_cache();
             let role = if purpose == Purpose::Read { Role::Reader } else { Role::Writer };
             if let Err(error) = authorizer::install(conn, role) {
@@ -104,7 +105,7 @@ impl CallbackScope {
             () if calling.stopped.get() => CallbackEffect::Stopped,
             () => CallbackEffect::None,
         };
-        // What a callback answers that has given up waiting means nothing.
+        // The result of a cancelled callback is meaningless.
         if callback_effect != CallbackEffect::None && ActiveRead::has_ended() {
             return (Err(Failure::Node(interrupted())), callback_effect);
         }
@@ -135,10 +136,10 @@ impl CallbackScope {
         })
     }
 
-    /// What `name` means, for each number of arguments. None is defined for any number: what another session has removed
-    /// leaves an empty place, which SQLite would find first.
+    /// The definition of `name` for each arity. A variadic one would be hidden by the entries that
+    /// removed functions leave behind.
     fn functions<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a Function, c_int)> {
-        (0..=MOST_ARGUMENTS).filter_map(move |n| Some((self.all.function(name, n)?, n.into())))
+        (0..=MAX_ARGUMENTS).filter_map(move |n| Some((self.all.function(name, n)?, n.into())))
     }
 
     fn define(&self, conn: &Connection, missed: &Missing) -> rusqlite::Result<()> {
@@ -242,7 +243,7 @@ pub(crate) fn to_sql(value: Value) -> SqlValue {
     }
 }
 
-/// Nobody else may get the connection.
+/// A failure after which the connection must not be reused.
 fn node_failure(error: rusqlite::Error) -> Failure {
     Failure::Node(error::internal(error).context("defining a function or a collation"))
 }

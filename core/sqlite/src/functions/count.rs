@@ -13,7 +13,7 @@ use super::raw_call::RawCall;
 use crate::runtime::error;
 
 /// Replaces `count(*)` and `count(X)`. Unlike a rusqlite aggregate, this needs no box per group.
-pub fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
+pub(crate) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     (0..=1).try_for_each(|arguments| {
         // SAFETY: the handle is open, SQLite copies the name, and there is no user data.
         error::check(unsafe {

@@ -16,7 +16,7 @@ impl ChangeCounters {
 }
 
 /// Puts the functions on a connection that only reads.
-pub fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
+pub(crate) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     define_volatile(conn, "last_insert_rowid", || Ok(current().last_insert_rowid))?;
     define_volatile(conn, "changes", || Ok(current().changes.cast_signed()))?;
     define_volatile(conn, "total_changes", || Ok(current().total_changes.cast_signed()))

@@ -4,7 +4,6 @@
 //! The built-in functions run within one instruction, but call the FTS5 API repeatedly and stop
 //! when it fails. They are given a copy of that API whose methods charge the budget.
 
-use std::cell::Cell;
 use std::ffi::{c_char, c_int, c_void};
 
 use rusqlite::ffi::{self, Fts5Context, Fts5ExtensionApi};
@@ -12,6 +11,7 @@ use rusqlite::ffi::{self, Fts5Context, Fts5ExtensionApi};
 use super::raw_call::RawCall;
 use crate::runtime::budget;
 use crate::runtime::budget::{Budget, DEFAULT_STEPS};
+use crate::runtime::context::{self, ExcerptCall};
 
 /// An FTS5 auxiliary function.
 pub(super) type Function = unsafe extern "C" fn(
@@ -38,22 +38,6 @@ const MAX_MERGE_STEPS: u64 = if cfg!(test) { 100_000 } else { DEFAULT_STEPS };
 
 /// The column, and what goes before and after a hit. `snippet()` has more.
 const ARGUMENTS_OF_HIGHLIGHT: c_int = 3;
-
-/// State of the running call.
-#[derive(Clone, Copy)]
-struct Call {
-    /// The unmetered API.
-    api: *const Fts5ExtensionApi,
-    hits: u64,
-    /// Bytes that `highlight()` adds per hit.
-    marks: u64,
-    /// The length of the text tokenized last.
-    text: u64,
-}
-
-thread_local! {
-    static CALL: Cell<Option<Call>> = const { Cell::new(None) };
-}
 
 /// Calls the built-in function that is stored as user data.
 ///
@@ -95,9 +79,10 @@ pub(super) unsafe extern "C" fn metered(
             _ => metered_api.xInstCount = Some(count_hits),
         }
         // The content of an index may be a view that makes excerpts itself.
-        let outer = CALL.replace(Some(Call { api, hits, marks, text: 0 }));
+        let outer =
+            context::with(|c| c.excerpt.replace(Some(ExcerptCall { api, hits, marks, text: 0 })));
         original(&raw const metered_api, context, result, count, values);
-        CALL.set(outer);
+        context::with(|c| c.excerpt.set(outer));
         // The built-in functions ignore some errors and return a partial result.
         if Budget::is_spent() {
             fail(ffi::SQLITE_INTERRUPT);
@@ -107,10 +92,10 @@ pub(super) unsafe extern "C" fn metered(
 
 /// Charges `steps`, then calls the unmetered API.
 fn charge_then(
-    steps: impl FnOnce(&Call) -> u64,
+    steps: impl FnOnce(&ExcerptCall) -> u64,
     delegate: impl FnOnce(&Fts5ExtensionApi) -> Option<c_int>,
 ) -> c_int {
-    match CALL.get().filter(|call| budget::pay(steps(call))) {
+    match context::with(|c| c.excerpt.get()).filter(|call| budget::pay(steps(call))) {
         // SAFETY: the interface lives as long as the call.
         Some(call) => delegate(unsafe { &*call.api }).unwrap_or(ffi::SQLITE_MISUSE),
         None => ffi::SQLITE_INTERRUPT,
@@ -119,7 +104,7 @@ fn charge_then(
 
 /// `xInstCount`, which `snippet()` asks before it goes through all hits and sentences.
 unsafe extern "C" fn count_hits(context: *mut Fts5Context, hits: *mut c_int) -> c_int {
-    let steps = |call: &Call| call.hits / HITS_PER_STEP + call.text / PASSED_PER_STEP;
+    let steps = |call: &ExcerptCall| call.hits / HITS_PER_STEP + call.text / PASSED_PER_STEP;
     // SAFETY: the arguments are those of the function that this stands for. Its callers read the number whatever comes
     // of it.
     unsafe {
@@ -137,8 +122,8 @@ unsafe extern "C" fn hit(
     word: *mut c_int,
 ) -> c_int {
     // There are fewer marks than bytes of text, however many phrases have a hit at each.
-    let result = |call: &Call| call.text + call.hits.min(call.text) * call.marks;
-    let steps = |call: &Call| result(call) / MEASURED_PER_STEP;
+    let result = |call: &ExcerptCall| call.text + call.hits.min(call.text) * call.marks;
+    let steps = |call: &ExcerptCall| result(call) / MEASURED_PER_STEP;
     // SAFETY: the arguments are those of the function that this stands for.
     charge_then(steps, |api| Some(unsafe { api.xInst?(context, number, phrase, column, word) }))
 }
@@ -153,8 +138,9 @@ unsafe extern "C" fn tokenize(
     state: *mut c_void,
     each: TokenCallback,
 ) -> c_int {
-    CALL.set(CALL.get().map(|call| Call { text: unsigned(bytes), ..call }));
-    let steps = |call: &Call| call.text / TOKENIZED_PER_STEP;
+    let with_text = |call| ExcerptCall { text: unsigned(bytes), ..call };
+    context::with(|c| c.excerpt.set(c.excerpt.get().map(with_text)));
+    let steps = |call: &ExcerptCall| call.text / TOKENIZED_PER_STEP;
     // SAFETY: the arguments are those of the function that this stands for.
     unsafe {
         charge_then(steps, |api| {

@@ -14,7 +14,7 @@ use crate::runtime::{command_context, memory};
 /// The enabled faults, separated by commas: `abort`, `nomem` or `sleep` (three seconds).
 const VARIABLE: &str = "QUORUMLITE_TEST_FAULTS";
 
-pub fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
+pub(crate) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     if std::env::var_os(VARIABLE).is_none() {
         return Ok(());
     }

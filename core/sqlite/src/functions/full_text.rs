@@ -84,7 +84,7 @@ fn define(
 ///
 /// # Errors
 /// As [`install_functions`].
-pub fn install(conn: &Connection) -> Result<()> {
+pub(crate) fn install(conn: &Connection) -> Result<()> {
     let global = global(conn)?;
     define_functions(global)?;
     // SAFETY: the handle is open, the name is terminated, and the number lives as long as the connection.

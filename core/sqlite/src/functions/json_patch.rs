@@ -12,7 +12,7 @@ use rusqlite::{Connection, Error, Result, ToSql, ffi};
 
 use super::calls::argument;
 use crate::runtime::budget::{Budget, DEFAULT_STEPS};
-use crate::runtime::limits::LONGEST_VALUE;
+use crate::runtime::limits::MAX_VALUE_BYTES;
 use crate::runtime::memory::MemoryLimit;
 use crate::runtime::{budget, error};
 
@@ -34,7 +34,7 @@ thread_local! {
     static ORIGINAL: RefCell<Option<Connection>> = const { RefCell::new(None) };
 }
 
-pub fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
+pub(crate) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     let text = |context: &mut Context<'_>| {
         let patched = patch(context, "SELECT json_patch(?1, ?2)")?;
         let subtype = matches!(patched, Patched::Text(_)).then_some(JSON);
@@ -63,7 +63,7 @@ fn patch(context: &Context<'_>, sql: &str) -> Result<Patched> {
             Some(conn) => conn,
             none => {
                 let conn = Connection::open_in_memory()?;
-                conn.set_limit(Limit::SQLITE_LIMIT_LENGTH, LONGEST_VALUE)?;
+                conn.set_limit(Limit::SQLITE_LIMIT_LENGTH, MAX_VALUE_BYTES)?;
                 none.insert(conn)
             }
         };

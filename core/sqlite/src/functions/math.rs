@@ -67,7 +67,7 @@ fn log_to_base(base: f64, x: f64) -> f64 {
     if base > 0.0 && divisor != 0.0 && x > 0.0 { libm::log(x) / divisor } else { f64::NAN }
 }
 
-pub fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
+pub(crate) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     for Unary(name, f) in UNARY {
         define_numeric(conn, name, 1, move |call| Some(f(number(call, 0)?).into()))?;
     }

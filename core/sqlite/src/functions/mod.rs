@@ -29,7 +29,7 @@ pub(crate) use random::install_seeded_random;
 use rusqlite::Connection;
 
 /// Registers the functions that every connection has.
-pub fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
+pub(crate) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     random::install(conn)?;
     strings::install(conn)?;
     json_patch::install(conn)?;

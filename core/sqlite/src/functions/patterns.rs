@@ -37,7 +37,7 @@ const BATCH: usize = 64 << 10;
 const OPTIMIZE: &CStr = c"quorumlite_optimize";
 
 /// Replaces LIKE and GLOB.
-pub fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
+pub(crate) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     define(conn, c"like", 2, DETERMINISTIC, &Function(LIKE, matches))?;
     define(conn, c"like", 3, DETERMINISTIC, &Function(LIKE, matches))?;
     define(conn, c"glob", 2, DETERMINISTIC, &Function(GLOB, matches))

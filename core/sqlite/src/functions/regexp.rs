@@ -57,7 +57,7 @@ impl Pattern {
             return Ok(None);
         };
         for chunk in text.chunks(CHUNK) {
-            if !ActiveRead::goes_on_after(self.size as u64 / 16) {
+            if !ActiveRead::continues_after(self.size as u64 / 16) {
                 return Err(failure(ffi::SQLITE_INTERRUPT, None));
             }
             for byte in chunk {

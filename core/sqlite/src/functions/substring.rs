@@ -6,7 +6,7 @@ use super::calls::DETERMINISTIC;
 use super::raw_call::{Function, Kind, RawCall, define};
 
 /// Replaces both on a writer.
-pub fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
+pub(crate) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     for name in [c"substr", c"substring"] {
         for arguments in [2, 3] {
             define(conn, name, arguments, DETERMINISTIC, &Function((), substring))?;

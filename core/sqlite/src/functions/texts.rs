@@ -7,7 +7,7 @@ use sha1::Sha1;
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 
 use super::calls::{Call, charge, define, failure};
-use crate::runtime::limits::LONGEST_VALUE;
+use crate::runtime::limits::MAX_VALUE_BYTES;
 
 /// Bytes hashed and bytes copied per budget step.
 const HASHED_PER_STEP: usize = 4;
@@ -36,7 +36,7 @@ fn hash<D: Digest>(call: &Call<'_>) -> Result<Value> {
 
 /// Checks a result of `length` bytes against the size limit, and charges for it.
 fn reserve(length: usize) -> Result<()> {
-    if length > LONGEST_VALUE as usize {
+    if length > MAX_VALUE_BYTES as usize {
         return Err(failure(ffi::SQLITE_TOOBIG, None));
     }
     charge((length / MOVED_PER_STEP) as u64)

@@ -1,9 +1,9 @@
-//! What an ALTER TABLE that gives another name, or drops a column, costs beside the instructions that SQLite counts.
+//! Estimates the work of ALTER TABLE RENAME and DROP COLUMN that SQLite does not count as
+//! instructions.
 //!
-//! It parses the text of every trigger, view and table several times then, and keeps a list of the words. That list it
-//! goes through for each name that it resolves, also for those in the views and common tables that the text uses. It does
-//! not ask whether it is to end before it is done with a text: a trigger of some hundred kilobytes would hold up all nodes
-//! for an hour. So the cost is worked out first, from the texts alone, which are equal on all nodes.
+//! SQLite reparses every trigger, view and table, and searches a list of its tokens for each name
+//! that it resolves. That cannot be interrupted. So the cost is computed beforehand from the
+//! schema's text, which is the same on all nodes.
 
 use std::collections::HashMap;
 
@@ -16,7 +16,7 @@ use crate::sql::{identifier, is_one_of, tokens};
 /// What a word costs where nothing is resolved, in steps.
 const WORD: u64 = 32;
 
-/// How often the list of words is gone through, in eighths: for a name with a dot, such as `new.a`.
+/// Searches of the token list, in eighths, for a qualified name such as `new.a`.
 const DOTTED: u64 = 8;
 /// For a column that `*` stands for.
 const STAR: u64 = 16;
@@ -24,12 +24,12 @@ const STAR: u64 = 16;
 const PLAIN: u64 = 1;
 const OF_ALTERED: u64 = 4;
 
-/// What each of those eighths costs in a view or a common table that a text uses, in steps: it is copied and resolved anew for
+/// What each of those eighths costs in a view or a CTE that a text uses, in steps: it is copied and resolved again for
 /// each use, however short the text.
 const COPIED: u64 = 96;
 
 /// The most columns that `*` may stand for.
-const MOST_COLUMNS: u64 = 2000;
+const MAX_COLUMNS: u64 = 2000;
 
 /// A virtual table renames each of the tables in which it keeps its content: FTS5 has five.
 const VIRTUAL: u64 = 6;
@@ -47,14 +47,14 @@ pub(crate) struct Object {
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Cost {
     pub steps: u64,
-    /// To what most of that is due, such as `trigger t`.
+    /// The most expensive object, such as `trigger t`.
     most: String,
 }
 
-/// A view, a table, a common table or one statement of a trigger.
+/// A view, a table, a CTE or one statement of a trigger.
 #[derive(Debug, Default)]
 struct Part {
-    /// How often it has the list of words gone through, in eighths; its common tables have counts of their own.
+    /// Searches of the token list, in eighths, excluding its CTEs.
     searches: u64,
     commas: u64,
     /// Each `*` that stands for columns.
@@ -65,20 +65,20 @@ struct Part {
     is_table: bool,
 }
 
-/// Of a [`Part`], with all that it uses.
+/// The cost of a [`Part`] and everything it uses.
 #[derive(Clone, Copy, Default)]
 struct Weight {
     searches: u64,
-    /// Of those, what is due to others.
+    /// The share of `searches` due to other parts.
     used: u64,
     columns: u64,
 }
 
 impl Cost {
-    /// That of a change to `table`.
+    /// The cost of altering `table`.
     ///
     /// # Errors
-    /// Only this node's own trouble.
+    /// A local failure.
     pub(crate) fn of(conn: &Connection, table: &str) -> Result<Cost> {
         let sql = "SELECT type, name, sql FROM sqlite_schema WHERE sql IS NOT NULL \
                    AND name NOT LIKE '~_quorumlite~_%' ESCAPE '~' ORDER BY type, name";
@@ -140,7 +140,7 @@ impl Cost {
         cost
     }
 
-    /// The error of a command that has not so much left.
+    /// The error for a command whose budget is too small.
     pub(crate) fn refusal(&self) -> Error {
         Error::new(
             ErrorKind::Sql,
@@ -170,7 +170,7 @@ struct Text {
     names_altered: bool,
 }
 
-/// What a name stands for at some place of a text.
+/// The clause that a name appears in.
 #[derive(Clone, Copy, PartialEq)]
 enum Clause {
     /// In the list of tables after FROM.
@@ -180,14 +180,14 @@ enum Clause {
     Elsewhere,
 }
 
-/// What stands between two parentheses, without what stands in others within.
+/// One level of parentheses.
 #[derive(Clone, Copy)]
 struct Level<'a> {
     id: usize,
     /// The word before it.
     before: &'a str,
     clause: Clause,
-    /// There was a SELECT: no common tables follow.
+    /// There was a SELECT: no CTEs follow.
     selects: bool,
     part: usize,
 }
@@ -197,7 +197,7 @@ struct Level<'a> {
 struct Names<'a> {
     /// The levels around each level.
     around: Vec<Option<usize>>,
-    /// The common tables, by the level from which on they are known, and their names in lower case.
+    /// The CTEs, by the level from which on they are known, and their names in lower case.
     common: HashMap<(usize, String), usize>,
     /// What is read: by which part, at which level, under which name.
     read: Vec<(usize, usize, &'a str)>,
@@ -241,7 +241,7 @@ impl Schema {
                     if let Some(name) = name.filter(|_| !is_table && !level.selects) {
                         self.parts.push(Part::default());
                         inner.part = self.parts.len() - 1;
-                        // It is gone through where it stands, too.
+                        // A CTE is also resolved at its definition.
                         self.parts[level.part].uses.push(inner.part);
                         names.common.insert((level.id, name.to_lowercase()), inner.part);
                     }
@@ -303,7 +303,7 @@ impl Schema {
         text
     }
 
-    /// Finds what the names of one statement stand for: the nearest common table goes before the schema's.
+    /// Resolves the names of one statement. The nearest CTE hides schema objects.
     fn resolve(&mut self, names: Names<'_>) {
         for (part, level, token) in names.read {
             let Some(name) = identifier(token) else { continue };
@@ -326,7 +326,7 @@ impl Schema {
 const ENDS_TABLES: [&str; 8] =
     ["SELECT", "WHERE", "SET", "VALUES", "GROUP", "ORDER", "HAVING", "LIMIT"];
 
-/// The name of the common table whose text begins with the next parenthesis.
+/// The name of the CTE whose text begins with the next parenthesis.
 fn common_table<'a>(last: [&'a str; 4], before_closed: &'a str) -> Option<&'a str> {
     let is = |at: usize, word: &str| last[at].eq_ignore_ascii_case(word);
     let name = match () {
@@ -362,17 +362,17 @@ fn weigh(parts: &[Part]) -> Vec<Weight> {
             }
             open.pop();
             if weights[at].is_none() {
-                // One that uses itself is not gone through again within itself.
+                // Recursive references are not expanded.
                 let of = |at: &usize| weights[*at].unwrap_or_default();
                 let read = part.uses.iter().map(of).fold(0, |sum, w| w.columns.saturating_add(sum));
-                let stars = part.stars.saturating_mul(read.min(MOST_COLUMNS));
+                let stars = part.stars.saturating_mul(read.min(MAX_COLUMNS));
                 let inner = part.uses.iter().filter(|of| !parts[**of].is_table).map(of);
                 let used = inner.fold(0, |sum, w| w.searches.saturating_add(sum));
                 let all = part.searches.saturating_add(used);
                 weights[at] = Some(Weight {
                     searches: stars.saturating_mul(STAR).saturating_add(all),
                     used,
-                    columns: stars.saturating_add(part.commas + 1).min(MOST_COLUMNS),
+                    columns: stars.saturating_add(part.commas + 1).min(MAX_COLUMNS),
                 });
             }
         }
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_tables_are_told_from_others() {
+    fn names_of_tables_are_distinguished_from_others() {
         let view = format!("CREATE VIEW v AS SELECT 1{} FROM x", ", x.a".repeat(100));
         let of = |select: &str| {
             let sql = format!("CREATE VIEW w AS {select}");
@@ -479,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn views_that_double_or_go_round_end() {
+    fn the_estimate_terminates_for_nested_and_cyclic_views() {
         let double = |n: usize| format!("CREATE VIEW v{n} AS SELECT 1 FROM v{0}, v{0}", n + 1);
         let texts: Vec<(String, String)> =
             (0..50_000).map(|n| (format!("v{n}"), double(n))).collect();

@@ -1,9 +1,8 @@
-//! ANALYZE and the planner's statistics, the same on each replica.
+//! Keeps ANALYZE and the planner's statistics identical on all replicas.
 //!
-//! Two things in SQLite depend on how a connection came to its schema: the order in which ANALYZE
-//! goes through the tables (that of a hash table), and what the planner still knows of tables whose
-//! statistics are gone. So the writer goes through the tables by name, and reads its schema anew
-//! after each command that may have changed statistics.
+//! The order in which ANALYZE visits tables, and the statistics that stay cached after being
+//! deleted, depend on a connection's history. So the writer analyzes tables in name order, and
+//! reloads the schema after each command that may have changed statistics.
 
 use quorumlite_base::error::Result;
 use quorumlite_base::statement::Statement;
@@ -43,17 +42,17 @@ pub(crate) fn all_tables(conn: &Connection) -> rusqlite::Result<()> {
 }
 
 /// Whether `statement` may change the schema or the statistics.
-pub fn changes(statement: &Statement) -> bool {
+pub(crate) fn changes(statement: &Statement) -> bool {
     changes_schema(&statement.sql)
 }
 
 /// As [`changes`], of a text.
-pub fn changes_schema(sql: &str) -> bool {
+pub(crate) fn changes_schema(sql: &str) -> bool {
     begins_with(sql, CHANGING)
 }
 
-/// Whether a connection remembers after `statement` what one that is opened then does not know. Of a view SQLite keeps
-/// the types that its columns had, also where the table below is dropped and made anew with others.
+/// Whether `statement` leaves cached state that a new connection would not have. For example,
+/// SQLite keeps a view's column types after its table is recreated.
 pub(crate) fn outlives(statement: &Statement) -> bool {
     is_drop(statement) || is_about_statistics(statement)
 }
@@ -63,11 +62,11 @@ fn is_drop(statement: &Statement) -> bool {
 }
 
 /// Whether `statement` makes statistics, or touches those that there are.
-pub fn is_about_statistics(statement: &Statement) -> bool {
+pub(crate) fn is_about_statistics(statement: &Statement) -> bool {
     begins_with(&statement.sql, &["ANALYZE"]) || mentions_statistics(&statement.sql)
 }
 
-/// Whether `sql` names the tables that have them.
+/// Whether `sql` names a statistics table.
 pub(crate) fn mentions_statistics(sql: &str) -> bool {
     const NAME: &[u8] = b"sqlite_stat";
     let sql = sql.as_bytes();
@@ -77,16 +76,15 @@ pub(crate) fn mentions_statistics(sql: &str) -> bool {
         .any(|rest| rest.get(..NAME.len()).is_some_and(|name| name.eq_ignore_ascii_case(NAME)))
 }
 
-/// Forgets every compiled statement where `statement`, which has run or was rolled back, may have
-/// changed the schema. SQLite would compile them again while they run, at another time on each node,
-/// and under other bounds than those of compiling.
+/// Flushes the statement cache if `statement` may have changed the schema. Otherwise SQLite would
+/// recompile while stepping, under other limits and at different times on each node.
 pub(crate) fn forget_compiled(conn: &Connection, statement: &Statement) {
     if changes(statement) {
         conn.flush_prepared_statement_cache();
     }
 }
 
-/// Whether the schema must be read anew after `statements`, which have run or were rolled back. Forgets what was
+/// Whether the schema must be read again after `statements`, which have run or were rolled back. Forgets what was
 /// compiled before them, too.
 pub(crate) fn may_have_changed(
     conn: &Connection,
@@ -97,8 +95,8 @@ pub(crate) fn may_have_changed(
         return Ok(false);
     }
     conn.flush_prepared_statement_cache();
-    // SQLite forgets with `reload` that the schema was changed in the open transaction. What it has read after
-    // that outlives the rollback, and some errors of ALTER and CREATE are found without a look at the file.
+    // After `reload`, SQLite no longer knows that the transaction changed the schema. The cached
+    // schema then survives a rollback, and some ALTER and CREATE errors rely on it.
     Ok(rolled_back
         // They may have existed until now.
         || distinct_texts(statements).any(outlives)
@@ -107,30 +105,30 @@ pub(crate) fn may_have_changed(
             .map_err(crate::runtime::error::internal)?)
 }
 
-/// Reads the schema and the statistics anew, as after a restart. Virtual tables connect anew, so none may
-/// hold changes that it has not written yet: to be called right after a SAVEPOINT.
+/// Reloads the schema and statistics, as after a restart. Virtual tables reconnect and must have no
+/// pending writes, so call this right after a SAVEPOINT.
 ///
 /// # Errors
-/// This node's own.
+/// A local failure.
 pub(crate) fn reload(conn: &Connection) -> Result<()> {
     read_statistics(conn)?;
     internal::batch(conn, "PRAGMA writable_schema = RESET")?;
     conn.flush_prepared_statement_cache();
-    // Not left to the next statement, whose bound for compiling it would count against.
+    // Load it now, or it would count toward the next statement's compilation limit.
     internal::reload_schema(conn)
 }
 
-/// Whether there are statistics. Where SQLite cannot read them with the schema it goes on without, and plans otherwise
-/// than other nodes: once they were read here they are in its memory, or the error is seen.
+/// Reads the statistics and returns whether there are any. SQLite ignores read errors when loading
+/// them and would then plan differently; this read caches the pages or reports the error.
 ///
 /// # Errors
-/// This node's own.
+/// A local failure.
 pub(crate) fn read_statistics(conn: &Connection) -> Result<bool> {
     let exists = "SELECT 1 FROM sqlite_schema WHERE name = 'sqlite_stat1'";
     if !internal::with(conn, exists, |statement| statement.exists([]))? {
         return Ok(false);
     }
-    // Not a count, for which SQLite would not look at what lies on pages of its own.
+    // `count(*)` would not read overflow pages.
     let all = "SELECT max(tbl), max(idx), max(stat) FROM sqlite_stat1";
     internal::with(conn, all, |statement| statement.exists([]))
 }
@@ -140,7 +138,7 @@ mod tests {
     use super::is_of_all_tables;
 
     #[test]
-    fn analyze_of_all_tables_is_told_from_that_of_one() {
+    fn analyze_of_all_tables_is_distinguished_from_that_of_one() {
         for sql in [
             "analyze",
             " /* a */ ANALYZE ;-- b",

@@ -1,8 +1,7 @@
-//! Which statements may run: asked by SQLite's authorizer while it compiles a user's statement.
+//! The authorizer: decides during compilation whether a user statement may run.
 //!
-//! The authorizer sees what a statement does through views, triggers and table-valued functions,
-//! where a look at its text would not. It can only say no, so the reason is kept aside, per thread,
-//! for [`UserStatement::denial`].
+//! It sees through views, triggers and table-valued functions. SQLite accepts no reason for a
+//! denial, so the statement context keeps it for [`UserStatement::denial`].
 
 use std::collections::BTreeSet;
 use std::ffi::{CStr, c_char, c_int, c_void};
@@ -23,15 +22,15 @@ use crate::runtime::internal::INTERNAL_PREFIX;
 use crate::runtime::{context, error};
 use crate::sql::{identifier, is_one_of, starts_with, tokens};
 
-/// While it lives, what this thread compiles is a user's and is checked.
-pub struct UserStatement {
+/// While this guard is alive, the authorizer checks what this thread compiles.
+pub(crate) struct UserStatement {
     _stage: Scoped<Stage>,
     _kind: Scoped<StatementKind>,
 }
 
 impl UserStatement {
     /// `keyword` is the word with which the statement begins.
-    pub fn begin(keyword: &str) -> Self {
+    pub(crate) fn begin(keyword: &str) -> Self {
         let kind = match keyword {
             k if is_one_of(k, &["INSERT", "REPLACE", "UPDATE", "DELETE", "WITH"]) => {
                 StatementKind::Dml
@@ -53,12 +52,12 @@ impl UserStatement {
     }
 
     /// Says that compiling has ended and running begins.
-    pub fn step(&self) {
+    pub(crate) fn step(&self) {
         context::with(|c| c.stage.set(Stage::Step));
     }
 
     /// Lets statements of our own be compiled until [`UserStatement::resume`].
-    pub fn pause(&self) {
+    pub(crate) fn pause(&self) {
         context::with(|c| c.stage.set(Stage::Internal));
     }
 
@@ -106,7 +105,7 @@ impl Drop for UserStatement {
 /// Puts the authorizer of `role` on `conn`.
 ///
 /// This does not use rusqlite's hook, which requires names to be UTF-8.
-pub fn install(conn: &Connection, role: Role) -> quorumlite_base::error::Result<()> {
+pub(crate) fn install(conn: &Connection, role: Role) -> quorumlite_base::error::Result<()> {
     let callback = match role {
         Role::Writer => callback::<true>,
         Role::Reader => callback::<false>,
@@ -201,7 +200,7 @@ fn check(role: Role, stage: Stage, request: &Request<'_>) -> Result<(), Denial> 
         ffi::SQLITE_ATTACH | ffi::SQLITE_DETACH => Err(attach_denial()),
         ffi::SQLITE_PRAGMA => {
             let has_value = second.is_some();
-            // What is set there is a connection's own.
+            // Settings of `temp` are local to the connection.
             if role == Role::Writer
                 && request.database.as_deref() == Some("temp")
                 && !pragmas::is_of_schema(first)
@@ -231,7 +230,7 @@ fn check(role: Role, stage: Stage, request: &Request<'_>) -> Result<(), Denial> 
                 return Ok(());
             }
             user_table(first)?;
-            // ANALYZE and DROP write there themselves, and SQLite then plans anew. A write of a
+            // ANALYZE and DROP write there themselves, and SQLite then plans again. A write of a
             // user's, also one in a trigger that DROP fires, takes effect when the schema is loaded:
             // on each node at another time.
             if (statement_is(StatementKind::Dml) || request.on_behalf)
@@ -245,7 +244,7 @@ fn check(role: Role, stage: Stage, request: &Request<'_>) -> Result<(), Denial> 
             Ok(())
         }
         _ if request.database.as_deref() == Some("temp") => Err(temp()),
-        // What is only explained is judged as the write that it would be.
+        // An explained write is checked like the write itself.
         code if role == Role::Reader
             && SCHEMA_CHANGES.contains(&code)
             && !statement_is(StatementKind::Explain) =>
@@ -273,7 +272,7 @@ fn check(role: Role, stage: Stage, request: &Request<'_>) -> Result<(), Denial> 
     }
 }
 
-/// What a session may do to its temporary schema; none where the request is about something else.
+/// What a session may do to its temporary schema; `None` if the request is about something else.
 fn temporary_schema(request: &Request<'_>) -> Option<Result<(), Denial>> {
     let is_temporary = request.database.as_deref() == Some("temp");
     Some(match request.code {
@@ -298,7 +297,7 @@ fn temporary_schema(request: &Request<'_>) -> Option<Result<(), Denial>> {
     })
 }
 
-/// As for a new table, where SQLite does not ask.
+/// Checks a table name that SQLite does not pass to the authorizer.
 ///
 /// # Errors
 /// `Forbidden`.
@@ -394,7 +393,7 @@ fn read(role: Role, request: &Request<'_>, table: &str, column: &str) -> Result<
     Ok(())
 }
 
-/// Whether `sql` calls a function that answers otherwise on another node, where SQLite does not ask about it.
+/// Refuses calls of node-dependent functions in text that SQLite does not authorize.
 pub(crate) fn local_function(sql: &str) -> Option<Error> {
     let tokens: Vec<&str> = tokens(sql).collect();
     let mut called = tokens.windows(3).filter_map(|part| {
@@ -408,7 +407,7 @@ pub(crate) fn local_function(sql: &str) -> Option<Error> {
     function(Role::Writer, &name).err().map(Denial::into_error)
 }
 
-/// Answers that depend on the build or on the connection's past.
+/// Functions whose result depends on the build or on the connection's history.
 const LOCAL_FUNCTIONS: &[&str] = &[
     "sqlite_version",
     "sqlite_source_id",
@@ -433,8 +432,8 @@ fn function(role: Role, name: &str) -> Result<(), Denial> {
     if role == Role::Writer && name.eq_ignore_ascii_case("fts5_locale") {
         return Err(Denial(
             "FORBIDDEN_FUNCTION",
-            "fts5_locale() marks a text with a number that each connection draws for itself: write the text alone, \
-             and its language into a column of its own"
+            "fts5_locale() marks a text with a number that differs between connections: write \
+             the text alone, and its language into a column of its own"
                 .into(),
         ));
     }
@@ -453,8 +452,7 @@ fn function(role: Role, name: &str) -> Result<(), Denial> {
 /// Virtual tables that keep their content in ordinary tables, or show that of one that does.
 const MODULES: &[&str] = &["fts5", "fts5vocab", "rtree", "rtree_i32"];
 
-/// FTS3 and FTS4 merge when a transaction ends, which is each node's own affair, and take pointers
-/// as BLOBs.
+/// FTS3 and FTS4 merge at commit, which differs between nodes, and accept pointers as BLOBs.
 const OLD_FULL_TEXT: &[&str] = &["fts3", "fts4", "fts4aux", "fts3tokenize"];
 
 fn module(name: &str) -> Result<(), Denial> {
@@ -476,7 +474,7 @@ fn module(name: &str) -> Result<(), Denial> {
     ))
 }
 
-/// The table from which an index reads its options when it connects: this, after its name.
+/// The suffix of the table that a full-text index reads when it connects.
 const OPTIONS: &[u8] = b"_config";
 
 /// Records that a table is read, even by an internal statement.

@@ -1,10 +1,8 @@
-//! What a query sees of the schema: all but the tables of the state machine.
+//! Hides the internal tables from schema queries.
 //!
-//! Tools list tables, compare schemas and drop all that they find, by `sqlite_schema` (or
-//! `sqlite_master`) and by `table_list`. SQLite finds its own tables before any that we could put in
-//! their place, so a query that names them is compiled with the names of virtual tables of ours, as
-//! long as the real ones. They have the same columns and rowids, and leave the state machine's rows
-//! out. What a view of the user's own asks is not changed.
+//! Tools list, compare and drop whatever `sqlite_schema` and `table_list` show. SQLite's own tables
+//! cannot be overridden, so queries are rewritten to use virtual tables with the same columns,
+//! rowids and name length. The text of user views is not rewritten.
 
 use std::borrow::Cow;
 use std::ffi::{CStr, c_int};
@@ -26,7 +24,7 @@ const NAMES: [(&str, &str); 2] =
 const SCHEMA_COLUMNS: &CStr =
     c"CREATE TABLE x(type TEXT, name TEXT, tbl_name TEXT, rootpage INT, sql TEXT)";
 const LIST_COLUMNS: &CStr = c"CREATE TABLE x(schema, name, type, ncol, wr, strict, arg HIDDEN)";
-/// The place of `arg` among them.
+/// The index of the column `arg`.
 const LIST_ARGUMENT: c_int = 6;
 const DATABASE_COLUMNS: &CStr = c"CREATE TABLE x(seq, name, file)";
 const MODE_COLUMNS: &CStr = c"CREATE TABLE x(journal_mode, schema HIDDEN)";
@@ -38,8 +36,8 @@ const PRAGMAS: [(&str, &str); 3] = [
     ("journal_mode", "SELECT * FROM pragma_journal_mode"),
 ];
 
-/// Gives a new connection the tables that stand in. `in_memory`: that is where the node is.
-pub fn install(conn: &Connection, in_memory: bool) -> Result<()> {
+/// Registers the replacement tables on a new connection.
+pub(crate) fn install(conn: &Connection, in_memory: bool) -> Result<()> {
     const MODULE: &Module<Catalog> = &Module::eponymous_only_module();
     for (_, ours) in NAMES {
         conn.create_module(ours, MODULE, Some(Kind::Schema))?;
@@ -55,7 +53,7 @@ pub fn journal_mode(in_memory: bool) -> &'static str {
 }
 
 /// The text that a query runs in place of `sql`.
-pub fn rewrite(sql: &str) -> Cow<'_, str> {
+pub(crate) fn rewrite(sql: &str) -> Cow<'_, str> {
     let rest = after_blanks(sql);
     let keyword = first_keyword(rest);
     if keyword.eq_ignore_ascii_case("PRAGMA") {
@@ -85,9 +83,8 @@ pub fn rewrite(sql: &str) -> Cow<'_, str> {
     Cow::Owned(text)
 }
 
-/// The text that a transaction runs in place of `sql`. It is compiled on connections that write, where no tables of ours
-/// may stand in: a query gets the state machine's rows taken out by an expression of its own. Where the tables lie in
-/// the file is another place on each node, and 0 here.
+/// Rewrites `sql` for a transaction. Write connections have no replacement tables, so a CTE filters
+/// out the internal rows. Root pages differ between nodes and read as 0.
 pub(crate) fn rewrite_in_transaction(sql: &str) -> Cow<'_, str> {
     let keyword = first_keyword(sql);
     let is_keyword = |word: &str| keyword.eq_ignore_ascii_case(word);
@@ -105,7 +102,7 @@ pub(crate) fn rewrite_in_transaction(sql: &str) -> Cow<'_, str> {
             && !is_name(schema, "temp")
         {
             named[found] = true;
-            // The name alone is that of the expression.
+            // Drop the qualifier, so that the name refers to the CTE.
             if is_name(schema, "main") {
                 text += &sql[copied..offset_in(sql, before[0])];
                 copied = offset_in(sql, token);
@@ -114,7 +111,7 @@ pub(crate) fn rewrite_in_transaction(sql: &str) -> Cow<'_, str> {
         before = [before[1], token];
     }
     text += &sql[copied..];
-    // A name that only a table has.
+    // A CTE has no implicit rowid.
     let asks = |name: &str| sql::tokens(sql).any(|t| is_name(t, name));
     let rowid = if ["rowid", "oid", "_rowid_"].into_iter().any(asks) { ", rowid" } else { "" };
     let expressions: Vec<String> = (NAMES.iter().zip(named).filter(|(_, named)| *named))
@@ -142,8 +139,8 @@ pub(crate) fn rewrite_in_transaction(sql: &str) -> Cow<'_, str> {
     Cow::Owned(format!("{with} {expressions}, {rest}"))
 }
 
-/// A name or a message with the names that were asked for.
-pub fn restored(text: &str) -> Option<String> {
+/// Restores the original table names in a column name or message.
+pub(crate) fn restored(text: &str) -> Option<String> {
     // The first byte of what sets our names apart.
     let may_be = memchr::memchr(0xc2, text.as_bytes()).is_some();
     if !may_be || !NAMES.iter().any(|(_, ours)| text.contains(ours)) {
@@ -163,7 +160,7 @@ fn may_name_schema(sql: &[u8]) -> bool {
     })
 }
 
-/// The query in place of the pragma of which this is what comes after PRAGMA, if it is one of [`PRAGMAS`] and only asks.
+/// The replacement query, if `rest` (the text after PRAGMA) reads one of [`PRAGMAS`].
 fn answered(rest: &str) -> Option<&'static str> {
     let mut tokens = sql::tokens(rest).filter(|token| *token != ";");
     let mut name = tokens.next()?;
@@ -198,7 +195,6 @@ fn rows(db: *mut ffi::sqlite3, sql: &str, shown: fn(&[Value]) -> bool) -> Result
     Ok(rows)
 }
 
-/// Which of them a table is.
 #[derive(Clone, Copy)]
 enum Kind {
     Schema,
@@ -212,7 +208,7 @@ enum Kind {
 
 #[repr(C)]
 struct Catalog {
-    /// For SQLite alone, and first.
+    /// SQLite requires this field to be first.
     base: ffi::sqlite3_vtab,
     db: *mut ffi::sqlite3,
     kind: Kind,
@@ -275,10 +271,10 @@ unsafe impl VTab for Catalog {
     }
 }
 
-/// The rows of one look.
+/// A cursor over buffered rows.
 #[repr(C)]
 struct Listing {
-    /// For SQLite alone, and first.
+    /// SQLite requires this field to be first.
     base: ffi::sqlite3_vtab_cursor,
     db: *mut ffi::sqlite3,
     kind: Kind,
@@ -321,7 +317,7 @@ unsafe impl VTabCursor for Listing {
                 |row| !is_internal(&row[2]),
             )?,
             Kind::TableList => {
-                // rusqlite panics where SQLite has no room for the NUL after a text.
+                // Reading a text may allocate for its terminator, and that must not be refused.
                 let argument = memory::granted(|| {
                     arguments.iter().next().map(|value| value.as_str().unwrap_or("").to_string())
                 });

@@ -8,18 +8,18 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use rusqlite::Connection;
 
 use super::authorizer::UserStatement;
-use crate::runtime::error::{Failure, is_of_statement};
+use crate::runtime::error::{Failure, is_deterministic};
 use crate::runtime::internal;
 
-/// Columns that SQLite could not tell apart without chance are at least these many.
+/// A random name needs at least this many columns.
 const FEWEST: usize = 5;
 
-/// Refuses the statement that `user` has just run, and that gave these `columns`, where a name that
-/// was drawn may be in what it wrote or answered.
+/// Refuses the statement if a random name may be in its result or its writes. The names differ
+/// between nodes, but the refusal does not.
 ///
 /// # Errors
-/// The same on every node: what was drawn differs, that it was does not. This node's own.
-pub fn check(
+/// A local failure, or the error of listing a view's columns.
+pub(crate) fn check(
     conn: &Connection,
     user: &UserStatement,
     columns: &[String],
@@ -55,7 +55,7 @@ fn columns_of(conn: &Connection, table: &str) -> Result<Vec<String>, Failure> {
     internal::with(conn, "SELECT name FROM pragma_table_xinfo(?1)", |s| {
         s.query_map([table], |row| row.get(0))?.collect()
     })
-    .map_err(|error| match is_of_statement(&error) {
+    .map_err(|error| match is_deterministic(&error) {
         true => Failure::Statement(error),
         false => Failure::Node(error),
     })
@@ -84,8 +84,8 @@ fn refusal(of: &str) -> Error {
         ErrorKind::Sql,
         "SQL_DUPLICATE_COLUMNS",
         format!(
-            "six or more columns of {of} have the same name, and SQLite would draw names for them \
-             at random, others on each node: name them with AS"
+            "six or more columns of {of} have the same name, and SQLite would give them random \
+             names that differ between nodes: name them with AS"
         ),
     )
 }
@@ -95,7 +95,7 @@ mod tests {
     use super::has_random_name;
 
     #[test]
-    fn a_name_that_was_drawn_is_known_by_its_neighbours() {
+    fn random_column_names_are_detected() {
         let names = |list: &[&str]| list.iter().map(|n| (*n).to_string()).collect::<Vec<_>>();
         assert!(has_random_name(&names(&["x", "X:1", "x:2", "x:3", "x:4", "x:2871234567"])));
         assert!(has_random_name(&names(&["x:1", "x:2", "x:3", "x:4", "x:77"])));

@@ -1,4 +1,4 @@
-//! [`CompileCost`]: how much a statement asks for while it is compiled.
+//! [`CompileCost`]: limits compilation by counting authorizer calls.
 
 use std::ffi::c_int;
 
@@ -7,24 +7,22 @@ use rusqlite::ffi;
 use crate::runtime::context;
 use crate::runtime::context::{CompileCounters, Scoped};
 
-/// What compiling one statement may ask the authorizer, beside once for each byte of its text: each
-/// table, column and function that it reads, also within views and triggers.
+/// The limit per statement, plus one for each byte of its text.
 const MAX_AUTHORIZER_CALLS: usize = 20_000;
 
 /// SQLite refuses views that are nested a thousand deep, but only where it does not know their columns yet.
 const MANY_SELECTS: usize = 500;
 
-/// While it lives, the authorizer of this thread counts what it is asked, and refuses everything once
-/// that is too much. SQLite asks once more for each use of a view, so this is how large a statement is
-/// with all that it names.
-pub struct CompileCost {
+/// While this guard is alive, the authorizer counts its calls and denies all beyond the limit. Each
+/// use of a view counts again, so this measures the expanded statement.
+pub(crate) struct CompileCost {
     most: usize,
     _scope: Scoped<Option<CompileCounters>>,
 }
 
 impl CompileCost {
-    /// Begins to count those of compiling `sql`.
-    pub fn begin(sql: &str) -> Self {
+    /// Starts counting for `sql`.
+    pub(crate) fn begin(sql: &str) -> Self {
         let most = MAX_AUTHORIZER_CALLS + sql.len();
         // A name and a comma.
         let in_text = isize::try_from(sql.len() / 2).unwrap_or(isize::MAX);
@@ -32,8 +30,8 @@ impl CompileCost {
         CompileCost { most, _scope: context::scoped(|c| &c.compile_cost, Some(counters)) }
     }
 
-    /// How many there were, by their weight.
-    pub fn asked(&self) -> usize {
+    /// The weighted number of calls so far.
+    pub(crate) fn asked(&self) -> usize {
         context::with(|c| c.compile_cost.get()).map_or(0, |counters| self.most - counters.left)
     }
 
@@ -41,14 +39,14 @@ impl CompileCost {
         context::with(|c| c.compile_cost.get()).is_some_and(|counters| counters.left == 0)
     }
 
-    /// Whether they may be too many for another node, which knows less of its views.
+    /// Whether a node with fewer cached views might exceed the limit.
     pub(crate) fn is_near_limit(&self) -> bool {
         context::with(|c| c.compile_cost.get()).is_some_and(|counters| {
             counters.left < self.most / 4 * 3 || counters.selects >= MANY_SELECTS
         })
     }
 
-    /// Counts a question; false where it is one too many.
+    /// Counts a call. False if the limit is exceeded.
     pub(crate) fn ask(code: c_int) -> bool {
         let Some(mut counters) = context::with(|c| c.compile_cost.get()) else { return true };
         counters.of_views += 1;

@@ -1,8 +1,8 @@
-//! Where a full-text index has its texts in another table or view (`content=`).
+//! Checks the external content (`content=`) of full-text indexes.
 //!
-//! FTS5 compiles the SELECT for them by itself, in the middle of a user's statement, and a connection keeps it. So what
-//! is checked, bounded and charged when a statement is compiled would not be the same on each node. Whatever would make
-//! a difference there is refused when the schema comes to it.
+//! FTS5 compiles its content query in the middle of a user statement and caches it, so compile-time
+//! checks and costs would differ between nodes. Schema changes for which that would matter are
+//! refused.
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use rusqlite::Connection;
@@ -12,14 +12,13 @@ use crate::policy::authorizer::UserStatement;
 use crate::policy::compile_cost::CompileCost;
 use crate::policy::fts_state;
 use crate::runtime::budget::{Budget, too_long};
-use crate::runtime::error::{Failure, is_of_statement};
+use crate::runtime::error::{Failure, is_deterministic};
 use crate::runtime::memory::MemoryLimit;
 use crate::runtime::{budget, error, internal};
 use crate::sql::{identifier, quote, tokens};
 
 /// What compiling it may take, in bytes: less than a statement is charged for.
-const MOST_BYTES: i64 = 1 << 20;
-/// What it may ask for.
+const MAX_BYTES: i64 = 1 << 20;
 const MAX_AUTHORIZER_CALLS: usize = 2000;
 
 /// An index, with what FTS5 reads from its content.
@@ -28,23 +27,22 @@ struct Index {
     select: String,
 }
 
-/// What each question costs, in steps.
 const STEPS_PER_AUTHORIZER_CALL: u64 = 250;
 
-/// To be called after the schema was changed.
+/// Call this after the schema was changed.
 ///
 /// # Errors
-/// `Sql` (`SQL_TOO_COMPLEX`) and `Forbidden`, the same on every node; this node's own.
-pub fn check(conn: &Connection) -> Result<(), Failure> {
+/// `Sql` (`SQL_TOO_COMPLEX`) and `Forbidden`, the same on every node; a local failure.
+pub(crate) fn check(conn: &Connection) -> Result<(), Failure> {
     let indexes = indexes(conn).map_err(Failure::Node)?;
     if let [first, ..] = &indexes[..]
         && !Budget::is_decisive()
     {
-        // How much is asked depends on which virtual tables a connection knows already: one that remembers nothing decides.
+        // The count depends on the connected virtual tables, so a cold connection decides.
         budget::mark_near_limit();
         return Err(Failure::Statement(too_complex(first)));
     }
-    // Whatever that is set to, the view may be used some day when it is switched on.
+    // Double-quoted strings may be enabled later, so check with them on.
     let texts = DbConfig::SQLITE_DBCONFIG_DQS_DML;
     let node = |error| Failure::Node(error::internal(error));
     let are_on = conn.db_config(texts).map_err(node)?;
@@ -69,7 +67,7 @@ fn check_one(conn: &Connection, index: &Index) -> Result<(), Failure> {
     if !budget::charge(STEPS_PER_AUTHORIZER_CALL * asked as u64) {
         return Err(Failure::Statement(too_long()));
     }
-    if bytes > MOST_BYTES || asked > MAX_AUTHORIZER_CALLS {
+    if bytes > MAX_BYTES || asked > MAX_AUTHORIZER_CALLS {
         return Err(Failure::Statement(too_complex(index)));
     }
     if fts_state::exposes_connection_state(conn, &user).map_err(Failure::Node)? {
@@ -101,7 +99,7 @@ fn indexes(conn: &Connection) -> Result<Vec<Index>> {
         }) {
             Ok(columns) => columns,
             // Nobody can use this index either.
-            Err(error) if is_of_statement(&error) => continue,
+            Err(error) if is_deterministic(&error) => continue,
             Err(error) => return Err(error),
         };
 

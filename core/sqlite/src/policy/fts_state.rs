@@ -24,8 +24,8 @@ pub(crate) fn may_set_options(sql: &str) -> bool {
         && tokens(sql).filter_map(identifier).any(|name| name.eq_ignore_ascii_case("rank"))
 }
 
-/// Whether `user`'s statement, which was just compiled, reads the column of an index that is called like it. It needs
-/// a connection that remembered nothing when its command began.
+/// Whether the compiled statement reads the hidden column named after a full-text index. Such a
+/// statement needs a cold connection.
 pub(crate) fn exposes_connection_state(conn: &Connection, user: &UserStatement) -> Result<bool> {
     let Some(names) = user.named_like_tables().filter(|names| !names.is_empty()) else {
         return Ok(false);
@@ -39,11 +39,11 @@ pub(crate) fn exposes_connection_state(conn: &Connection, user: &UserStatement) 
     found
 }
 
-/// To be called before a statement of a write begins to run, on a connection with no other under way.
+/// Call this before a statement of a write begins to run, on a connection with no other in progress.
 ///
 /// # Errors
-/// Only this node's own trouble.
-pub fn begin(conn: &Connection, user: &UserStatement) -> Result<(), Failure> {
+/// A local failure.
+pub(crate) fn begin(conn: &Connection, user: &UserStatement) -> Result<(), Failure> {
     if context::with(|c| c.fts_connected.get()) {
         user.pause();
         let in_transaction = !conn.is_autocommit();
@@ -58,17 +58,16 @@ pub fn begin(conn: &Connection, user: &UserStatement) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Has each index read how often its options were changed, as every search does first, and with that what others have
-/// written since.
-pub fn read_options(conn: &Connection) -> Result<(), Failure> {
+/// Makes each full-text index load its configuration version and current state, as a search does.
+pub(crate) fn read_options(conn: &Connection) -> Result<(), Failure> {
     let indexes = "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage = 0 \
                    AND sql LIKE '%fts5%' ORDER BY name";
     let names = internal::with(conn, indexes, |statement| {
         statement.query_map([], |row| row.get(0))?.collect::<rusqlite::Result<Vec<String>>>()
     });
     for name in names.map_err(Failure::Node)? {
-        // Not for a row: its content may be a view of the user's, which runs for as long as it likes. An index that is
-        // damaged says so to whoever uses it.
+        // Match no row, since the content may be a slow view. A corrupt index is reported when it
+        // is used.
         let look = format!("SELECT 1 FROM main.{}('\"\"')", quote(&name));
         let _ = internal::with(conn, &look, |statement| statement.exists([]));
     }

@@ -38,8 +38,8 @@ pub(crate) fn check_text(sql: &str) -> Result<()> {
 /// Looks through the schema after it was changed: columns may have been added one by one.
 ///
 /// # Errors
-/// Only this node's own trouble; the answer is the refusal.
-pub fn check(conn: &Connection) -> Result<Option<Error>> {
+/// A local failure. A refusal is returned as `Some`.
+pub(crate) fn check(conn: &Connection) -> Result<Option<Error>> {
     let sql = "SELECT name FROM sqlite_schema AS t WHERE type = 'table' AND rootpage > 0 AND octet_length(sql) > ?1 \
                AND EXISTS (SELECT 1 FROM pragma_table_xinfo(t.name) WHERE hidden = 2) LIMIT 1";
     let found: Option<String> =

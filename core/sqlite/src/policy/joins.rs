@@ -1,5 +1,5 @@
-//! Joins by which a write could read what the authorizer refuses: SQLite does not ask about the columns that USING
-//! and NATURAL name, where their table stands beside them.
+//! Refuses writes that use USING or NATURAL joins on tables with node-specific columns. The
+//! authorizer does not cover join columns.
 
 use quorumlite_base::error::Error;
 
@@ -8,7 +8,7 @@ use super::refusals::Denial;
 use crate::runtime::internal::INTERNAL_PREFIX;
 use crate::sql::{identifier, is_one_of, starts_with, tokens};
 
-/// After these words of a SELECT come no tables any more. All are reserved: none can be a table's other name.
+/// Reserved words that end a list of tables.
 const AFTER_TABLES: &[&str] = &[
     "WHERE",
     "GROUP",
@@ -30,7 +30,7 @@ struct Level {
     lists_tables: bool,
     /// The next word is a table, or the schema of one.
     expects_table: bool,
-    /// The last word was.
+    /// The previous word was a table.
     had_table: bool,
     /// A table of which not all columns may be read.
     local: Option<String>,
@@ -39,7 +39,7 @@ struct Level {
 }
 
 impl Level {
-    /// What it joins and must not. The tables that come now are others.
+    /// Ends the list of tables and returns the forbidden one that it joins, if any.
     fn joined(&mut self) -> Option<String> {
         self.lists_tables = false;
         let joins = std::mem::take(&mut self.joins);
@@ -49,7 +49,7 @@ impl Level {
 
 /// # Errors
 /// `Forbidden`.
-pub fn check(sql: &str) -> Result<(), Error> {
+pub(crate) fn check(sql: &str) -> Result<(), Error> {
     let joins = |token: &str| is_one_of(token, &["USING", "NATURAL"]);
     match tokens(sql).any(joins).then(|| joined(sql)).flatten() {
         None => Ok(()),

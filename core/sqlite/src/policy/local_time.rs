@@ -1,5 +1,5 @@
-//! Local time in what a schema keeps: a DEFAULT, a CHECK, a generated column, an index or a trigger. Each
-//! write that meets it would be refused, so the statement that creates it is.
+//! Refuses local time in DEFAULTs, CHECKs, generated columns, indexes and triggers, since every
+//! write that evaluated it would fail.
 
 use quorumlite_base::error::{Error, ErrorKind};
 
@@ -55,12 +55,12 @@ pub(crate) fn is_kept(sql: &str) -> bool {
 enum Call {
     /// A function that takes the modifiers.
     OfTime,
-    /// The same, of the time that it is.
+    /// Such a function applied to `'now'`.
     OfNow,
     Other,
 }
 
-pub fn refusal() -> Error {
+pub(crate) fn refusal() -> Error {
     Error::new(
         ErrorKind::Forbidden,
         "FORBIDDEN_LOCAL_TIME",

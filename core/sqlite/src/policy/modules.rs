@@ -1,5 +1,5 @@
-//! The modules of virtual tables and the collations that a connection has: those of SQLite, and none that the
-//! application has every connection of its process get (`sqlite3_auto_extension()`).
+//! Restricts connections to SQLite's own virtual table modules and collations, removing those added
+//! by `sqlite3_auto_extension()`.
 
 use std::collections::HashSet;
 use std::ffi::{CStr, CString, c_char};
@@ -66,7 +66,7 @@ pub(crate) fn makes_virtual_table(sql: &str) -> bool {
 }
 
 /// Removes all other modules and collations, and `fts3_tokenizer()`, which exposes pointers.
-pub fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
+pub(crate) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     let mut kept: Vec<*const c_char> = KEPT.iter().map(|name| name.as_ptr()).collect();
     kept.push(ptr::null());
     // SAFETY: the handle is open, and the list of terminated names ends with null.
@@ -106,7 +106,7 @@ fn remove_collations(conn: &Connection) -> quorumlite_base::error::Result<()> {
 }
 
 /// The functions that a connection has, as "name arguments encoding", with a mark at SQLite's own.
-pub fn functions(conn: &Connection) -> rusqlite::Result<HashSet<String>> {
+pub(crate) fn functions(conn: &Connection) -> rusqlite::Result<HashSet<String>> {
     let mut list = conn.prepare("PRAGMA function_list")?;
     // Once, not for each of hundreds of rows: every node that opens comes here.
     let at = |column| list.column_index(column);
@@ -125,7 +125,10 @@ pub fn functions(conn: &Connection) -> rusqlite::Result<HashSet<String>> {
 ///
 /// # Errors
 /// `Config` (`CONFIG_SQL_FUNCTIONS`).
-pub fn check(conn: &Connection, known: &HashSet<String>) -> quorumlite_base::error::Result<()> {
+pub(crate) fn check(
+    conn: &Connection,
+    known: &HashSet<String>,
+) -> quorumlite_base::error::Result<()> {
     let functions = functions(conn).map_err(error::internal)?;
     let other = (functions != *known).then(|| functions.symmetric_difference(known).next());
     let collations = "SELECT 'a' = 'A' COLLATE NOCASE AND 'É' <> 'é' COLLATE NOCASE \
@@ -147,7 +150,7 @@ pub fn check(conn: &Connection, known: &HashSet<String>) -> quorumlite_base::err
     ))
 }
 
-/// The functions of which the fingerprint speaks, as a writer has them.
+/// The writer's functions, as covered by the build fingerprint.
 pub(crate) fn known_functions() -> Option<&'static HashSet<String>> {
     static KNOWN: OnceLock<Option<HashSet<String>>> = OnceLock::new();
     fork::once(&KNOWN, || {

@@ -1,4 +1,4 @@
-//! [`Observations`]: what a statement was seen to do while it was compiled.
+//! Collects [`Observations`] from authorizer calls.
 
 use rusqlite::ffi;
 
@@ -10,7 +10,7 @@ use crate::sql::is_one_of;
 
 /// What it costs to ask for the columns, keys or indexes of a table, in steps: SQLite compiles a statement for it.
 const ASKED: u64 = 250;
-/// What a byte of a name costs that is kept for it.
+/// The cost in steps of each byte of a stored name.
 const KEPT: u64 = 4;
 
 impl Observations {
@@ -29,7 +29,7 @@ impl Observations {
                 self.named_like_tables.insert(request.first.to_string());
             }
             ffi::SQLITE_PRAGMA if pragmas::is_of_schema(&request.first) => {
-                // Where the budget ends, SQLite finds that soon enough.
+                // If this exhausts the budget, the progress handler stops the statement.
                 budget::charge(ASKED);
                 // There is nothing in `temp`, whatever it is asked for.
                 if is_one_of(&request.first, pragmas::COLUMN_PRAGMAS)

@@ -1,9 +1,8 @@
-//! What the writer's planner may look at: the text, the schema and `sqlite_stat1`.
+//! Restricts the writer's planner to the text, the schema and `sqlite_stat1`.
 //!
-//! With samples (`sqlite_stat4`) it would also evaluate constant functions while it compiles, the
-//! date functions among them, by our clock. A compiled statement is kept, so each node would plan by
-//! the time at which it happened to compile, and other plans give rows other rowids. Readers use the
-//! samples: nobody compares their plans.
+//! With samples (`sqlite_stat4`) it would evaluate date functions at compile time. Statements are
+//! cached, so plans, and with them rowids, would depend on when each node compiled. Readers do use
+//! the samples.
 
 use std::marker::PhantomData;
 
@@ -13,15 +12,15 @@ use rusqlite::{Connection, ffi};
 const STAT4: u64 = 0x800;
 
 /// Makes the planner of `conn` disregard samples.
-pub fn install(conn: &Connection) {
+pub(crate) fn install(conn: &Connection) {
     switch_off(conn, STAT4);
 }
 
-/// While it lives `conn` collects samples: for ANALYZE, which has nothing to plan.
-pub struct Sampling<'a>(&'a Connection, PhantomData<*const ()>);
+/// While it exists `conn` collects samples: for ANALYZE, which has nothing to plan.
+pub(crate) struct Sampling<'a>(&'a Connection, PhantomData<*const ()>);
 
 impl<'a> Sampling<'a> {
-    pub fn begin(conn: &'a Connection) -> Self {
+    pub(crate) fn begin(conn: &'a Connection) -> Self {
         switch_off(conn, 0);
         Sampling(conn, PhantomData)
     }

@@ -1,4 +1,4 @@
-//! Which pragmas a statement may use, and what the refusal of the others advises.
+//! The allowed pragmas, and advice for the refused ones.
 
 use quorumlite_base::error::Error;
 
@@ -73,7 +73,7 @@ pub(crate) fn allowed(role: Role, stage: Stage, name: &str, has_value: bool) -> 
     }
 }
 
-/// What tools set when they connect, and what holds here in its place, always.
+/// Pragmas that tools set on connecting, each with the fixed behaviour that replaces it.
 const FIXED_PRAGMAS: &[(&[&str], &str)] = &[
     (
         &["foreign_keys"],
@@ -116,8 +116,8 @@ const FIXED_PRAGMAS: &[(&[&str], &str)] = &[
             "hard_heap_limit",
             "shrink_memory",
         ],
-        "memory and waiting are the node's own affair; how long a call may take is its timeout. \
-         Leave the statement out",
+        "the node manages memory and waiting; use a call's timeout to limit its duration. Leave \
+         the statement out",
     ),
     (
         &["recursive_triggers", "case_sensitive_like", "legacy_alter_table", "trusted_schema"],

@@ -1,4 +1,4 @@
-//! What a statement is told that may not run.
+//! The errors for statements that are not allowed.
 
 use quorumlite_base::error::{Error, ErrorKind};
 
@@ -26,7 +26,7 @@ pub(crate) fn write_denial() -> Denial {
 }
 
 /// The refusal of VACUUM, of which the authorizer is not told.
-pub fn vacuum() -> Error {
+pub(crate) fn vacuum() -> Error {
     Denial(
         "FORBIDDEN_VACUUM",
         "VACUUM cannot be replicated: it may renumber rowids, differently on each node; free pages \
@@ -40,7 +40,7 @@ pub fn vacuum() -> Error {
 pub(crate) fn explain_in_write() -> Error {
     Denial(
         "FORBIDDEN_STATEMENT",
-        "EXPLAIN only looks, and what it shows belongs to one node: send it with query()".into(),
+        "EXPLAIN is read-only, and its output differs between nodes: send it with query()".into(),
     )
     .into_error()
 }
@@ -61,7 +61,7 @@ pub(crate) fn transaction_control_denial() -> Denial {
 }
 
 /// The refusal of ATTACH and DETACH.
-pub fn attach() -> Error {
+pub(crate) fn attach() -> Error {
     attach_denial().into_error()
 }
 
@@ -75,7 +75,7 @@ pub(crate) fn attach_denial() -> Denial {
 }
 
 /// The refusal of temporary tables, views and triggers.
-pub fn temporary() -> Error {
+pub(crate) fn temporary() -> Error {
     temp().into_error()
 }
 

@@ -1,8 +1,7 @@
-//! Nothing of a user's may hang on the tables in which virtual tables keep their content.
+//! Refuses indexes, triggers and foreign keys on the shadow tables of virtual tables.
 //!
-//! An index, a trigger or a foreign key there could fail while a full-text index writes what it held
-//! back, which happens at a savepoint or COMMIT, where an error is nobody's; and the statement journal
-//! that SQLite then opens is a savepoint itself, which begins the same again, without end.
+//! They would run while a full-text index flushes at a savepoint or COMMIT, where a failure cannot
+//! be attributed to a command.
 
 use memchr::memmem;
 use quorumlite_base::error::{Error, ErrorKind, Result};
@@ -20,13 +19,12 @@ const SHADOWS: &str = "WITH shadow(name) AS MATERIALIZED (
                               ('_node'), ('_parent'), ('_rowid')) AS s
     WHERE v.type = 'table' AND v.rootpage = 0)";
 
-/// With the ends above these become names that belong to the state machine, to SQLite or to its functions: nobody could
-/// read or write what such a virtual table keeps, nor take it away.
+/// Finds virtual tables whose shadow tables would have reserved names.
 const TAKEN: &str = "SELECT name FROM sqlite_schema WHERE type = 'table' AND rootpage = 0
     AND lower(name) IN ('_quorumlite', 'pragma', 'sqlite') LIMIT 1";
 
-/// Whether the schema is to be looked through after `sql`: where it may name such a table, or make or rename the
-/// one that has them. After each statement of a large schema it would take longer than the statements.
+/// Whether `sql` may affect a shadow table. Scanning a large schema after every statement would be
+/// too slow.
 pub(crate) fn may_concern(sql: &str) -> bool {
     let keyword = first_keyword(sql);
     let is = |word: &str| keyword.eq_ignore_ascii_case(word);
@@ -41,8 +39,8 @@ pub(crate) fn may_concern(sql: &str) -> bool {
 /// Looks through the schema after it was changed.
 ///
 /// # Errors
-/// Only this node's own trouble; the answer is the refusal.
-pub fn check(conn: &Connection) -> Result<Option<Error>> {
+/// A local failure. A refusal is returned as `Some`.
+pub(crate) fn check(conn: &Connection) -> Result<Option<Error>> {
     let virtual_tables = "SELECT 1 FROM sqlite_schema WHERE type = 'table' AND rootpage = 0";
     if !internal::with(conn, virtual_tables, |s| s.exists([]))? {
         return Ok(None);
@@ -78,8 +76,8 @@ pub fn check(conn: &Connection) -> Result<Option<Error>> {
             ErrorKind::Forbidden,
             "FORBIDDEN_SHADOW_TABLE",
             format!(
-                "the {what} would hang on {table}, in which a virtual table keeps its content: put \
-                 it on a table of your own"
+                "the {what} would depend on {table}, in which a virtual table keeps its content: \
+                 put it on a table of your own"
             ),
         )
     }))

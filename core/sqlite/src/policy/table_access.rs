@@ -9,17 +9,17 @@ use rusqlite::ffi;
 use crate::runtime::context;
 use crate::runtime::context::{RecordedTables, Tables};
 
-/// While it lives, what the statements of this thread touch is written down.
-pub struct TableRecorder(PhantomData<*const ()>);
+/// Records the tables that this thread's statements use until it is dropped.
+pub(crate) struct TableRecorder(PhantomData<*const ()>);
 
 impl TableRecorder {
-    pub fn begin() -> Self {
+    pub(crate) fn begin() -> Self {
         context::with(|c| c.tables.replace(Some(RecordedTables::default())));
         TableRecorder(PhantomData)
     }
 
-    /// What was touched; none where nothing was compiled.
-    pub fn end(self) -> Option<Tables> {
+    /// What was touched; `None` if nothing was compiled.
+    pub(crate) fn end(self) -> Option<Tables> {
         context::with(|c| c.tables.take())
             .filter(|recorded| recorded.asked)
             .map(|recorded| recorded.tables)
@@ -32,7 +32,7 @@ impl Drop for TableRecorder {
     }
 }
 
-/// Takes note of a question of the authorizer's; `table` is its first argument.
+/// Records an authorizer call, whose first argument is `table`.
 pub(crate) fn note(code: c_int, table: &str) {
     context::with(|c| {
         let recorded = &mut *c.tables.borrow_mut();

@@ -1,4 +1,4 @@
-//! [`PooledConnection`]: a connection of the pool while one read has it, and what ends that.
+//! [`PooledConnection`]: a connection checked out for one read.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::runtime::context::CACHE;
 use crate::runtime::error::Failure;
 use crate::state::settings::Switches;
 
-/// While it lives, what ends a lease interrupts its statement; never a later one.
+/// Lets cancellation interrupt the connection's current read, but never a later one.
 struct InterruptGuard {
     handle: Arc<Mutex<Option<Arc<InterruptHandle>>>>,
     _listening: Listening,
@@ -30,7 +30,7 @@ impl InterruptGuard {
     fn new(reader: &Reader, cancel: &Cancel) -> InterruptGuard {
         let handle = Arc::new(Mutex::new(Some(reader.handle.clone())));
         let interrupt_guard = handle.clone();
-        // Locked meanwhile: once the handle is taken out nothing arrives any more.
+        // The lock ensures that no interrupt arrives after the handle is removed.
         let fire = move || interrupt_guard.lock().iter().for_each(|handle| handle.interrupt());
         InterruptGuard { handle, _listening: cancel.listen(Arc::new(fire)) }
     }
@@ -52,7 +52,8 @@ impl Readers {
         self.checkout_for(false, deadline, cancel)
     }
 
-    /// As [`Readers::checkout`]; `speculative`: one on which a transaction was tried before, if there is one.
+    /// As [`Readers::checkout`]. With `speculative`, prefers a connection that already has an
+    /// executor.
     pub(crate) fn checkout_for(
         &self,
         speculative: bool,
@@ -74,7 +75,7 @@ impl Readers {
         let switches = Switches(shared.switches.load(Ordering::Acquire));
         if reader.switches != switches {
             switches.apply_to(&reader.conn)?;
-            // As on the writer: what it knows of views.
+            // Cached view columns depend on the switches.
             analyze::reload(&reader.conn)?;
             reader.switches = switches;
         }
@@ -89,7 +90,8 @@ impl Readers {
         })
     }
 
-    /// An idle connection that `fits`, if one can be had without waiting, for what ends too soon to be interrupted.
+    /// Takes an idle connection that `fits` without waiting. For reads too short to need
+    /// interrupting.
     pub(crate) fn try_checkout(
         &self,
         fits: impl Fn(&Reader) -> bool,
@@ -122,7 +124,7 @@ impl Readers {
         })
     }
 
-    /// Takes back what [`PooledConnection::keep`] gave; none where it was closed.
+    /// Takes back what [`PooledConnection::keep`] gave; `None` if it was closed.
     pub(crate) fn release(&self, reader: Option<Reader>) {
         let running_read = RunningRead { shared: &self.0, has_connection: true };
         if let Some(reader) = reader {
@@ -136,8 +138,7 @@ pub(crate) struct PooledConnection<'a> {
     interrupt_guard: Option<InterruptGuard>,
     pub(crate) reader: Reader,
     _running: ActiveRead,
-    // After the connection, which is closed before its turn ends: under a gate the file may be
-    // replaced.
+    // Dropped after the connection: once no read is counted, a gate may replace the file.
     running_read: RunningRead<'a>,
     deadline: Cell<Instant>,
     cancel: Cancel,
@@ -147,7 +148,7 @@ impl PooledConnection<'_> {
     /// Puts the connection back into the pool.
     pub(crate) fn check_in(self) {
         let PooledConnection { reader, interrupt_guard, running_read, .. } = self;
-        // Nobody may interrupt the next read by what was to end this one.
+        // Cancelling this read must not interrupt the next one.
         drop(interrupt_guard);
         running_read.check_in(reader);
     }

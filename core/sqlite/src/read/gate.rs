@@ -1,4 +1,4 @@
-//! [`ReaderGate`]: what holds new reads back, and waits for those that run or ends them.
+//! [`ReaderGate`]: blocks new reads, and waits for or interrupts running ones.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -31,7 +31,7 @@ impl Readers {
         let mut pool = self.0.pool.lock();
         let now = env::now();
         if !interrupt && pool.streams.iter().any(|held| is_long(held, now)) {
-            // A stream ends when its consumer likes: nobody need wait to see that it does not.
+            // A stream lasts as long as its consumer wants, so waiting is pointless.
             return None;
         }
         let short = pool.streams.iter().filter_map(|held| held.short_until).max();
@@ -62,7 +62,7 @@ impl Readers {
         self.0.pool.lock().streams.iter().any(|held| is_long(held, now))
     }
 
-    /// Closes the connections that nobody uses: all of them, under a gate. To be called before the
+    /// Closes the connections that nobody uses: all of them, under a gate. Call this before the
     /// file is replaced.
     pub(crate) fn close_idle(&self) {
         // Closing takes time; do it after the lock is released.
@@ -70,7 +70,7 @@ impl Readers {
         self.0.temporary.disconnect();
     }
 
-    /// Refuses all later calls with [`Error::closed`], ends the reads that are running with the
+    /// Refuses all later calls with `Error::closed`, ends the reads that are running with the
     /// same, and waits a while until they have.
     pub fn close(&self) {
         let mut pool = self.0.pool.lock();
@@ -95,9 +95,9 @@ fn is_long(held: &LongRead, now: Instant) -> bool {
     held.short_until.is_none_or(|until| until < now)
 }
 
-/// While it lives no read runs; see [`Readers::gate`].
+/// While it exists no read runs; see [`Readers::gate`].
 #[must_use = "reads go on when the gate is dropped"]
-pub struct ReaderGate(Arc<Shared>);
+pub(crate) struct ReaderGate(Arc<Shared>);
 
 impl Drop for ReaderGate {
     fn drop(&mut self) {

@@ -1,5 +1,5 @@
-//! [`InlineCache`]: the texts whose last read ended at once. To hand such a read to another thread takes longer than the read, so
-//! it is begun where it is asked for, and handed over only if it does not end at once this time.
+//! Runs short reads on the calling thread, where a thread switch would cost more than the read. If
+//! one turns out to be slow, it is abandoned and the caller takes the normal path.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::runtime::error::Failure;
 use crate::runtime::internal;
 use crate::runtime::limits::MAX_INLINE_BYTES;
 
-/// One that was expected to is given up after this, or after so many steps within our functions and for large values.
+/// An inline read is abandoned after this time, or after `STEPS` steps within instructions.
 const INLINE_TIMEOUT: Duration = Duration::from_micros(500);
 const STEPS: u64 = 4000;
 
@@ -29,7 +29,7 @@ const STEPS: u64 = 4000;
 const LARGE_CACHE: &str = "PRAGMA cache_size = -16384";
 
 impl Readers {
-    /// As [`Readers::read`], on a thread that must not wait. None where it would have to, and where the read fails.
+    /// As [`Readers::read`], on a thread that must not wait. `None` if it would have to, and where the read fails.
     pub fn try_read_inline(
         &self,
         statement: &Statement,
@@ -44,7 +44,7 @@ impl Readers {
             return None;
         }
         let until = env::now() + INLINE_TIMEOUT;
-        // It overtakes nobody, and is over too soon to keep a place from anybody.
+        // The read is too short to need a permit, but must not overtake waiting ones.
         if !self.0.admission.queue(ReadKind::Query).has_capacity() || cancel.ended() {
             return None;
         }

@@ -7,15 +7,15 @@ use std::time::Duration;
 use foldhash::fast::FixedState;
 use quorumlite_base::statement::Statement;
 
-/// A read that takes no longer has ended at once.
+/// The maximum duration of a read that runs inline next time.
 const INLINE_THRESHOLD: Duration = Duration::from_micros(200);
 
 pub(crate) const LARGE_CACHES: usize = 2;
 
-/// See the module's documentation. A text has one place, from which it pushes out another one.
+/// A direct-mapped cache of text hashes.
 pub(crate) struct InlineCache {
     hashes: [AtomicU64; 512],
-    /// Not seeded by addresses: which texts meet in a place would differ between two runs of a simulation.
+    /// A fixed seed keeps collisions, and so simulations, reproducible.
     hasher: FixedState,
 }
 
@@ -29,7 +29,7 @@ impl InlineCache {
         (&self.hashes[hash as usize % self.hashes.len()], hash)
     }
 
-    /// Takes note of how long a read has taken.
+    /// Records how long a read has taken.
     pub(crate) fn took(&self, statement: &Statement, time: Duration) {
         let (slot, hash) = self.slot(&statement.sql);
         slot.store(if time <= INLINE_THRESHOLD { hash } else { 0 }, Ordering::Relaxed);

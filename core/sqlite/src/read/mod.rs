@@ -1,4 +1,4 @@
-//! Reading: a pool of connections that answer queries beside the writer, and who may use them when.
+//! Reads: admission, the connection pool, snapshots, streams and temporary tables.
 
 pub(crate) mod admission;
 pub(crate) mod checkout;

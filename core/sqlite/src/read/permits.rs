@@ -1,4 +1,4 @@
-//! [`PermitQueue`]: who may read now. First come, first served.
+//! [`PermitQueue`]: a first-come, first-served semaphore that counts its waiters.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,17 +7,14 @@ use std::time::Instant;
 use quorumlite_base::env;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Hands out places, of which there are only so many.
 #[derive(Clone)]
-pub struct PermitQueue {
-    // Its waiters stand in line, and nobody overtakes them.
+pub(crate) struct PermitQueue {
     permits: Arc<Semaphore>,
-    /// How many stand there.
     waiting: Arc<AtomicU64>,
     pub(crate) limit: usize,
 }
 
-/// A place, until it is dropped.
+/// Released when dropped.
 #[derive(Debug)]
 pub struct Permit {
     _permit: OwnedSemaphorePermit,
@@ -32,19 +29,19 @@ impl PermitQueue {
         }
     }
 
-    /// A place, if one is free and nobody waits for it.
-    pub fn try_permit(&self) -> Option<Permit> {
+    /// Takes a permit if one is free and there are no waiters.
+    pub(crate) fn try_permit(&self) -> Option<Permit> {
         let permit = self.permits.clone().try_acquire_owned().ok()?;
         Some(Permit { _permit: permit })
     }
 
-    /// Whether a place is free, and nobody waits for it.
+    /// Whether [`PermitQueue::try_permit`] would succeed.
     pub(crate) fn has_capacity(&self) -> bool {
         self.permits.available_permits() > 0
     }
 
-    /// Waits for a place in the order of these calls. None: the deadline has passed.
-    pub async fn permit(&self, deadline: Instant) -> Option<Permit> {
+    /// Waits for a permit. `None` once `deadline` has passed.
+    pub(crate) async fn permit(&self, deadline: Instant) -> Option<Permit> {
         if let Some(permit) = self.try_permit() {
             return Some(permit);
         }
@@ -54,7 +51,7 @@ impl PermitQueue {
         Some(Permit { _permit: permit.ok()?.ok()? })
     }
 
-    /// How many have one of the `permits` that there are, and how many wait.
+    /// The numbers of holders and of waiters.
     pub(crate) fn load(&self) -> (u64, u64) {
         let taken = self.limit.saturating_sub(self.permits.available_permits());
         (taken as u64, self.waiting.load(Ordering::Relaxed))
@@ -68,7 +65,7 @@ impl PermitQueue {
     }
 }
 
-/// Somebody who waits, also if he gives up.
+/// Decrements the count of waiters, also on cancellation.
 struct Waiting<'a>(&'a AtomicU64);
 
 impl Drop for Waiting<'_> {

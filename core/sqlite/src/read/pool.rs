@@ -1,4 +1,4 @@
-//! [`Pool`]: the read-only connections, who has them, and what happens where no more can be opened.
+//! [`Pool`]: the read connections, and back-off when no more can be opened.
 
 use std::mem::ManuallyDrop;
 use std::path::{Path, PathBuf};
@@ -28,14 +28,14 @@ use crate::speculative::dirty_pages::TotalDirtyPages;
 use crate::state::settings::Switches;
 use crate::vfs::file_names::FileNames;
 
-/// A transaction that was begun so shortly before is likely to end while a gate waits.
+/// A transaction younger than this is likely to end while a gate waits.
 const SHORT: Duration = Duration::from_millis(20);
 /// How long fewer connections are kept after one could not be opened, and by how many: the log and the
 /// connections to other nodes need descriptors, too.
 const SHORTAGE: Duration = Duration::from_secs(60);
 const SPARE: usize = 4;
-/// How many descriptors must be free before one more is opened: what it takes, and some for them. SQLite
-/// keeps that of the main file when a connection is closed, as long as there are others.
+/// The free descriptors required to open another connection: its own and a reserve. SQLite keeps a
+/// closed connection's main descriptor while others are open.
 const FREE: usize = 2 + 4;
 /// How often a read that waits looks whether it must end.
 const WAIT_SLICE: Duration = Duration::from_millis(50);
@@ -46,7 +46,7 @@ pub(crate) struct Shared {
     pub(crate) applied: Arc<AtomicU64>,
     /// The [`Switches`] of the content, by their bits.
     pub(crate) switches: AtomicU8,
-    /// How often the writer has committed other statistics of the planner: the schema's version does not tell.
+    /// Counts committed changes of the statistics, which the schema version does not reflect.
     pub(crate) statistics: AtomicU64,
     /// Set while a gate asks the running reads to end.
     pub(crate) interrupt: Arc<AtomicBool>,
@@ -58,7 +58,7 @@ pub(crate) struct Shared {
     /// A connection is free, or was closed.
     pub(crate) returned: Condvar,
     pub(crate) max_idle: usize,
-    /// Held while one is opened: each looks at what the others have left.
+    /// Serializes opening, so that the check for free descriptors is accurate.
     pub(crate) opening: Mutex<()>,
     /// The files that connections must find.
     pub(crate) names: OnceLock<Arc<FileNames>>,
@@ -66,7 +66,6 @@ pub(crate) struct Shared {
     /// The connections that may have a large page cache.
     pub(crate) large_caches: PermitQueue,
     pub(crate) admission: Admission,
-    /// What transactions on trial have changed.
     pub(crate) dirty_pages: TotalDirtyPages,
     /// The connections that sessions have for their temporary tables.
     pub(crate) temporary: AllTemporary,
@@ -75,13 +74,13 @@ pub(crate) struct Shared {
 #[derive(Default)]
 pub(crate) struct Pool {
     pub(crate) idle: Vec<Reader>,
-    /// Reads that run, or are about to: each has a turn.
+    /// The number of admitted reads.
     pub(crate) running: usize,
     /// How many of those have a connection.
     pub(crate) checked_out: usize,
     /// The most that had one at once since the last gate.
     pub(crate) peak_checked_out: usize,
-    /// Those of streams, which may wait for their consumers while a gate wants them to end.
+    /// The streams and snapshots that a gate may have to wake.
     pub(crate) streams: Vec<LongRead>,
     pub(crate) next_stream: u64,
     pub(crate) gates: usize,
@@ -89,14 +88,14 @@ pub(crate) struct Pool {
     pub(crate) shortage: Option<Shortage>,
 }
 
-/// Who holds a connection for longer than a call.
+/// A stream or snapshot, which holds a connection between calls.
 pub(crate) struct LongRead {
     pub(crate) id: u64,
-    /// Makes it look whether it must end.
+    /// Makes it check whether it must end.
     pub(crate) wake: Arc<dyn Fn() + Send + Sync>,
     /// Until then it may end by itself.
     pub(crate) short_until: Option<Instant>,
-    /// Of a transaction.
+    /// Set for transactions.
     used: Option<LastUsed>,
 }
 
@@ -117,12 +116,12 @@ impl Shared {
         self.names.get().map_or(Ok(()), |names| names.check())
     }
 
-    /// Opens a connection: the `only` one, or one more, for which there must be room.
+    /// Opens a connection. Unless it is the `only` one, enough descriptors must be free.
     fn connect(&self, only: bool) -> quorumlite_base::error::Result<Reader> {
         self.connect_by(only, open_reader)
     }
 
-    /// As [`Shared::connect`], in the way that `open` has.
+    /// As [`Shared::connect`], using `open`.
     pub(crate) fn connect_by(
         &self,
         only: bool,
@@ -168,7 +167,7 @@ impl Shared {
         }
     }
 
-    /// Registers a stream, which `wake` makes look whether it must end.
+    /// Registers a stream. `wake` makes it check whether it must end.
     pub(crate) fn add_stream(&self, wake: Arc<dyn Fn() + Send + Sync>) -> u64 {
         self.register(wake, None)
     }
@@ -191,12 +190,12 @@ impl Shared {
         id
     }
 
-    /// Lets the oldest state go whose transaction has had no statement for `idle`.
+    /// Evicts the oldest snapshot that has been unused for `idle`.
     pub(crate) fn evict_oldest_snapshot(&self, idle: Duration) {
         let pool = self.pool.lock();
         let count = pool.streams.len();
-        let lies_idle = |used: &LastUsed| used.lock().is_some_and(|used| env::since(used) >= idle);
-        let held = pool.streams.iter().filter(|held| held.used.as_ref().is_some_and(lies_idle));
+        let is_idle = |used: &LastUsed| used.lock().is_some_and(|used| env::since(used) >= idle);
+        let held = pool.streams.iter().filter(|held| held.used.as_ref().is_some_and(is_idle));
         let oldest_first: Vec<_> = held.map(|held| held.wake.clone()).collect();
         drop(pool);
         for wake in oldest_first {
@@ -262,14 +261,14 @@ pub(crate) fn timeout() -> Error {
     )
 }
 
-/// The place of a running read in the count, until it is dropped.
+/// Counts a read as running until dropped.
 pub(crate) struct RunningRead<'a> {
     pub(crate) shared: &'a Shared,
     pub(crate) has_connection: bool,
 }
 
 impl<'a> RunningRead<'a> {
-    /// Takes a connection or opens one; where that lacks what others have, waits for theirs.
+    /// Takes or opens a connection. If resources are short, waits for one to be returned.
     pub(crate) fn connection(
         mut self,
         mut pool: MutexGuard<'a, Pool>,
@@ -317,12 +316,11 @@ impl<'a> RunningRead<'a> {
         }
     }
 
-    /// Puts the connection back into the pool, or closes it where there is no room, and ends the
-    /// turn.
+    /// Ends the read and returns its connection to the pool, or closes it if the pool is full.
     pub(crate) fn check_in(self, reader: Reader) {
         let mut pool = self.shared.pool.lock();
         let kept = pool.idle.len() + pool.checked_out <= pool.most();
-        // Where many are needed at once, opening them takes longer than what they are for.
+        // Keep as many as the recent peak, since opening costs more than a read.
         if !pool.closed && kept && pool.idle.len() < pool.peak_checked_out.max(self.shared.max_idle)
         {
             pool.idle.push(reader);

@@ -12,20 +12,20 @@ use crate::state::settings::Switches;
 
 /// A connection, and what interrupts it.
 pub(crate) struct Reader {
-    /// Goes first: it reads the state that the connection holds.
+    /// Dropped first, since it reads the snapshot that `conn` holds.
     pub(crate) speculative: Option<Box<SpeculativeExecutor>>,
     pub(crate) conn: Connection,
     pub(crate) handle: Arc<InterruptHandle>,
-    /// Those that are in force on it.
+    /// The switches applied to `conn`.
     pub(crate) switches: Switches,
-    /// The thread of its last quick read, whose processor may still have it in its caches.
+    /// The thread of its last inline read, for CPU cache affinity.
     pub(crate) thread: Option<ThreadId>,
     /// Where it has a large page cache.
     pub(crate) large_cache: Option<Permit>,
 }
 
 impl Reader {
-    /// Whether it is known that trying `statement` on it ends at once.
+    /// Whether `statement` is known to finish immediately.
     pub(crate) fn is_brief(&self, statement: &Statement) -> bool {
         self.speculative.as_ref().is_some_and(|speculative| speculative.is_brief(statement))
     }

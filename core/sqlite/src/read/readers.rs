@@ -1,4 +1,4 @@
-//! [`Readers`]: what answers queries, each on a connection of the pool.
+//! [`Readers`]: runs queries on pooled connections.
 
 use std::path::Path;
 use std::pin::pin;
@@ -96,7 +96,7 @@ impl Readers {
         self.0.switches.store(switches.0, Ordering::Release);
     }
 
-    /// A place among the reads, if none waits for one and no gate holds reads back.
+    /// A query permit, unless the read would have to wait or is nested in a callback.
     pub fn try_permit(&self) -> Option<Permit> {
         if self.0.pool.lock().gates > 0 || CallbackScope::is_active() {
             return None;
@@ -121,7 +121,7 @@ impl Readers {
         }
     }
 
-    /// How many reads and streams run, and how many wait for their turn.
+    /// The numbers of running and of waiting reads, including streams.
     pub fn load(&self) -> (u64, u64) {
         let (running, waiting) = self.0.admission.queue(ReadKind::Query).load();
         let (open, coming) = self.0.admission.queue(ReadKind::Stream).load();
@@ -129,11 +129,11 @@ impl Readers {
     }
 
     /// Runs one statement that reads. The log index that comes with the rows is one that the read
-    /// has seen for certain: it may have seen more.
+    /// has certainly seen: it may have seen more.
     ///
     /// # Errors
-    /// `Timeout` once `deadline` has passed, what `cancel` says once it ended, `Forbidden` for
-    /// statements that write, `Busy` where a checkpoint had to end the read twice, `Closed`, and what
+    /// `Timeout` once `deadline` has passed, cancellation once it ended, `Forbidden` for
+    /// statements that write, `Busy` if a checkpoint had to end the read twice, `Closed`, and what
     /// SQLite says.
     pub fn read(
         &self,
@@ -176,7 +176,7 @@ impl Readers {
         }
     }
 
-    /// As [`Readers::read`], with what `last_insert_rowid()` and its like answer, and with what it may call.
+    /// As [`Readers::read`], with a session's counters and callbacks.
     ///
     /// # Errors
     /// As [`Readers::read`].
@@ -203,7 +203,7 @@ impl Readers {
         self.read_by(read, deadline, cancel, permit)
     }
 
-    /// What a statement takes and gives.
+    /// A statement's parameters and columns.
     ///
     /// # Errors
     /// As [`Readers::read`].
@@ -219,7 +219,7 @@ impl Readers {
         })
     }
 
-    /// As [`Readers::permit`], on a thread that waits.
+    /// As [`Readers::admit`], but blocking.
     #[cfg(test)]
     pub(crate) fn wait_for_permit(&self) -> Permit {
         self.0.admission.queue(ReadKind::Query).wait().expect("nobody closes the queue")
@@ -231,9 +231,8 @@ impl Readers {
         self.read(statement, deadline, &Cancel::new(), self.wait_for_permit())
     }
 
-    /// Calls `work` with a connection of the pool, which counts as a running read but needs no
-    /// place: the caller sees to it that there are few. It may run several statements in one
-    /// transaction and must end that itself.
+    /// Calls `work` with a pooled connection. It needs no permit, so the caller must limit
+    /// concurrency. `work` must end any transaction it opens.
     ///
     /// # Errors
     /// As [`Readers::read`], and those of `work`.
@@ -268,7 +267,7 @@ impl Readers {
     }
 }
 
-pub fn interrupted() -> Error {
+pub(crate) fn interrupted() -> Error {
     Error::new(
         ErrorKind::Busy,
         "BUSY_READ_INTERRUPTED",
@@ -278,5 +277,5 @@ pub fn interrupted() -> Error {
     )
 }
 
-/// How long is waited for the place of others before one that lies idle gives way.
+/// How long a transaction waits for a permit before an idle one is evicted.
 const IDLE: Duration = Duration::from_secs(1);

@@ -1,7 +1,7 @@
-//! [`Snapshot`]: one state of the database, held from call to call, and what a transaction does on it.
+//! [`Snapshot`]: one state of the database, held between the calls of a transaction.
 //!
-//! A state that is held keeps SQLite's write-ahead log from being emptied. So it gives way, as streams do, when
-//! a checkpoint or a copy for another node cannot wait any longer, at once where nothing runs on it.
+//! A snapshot keeps the WAL from being reset. Like a stream, it is evicted when a checkpoint or a
+//! page image can wait no longer.
 
 use std::sync::atomic::{Ordering, fence};
 use std::sync::{Arc, OnceLock, Weak};
@@ -36,7 +36,7 @@ use crate::state::keys::Key;
 use crate::vfs::overlay;
 use crate::vfs::wal_index::LogState;
 
-/// See the module's documentation. Dropping it lets the state go.
+/// Released when dropped.
 pub struct Snapshot(Arc<SnapshotInner>);
 
 struct SnapshotInner {
@@ -47,24 +47,22 @@ struct SnapshotInner {
     used: LastUsed,
     cancel: Cancel,
     state: Mutex<State>,
-    /// What SQLite's write-ahead log was like then; on trial, that of the state which is tried on.
+    /// The WAL state that the transaction reads.
     log: OnceLock<LogState>,
     shared_readers: Mutex<SnapshotReaders>,
-    /// Ends what they read.
     cancel_readers: Cancel,
     _listening: Listening,
 }
 
-/// Those who read a state on connections of their own.
+/// The streams that read a snapshot on their own connections.
 #[derive(Default)]
 struct SnapshotReaders {
     count: usize,
-    /// Has to wait for them: without it the pages that they read may be written over.
+    /// Kept until they finish, or their pages could be overwritten.
     pinned: Option<Box<PinnedConnection>>,
 }
 
-/// Somebody who reads the state of a snapshot beside what its transaction does, which is not let go before this is
-/// dropped.
+/// Lets a stream read a transaction's snapshot, which stays pinned until this is dropped.
 pub struct SnapshotReader(Arc<SnapshotInner>);
 
 enum State {
@@ -74,7 +72,7 @@ enum State {
     Ended(Error),
 }
 
-/// What a state takes for as long as it is held.
+/// The resources that a snapshot holds.
 struct PinnedConnection {
     reader: Reader,
     /// Others may have the connection afterwards.
@@ -84,15 +82,16 @@ struct PinnedConnection {
 }
 
 impl Readers {
-    /// To be called before a transaction writes.
+    /// Call this before a transaction writes.
     ///
     /// # Errors
-    /// `Busy` (`BUSY_TRANSACTIONS_MEMORY`) where those on this node have changed too much already.
+    /// `Busy` (`BUSY_TRANSACTIONS_MEMORY`) if those on this node have changed too much already.
     pub fn check_changed(&self) -> Result<()> {
         self.0.dirty_pages.check()
     }
 
-    /// Holds the state of the database as it is now. `speculative`: statements may write on it. `cancel` lets it go.
+    /// Takes a snapshot, on which statements may write if it is `speculative`. `cancel` releases
+    /// it.
     ///
     /// # Errors
     /// As [`Readers::read`].
@@ -108,8 +107,8 @@ impl Readers {
         self.hold(held, pooled, speculative, permit)
     }
 
-    /// As [`Readers::snapshot`] for a trial that begins with `first`, on a thread that must not wait. None unless a connection is
-    /// at hand that knows the statement to be brief.
+    /// Takes a speculative snapshot without blocking. `None` unless an idle connection knows
+    /// `first` to be brief.
     pub fn try_snapshot(
         &self,
         first: &Statement,
@@ -137,7 +136,7 @@ impl Readers {
             SnapshotInner {
                 readers: self.clone(),
                 index,
-                // Before it has a connection: a gate that wants it back finds it.
+                // Register before taking a connection, so that a gate always finds its holder.
                 registered: self.0.add_snapshot(wake.clone(), used.clone()),
                 used: used.clone(),
                 _listening: cancel.listen(wake),
@@ -172,21 +171,21 @@ impl Readers {
         Ok(Snapshot(held))
     }
 
-    /// Takes the state, and says what the log was like then.
+    /// Begins the read transaction and returns its WAL state.
     fn begin(&self, reader: &mut Reader, speculative: bool) -> Result<LogState> {
-        // Before the state, which may have newer ones than these and never older ones.
+        // Load this first, so that the snapshot's statistics are at least as new.
         let statistics = self.0.statistics.load(Ordering::Acquire);
         let log = loop {
             let before = LogState::of(&reader.conn)?;
             internal::run(&reader.conn, "BEGIN")?;
             // The first read takes the state.
             internal::with(&reader.conn, "SELECT 1 FROM sqlite_schema LIMIT 1", |s| s.exists([]))?;
-            // After it: what is in the main file by now may be written over in the log.
+            // Use the later state: frames checkpointed by now may be overwritten in the WAL.
             let after = LogState::of(&reader.conn)?;
             if speculative || after.is_same(&before) {
                 break after;
             }
-            // Somebody has committed in between, and nobody can tell which of the two states it is.
+            // A commit came in between, so the snapshot could be either state.
             internal::run(&reader.conn, "ROLLBACK")?;
             if ActiveRead::must_end() {
                 return Err(node_error("SQLITE_INTERRUPT", "interrupted"));
@@ -222,10 +221,10 @@ impl Snapshot {
         self.0.index
     }
 
-    /// Reads.
+    /// Runs a query on the snapshot.
     ///
     /// # Errors
-    /// As [`Readers::read`]; what the state was given up for.
+    /// As [`Readers::read`], or the reason why the snapshot ended.
     pub fn read(&self, statement: &Statement, deadline: Instant, cancel: &Cancel) -> Result<Rows> {
         self.0.with(deadline, cancel, |reader| match execute::read(&reader.conn, statement) {
             Ok(rows) => Ok(Ok(rows)),
@@ -249,11 +248,11 @@ impl Snapshot {
             .with(deadline, cancel, |reader| key.settled(&reader.conn, now).map_err(Failure::Node))
     }
 
-    /// Tries a statement, which may write unless `only_reads`.
+    /// Executes a statement speculatively. It may write unless `only_reads`.
     ///
     /// # Errors
-    /// What ends the transaction: that of the statement where it took the transaction with it, that of the
-    /// deadline or of `cancel`, what the state was given up for.
+    /// Only those that end the transaction: a rollback by the statement, the deadline, cancellation
+    /// or eviction.
     pub fn run(
         &self,
         statement: &Statement,
@@ -275,7 +274,7 @@ impl Snapshot {
         matches!(state.as_deref(), Some(State::SnapshotInner(pinned)) if pinned.reader.is_brief(statement))
     }
 
-    /// What a statement takes and gives.
+    /// A statement's parameters and columns.
     ///
     /// # Errors
     /// As [`Snapshot::run`], and that of the statement, after which the transaction goes on.
@@ -299,19 +298,19 @@ impl Snapshot {
         })?
     }
 
-    /// Marks a place to which [`Snapshot::return_to_savepoint`] leads back. They nest.
+    /// Opens a savepoint.
     pub fn savepoint(&self, deadline: Instant, cancel: &Cancel) -> Result<()> {
         self.speculate(deadline, cancel, |speculative| {
             speculative.savepoint().map_err(Failure::Node)
         })
     }
 
-    /// Takes back what came after the last savepoint, which goes with it.
+    /// Rolls back to the last savepoint and releases it.
     pub fn return_to_savepoint(&self, deadline: Instant, cancel: &Cancel) -> Result<()> {
         self.speculate(deadline, cancel, |speculative| speculative.return_to_savepoint())
     }
 
-    /// Forgets the last savepoint.
+    /// Releases the last savepoint.
     pub fn release_savepoint(&self, deadline: Instant, cancel: &Cancel) -> Result<()> {
         self.speculate(deadline, cancel, |speculative| {
             speculative.release_savepoint().map_err(Failure::Node)
@@ -330,7 +329,8 @@ impl Snapshot {
         })
     }
 
-    /// Calls `work`, which reads the state on a connection of its own, without what was tried on it.
+    /// Calls `work`, which reads the snapshot on another connection, without the speculative
+    /// writes.
     ///
     /// # Errors
     /// As [`Snapshot::describe`].
@@ -347,10 +347,10 @@ impl Snapshot {
         })?
     }
 
-    /// Takes in somebody who reads the state beside the transaction, which must be one that only reads.
+    /// Adds a reader to the snapshot of a read-only transaction.
     ///
     /// # Errors
-    /// What the state was given up for.
+    /// The reason why the snapshot ended.
     pub fn snapshot_reader(&self) -> Result<SnapshotReader> {
         let state = self.0.state.lock();
         if let State::Ended(error) = &*state {
@@ -361,12 +361,12 @@ impl Snapshot {
         Ok(SnapshotReader(self.0.clone()))
     }
 
-    /// Ends what its guests read, with `why`.
+    /// Cancels all [`SnapshotReader`]s with `why`.
     pub fn cancel_readers(&self, why: Error) {
         self.0.cancel_readers.fail(why);
     }
 
-    /// Lets the state go; later calls fail with `why`.
+    /// Releases the snapshot. Later calls fail with `why`.
     pub fn end(&self, why: Error) {
         let pinned = self.0.state.lock().end(why);
         self.0.end(pinned);
@@ -374,7 +374,7 @@ impl Snapshot {
 }
 
 impl Drop for Snapshot {
-    /// Not only with the last of its guests.
+    /// Ends the snapshot even if readers remain.
     fn drop(&mut self) {
         self.end(Error::closed());
     }
@@ -397,7 +397,7 @@ impl SnapshotReader {
         self.0.index
     }
 
-    /// What ends it with the state.
+    /// Fires when the snapshot ends.
     pub(crate) fn cancel_readers(&self) -> &Cancel {
         &self.0.cancel_readers
     }
@@ -420,7 +420,7 @@ impl Drop for SnapshotReader {
 }
 
 impl State {
-    /// The connection with its place, where there is one.
+    /// Returns the pinned connection, if there is one.
     fn end(&mut self, why: Error) -> Option<Box<PinnedConnection>> {
         match std::mem::replace(self, State::Ended(why)) {
             State::SnapshotInner(pinned) => Some(pinned),
@@ -475,7 +475,7 @@ impl SnapshotInner {
         Err(error)
     }
 
-    /// Gives way where somebody has asked for it while the connection was in use.
+    /// Performs an eviction that was requested while the connection was in use.
     fn evict_if_requested(&self) {
         fence(Ordering::SeqCst);
         if self.readers.0.interrupt.load(Ordering::Relaxed) || self.cancel.ended() {
@@ -483,7 +483,7 @@ impl SnapshotInner {
         }
     }
 
-    /// Lets the state go, unless it is in use: then whoever uses it looks again afterwards.
+    /// Releases the snapshot unless it is in use, in which case its user checks afterwards.
     fn evict(&self) {
         fence(Ordering::SeqCst);
         let Some(mut state) = self.state.try_lock() else { return };
@@ -503,7 +503,7 @@ impl SnapshotInner {
         Ok(beside.conn)
     }
 
-    /// Lets the connection of a state go that has ended, once nobody reads that any more.
+    /// Releases an ended snapshot's connection once it has no readers.
     fn end(&self, pinned: Option<Box<PinnedConnection>>) {
         let Some(pinned) = pinned else { return };
         let mut shared_readers = self.shared_readers.lock();
@@ -557,7 +557,8 @@ fn evicted() -> Error {
     Error::new(
         ErrorKind::Conflict,
         "CONFLICT_SNAPSHOT_GONE",
-        "the transaction took so long that the state that it read was given up: SQLite's write-ahead log grew too large \
-         meanwhile, a backup or another node needed a copy, or others waited for its place. Run it again, and keep it short",
+        "the transaction took so long that its snapshot was released: SQLite's write-ahead log \
+         grew too large meanwhile, a backup or another node needed a copy, or other transactions \
+         were waiting. Run it again, and keep it short",
     )
 }

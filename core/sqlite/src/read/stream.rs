@@ -1,5 +1,5 @@
-//! [`RowSource`]: a read whose rows are handed over piece by piece. A thread of its own carries it
-//! out and waits, with the snapshot, until its consumer wants more.
+//! [`RowSource`]: streams rows in batches. A dedicated thread runs the query and holds its snapshot
+//! while waiting for the consumer.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -34,16 +34,15 @@ const BATCH_TIME: Duration = Duration::from_millis(100);
 /// While the consumer takes its time there is no deadline.
 const NO_DEADLINE: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// What bounds a stream in time.
 #[derive(Debug, Clone, Copy)]
 pub struct StreamTimeouts {
-    /// How long each batch may take, the first one with the waiting for a place.
+    /// The limit per batch. The first includes waiting for a permit.
     pub batch: Duration,
     /// How long the consumer may leave a batch that is ready.
     pub idle: Duration,
 }
 
-/// Rows, and a log index that the read has seen for certain.
+/// Rows, and a log index that the read has certainly seen.
 type Batch = (Rows, u64);
 
 /// The rows of one read, batch by batch. Dropping it ends the read.
@@ -60,13 +59,13 @@ pub struct RowSource {
     _on_drop: CancelOnDrop,
 }
 
-/// How the read ended, with the last batch; none while it goes on. It is not sent: nobody shall have
-/// to wait for the consumer to take it.
+/// The final batch or error. It bypasses the channel, so that the producer need not wait for the
+/// consumer.
 type End = Mutex<Option<Result<Option<Batch>>>>;
 
 impl Readers {
-    /// Begins to read, for a `snapshot_reader` the state of his transaction; the first batch is due at `deadline`. `kept` is
-    /// dropped when the read has ended.
+    /// Starts a stream, on a transaction's snapshot if `snapshot_reader` is given. The first batch
+    /// is due at `deadline`. `kept` is dropped when the read ends.
     ///
     /// # Errors
     /// As [`Readers::read`], and `BUSY_STREAMS`.
@@ -123,7 +122,7 @@ impl RowSource {
         &self.head
     }
 
-    /// A log index that the read has seen for certain.
+    /// A log index that the read has certainly seen.
     pub fn index(&self) -> u64 {
         self.index
     }
@@ -161,7 +160,7 @@ fn ended_badly() -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "INTERNAL",
-        "the thread of the read ended without a word; please report this with the node's log",
+        "the thread of the read ended without a result; please report this with the node's log",
     )
     .with_retryable(false)
 }
@@ -180,9 +179,9 @@ fn interrupted() -> Error {
     Error::new(
         ErrorKind::Busy,
         "BUSY_READ_INTERRUPTED",
-        "SQLite's write-ahead log grew too large while this stream held its snapshot, which was given \
-         up to let a checkpoint or a copy to another node complete; the rows so far are sound, but \
-         not all: begin again, and read faster or in parts",
+        "SQLite's write-ahead log grew too large while this stream held its snapshot, which was \
+         released to let a checkpoint or a copy to another node complete; the rows so far are \
+         correct but incomplete: begin again, and read faster or in parts",
     )
 }
 
@@ -191,9 +190,9 @@ fn idle(limit: Duration) -> Error {
         ErrorKind::Busy,
         "BUSY_STREAM_IDLE",
         format!(
-            "nobody took the next rows of this stream for {} seconds, so the snapshot that it held \
-             was given up; the rows so far are sound, but not all: begin again, read without long \
-             pauses, close streams that are not read to their end, or allow more with idle_timeout",
+            "this stream was not read for {} seconds, so the snapshot that it held was released; \
+             the rows so far are correct but incomplete: begin again, read without long pauses, \
+             close streams that are not read to their end, or allow more with idle_timeout",
             limit.as_secs_f64()
         ),
     )
@@ -229,7 +228,7 @@ impl PendingBatch {
     }
 }
 
-/// While it lives, a stream is told when it must end though its consumer does not want more.
+/// Keeps a stream registered, so that a gate can wake it.
 struct LongRead<'a>(&'a Readers, u64);
 
 impl Drop for LongRead<'_> {
@@ -276,7 +275,7 @@ impl Producer {
                 }
                 Err(failure) => match pooled.failed(failure) {
                     Some(error) => return Err(error),
-                    // What was handed over is of a snapshot that is gone.
+                    // A restart would mix rows from two snapshots.
                     None if handed_over || interrupted_once => return Err(interrupted()),
                     None => interrupted_once = true,
                 },

@@ -1,4 +1,4 @@
-//! [`TemporaryCall`]: statements about temporary objects, all or none of them.
+//! [`TemporaryCall`]: runs statements on temporary objects atomically.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -35,12 +35,11 @@ use crate::speculative::read_set::ReadSet;
 use crate::sql::{Verb, is_query};
 use crate::vfs::disk_full;
 
-/// See the module's documentation.
 pub struct TemporaryCall {
     pub statements: Vec<Statement>,
     pub counted: ChangeCounters,
     pub callbacks: Callbacks,
-    /// Where the session has said so.
+    /// The session's override, if any.
     pub foreign_keys: Option<bool>,
     pub lossy: bool,
     /// Within a transaction: how many savepoints that has.
@@ -49,7 +48,7 @@ pub struct TemporaryCall {
     pub changed_schema: bool,
 }
 
-/// What came of a [`TemporaryCall`].
+/// The result of a [`TemporaryCall`].
 pub struct TemporaryOutcome {
     /// After an error none of the statements has an effect.
     pub results: Result<Vec<ExecuteResult>>,
@@ -60,7 +59,7 @@ pub struct TemporaryOutcome {
 }
 
 impl Readers {
-    /// Calls `work` on the state of now. Again where a gate has ended it, so it must have had no effect then.
+    /// Calls `work` on a new snapshot, and once more if that is evicted. So `work` must be atomic.
     ///
     /// # Errors
     /// As [`Readers::read`].
@@ -88,7 +87,7 @@ impl Readers {
 }
 
 impl TemporaryTables {
-    /// Carries out `call`, with the replicated tables as `snapshot` has them. `written`: what its transaction has done to
+    /// Executes `call`, with the replicated tables as `snapshot` has them. `written`: what its transaction has done to
     /// them since.
     ///
     /// # Errors
@@ -114,7 +113,7 @@ impl TemporaryTables {
         })
     }
 
-    /// What a statement takes and gives. `changed_schema`: see [`TemporaryCall`].
+    /// A statement's parameters and columns. For `changed_schema`, see [`TemporaryCall`].
     ///
     /// # Errors
     /// As for running it.
@@ -158,7 +157,7 @@ impl TemporaryTables {
     }
 }
 
-/// A call while it is carried out.
+/// A call while it is executed.
 struct Run<'a> {
     call: &'a TemporaryCall,
     /// A connection that knows no temporary names.
@@ -184,7 +183,7 @@ impl Run<'_> {
         internal::batch(conn, "BEGIN").map_err(Failure::Node)?;
         let mut names = None;
         let results = self.each(conn, &content.names, &mut names).and_then(|results| {
-            // Nobody waits for it any more, and who did was told that it has failed.
+            // The caller was already told that the call failed.
             if ActiveRead::has_ended() {
                 return Err(Failure::Node(node_error("SQLITE_INTERRUPT", "interrupted")));
             }
@@ -271,7 +270,8 @@ impl Run<'_> {
         }
         let rows = rows.map_err(|failure| match failure {
             Failure::Statement(error) if error.code() == "SQLITE_FULL" => Failure::Statement(too_large(
-                "the temporary tables of a session lie in memory, and may take 64 MiB: drop some, or use an ordinary table",
+                "the temporary tables of a session are kept in memory, and may take 64 MiB: drop \
+                 some, or use an ordinary table",
             )),
             failure => failure,
         })?;

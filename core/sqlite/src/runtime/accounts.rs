@@ -3,8 +3,7 @@
 use std::ffi::c_int;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Pieces of less than so many bytes, but not of the kind before, and how many bytes of them one statement may
-/// hold.
+/// A range of allocation sizes, and the total bytes of them that a statement may hold.
 struct SizeClass {
     below: c_int,
     limit: i64,
@@ -13,44 +12,43 @@ struct SizeClass {
 const SIZE_CLASSES: [SizeClass; 4] = [
     // The nodes of expressions.
     SizeClass { below: 112, limit: 32 << 20 },
-    // The words that a full-text index has yet to write, 128 bytes at least: the largest document has three
-    // million, if no two are equal.
+    // The pending terms of a full-text index, at least 128 bytes each. The largest document has
+    // three million.
     SizeClass { below: 256, limit: 512 << 20 },
-    // The registers of triggers. The list of rows that a DELETE is to come to takes a tenth for a million.
+    // Trigger registers. The row list of a million-row DELETE takes a tenth of this.
     SizeClass { below: 8 << 10, limit: 256 << 20 },
-    // A dozen values of the largest size; and whatever is compiled, of which a text of 1 MiB takes a tenth.
+    // A dozen values of the maximum size, and all compilation. A 1 MiB statement takes a tenth of
+    // this.
     SizeClass { below: c_int::MAX, limit: 256 << 20 },
 ];
 
 const LARGE: usize = SIZE_CLASSES.len() - 1;
 
-/// From this size on each piece is charged, as something that is copied: so is a node of an R*Tree that a search
-/// looks at.
+/// Allocations of at least this size are charged as copies. That includes R*Tree nodes.
 const COPIED_FROM: c_int = 256;
 
-/// So many bytes of it, which are copied, cost as much as one that is looked at.
+/// Copying this many bytes costs as much as scanning one.
 const COPIED: c_int = 2;
 
-/// A byte of a smaller piece, each of which is filled by hand, costs as much as so many.
+/// One byte of a small allocation costs as much as scanning this many.
 const FILLED: c_int = 4;
 
-/// So much in smaller pieces is not charged: what a row needs comes and goes, some of it from the lists of
-/// free pieces that a connection keeps.
+/// Small allocations are free up to this total, since a connection's free lists serve some of them.
 const NOT_CHARGED: i64 = 1 << 20;
 
-/// With less of its stack left, in bytes, or less than half of what it had, a thread is refused memory: SQLite has no bound
-/// on how deep it calls itself while it puts views in their places, but asks for memory on the way. To free what it has
-/// made it goes up to 1.7 times as deep. Writes never come to that: they have the stack for all that SQLite allows.
+/// Allocation fails when less stack than this (in bytes), or less than half of the initial stack,
+/// is left. That bounds SQLite's recursion, whose cleanup goes up to 1.7 times as deep. Writes have
+/// enough stack never to reach it.
 pub(crate) const STACK_LEFT: usize = 256 << 10;
 
-/// The account of pieces that count nowhere.
+/// The account of allocations that count nowhere.
 pub(crate) const UNTRACKED: u32 = 0;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Account {
-    /// Its pieces are marked with this. What is given back of others was never taken from it.
+    /// Tags the account's allocations, so that only those are refunded to it.
     pub(crate) id: u32,
-    /// All pieces are of the last kind.
+    /// All allocations count in the largest class.
     pub(crate) compiles: bool,
     pub(crate) held: [i64; SIZE_CLASSES.len()],
     /// The most that was held at once while the last statement ran.
@@ -94,10 +92,9 @@ pub(crate) struct Accounts {
     pub(crate) open: ActiveAccount,
     /// Nothing is refused.
     pub(crate) granted: bool,
-    /// Of what is compiled or read.
+    /// For one compilation or read.
     pub(crate) statement: Account,
-    /// Of all statements of the command: a full-text index may hold back what one of them has given it until the
-    /// last has run.
+    /// For a whole command, since a full-text index buffers data across statements.
     pub(crate) command: Account,
     next_id: u32,
 }
@@ -148,7 +145,7 @@ impl Accounts {
         let may_take = granted
             || more <= SIZE_CLASSES[class].limit()
                 && match cost(bytes, more) {
-                    // Most pieces: this is called some times for each row.
+                    // The common case, several times per row.
                     0 => true,
                     cost => account.compiles || charge(cost),
                 };
@@ -169,18 +166,17 @@ impl Accounts {
     }
 }
 
-/// Of these sizes SQLite takes pieces for the pages of its file: sets of pages, the journal of a statement, a page.
-/// How many depends on which pages are free and on what ran before in the transaction, so they cost nothing, and the largest
-/// little: a value may have that size.
-const OF_PAGES: [c_int; 3] = [496, 512, 4096];
+/// The sizes of SQLite's page sets, pages and statement journal. Their number depends on free pages
+/// and earlier commands, so they are free, or cheap if a value could have that size.
+const PAGER_SIZES: [c_int; 3] = [496, 512, 4096];
 
-const OF_JOURNAL: c_int = 65_544;
+const JOURNAL_SIZE: c_int = 65_544;
 
-/// What a piece costs, in bytes that are looked at, where so much is held of its kind.
+/// The cost of an allocation in scanned bytes, given the total `held` in its class.
 fn cost(bytes: c_int, held: i64) -> c_int {
     match bytes {
-        _ if OF_PAGES.contains(&bytes) => 0,
-        OF_JOURNAL => bytes / 16,
+        _ if PAGER_SIZES.contains(&bytes) => 0,
+        JOURNAL_SIZE => bytes / 16,
         COPIED_FROM.. => bytes / COPIED,
         _ if held > NOT_CHARGED => bytes * FILLED,
         _ => 0,

@@ -1,4 +1,4 @@
-//! [`ActiveRead`]: what may end the read that a thread carries out, asked by SQLite while it does.
+//! [`ActiveRead`]: the deadline and cancellation of the current thread's read.
 
 use std::time::{Duration, Instant};
 
@@ -8,14 +8,14 @@ use quorumlite_base::env;
 use crate::runtime::context;
 use crate::runtime::context::{CallbackScope, ReadState};
 
-/// Steps of work within instructions between two looks: less than a millisecond.
+/// Steps within instructions between two checks; less than a millisecond.
 const STEPS_PER_CHECK: u64 = 20_000;
-/// How often is asked whether to go on.
+/// How often the caller's cancellation callback is polled.
 const ASK: Duration = Duration::from_millis(50);
 
-/// While it lives, what SQLite does on this thread is one read.
+/// While it exists, what SQLite does on this thread is one read.
 pub struct ActiveRead {
-    /// The caller's code may be called while a read runs, and read as well.
+    /// The outer read, if a callback started this one.
     before: Option<ReadState>,
     before_was_aborted: bool,
 }
@@ -51,7 +51,7 @@ impl ActiveRead {
         context::with(|c| c.read.borrow().is_some())
     }
 
-    /// As [`ActiveRead::must_end`], without asking anybody.
+    /// As [`ActiveRead::must_end`], without running callbacks.
     pub fn has_ended() -> bool {
         let has_ended = |read: &ReadState| env::now() >= read.deadline || read.cancel.ended();
         context::with(|c| c.read.borrow().as_ref().is_some_and(has_ended))
@@ -64,7 +64,7 @@ impl ActiveRead {
 
     /// Whether the read of this thread, if there is one, goes on after `steps` more within one instruction. May run the
     /// caller's code.
-    pub(crate) fn goes_on_after(steps: u64) -> bool {
+    pub(crate) fn continues_after(steps: u64) -> bool {
         let steps = context::with(|c| c.steps_since_check.get()).saturating_add(steps);
         let is_due = steps >= STEPS_PER_CHECK;
         context::with(|c| c.steps_since_check.set(if is_due { 0 } else { steps }));
@@ -74,8 +74,8 @@ impl ActiveRead {
         !context::with(|c| c.aborted.get())
     }
 
-    /// Whether the read of this thread was told within an instruction that it does not go on. SQLite passes over some
-    /// failures there, and goes on with less: whatever it answers afterwards counts for nothing.
+    /// Whether the read was cancelled within an instruction. SQLite ignores some failures there, so
+    /// later results are invalid.
     pub(crate) fn was_aborted() -> bool {
         context::with(|c| c.aborted.get())
     }

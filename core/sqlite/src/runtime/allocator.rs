@@ -1,9 +1,7 @@
-//! SQLite's allocator, put in place before its first use: each piece is taken from the account of the statement
-//! that asks for it ([`memory`]).
+//! SQLite's allocator, which charges each allocation to the current statement ([`memory`]).
 //!
-//! It is the system's, as SQLite's own is, with the same eight bytes before each piece. SQLite's own asks some
-//! systems how large a piece has become, and decides by that when a value must move; here each piece is as large
-//! as was asked for, so all systems count alike.
+//! Like SQLite's default, it uses the system allocator with an 8-byte header. It always reports the
+//! requested size rather than the usable one, so that all platforms count the same.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::ffi::{c_int, c_uint, c_void};
@@ -14,7 +12,7 @@ use rusqlite::ffi;
 
 use crate::runtime::{accounts, context, memory};
 
-/// Precedes each piece.
+/// Precedes each allocation.
 #[repr(C, align(8))]
 struct Header {
     bytes: c_int,
@@ -25,15 +23,13 @@ struct Header {
 type FetchPage =
     unsafe extern "C" fn(*mut ffi::sqlite3_pcache, c_uint, c_int) -> *mut ffi::sqlite3_pcache_page;
 
-/// What the page cache had to get a page with; none where the allocator could not be put in place.
+/// The page cache's original `xFetch`; `None` if the allocator could not be installed.
 static FETCH_PAGE: OnceLock<Option<FetchPage>> = OnceLock::new();
 
-/// Puts the allocator in place; to be called before every first use of SQLite, since SQLite takes one
-/// only until it is initialized. Where somebody else in this process has done that already,
-/// statements have no allowance.
+/// Installs the allocator. Call it before any use of SQLite: if SQLite is already initialized,
+/// statements have no memory limit.
 ///
-/// SQLite's own statistics of memory are switched off: they take a lock of the whole process for
-/// each piece.
+/// SQLite's memory statistics are disabled because they take a global lock per allocation.
 pub(crate) fn install() {
     fork::once(&FETCH_PAGE, || {
         // SAFETY: all fields of both may be null.
@@ -77,7 +73,8 @@ pub(crate) fn install() {
     });
 }
 
-/// Whether statements have an allowance in this process: one without it decides otherwise than its peers.
+/// Whether memory limits work in this process. Without them its results could differ from its
+/// peers'.
 pub(crate) fn is_bounded() -> bool {
     install();
     FETCH_PAGE.get().is_some_and(Option::is_some)
@@ -107,7 +104,7 @@ unsafe extern "C" fn fetch_page(
     })
 }
 
-/// The account that `bytes` are taken from; none where it refuses them.
+/// The account that `bytes` are taken from; `None` if it refuses them.
 fn take(bytes: c_int) -> Option<u32> {
     if context::with(|c| c.untracked_depth.get()) > 0 {
         Some(accounts::UNTRACKED)
@@ -142,7 +139,7 @@ unsafe extern "C" fn release(allocation: *mut c_void) {
     if allocation.is_null() {
         return;
     }
-    // SAFETY: the piece came from `allocate` or `resize`, which put the header before it.
+    // SAFETY: the allocation came from `allocate` or `resize`, which put the header before it.
     unsafe {
         let header = allocation.cast::<Header>().sub(1);
         let Header { bytes, account } = header.read();
@@ -153,13 +150,13 @@ unsafe extern "C" fn release(allocation: *mut c_void) {
     }
 }
 
-/// Counts both pieces while one may be copied into the other.
+/// Counts both allocations while one may be copied into the other.
 unsafe extern "C" fn resize(allocation: *mut c_void, bytes: c_int) -> *mut c_void {
     if allocation.is_null() {
         // SAFETY: as SQLite calls us.
         return unsafe { allocate(bytes) };
     }
-    // SAFETY: as in `release`; a piece that cannot be resized stays as it is.
+    // SAFETY: as in `release`; an allocation that cannot be resized stays as it is.
     unsafe {
         let header = allocation.cast::<Header>().sub(1);
         let before = header.read();
@@ -220,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_uses_sqlite_first_a_statement_has_an_allowance() {
+    fn memory_limits_work_after_any_first_use() {
         for (first, _) in first_uses() {
             let child = Command::new(std::env::current_exe().unwrap())
                 .args(["child_that_uses_sqlite_for_the_first_time", "--test-threads=1"])
@@ -234,10 +231,10 @@ mod tests {
 
     /// Else a value moves, and is refused, at another size on each system.
     #[test]
-    fn a_piece_is_as_large_as_was_asked_for() {
+    fn an_allocation_has_the_requested_size() {
         super::install();
         for bytes in [1, 100, 113, 5000, 1 << 20] {
-            // SAFETY: the pieces are used by nobody, and one that was resized is gone.
+            // SAFETY: the allocations are used by nobody, and one that was resized is gone.
             unsafe {
                 let allocation = ffi::sqlite3_malloc(bytes);
                 assert_eq!(ffi::sqlite3_msize(allocation), bytes as u64);

@@ -17,13 +17,13 @@ impl CallbackScope {
         context::with(|c| c.callbacks.borrow().clone())
     }
 
-    /// Whether this thread is within such a statement: what is kept for each thread is taken.
+    /// Whether this thread is running a statement with callbacks.
     pub(crate) fn is_active() -> bool {
         context::with(|c| c.callbacks.borrow().is_some())
     }
 
-    /// The answer to SQLite's question about something that the node allows.
-    pub fn authorize(action: &Action<'_>) -> c_int {
+    /// Consults the application's authorizer about an action that the node allows.
+    pub(crate) fn authorize(action: &Action<'_>) -> c_int {
         let Some(calling) = CallbackScope::current() else { return ffi::SQLITE_OK };
         let Some(authorize) = &calling.all.authorizer else { return ffi::SQLITE_OK };
         match invoke(|| Ok(authorize(action))).unwrap_or(Authorization::Deny) {
@@ -38,7 +38,7 @@ impl CallbackScope {
         ffi::SQLITE_DENY
     }
 
-    /// To be called whenever SQLite asks whether to go on: whether the progress handler says no.
+    /// Called on each progress tick. Returns whether the application's handler interrupts.
     pub(crate) fn interrupts() -> bool {
         let Some(calling) = CallbackScope::current() else { return false };
         let Some((every, should_continue)) = &calling.all.progress else { return false };
@@ -55,7 +55,7 @@ impl CallbackScope {
     }
 
     /// Lets the statement fail with `error`, for a reason that only this node has.
-    pub fn refuse(error: Error) {
+    pub(crate) fn refuse(error: Error) {
         if let Some(calling) = CallbackScope::current() {
             calling.fail(error);
         }

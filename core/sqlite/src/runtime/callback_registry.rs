@@ -28,7 +28,7 @@ impl CallbackRegistry {
 
 type Compute = dyn Fn(Vec<Value>) -> Result<Value> + Send + Sync;
 
-pub type Begin = dyn Fn() -> Result<Box<dyn Aggregate>> + Send + Sync;
+pub(crate) type Begin = dyn Fn() -> Result<Box<dyn Aggregate>> + Send + Sync;
 
 type Compare = dyn Fn(&str, &str) -> Result<Ordering> + Send + Sync;
 
@@ -58,12 +58,12 @@ pub trait Aggregate: Send {
     /// The result; nothing is called after it.
     fn finalize(&mut self) -> Result<Value>;
 
-    /// Of a window function: takes out the oldest row.
+    /// For a window function: removes the oldest row.
     fn inverse(&mut self, _arguments: Vec<Value>) -> Result<()> {
         Err(failure("the window function has no inverse()"))
     }
 
-    /// Of a window function: the result so far.
+    /// For a window function: returns the current result.
     fn value(&mut self) -> Result<Value> {
         Err(failure("the window function has no value()"))
     }
@@ -72,7 +72,7 @@ pub trait Aggregate: Send {
 /// What an authorizer is asked about (<https://www.sqlite.org/c3ref/c_alter_table.html>).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Action<'a> {
-    /// SQLite's number for it.
+    /// SQLite's action code.
     pub code: i32,
     /// What they name depends on the code: a table and its column, for example.
     pub names: [Option<&'a str>; 2],

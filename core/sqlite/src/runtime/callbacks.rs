@@ -1,4 +1,4 @@
-//! [`Callbacks`]: code of the application that the statements of one session may call.
+//! [`Callbacks`]: a session's user-defined functions, collations and hooks.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -13,23 +13,23 @@ use crate::runtime::callback_registry;
 pub use crate::runtime::callback_registry::{Action, Aggregate, Authorization, not_in_writes};
 use crate::runtime::callback_registry::{Body, CallbackRegistry, Function};
 
-/// Functions, collations, an authorizer and a progress handler, for `Session::set_callbacks`.
+/// User-defined functions, collations, an authorizer and a progress handler, for
+/// `Session::set_callbacks`. They run only on this node.
 ///
-/// They run on this node alone.
+/// **Writes may call `deterministic` functions**, also through indexes, triggers, views and
+/// DEFAULTs. The write runs speculatively on this node, and the function results are replicated
+/// with it. If a concurrent write changes the arguments, the commit is a `Conflict`; outside a
+/// transaction the statement is retried. Other functions, aggregates and collations are refused in
+/// writes (`FORBIDDEN_CALLBACK`). All are refused in generated columns and CHECK constraints.
 ///
-/// **A write may call functions that are `deterministic`**, also through indexes, triggers, views and DEFAULTs. It is tried here
-/// first, and what they answer goes through the log with it: no other node needs them, and none can compute something else.
-/// Where somebody else has written meanwhile, so that they would be asked other things, the commit is a `Conflict`; outside
-/// of a transaction the statement is tried again. Other functions, aggregates and collations are refused in writes
-/// (`FORBIDDEN_CALLBACK`), and all of them in generated columns and CHECK constraints.
+/// **Reads may call all of them**, and see their transaction's writes. Other nodes cannot repeat
+/// such a read, so the commit is a `Conflict` if a table that it depends on may have been written
+/// meanwhile.
 ///
-/// **A read may call all of them.** Within a transaction it sees what the transaction wrote; as no other node can repeat it,
-/// the commit is a `Conflict` where somebody else has written meanwhile to a table on which it depends, or where that
-/// cannot be told.
+/// Built-in names cannot be overridden.
 ///
-/// A name that SQL has already keeps its meaning, which is the same in reads and in writes.
-///
-/// All are called on a thread of the node's, maybe more often than the result shows, and must not wait for their own session.
+/// Callbacks run on the node's threads, possibly more often than the result shows, and must not
+/// wait for their own session.
 #[derive(Clone, Default)]
 pub struct Callbacks(#[doc(hidden)] pub Option<Arc<CallbackRegistry>>);
 
@@ -75,7 +75,7 @@ impl Callbacks {
         self.with(|all| all.functions.push(Function { name: name.into(), arity, body }))
     }
 
-    /// Adds an order of texts, for COLLATE.
+    /// Adds a collation.
     #[must_use]
     pub fn collation(
         self,
@@ -85,8 +85,8 @@ impl Callbacks {
         self.with(|all| all.collations.push((name.into(), Arc::new(compare))))
     }
 
-    /// Asks `authorize` about all that a statement would do, each time before it runs. Writes are tried on this node first
-    /// then, as those of a transaction are.
+    /// Calls `authorize` for each action of a statement, every time before it runs. Writes then run
+    /// speculatively on this node first.
     #[must_use]
     pub fn authorizer(
         self,
@@ -95,9 +95,9 @@ impl Callbacks {
         self.with(|all| all.authorizer = Some(Arc::new(authorize)))
     }
 
-    /// Asks `should_continue` after about so many instructions of SQLite's virtual machine; where these are fewer than some hundred,
-    /// when a statement begins and then after some hundred. False ends it with `SQLITE_INTERRUPT`. Writes are tried on this
-    /// node first then.
+    /// Calls `should_continue` about every `instructions` virtual machine instructions. For small
+    /// values it is called at the start and then every few hundred. Returning false fails the
+    /// statement with `SQLITE_INTERRUPT`. Writes then run speculatively on this node first.
     #[must_use]
     pub fn progress(
         self,
@@ -127,13 +127,13 @@ impl Callbacks {
         self.0.is_none()
     }
 
-    /// Whether there is one that has a say in every statement.
+    /// Whether there is an authorizer or a progress handler.
     #[doc(hidden)]
     pub fn watches(&self) -> bool {
         self.0.as_ref().is_some_and(|all| all.authorizer.is_some() || all.progress.is_some())
     }
 
-    /// Which of them `error` says that SQLite does not know.
+    /// The callback that `error` reports as missing.
     #[doc(hidden)]
     pub fn missed_by(&self, error: &Error) -> Option<Missing> {
         let all = self.0.as_ref().filter(|_| error.code().starts_with("SQLITE_ERROR"))?;
@@ -146,7 +146,7 @@ impl Callbacks {
         Some(Missing::Collation(found.to_ascii_lowercase()))
     }
 
-    /// The function for want of which a write has failed with `error`, in lower case, if writes may call it.
+    /// The lower-case name of the function that `error` reports as missing, if writes may call it.
     #[doc(hidden)]
     pub fn for_writes(&self, error: &Error) -> Option<String> {
         let Missing::Function(name) = self.missed_by(error)? else { return None };
@@ -156,7 +156,7 @@ impl Callbacks {
         may.then_some(name)
     }
 
-    /// The error of a write, with the reason where it has failed for want of one of them.
+    /// Explains the error of a write that used a callback not allowed in writes.
     #[doc(hidden)]
     pub fn explain(&self, error: Error) -> Error {
         match self.missed_by(&error) {

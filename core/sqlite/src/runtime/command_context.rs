@@ -1,7 +1,4 @@
-//! [`CommandContext`]: the clock and the seed of the command that this thread is applying.
-//!
-//! It is thread-local because SQLite calls the clock and the functions on the thread that steps
-//! the statement, without a handle that leads back to us.
+//! [`CommandContext`]: the clock and the random seed of the command being applied.
 
 use crate::runtime::context;
 use crate::runtime::context::{CommandState, Scoped};
@@ -9,7 +6,7 @@ use crate::runtime::generator::Generator;
 
 /// What a command brings from the leader so that each replica computes the same from it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct CommandContext {
+pub(crate) struct CommandContext {
     /// Microseconds since 1970-01-01 UTC; what `'now'` means while the command is applied.
     pub timestamp_us: i64,
     /// Where `random()` and `randomblob()` start.
@@ -35,7 +32,7 @@ pub(crate) fn is_active() -> bool {
 }
 
 /// The time of the command being applied, in microseconds since 1970, if there is one.
-pub fn timestamp_us() -> Option<i64> {
+pub(crate) fn timestamp_us() -> Option<i64> {
     context::with(|c| c.command.get()).map(|active| active.timestamp_us)
 }
 
@@ -49,7 +46,7 @@ pub(crate) fn next_ordinal() -> Option<(i64, u64)> {
     Some((active.timestamp_us, ordinal))
 }
 
-/// Fills `bytes` from the generator of the command being applied; false where there is none.
+/// Fills `bytes` from the generator of the command being applied; false if there is none.
 pub(crate) fn fill_random(bytes: &mut [u8]) -> bool {
     let Some(mut active) = context::with(|c| c.command.get()) else { return false };
     for chunk in bytes.chunks_mut(8) {

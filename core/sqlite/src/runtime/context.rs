@@ -12,6 +12,7 @@
 //!   initialization check. The guard that fills an [`Owned`] field must empty it again.
 //!
 //! [`ThreadCache`] is separate because it owns memory between statements and needs a destructor.
+//! The same holds for the private caches of some SQL functions, whose types belong to that layer.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -79,6 +80,8 @@ statement_context! {
     untracked_depth: Cell<u32> = Cell::new(0),
     compile_cost: Cell<Option<CompileCounters>> = Cell::new(None),
     compile_deadline: Cell<Option<CompileDeadline>> = Cell::new(None),
+    /// The running call of `snippet()` or `highlight()`.
+    excerpt: Cell<Option<ExcerptCall>> = Cell::new(None),
     read: Owned<ReadState> = empty(),
     steps_since_check: Cell<u64> = Cell::new(0),
     /// The read was cancelled in the middle of an instruction.
@@ -189,7 +192,7 @@ pub(crate) struct BudgetState {
     pub(crate) spent: bool,
     /// Another bound was near that does not follow from the statement alone.
     pub(crate) near_limit: bool,
-    /// What this run comes to counts.
+    /// This run's result counts even near a limit.
     pub(crate) decisive: bool,
 }
 
@@ -197,20 +200,20 @@ pub(crate) struct BudgetState {
 pub(crate) struct CommandState {
     pub(crate) timestamp_us: i64,
     pub(crate) generator: Generator,
-    /// How often [`next_ordinal`] was asked.
+    /// The number of ordinals handed out.
     pub(crate) ordinals: u64,
 }
 
 pub(crate) struct ReadState {
     pub(crate) deadline: Instant,
     pub(crate) cancel: Cancel,
-    /// When to ask next, where somebody wants to be asked.
+    /// When to poll the cancellation callback next, if there is one.
     pub(crate) ask: Option<Instant>,
 }
 
 /// What is done with the statement.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Purpose {
+pub(crate) enum Purpose {
     /// It does not run: only names matter.
     Compile,
     Read,
@@ -219,8 +222,8 @@ pub enum Purpose {
     SpeculativeWrite,
 }
 
-/// See the module's documentation.
-pub struct CallbackScope {
+/// A session's callbacks during one statement.
+pub(crate) struct CallbackScope {
     pub(crate) all: Arc<CallbackRegistry>,
     pub(crate) purpose: Purpose,
     /// The first error of a callback; SQLite would keep only its text.
@@ -242,7 +245,7 @@ pub(crate) enum Stage {
     Step,
 }
 
-/// What a write did that has to be looked at once it has run.
+/// Facts from compiling a write that are checked after it has run.
 #[derive(Default)]
 pub(crate) struct Observations {
     /// The table that it creates, and whether from a SELECT.
@@ -266,32 +269,44 @@ pub struct Tables {
 #[derive(Default)]
 pub(crate) struct RecordedTables {
     pub(crate) tables: Tables,
-    /// SQLite compiled something: it does not ask about what it has compiled before.
+    /// The authorizer ran, which it does not for cached statements.
     pub(crate) asked: bool,
 }
 
 #[derive(Clone, Copy)]
 pub(crate) struct CompileCounters {
     pub(crate) left: usize,
-    /// What was asked beyond what the text has room for: it comes from views.
+    /// The calls beyond those that the text can account for, which come from views.
     pub(crate) of_views: isize,
     pub(crate) selects: usize,
 }
 
-/// When a compilation has taken its time.
+/// A limit on a compilation's CPU time.
 #[derive(Clone, Copy)]
 pub(crate) struct CompileDeadline {
-    /// Not before: this clock is the cheap one.
+    /// Checked first, since the wall clock is cheaper to read.
     pub(crate) earliest: Instant,
     pub(crate) processor: Duration,
 }
 
-/// See the module's documentation.
+/// A session's values of `last_insert_rowid()`, `changes()` and `total_changes()`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ChangeCounters {
     pub last_insert_rowid: i64,
     pub changes: u64,
     pub total_changes: u64,
+}
+
+/// State of the running call.
+#[derive(Clone, Copy)]
+pub(crate) struct ExcerptCall {
+    /// The unmetered API.
+    pub(crate) api: *const ffi::Fts5ExtensionApi,
+    pub(crate) hits: u64,
+    /// Bytes that `highlight()` adds per hit.
+    pub(crate) marks: u64,
+    /// The length of the text tokenized last.
+    pub(crate) text: u64,
 }
 
 #[cfg(test)]

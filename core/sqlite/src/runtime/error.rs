@@ -1,4 +1,5 @@
-//! How SQLite's result codes become [`Error`]s, and which of them say that this node is in trouble.
+//! Converts SQLite's result codes to [`Error`]s, and separates deterministic errors from local
+//! failures.
 
 use quorumlite_base::error::{Error, ErrorKind};
 use quorumlite_base::host::disk;
@@ -9,17 +10,17 @@ use crate::sql::multiple_statements;
 
 /// Why a statement did not succeed.
 #[derive(Debug)]
-pub enum Failure {
+pub(crate) enum Failure {
     /// The statement's own fault, the same on every node: it becomes the command's result.
     Statement(Error),
-    /// This node's own trouble (disk, memory, a damaged file): it must never become a result, or
+    /// A local failure (disk, memory, a damaged file): it must never become a result, or
     /// replicas would differ. The node has to stop.
     Node(Error),
 }
 
 impl Failure {
-    /// The error, for those to whom the difference does not matter: reads.
-    pub fn into_error(self) -> Error {
+    /// The error alone. Reads do not need the distinction.
+    pub(crate) fn into_error(self) -> Error {
         match self {
             Failure::Statement(error) | Failure::Node(error) => error,
         }
@@ -34,11 +35,10 @@ pub(crate) fn failure(error: rusqlite::Error) -> Failure {
             let message = message.unwrap_or_else(|| code.to_string());
             from_code(code.extended_code.get(), message)
         }
-        // Not where in the text: SQLite tells that only when it compiles a statement for the first time, and its message
-        // is passed on as it is.
+        // Omit the offset, which SQLite reports only on the first compilation.
         E::SqlInputError { error, msg, .. } => from_code(error.extended_code.get(), msg),
         E::MultipleStatement => Failure::Statement(multiple_statements()),
-        // The rest is the binding's, not SQLite's: a mistake of ours, so stop rather than diverge.
+        // Other errors mean that we misused rusqlite, so stop rather than diverge.
         other => Failure::Node(
             Error::new(
                 ErrorKind::Unavailable,
@@ -50,7 +50,7 @@ pub(crate) fn failure(error: rusqlite::Error) -> Failure {
     }
 }
 
-/// Makes an [`Error`] of what rusqlite says, where there is no statement of a user's behind it.
+/// Converts the error of an internal statement.
 pub(crate) fn internal(error: rusqlite::Error) -> Error {
     failure(error).into_error()
 }
@@ -86,19 +86,19 @@ fn from_code(code: i32, message: String) -> Failure {
     }
 }
 
-/// An error waits for its caller beside hundreds of others, so its message has no more bytes than this. A trigger may
-/// give it any text.
-const MOST_MESSAGE: usize = 64 << 10;
+/// The maximum length of a message in bytes. Triggers can raise any text, and hundreds of errors
+/// may be buffered.
+const MAX_MESSAGE_BYTES: usize = 64 << 10;
 
 fn cut(message: String) -> String {
-    match beginning(&message, MOST_MESSAGE) {
+    match beginning(&message, MAX_MESSAGE_BYTES) {
         whole if whole.len() == message.len() => message,
         part => format!("{part}…"),
     }
 }
 
 /// Whether each node with the same content meets `error`, which SQLite gave.
-pub(crate) fn is_of_statement(error: &Error) -> bool {
+pub(crate) fn is_deterministic(error: &Error) -> bool {
     error.sqlite_code().is_some_and(|code| !is_local(code))
 }
 
@@ -194,7 +194,7 @@ code_names! {
 }
 
 /// As much of `text` as takes no more than `bytes`.
-pub fn beginning(text: &str, bytes: usize) -> &str {
+pub(crate) fn beginning(text: &str, bytes: usize) -> &str {
     let mut end = text.len().min(bytes);
     while !text.is_char_boundary(end) {
         end -= 1;
@@ -203,7 +203,7 @@ pub fn beginning(text: &str, bytes: usize) -> &str {
 }
 
 /// Whether an index may not match its table.
-pub(crate) fn is_damage(error: &Error) -> bool {
+pub(crate) fn is_corruption(error: &Error) -> bool {
     matches!(error.code(), "SQLITE_CORRUPT" | "SQLITE_CORRUPT_INDEX")
 }
 
@@ -222,7 +222,7 @@ mod tests {
     use super::{Failure, from_code};
 
     #[test]
-    fn what_sqlites_planner_gets_wrong_stops_no_node() {
+    fn what_sqlites_planner_gets_wrong_does_not_stop_the_node() {
         let message = "internal query planner error".to_string();
         let failure = from_code(ffi::SQLITE_INTERNAL, message);
         assert!(matches!(failure, Failure::Statement(_)), "{failure:?}");

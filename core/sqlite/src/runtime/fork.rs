@@ -1,4 +1,4 @@
-//! SQLite's mutexes in a forked child: what another thread held there would be held for ever.
+//! Keeps a forked child from inheriting locked SQLite mutexes.
 
 use std::ffi::c_int;
 
@@ -17,12 +17,12 @@ const MUTEXES: [c_int; 7] = [
     ffi::SQLITE_MUTEX_STATIC_VFS1,
 ];
 
-/// Has forks wait until nobody holds one. SQLite is initialized.
+/// Makes forks wait until the mutexes are free. SQLite must be initialized.
 pub(crate) fn install() {
     fork::wait_for(Locks { try_all, release: || release(MUTEXES.len()) });
 }
 
-/// None of them while one is missing: others take them in orders that are theirs.
+/// Takes all or none, since other threads lock them in any order.
 fn try_all() -> bool {
     for (held, id) in MUTEXES.into_iter().enumerate() {
         // SAFETY: static mutexes are looked up, not made, and live as long as the process.

@@ -1,5 +1,4 @@
-//! The SQL that the node itself runs on its own connections. Whatever goes wrong with it is the node's
-//! fault, so no bound on the command around it applies.
+//! Runs the node's own SQL. Its errors are local failures, so the command's limits do not apply.
 
 use std::ffi::c_int;
 
@@ -11,11 +10,10 @@ use crate::runtime::error;
 use crate::runtime::error::code_name;
 use crate::runtime::memory::MemoryLimit;
 
-/// Runs `f` on the cached statement `sql`, marked so that no text of a user's ever finds it in the
-/// statement cache.
+/// Runs `f` on the cached statement `sql`, prefixed with [`INTERNAL_MARK`].
 ///
 /// # Errors
-/// Whatever SQLite says is this node's own trouble.
+/// A local failure.
 pub(crate) fn with<T>(
     conn: &Connection,
     sql: &str,
@@ -46,8 +44,7 @@ pub(crate) fn parse(conn: &Connection, sql: &str) -> Result<()> {
     conn.prepare(sql).map(drop).map_err(error::internal)
 }
 
-/// Ends every statement that is under way. To be called before a ROLLBACK alone: virtual tables do not expect it of those
-/// that are theirs.
+/// Resets all active statements. Only call it before ROLLBACK, as virtual tables do not expect it.
 pub(crate) fn reset_statements(conn: &Connection) {
     // SAFETY: the handle is open, and this thread has it to itself; each statement is one of its own.
     unsafe {
@@ -77,10 +74,9 @@ pub(crate) fn node_error(code: &'static str, message: impl Into<String>) -> Erro
     Error::new(ErrorKind::Unavailable, code, message).with_retryable(false)
 }
 
-/// How every statement of our own that is compiled with `prepare_cached` must begin.
+/// The prefix of every cached internal statement.
 ///
-/// A compiled statement keeps its permission, and the cache knows it by its text: a user's text
-/// must never find one of ours, so [`run`] refuses texts that begin like this.
+/// A cached statement is not authorized again, so user statements with this prefix are refused.
 pub(crate) const INTERNAL_MARK: &str = "/* quorumlite */";
 
 /// The prefix of names that belong to the state machine itself.

@@ -1,5 +1,4 @@
-//! SQLite's limits, equal on all nodes: what one refuses, all refuse
-//! (<https://www.sqlite.org/limits.html>).
+//! Limits that are the same on all nodes: SQLite's (<https://www.sqlite.org/limits.html>) and ours.
 
 use std::ffi::c_int;
 
@@ -8,20 +7,19 @@ use rusqlite::ffi;
 use rusqlite::limits::Limit;
 
 /// The most bytes that a value, or a whole row, may have.
-pub(crate) const LONGEST_VALUE: i32 = 16 << 20;
+pub(crate) const MAX_VALUE_BYTES: i32 = 16 << 20;
 
-/// Of a function.
-pub(crate) const MOST_ARGUMENTS: u8 = 127;
+pub(crate) const MAX_ARGUMENTS: u8 = 127;
 
 /// One opcode may work on one value as large as LENGTH, so that also bounds how late a deadline is
 /// noticed.
 pub(crate) const LIMITS: &[(Limit, i32)] = &[
-    (Limit::SQLITE_LIMIT_LENGTH, LONGEST_VALUE),
+    (Limit::SQLITE_LIMIT_LENGTH, MAX_VALUE_BYTES),
     (Limit::SQLITE_LIMIT_SQL_LENGTH, 1 << 20),
     (Limit::SQLITE_LIMIT_COLUMN, 2000),
     (Limit::SQLITE_LIMIT_EXPR_DEPTH, 1000),
     (Limit::SQLITE_LIMIT_COMPOUND_SELECT, 500),
-    (Limit::SQLITE_LIMIT_FUNCTION_ARG, MOST_ARGUMENTS as i32),
+    (Limit::SQLITE_LIMIT_FUNCTION_ARG, MAX_ARGUMENTS as i32),
     (Limit::SQLITE_LIMIT_ATTACHED, 0),
     (Limit::SQLITE_LIMIT_LIKE_PATTERN_LENGTH, 10_000),
     (Limit::SQLITE_LIMIT_VARIABLE_NUMBER, 32_766),
@@ -42,7 +40,7 @@ const MESSAGES: &[(&str, Limit, &str)] = &[
     (
         "string or blob too big",
         Limit::SQLITE_LIMIT_LENGTH,
-        "bytes, for a value and for a whole row: store it in pieces, or outside of the database",
+        "bytes, for a value and for a whole row: store it in chunks, or outside of the database",
     ),
     (
         "statement too long",
@@ -86,7 +84,8 @@ pub(crate) const COMMAND_RESULT_LIMIT: usize = 16 << 20;
 /// Texts longer than this are compiled each time: 256 of them would be too much memory.
 pub(crate) const CACHED_SQL: usize = 16 << 10;
 
-/// What takes one instruction may take long with more bytes of text and parameters than these.
+/// The maximum size of text and parameters for inline execution. Larger values make single
+/// instructions slow.
 pub(crate) const MAX_INLINE_BYTES: usize = 4 << 10;
 
 /// Virtual machine instructions between two looks: few, since one of them may take long.
@@ -95,28 +94,27 @@ pub(crate) const PROGRESS_INSTRUCTIONS: i32 = 200;
 /// Instructions from one look at the budget to the next.
 pub(crate) const INSTRUCTIONS_PER_TICK: i32 = 1000;
 
-/// What one statement may hold, in bytes.
+/// The limit on a statement's in-memory temporary files.
 pub(crate) const TEMP_BYTES_PER_STATEMENT: u64 = 512 << 20;
 
-/// What all statements of a process may hold together, in bytes.
+/// The same limit for the whole process.
 pub(crate) const TEMP_BYTES_PER_PROCESS: u64 = 1 << 30;
 
-/// What a write beyond that is answered: extended codes of our own. This one ends the statement and nothing else, as a
-/// value that is too large does...
+/// Our extended result code for exceeding those limits. It fails only the statement.
 pub(crate) const QUOTA_EXCEEDED: c_int = ffi::SQLITE_TOOBIG | (0x51 << 8);
 
-/// ...and after this one SQLite rolls back what it must: a journal is written in the middle of a change.
+/// The code for a journal, which is written during a change, so SQLite must roll back.
 pub(crate) const JOURNAL_QUOTA_EXCEEDED: c_int = ffi::SQLITE_FULL | (0x51 << 8);
 
-/// The error of a statement that failed with `code`, if it had no room.
-pub fn quota_error(code: c_int) -> Option<Error> {
+/// The error for `code`, if it is one of the two quota codes.
+pub(crate) fn quota_error(code: c_int) -> Option<Error> {
     if code != QUOTA_EXCEEDED && code != JOURNAL_QUOTA_EXCEEDED {
         return None;
     }
     let message = format!(
-        "the statement sorts, or sets aside, more than a node in memory has room for ({} MiB, and {} MiB for all that \
-         run in this process): let it work on fewer rows or columns at once, give it an index, or open a directory, \
-         where this goes to the disk",
+        "the statement needs more temporary space than a node in memory allows ({} MiB, and {} \
+         MiB for all that run in this process): let it work on fewer rows or columns at once, \
+         give it an index, or open a directory, where this goes to the disk",
         TEMP_BYTES_PER_STATEMENT >> 20,
         TEMP_BYTES_PER_PROCESS >> 20
     );
@@ -124,5 +122,5 @@ pub fn quota_error(code: c_int) -> Option<Error> {
     Some(error.with_sqlite_code(ffi::SQLITE_TOOBIG))
 }
 
-/// So much stays free on the disk where a copy is made: it may be the node's own, which stops where that is full.
-pub(crate) const LEFT: u64 = 64 << 20;
+/// The bytes that a copy leaves free on its disk, since a full disk may stop the node.
+pub(crate) const MIN_FREE_BYTES: u64 = 64 << 20;

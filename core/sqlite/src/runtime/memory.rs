@@ -1,23 +1,15 @@
-//! What one statement may take of the process's memory.
+//! Limits the memory of one statement.
 //!
-//! Nothing in SQLite bounds what compiling a statement takes (views, subqueries and generated columns
-//! that name another twice double it each time), nor how large some values grow before they are
-//! found to be too large. Such a statement would end every replica, and end it again after each
-//! restart. So SQLite's allocator asks here (`allocator.rs`): beyond its allowance a statement is told that
-//! there is no memory, which SQLite handles everywhere, and [`was_refused`] says that it was we.
+//! A statement that exhausted memory would crash every replica, again after each restart. So the
+//! allocator fails allocations beyond the limit, which SQLite handles everywhere, and
+//! [`was_refused`] tells that from real exhaustion.
 //!
-//! While a statement runs, pieces count by their size, each kind with a limit of its own: small ones, of which
-//! ALTER and the pragmas about columns make views; the words of a full-text index; those of a middle size, since
-//! each place in a trigger that fires another one keeps its registers until the statement ends, for each way
-//! that leads there, and triggers that write twice into the next table double them; and large ones, which are
-//! values. Only the page cache does not count: what is in it is not the same on each node.
+//! Each size class has its own limit. The page cache is not counted, because it differs between
+//! nodes. A write's usage varies a little with the connection's caches, so one that comes near a
+//! limit reruns on a cold connection, and that run decides.
 //!
-//! What a write holds depends a little on what a connection remembers: a full-text index, for one, keeps the
-//! table of its words as large as it has become. So one that comes near to a limit is run again on a connection
-//! that remembers nothing, as one that comes near to the end of its budget, and that run decides.
-//!
-//! A read that has ended gets no large piece any more. That reaches what copies much within one instruction, where
-//! SQLite does not look whether it was interrupted.
+//! A cancelled read gets no more large allocations. That ends long instructions, in which SQLite
+//! does not check for interrupts.
 
 use std::ffi::c_int;
 use std::marker::PhantomData;
@@ -27,12 +19,13 @@ use crate::runtime::active_read::ActiveRead;
 use crate::runtime::budget::BYTES_PER_STEP;
 use crate::runtime::{budget, context};
 
-/// For a piece of this size a read has to be still wanted. SQLite holds no lock of the process when it takes one.
-const WANTED_FROM: c_int = 16 << 10;
+/// Allocations of at least this size check for cancellation. SQLite holds no global lock during
+/// them.
+const CANCELLABLE_FROM: c_int = 16 << 10;
 
-/// Takes a piece from the account that is open on this thread, and says which it is; none where it refuses.
+/// Charges an allocation to the active account and returns its ID, or `None` if it is refused.
 pub(crate) fn take(bytes: c_int) -> Option<u32> {
-    if bytes >= WANTED_FROM && has_ended(bytes) {
+    if bytes >= CANCELLABLE_FROM && has_ended(bytes) {
         return None;
     }
     context::with(|c| c.accounts.borrow_mut().take(bytes, budget::charge_bytes))
@@ -45,19 +38,19 @@ fn has_ended(bytes: c_int) -> bool {
         let accounts = &mut *c.accounts.borrow_mut();
         !accounts.granted && accounts.current().is_some_and(|account| !account.compiles)
     });
-    // With nothing borrowed: the caller's code may be asked, and may read as well.
-    runs && !ActiveRead::goes_on_after(u64::from(bytes.unsigned_abs()) / BYTES_PER_STEP)
+    // Nothing may be borrowed here: the cancellation callback may start a read.
+    runs && !ActiveRead::continues_after(u64::from(bytes.unsigned_abs()) / BYTES_PER_STEP)
 }
 
-/// Gives a piece back to the account that it was taken from.
+/// Gives an allocation back to the account that it was taken from.
 pub(crate) fn refund(bytes: c_int, id: u32) {
     if id != UNTRACKED {
         context::with(|c| c.accounts.borrow_mut().refund(bytes, id));
     }
 }
 
-/// Does `look`, which looks at a value that is there already, without refusing it memory: SQLite may have to move
-/// a text to put a NUL after it, and who asks for a text cannot be told that there is none.
+/// Runs `look` without refusing memory. Reading a text may allocate for its terminator, and cannot
+/// report failure.
 pub(crate) fn granted<T>(look: impl FnOnce() -> T) -> T {
     let set = |granted| {
         context::with(|c| {
@@ -76,18 +69,18 @@ pub(crate) fn was_refused() -> bool {
     context::with(|c| c.accounts.borrow_mut().current().is_some_and(|account| account.refused))
 }
 
-/// The system has no memory for this thread.
+/// Records that the system allocator failed.
 pub(crate) fn lack() {
     context::with(|c| c.out_of_memory.set(true));
 }
 
-/// Whether the system had none for the statement of this thread. SQLite says so of itself, too, where something would be
-/// larger than it can be, and that is the same on every node.
+/// Whether the system allocator failed. SQLite also reports SQLITE_NOMEM for oversized requests,
+/// which is deterministic.
 pub(crate) fn was_exhausted() -> bool {
     context::with(|c| c.out_of_memory.get())
 }
 
-/// While it lives, this thread's statement has an allowance.
+/// Limits the memory of this thread's statement until dropped.
 pub(crate) struct MemoryLimit {
     open: ActiveAccount,
     statement: Account,
@@ -105,7 +98,7 @@ impl MemoryLimit {
         Self::open(if writes { ActiveAccount::Command } else { ActiveAccount::Statement }, false)
     }
 
-    /// No bound, whatever holds around it: for what the node itself asks.
+    /// Suspends the limit, for internal statements.
     pub(crate) fn unbounded() -> Self {
         Self::open(ActiveAccount::Untracked, false)
     }
@@ -149,7 +142,7 @@ impl MemoryLimit {
         context::with(|c| c.accounts.borrow_mut().current().map_or(0, most))
     }
 
-    /// Whether it came near to that: the same on another node may depend on what is in its caches.
+    /// Whether a node with different caches might have exceeded the limit.
     pub(crate) fn was_near_limit(&self) -> bool {
         context::with(|c| c.accounts.borrow_mut().current().is_some_and(|a| a.was_near_limit()))
     }

@@ -1,21 +1,21 @@
 //! Gives SQLite enough stack on any thread.
 
 /// What SQLite may need of the stack to compile a write: some calls for each trigger that fires another one,
-/// down to the limit of their depth, and up to 91 KB for each of a thousand views or common tables that hold each other
+/// down to the limit of their depth, and up to 91 KB for each of a thousand views or CTEs that hold each other
 /// within deep expressions. Only the pages that are used take memory.
 pub const DEEP_STACK: usize = 128 << 20;
 
-/// Runs `work` with that.
+/// Runs `work` with [`DEEP_STACK`] available.
 ///
 /// # Errors
-/// The process has no room for it among its addresses.
+/// The process lacks the address space.
 pub(crate) fn with_deep_stack<T>(work: impl FnOnce() -> T) -> rusqlite::Result<T> {
     if stacker::remaining_stack().is_some_and(|left| left >= DEEP_STACK * 3 / 4) {
         return Ok(work());
     }
-    // stacker would panic. Nothing of this is touched.
-    let mut room = Vec::<u8>::new();
-    if room.try_reserve_exact(DEEP_STACK + (1 << 20)).is_err() {
+    // Probe first, since stacker cannot report failure. The memory is never touched.
+    let mut probe = Vec::<u8>::new();
+    if probe.try_reserve_exact(DEEP_STACK + (1 << 20)).is_err() {
         let message = format!(
             "the process has no {} MiB of address space left, which compiling a statement may need for its stack: \
              raise its limit (ulimit -v)",
@@ -24,7 +24,7 @@ pub(crate) fn with_deep_stack<T>(work: impl FnOnce() -> T) -> rusqlite::Result<T
         let code = rusqlite::ffi::Error::new(rusqlite::ffi::SQLITE_NOMEM);
         return Err(rusqlite::Error::SqliteFailure(code, Some(message)));
     }
-    drop(std::hint::black_box(room));
+    drop(std::hint::black_box(probe));
     Ok(stacker::grow(DEEP_STACK, work))
 }
 
@@ -34,7 +34,7 @@ const STACK: usize = if cfg!(debug_assertions) { 3 << 20 } else { 1 << 20 };
 
 const NEW_STACK: usize = 4 << 20;
 
-/// Runs `work`, which runs what is compiled already, on a thread that may be anybody's.
+/// Runs `work` with enough stack for stepping a compiled statement.
 pub(crate) fn with_stack<T>(work: impl FnOnce() -> T) -> T {
     stacker::maybe_grow(STACK, NEW_STACK, work)
 }

@@ -1,31 +1,29 @@
-//! [`DirtyPages`]: the memory that a transaction on trial takes for what it has changed, and [`TotalDirtyPages`], what all of
-//! them take on this node.
+//! Counts the memory of speculative transactions' dirty pages, per transaction and per node.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
 
-/// Once they take more than this, in bytes, none of them writes any more. Statements that run then go on, so it can
-/// become more by what one transaction may change, for each of them.
+/// Above this total in bytes, new writes are refused. Running statements continue, so it can be
+/// exceeded.
 const MOST: usize = 512 << 20;
 
-/// See the module's documentation.
 #[derive(Clone, Default)]
-pub struct TotalDirtyPages(Arc<AtomicUsize>);
+pub(crate) struct TotalDirtyPages(Arc<AtomicUsize>);
 
-/// See the module's documentation. Dropping it gives the memory back.
-pub struct DirtyPages {
+/// Dropping it gives the memory back.
+pub(crate) struct DirtyPages {
     all: TotalDirtyPages,
     bytes: usize,
 }
 
 impl TotalDirtyPages {
-    /// To be called before a transaction writes.
+    /// Call this before a transaction writes.
     ///
     /// # Errors
-    /// `Busy` (`BUSY_TRANSACTIONS_MEMORY`) where they have changed too much already.
-    pub fn check(&self) -> Result<()> {
+    /// `Busy` (`BUSY_TRANSACTIONS_MEMORY`) if they have changed too much already.
+    pub(crate) fn check(&self) -> Result<()> {
         if self.0.load(Ordering::Relaxed) < MOST {
             return Ok(());
         }
@@ -40,15 +38,14 @@ impl TotalDirtyPages {
         ))
     }
 
-    /// Of a transaction that has changed nothing yet.
+    /// The counter of a new transaction.
     pub(crate) fn one(&self) -> DirtyPages {
         DirtyPages { all: self.clone(), bytes: 0 }
     }
 }
 
 impl DirtyPages {
-    /// Says how much it is now.
-    pub fn set(&mut self, bytes: usize) {
+    pub(crate) fn set(&mut self, bytes: usize) {
         // Its own part is in the sum, which therefore does not pass below 0.
         self.all.0.fetch_add(bytes, Ordering::Relaxed);
         self.all.0.fetch_sub(std::mem::replace(&mut self.bytes, bytes), Ordering::Relaxed);

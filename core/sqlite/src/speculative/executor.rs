@@ -1,4 +1,4 @@
-//! [`SpeculativeExecutor`]: a connection on which transactions are tried, one after the other.
+//! [`SpeculativeExecutor`]: a connection that runs one speculative transaction at a time.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ use crate::runtime::budget::Budget;
 use crate::runtime::callbacks::Callbacks;
 use crate::runtime::command_context::CommandContext;
 use crate::runtime::context::{CallbackScope, Purpose, Tables};
-use crate::runtime::error::{Failure, is_damage};
+use crate::runtime::error::{Failure, is_corruption};
 use crate::runtime::limits::{CACHED_SQL, MAX_INLINE_BYTES};
 use crate::runtime::{command_context, error, internal, stack};
 use crate::speculative::dirty_pages::DirtyPages;
@@ -35,32 +35,31 @@ use crate::state::settings::{Request, Switches};
 use crate::vfs::overlay;
 use crate::vfs::wal_index::LogState;
 
-/// Statements of which is remembered what they touch: few enough that all of them are still compiled.
+/// The number of texts whose tables are cached; small enough that all stay in the statement cache.
 const REMEMBERED: usize = 128;
 /// A write that has changed more rows is not brief, whatever its program.
 const FEW: u64 = 100;
-/// Takes back the statement that is tried.
+/// Rolls back the current statement.
 const UNDO: &str = "ROLLBACK TO quorumlite_statement";
 
-/// What came of a statement.
+/// The result of a statement.
 #[derive(Debug)]
 pub struct SpeculativeOutcome {
     /// Its own error is the same on every replica that is in this state; it has no effect then.
     pub outcome: Result<StatementOutcome>,
-    /// Whether it may change something. Where it was only to read, it was not run then.
+    /// Whether the statement may write. If only reads were allowed, it did not run.
     pub writes: bool,
     /// What it reads and writes.
     pub tables: Arc<Tables>,
-    /// Of a query, which leaves nothing behind: the steps that it took.
+    /// For a query: the steps that it used.
     pub query_steps: Option<u64>,
-    /// What the session's callbacks had to do with it.
     pub callback_effect: CallbackEffect,
-    /// What the replicas need of them to do the same.
+    /// The function results that replicas need.
     pub answers: Option<Arc<RecordedCalls>>,
 }
 
 impl SpeculativeOutcome {
-    /// Of one that SQLite has not run.
+    /// The outcome of a statement that did not reach SQLite.
     fn not_run(outcome: Result<StatementOutcome>, writes: bool) -> SpeculativeOutcome {
         SpeculativeOutcome {
             outcome,
@@ -76,36 +75,34 @@ impl SpeculativeOutcome {
 /// What is known of a statement that was compiled. SQLite tells only then.
 struct Compiled {
     tables: Arc<Tables>,
-    /// Looked at when it comes for the second time.
+    /// Determined on the second use.
     is_brief: Option<bool>,
 }
 
-/// See the module's documentation.
-pub struct SpeculativeExecutor {
+pub(crate) struct SpeculativeExecutor {
     conn: Connection,
     changed: DirtyPages,
     /// By the text of a statement that was compiled with this schema.
     touched: foldhash::HashMap<String, Compiled>,
-    /// What the connection remembers: the version of the schema, the number of the planner's statistics, and how
-    /// SQL was read. None where it may remember what was rolled back.
+    /// The schema version, statistics counter and switches that the caches reflect. `None` if they
+    /// may hold rolled-back state.
     schema: Option<(i64, u64, Switches)>,
     /// The state on which that was found, and the steps that a command may use there.
     state: Option<(LogState, u64)>,
-    /// Of the open transaction.
     undone: StaleCaches,
-    /// Foreign keys are checked or not as the transaction has it: what is compiled goes with that.
+    /// The transaction overrode the foreign key setting, which compiled statements have built in.
     switched_keys: bool,
     /// There may be virtual tables.
     virtual_tables: bool,
-    /// What is left of the steps that the open transaction may use. It has half of those of a command, so that
-    /// replicas that need a few more come to its end as well.
+    /// The transaction's remaining steps. It gets half of a command's budget, which leaves replicas
+    /// a margin.
     steps: u64,
 }
 
 impl SpeculativeExecutor {
     /// Opens one for the database at `path`, on the state that `reader` holds. `must_end` ends its
     /// statements, `changed` is how much memory it takes.
-    pub fn open(
+    pub(crate) fn open(
         path: &Path,
         reader: &Connection,
         changed: DirtyPages,
@@ -126,12 +123,12 @@ impl SpeculativeExecutor {
         })
     }
 
-    /// Begins a transaction on the state that `reader` holds. `statistics` counts how often these were made anew,
-    /// up to that state or to one before it. Says which state it has begun on: that may be a little newer.
+    /// Begins a transaction on the snapshot of `reader`, and returns its WAL state, which may be
+    /// slightly newer. `statistics` is the change counter, read before the snapshot.
     ///
     /// # Errors
-    /// This node's own; the connection is of no use then.
-    pub fn begin(&mut self, reader: &Connection, statistics: u64) -> Result<LogState> {
+    /// A local failure, after which the connection is unusable.
+    pub(crate) fn begin(&mut self, reader: &Connection, statistics: u64) -> Result<LogState> {
         let state = overlay::index_of(&mut self.conn)?.copy(reader)?;
         internal::run(&self.conn, "BEGIN IMMEDIATE")?;
         match (self.schema, &self.state) {
@@ -154,14 +151,14 @@ impl SpeculativeExecutor {
         execute::reset_connection_state(&self.conn, true).map(|()| state)
     }
 
-    /// Forgets what is not true of the open transaction any more.
+    /// Refreshes the caches for the new snapshot.
     fn follow_schema(&mut self, statistics: u64) -> Result<()> {
         let version = internal::with(&self.conn, "PRAGMA schema_version", |s| {
             s.query_row([], |row| row.get(0))
         })?;
         if self.schema.is_none_or(|(known, ..)| known != version) {
-            // SQLite compares versions only. That of a schema which was rolled back here may be another one's now, by
-            // which nothing may be read.
+            // SQLite compares only versions, and that of a schema rolled back here may now belong
+            // to a different one.
             internal::batch(&self.conn, "PRAGMA writable_schema = RESET")?;
         }
         let switches = settings::switches(&self.conn)?;
@@ -176,11 +173,11 @@ impl SpeculativeExecutor {
         Ok(())
     }
 
-    /// Takes everything back.
+    /// Rolls back the transaction.
     ///
     /// # Errors
     /// As [`SpeculativeExecutor::begin`].
-    pub fn roll_back(&mut self) -> Result<()> {
+    pub(crate) fn roll_back(&mut self) -> Result<()> {
         if !self.conn.is_autocommit() {
             internal::run(&self.conn, "ROLLBACK")?;
         }
@@ -193,7 +190,7 @@ impl SpeculativeExecutor {
     /// # Errors
     /// [`Failure::Statement`]: the transaction is over, with this error, and the connection of no use.
     /// [`Failure::Node`]: so, too, because of this node or because the statement was ended.
-    pub fn run(
+    pub(crate) fn run(
         &mut self,
         statement: &Statement,
         only_reads: bool,
@@ -213,7 +210,7 @@ impl SpeculativeExecutor {
             sql.len() <= CACHED_SQL && self.touched.contains_key(sql) && callbacks.is_empty();
         let is_brief = self.is_brief(statement) && !callbacks.watches();
         let run = || self.run_here(statement, only_reads, callbacks, forgets, context);
-        // The thread may be anybody's, and compiling takes much of its stack.
+        // Compilation needs more stack than an arbitrary thread may have.
         if is_compiled || is_brief {
             stack::with_stack(run)
         } else {
@@ -222,7 +219,7 @@ impl SpeculativeExecutor {
     }
 
     /// Whether it is known that `statement` ends at once.
-    pub fn is_brief(&self, statement: &Statement) -> bool {
+    pub(crate) fn is_brief(&self, statement: &Statement) -> bool {
         let is_known = || {
             self.touched.get(&statement.sql).is_some_and(|known| known.is_brief == Some(true))
                 || matches!(directive(statement), Some(Directive::LastInsertRowid(_)))
@@ -268,11 +265,12 @@ impl SpeculativeExecutor {
         let outcome = match outcome {
             Ok(outcome) => Ok(outcome),
             Err(_) if overlay::was_refused() => return Err(Failure::Statement(too_large())),
-            Err(Failure::Node(error)) if is_damage(&error) => {
+            Err(Failure::Node(error)) if is_corruption(&error) => {
                 return Err(Failure::Node(damaged_index(error)));
             }
             Err(Failure::Node(error)) => return Err(Failure::Node(error)),
-            // It took the transaction with it; or only replicas can decide whether it is an error.
+            // The statement rolled back the transaction, or came so near a limit that only apply
+            // can decide.
             Err(Failure::Statement(error))
                 if self.conn.is_autocommit() || Budget::was_near_limit() =>
             {
@@ -323,27 +321,27 @@ impl SpeculativeExecutor {
         &self.conn
     }
 
-    /// Marks a place to which [`SpeculativeExecutor::return_to_savepoint`] leads back. They nest.
-    pub fn savepoint(&mut self) -> Result<()> {
+    /// Opens a savepoint.
+    pub(crate) fn savepoint(&mut self) -> Result<()> {
         self.undone.savepoint();
         internal::run(&self.conn, SAVEPOINT)
     }
 
-    /// Takes back what came after the last savepoint, which goes with it.
-    pub fn return_to_savepoint(&mut self) -> Result<(), Failure> {
+    /// Rolls back to the last savepoint and releases it.
+    pub(crate) fn return_to_savepoint(&mut self) -> Result<(), Failure> {
         compile::roll_back_to(&self.conn, RETURN_TO_SAVEPOINT).map_err(Failure::Node)?;
         self.undone.returns();
         internal::run(&self.conn, RELEASE_SAVEPOINT).map_err(Failure::Node)
     }
 
-    /// Forgets the last savepoint.
-    pub fn release_savepoint(&mut self) -> Result<()> {
+    /// Releases the last savepoint.
+    pub(crate) fn release_savepoint(&mut self) -> Result<()> {
         self.undone.release();
         internal::run(&self.conn, RELEASE_SAVEPOINT)
     }
 
-    /// Makes `changes()` say `changes` again, after the EXPLAIN of a write has set it to 0. There is no call for that;
-    /// the row that is written so often goes with the transaction, like everything on trial.
+    /// Restores `changes()` after EXPLAIN has reset it. SQLite has no setter, so this writes a row
+    /// that many times; it is rolled back with the transaction.
     fn restore_changes(&self, changes: u64) -> Result<()> {
         const COUNT: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT ?) \
                              REPLACE INTO _quorumlite_meta SELECT 'changes', i FROM n";
@@ -387,7 +385,7 @@ fn writes(conn: &Connection, statement: &Statement) -> bool {
         return true;
     }
     let Ok(sql) = only_statement(trim(&statement.sql)) else { return false };
-    // It is compiled as no other.
+    // ANALYZE needs special settings to compile.
     if begins_with(sql, &["ANALYZE"]) {
         return true;
     }
@@ -396,18 +394,18 @@ fn writes(conn: &Connection, statement: &Statement) -> bool {
     let user = UserStatement::begin(first_keyword(sql));
     let Ok(prepared) = compile::compile(conn, sql, Role::Writer, &user) else { return false };
     let writes = !prepared.readonly();
-    // It stays in the cache, where it is found again when it runs; but what has to be looked at after these is
-    // told when they are compiled.
+    // These must be compiled again when they run, so that the authorizer collects its observations.
     if begins_with(sql, &["CREATE", "PRAGMA"]) {
         prepared.discard();
     }
     writes
 }
 
-/// A write alone has its indexes made anew. Here SQLite takes no writes any more until its transaction ends.
+/// Unlike a plain write, a transaction cannot rebuild indexes: SQLite accepts no more writes until
+/// it ends.
 fn damaged_index(error: Error) -> Error {
-    let advice = "SQLite takes an index for one that does not match its table: make it anew with execute(\"REINDEX\"), then \
-                  run the transaction again, or send the statement with execute()";
+    let advice = "SQLite reports an index that does not match its table: rebuild it with \
+     execute(\"REINDEX\"), then run the transaction again, or send the statement with execute()";
     let message = format!("{}: {advice}", error.message());
     error.with_message(message)
 }

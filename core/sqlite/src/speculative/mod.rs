@@ -1,16 +1,11 @@
-//! A transaction on trial: what it writes is seen by itself alone, and nobody waits for it.
+//! Speculative execution of interactive transactions, which blocks no other reader or writer.
 //!
-//! A reader of the pool holds a read transaction, and with it one state of the database. On that state sits
-//! a second connection ([`speculative::SpeculativeExecutor`]) which writes as the apply thread would, under the same rules. Its
-//! changes stay in its page cache and are always rolled back: what is kept of them are the statements, which
-//! every replica carries out again when the transaction commits.
+//! A pooled reader holds a snapshot. A second connection ([`executor`]) reads it through the
+//! overlay VFS and writes under the writer's rules. Its changes stay in its page cache and are
+//! always rolled back. Only the statements are kept, and every replica runs them again at commit.
 //!
-//! The second connection reads the same files as all others, through a VFS of ours ([`vfs`]) that refuses
-//! every write to them. What makes it see the held state, and take itself for the only writer, is a copy of
-//! the index of SQLite's write-ahead log ([`wal_index`]): its own, with locks that bar nobody.
-//!
-//! Nothing here decides what is applied. A mistake would show a transaction something wrong, and the
-//! comparison at its commit (`apply/replay.rs`) would refuse it.
+//! The commit compares the results (`apply/replay.rs`), so a wrong speculative result causes a
+//! conflict.
 
 pub(crate) mod dirty_pages;
 pub(crate) mod executor;

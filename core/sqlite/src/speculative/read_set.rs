@@ -1,5 +1,5 @@
-//! [`ReadSet`]: the tables on which the reads of a transaction depend, and whether somebody has written one of them.
-//! What is not known counts as written.
+//! [`ReadSet`]: the tables that a transaction's reads depend on. If in doubt, a table counts as
+//! written.
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -16,22 +16,22 @@ use crate::runtime::context::{CallbackScope, Purpose};
 use crate::runtime::internal::reload_schema;
 use crate::runtime::{error, internal};
 
-/// See the module's documentation.
 pub struct ReadSet {
-    /// The reads, and the writes before them, until they are compiled: there is no need while nobody else writes.
+    /// The reads and the preceding writes. They are compiled only once there is a concurrent write.
     texts: Option<[BTreeSet<String>; 2]>,
     callbacks: Callbacks,
     /// The root pages of their tables, and of all indexes of these: another plan may take another one.
     pages: BTreeSet<i64>,
     /// One of them may belong to a virtual table.
     has_shadow_table: bool,
-    /// Others' texts that write none of them.
+    /// Concurrent statements known to write none of the tables.
     harmless: HashSet<Arc<str>>,
     index: u64,
 }
 
 impl ReadSet {
-    /// That of `reads`, which ran after `writes` of their transaction on a state that includes the log index `index`.
+    /// The read set of `reads`, which ran after `writes` on a snapshot that includes the log index
+    /// `index`.
     pub fn of(
         reads: Vec<&Statement>,
         writes: Vec<&Statement>,
@@ -85,7 +85,7 @@ impl ReadSet {
         self.index = index;
     }
 
-    /// False where they cannot be told.
+    /// Computes `pages`. False if they cannot be determined.
     fn find_pages(&mut self, conn: &Connection) -> Result<bool> {
         let Some([reads, writes]) = self.texts.take() else { return Ok(true) };
         let (Some(mut reached), Some(mut writes)) =
@@ -93,7 +93,7 @@ impl ReadSet {
         else {
             return Ok(false);
         };
-        // A read depends also on what those writes have read whose rows or counters it sees.
+        // A read that sees a write's rows or counters also depends on that write's reads.
         while let Some(program) = reached.pop() {
             if program.reads_unseen {
                 return Ok(false);

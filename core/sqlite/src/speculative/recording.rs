@@ -1,5 +1,4 @@
-//! A write on trial that calls functions of the application: they are asked, and their [`RecordedCalls`] are kept for the
-//! replicas.
+//! Records the user-defined function calls of a speculative write as [`RecordedCalls`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +20,7 @@ use crate::runtime::error::Failure;
 use crate::sql::{identifier, tokens, verb};
 
 /// The most bytes of answers to one statement; a command has room for them and for the statement.
-const MOST_BYTES: usize = 15 << 20;
+const MAX_BYTES: usize = 15 << 20;
 
 #[derive(Default)]
 struct Recording {
@@ -30,7 +29,7 @@ struct Recording {
 }
 
 /// Runs a statement that is no query within [`CallbackScope::run`], and within the savepoint to which `undo` returns. `answers`
-/// gets what it has needed, also where it fails.
+/// gets what it has needed, even if it fails.
 pub(crate) fn run(
     conn: &Connection,
     statement: &Statement,
@@ -66,7 +65,7 @@ pub(crate) fn run(
     outcome
 }
 
-/// The first answer to a question holds for the whole statement, as it will on the replicas.
+/// The first result for given arguments holds for the whole statement, as it will on the replicas.
 fn ask(
     recording: &Mutex<Recording>,
     name: &str,
@@ -80,7 +79,7 @@ fn ask(
         let mut recording = recording.lock();
         recording.bytes += ANSWER_SIZE + value.size();
         recording.given.insert(call_key, value.clone());
-        if recording.bytes > MOST_BYTES { Err(too_many(name)) } else { Ok(()) }
+        if recording.bytes > MAX_BYTES { Err(too_many(name)) } else { Ok(()) }
     })
 }
 
@@ -109,8 +108,9 @@ fn not_in_tables(name: &str) -> Error {
         ErrorKind::Forbidden,
         "FORBIDDEN_CALLBACK",
         format!(
-            "the function {name}() is known to this connection only, and every node has to work out generated columns \
-             and CHECK constraints by itself: store what it gives in a plain column, or call it in a trigger or an index"
+            "the function {name}() is known to this connection only, and every node has to \
+             evaluate generated columns and CHECK constraints by itself: store what it gives in a \
+             plain column, or call it in a trigger or an index"
         ),
     )
 }
@@ -122,7 +122,7 @@ fn too_many(name: &str) -> Error {
         format!(
             "what {name}() answers is sent to every node, and one statement may have {} MiB of that, {} bytes for each \
              number: let it work on fewer rows at once",
-            MOST_BYTES >> 20,
+            MAX_BYTES >> 20,
             ANSWER_SIZE + Value::Integer(0).size(),
         ),
     )

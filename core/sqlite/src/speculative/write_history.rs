@@ -1,5 +1,5 @@
-//! [`WriteHistory`]: the texts that were applied lately. Which tables they write is worked out by whoever wants to know
-//! (`overlay/read_set.rs`), so that applying pays nothing for it.
+//! [`WriteHistory`]: recently applied SQL texts. [`super::read_set`] derives their tables on
+//! demand, which keeps that work off the apply thread.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,11 +11,11 @@ use crate::exec::directives::{Directive, directive};
 use crate::runtime::limits::CACHED_SQL;
 
 /// When the texts have so many bytes, all are forgotten.
-const MOST_BYTES: usize = 128 << 10;
+const MAX_BYTES: usize = 128 << 10;
 
-/// See the module's documentation. It is this node's own, and in memory only.
+/// It is this node's own, and in memory only.
 #[derive(Debug, Default)]
-pub struct WriteHistory {
+pub(crate) struct WriteHistory {
     /// With the last log index at which each was applied, or tried.
     texts: HashMap<Arc<str>, u64, FixedState>,
     bytes: usize,
@@ -25,12 +25,12 @@ pub struct WriteHistory {
 
 impl WriteHistory {
     /// Knows nothing of the log up to `index`.
-    pub fn after(index: u64) -> WriteHistory {
+    pub(crate) fn after(index: u64) -> WriteHistory {
         WriteHistory { unknown: index, ..WriteHistory::default() }
     }
 
-    /// To be called before the entry at `index` is published as applied.
-    pub fn note<'a>(&mut self, index: u64, statements: impl Iterator<Item = &'a Statement>) {
+    /// Call this before the entry at `index` is published as applied.
+    pub(crate) fn note<'a>(&mut self, index: u64, statements: impl Iterator<Item = &'a Statement>) {
         let mut before = "";
         for statement in statements {
             let sql = &*statement.sql;
@@ -41,7 +41,7 @@ impl WriteHistory {
                 *last = index.max(*last);
             } else if directive(statement).is_none_or(Directive::reaches_more_tables) {
                 self.bytes += sql.len();
-                if sql.len() > CACHED_SQL || self.bytes > MOST_BYTES {
+                if sql.len() > CACHED_SQL || self.bytes > MAX_BYTES {
                     *self = WriteHistory::after(index.max(self.unknown));
                     return;
                 }
@@ -50,8 +50,8 @@ impl WriteHistory {
         }
     }
 
-    /// Those that were applied after `index`; none where that is not known.
-    pub fn since(&self, index: u64) -> Option<Vec<Arc<str>>> {
+    /// Those that were applied after `index`; `None` if that is not known.
+    pub(crate) fn since(&self, index: u64) -> Option<Vec<Arc<str>>> {
         let later = self.texts.iter().filter(|(_, last)| **last > index);
         (self.unknown <= index).then(|| later.map(|(sql, _)| sql.clone()).collect())
     }

@@ -25,8 +25,7 @@ impl Verb {
     }
 }
 
-/// Whether a query cannot depend on what the transaction has written, or is refused within one: what it asks is about
-/// the build, or about a plan.
+/// Whether a query can run outside the open transaction: EXPLAIN, or a SELECT without tables.
 pub fn is_independent_of_transaction(sql: &str) -> bool {
     let keyword = first_keyword(sql);
     if keyword.eq_ignore_ascii_case("EXPLAIN") {
@@ -59,13 +58,13 @@ pub fn first_keyword(sql: &str) -> &str {
     &rest[..end]
 }
 
-/// The keyword that says what a statement does: its first one, or the one after the common tables of a WITH.
+/// The keyword that says what a statement does: its first one, or the one after the CTEs of a WITH.
 pub fn verb(sql: &str) -> &str {
     let keyword = first_keyword(sql);
     if !keyword.eq_ignore_ascii_case("WITH") {
         return keyword;
     }
-    // A table may be called like a verb; after a closing parenthesis comes no name.
+    // A CTE may be named like a verb, but no name follows a closing parenthesis.
     let (mut depth, mut before) = (0, "");
     let verb = tokens(sql).find(|token| {
         let follows = std::mem::replace(&mut before, token) == ")" && depth == 0;
@@ -75,7 +74,7 @@ pub fn verb(sql: &str) -> &str {
     verb.unwrap_or("SELECT")
 }
 
-/// Whether `sql` contains `word`, given in lower case, in upper or lower case.
+/// Whether `sql` contains the lower-case `word`, ignoring case.
 pub fn mentions(sql: &str, word: &str) -> bool {
     let (sql, word) = (sql.as_bytes(), word.as_bytes());
     let mut from = 0;
@@ -94,13 +93,13 @@ pub(crate) fn is_blank(statement: &Statement) -> bool {
     after_blanks(&statement.sql).is_empty() && statement.params.is_empty()
 }
 
-/// `statements` without those that have the text of the one before them: many rows often come with one text.
+/// `statements` without consecutive repeats of a text.
 pub(crate) fn distinct_texts(statements: &[Statement]) -> impl Iterator<Item = &Statement> {
     let repeats = |i: usize| i > 0 && statements[i - 1].sql == statements[i].sql;
     statements.iter().enumerate().filter(move |(i, _)| !repeats(*i)).map(|(_, statement)| statement)
 }
 
-/// Whether `sql` only reads rows, also where it does not compile.
+/// Whether `sql` only reads rows, even if it does not compile.
 pub(crate) fn is_query(sql: &str) -> bool {
     is_one_of(verb(sql), &["SELECT", "VALUES"])
 }
@@ -140,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn what_reads_no_table_need_not_see_the_transaction() {
+    fn queries_without_tables_are_independent() {
         for sql in ["SELECT sqlite_version()", "EXPLAIN SELECT * FROM t"] {
             assert!(is_independent_of_transaction(sql), "{sql}");
         }

@@ -1,11 +1,11 @@
-//! The clauses of a statement, as far as its text tells where they begin.
+//! Finds the top-level clauses of a statement.
 
 use super::classify::verb;
 use super::names::is_one_of;
 use super::split::split_first;
 use super::tokenizer::tokens;
 
-/// The tokens of one statement that are in no parentheses; none where these do not match.
+/// The tokens of one statement that are in no parentheses; `None` if these do not match.
 pub fn outermost(sql: &str) -> Option<Vec<&str>> {
     let (mut depth, mut found) = (0_usize, Vec::new());
     for token in tokens(sql) {
@@ -19,8 +19,8 @@ pub fn outermost(sql: &str) -> Option<Vec<&str>> {
     (depth == 0).then_some(found)
 }
 
-/// The SELECT at the beginning of `sql` as one that ends after its first row, for drivers that have a call for only that.
-/// `None` for other statements, and for one that has a LIMIT or can have none.
+/// Adds `LIMIT 1` to the first statement of `sql`, for drivers that fetch a single row. `None`
+/// unless it is a SELECT that can take a LIMIT and has none.
 pub fn first_row_only(sql: &str) -> Option<String> {
     let (sql, _) = split_first(sql);
     let hinders = |token: &&str| is_one_of(token, &["LIMIT", "VALUES"]);

@@ -1,5 +1,5 @@
-//! Values that are written into the text of an INSERT, as parameters. The texts of a dump become alike so, and are
-//! compiled once; and a value may be longer than a text may.
+//! Turns the literals of an INSERT into parameters. A dump's statements then share one compilation,
+//! and values may exceed the limit on SQL length.
 
 use quorumlite_base::statement::{Params, Statement};
 use quorumlite_base::value::Value;
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn what_may_mean_something_else_is_left_as_it_is() {
+    fn ambiguous_literals_are_left_unchanged() {
         for sql in [
             "INSERT INTO t VALUES(?)",
             "INSERT INTO t VALUES(0x10)",

@@ -30,8 +30,8 @@ pub(crate) fn is_name(token: &str, name: &str) -> bool {
     !token.starts_with('\'') && unquote(token).eq_ignore_ascii_case(name)
 }
 
-/// A name as SQL has it.
-pub fn quote(name: &str) -> String {
+/// Quotes an identifier.
+pub(crate) fn quote(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 

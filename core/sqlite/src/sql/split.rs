@@ -65,10 +65,10 @@ pub fn split_first(sql: &str) -> (&str, &str) {
     (sql, "")
 }
 
-/// The statements of a text that somebody types, without their semicolons; `None` where it goes on: in a statement
-/// that has no semicolon yet, in a trigger before its END, or in a comment. Empty ones are left out.
+/// Splits typed input into non-empty statements without their semicolons. `None` if it ends inside
+/// a statement, a trigger or a block comment.
 ///
-/// Nothing is compiled: what is wrong in SQL may be complete.
+/// Nothing is compiled, so invalid SQL can be complete.
 pub fn complete_statements(sql: &str) -> Option<Vec<&str>> {
     let mut statements = Vec::new();
     let mut rest = sql;
@@ -86,12 +86,11 @@ pub fn complete_statements(sql: &str) -> Option<Vec<&str>> {
     }
 }
 
-/// The one statement of a text that is not empty. SQLite must not see what comes after it: whoever
-/// compiles that too, to see whether it is anything, may have thousands of statements to compile.
+/// The single statement in `sql`, found without compiling the rest of the text.
 ///
 /// # Errors
-/// Also where the statement begins with what only looks like a blank. SQLite would say so; but the cache of compiled
-/// statements leaves that away, and would find one of ours.
+/// There are several statements, or the first starts with whitespace that SQL does not accept. The
+/// statement cache would trim that and could match an internal statement.
 pub(crate) fn only_statement(sql: &str) -> Result<&str, Error> {
     let (first, rest) = first_statement(sql);
     if let Some(blank) = first.chars().next().filter(|c| c.is_whitespace()) {
@@ -277,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_closed_goes_on_to_the_end() {
+    fn unterminated_tokens_run_to_the_end() {
         for sql in ["SELECT 'a; b", "/* ;", "-- ;", "SELECT [a;", "CREATE TRIGGER a ; b ; END", ""]
         {
             assert_eq!(split_first(sql), (sql, ""));

@@ -115,11 +115,11 @@ fn is_word(byte: u8) -> bool {
 const BLANKS: [char; 5] = [' ', '\t', '\n', '\x0c', '\r'];
 
 /// `sql` without the blanks around it.
-pub fn trim(sql: &str) -> &str {
+pub(crate) fn trim(sql: &str) -> &str {
     sql.trim_matches(BLANKS)
 }
 
-/// Whether `sql` ends with what looks like a blank and is none to SQLite.
-pub(crate) fn ends_with_no_blank(sql: &str) -> bool {
+/// Whether `sql` ends with Unicode whitespace that SQLite does not treat as such.
+pub(crate) fn ends_with_unicode_space(sql: &str) -> bool {
     sql.trim_end_matches(BLANKS).ends_with(char::is_whitespace)
 }

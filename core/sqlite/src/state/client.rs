@@ -1,4 +1,4 @@
-//! [`Client`]: what is remembered of one client's commands.
+//! [`Client`]: one client's entry in the deduplication table.
 
 use std::collections::VecDeque;
 
@@ -6,11 +6,11 @@ use crate::state::record::CommandPosition;
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Client {
-    /// The place of its first command since it became known; names the incarnation.
+    /// The position of its first command, which identifies the incarnation.
     pub since: CommandPosition,
-    /// The place of its last command.
+    /// The position of its last command.
     pub last: CommandPosition,
-    /// Where it waits to be dropped: the place of a command of its that was the last once.
+    /// Its key in the eviction queue: a lazily updated copy of `last`.
     pub queued: CommandPosition,
     /// The highest `acked_below` seen.
     pub floor: u64,
@@ -25,7 +25,7 @@ impl Client {
     }
 }
 
-/// Where the kept results of a client are, by the sequence of the command. Most come in rising order, and go at the
+/// Where the kept results of a client are, by the sequence of the command. Most come in ascending order, and go at the
 /// lower end.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Results(VecDeque<(u64, CommandPosition)>);
@@ -62,12 +62,11 @@ impl Results {
         self.0.len()
     }
 
-    /// The lowest sequence, with its place.
+    /// The lowest sequence number and its position.
     pub(crate) fn first(&self) -> Option<(u64, CommandPosition)> {
         self.0.front().copied()
     }
 
-    /// Takes that away.
     pub(crate) fn pop_first(&mut self) -> Option<(u64, CommandPosition)> {
         self.0.pop_front()
     }

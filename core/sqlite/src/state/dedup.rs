@@ -1,19 +1,17 @@
-//! [`DedupTable`]: the identities of recent commands and what came of them, so that a command that is
-//! proposed again answers what it answered first and is never applied twice.
+//! [`DedupTable`]: the request IDs and results of recent commands, so that a retry gets the first
+//! result and is never applied twice.
 //!
-//! The scheme is RIFL's (Lee et al., "Implementing Linearizability at Large Scale and Low Latency",
-//! SOSP 2015): a client numbers its commands and says with each below which number it has seen all
-//! answers; results below that are dropped. What is kept is a pure function of the log: it does not
-//! depend on how entries were put into transactions, on restarts or on snapshots. For that,
-//! everything in memory can be rebuilt from the table `_quorumlite_recent`:
+//! The scheme is RIFL (Lee et al., "Implementing Linearizability at Large Scale and Low Latency",
+//! SOSP 2015): a client numbers its commands and acknowledges results, which are then dropped. The
+//! table is a pure function of the log, independent of batching, restarts and snapshots. Its
+//! in-memory state can be rebuilt from `_quorumlite_recent`:
 //!
-//! * The command that raised a client's floor has a sequence at or above that floor, so its record
-//!   is kept for as long as the floor stands.
-//! * A client's last command is kept for as long as the client is, so the order of use is known.
-//! * A client that was dropped and comes back starts a new incarnation, named by the place of its
-//!   first command; records of older incarnations may linger in shared rows and are ignored.
-//! * Rows of which nothing is kept any more linger for a while: what they hold is below a client's
-//!   floor, beyond its number of results, or of a client that is dropped again for being the oldest.
+//! * The command that raised a client's floor has a sequence at or above it, so its record lasts as
+//!   long as the floor.
+//! * A client's last command lasts as long as the client, which gives the order of use.
+//! * An evicted client returns as a new incarnation, identified by the position of its first
+//!   command. Records of older incarnations are ignored.
+//! * Dead rows are deleted lazily. On loading, the same limits drop their records again.
 
 use std::collections::hash_map::Entry as MapEntry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -32,15 +30,14 @@ use crate::state::record::{
     CommandPosition, CommandResult, RecordMessage, RequestId, RowHeads, RowMessage,
 };
 
-/// Rows without a kept result are deleted once there are so many, since they lie at one end of the
-/// table and new rows at the other: a page less for most transactions.
+/// Dead rows are deleted in groups of this size, which saves most transactions a page write.
 const DEAD_ROWS: usize = 64;
 /// A row larger than this, in bytes, is deleted as soon as it has no kept result.
 const LARGE_ROW: usize = 16 << 10;
 
-/// How much is remembered. Part of what makes replicas equal: the same on every node, always.
+/// The table's capacity. It must be the same on all nodes.
 #[derive(Debug, Clone, Copy)]
-pub struct Limits {
+pub(crate) struct Limits {
     /// Clients beyond this are dropped, the least recently used first.
     pub clients: usize,
     /// Results of one client beyond this are dropped, the lowest sequence first.
@@ -55,9 +52,9 @@ impl Default for Limits {
     }
 }
 
-/// What is known about an identity.
+/// The result of looking up a request ID.
 #[derive(Debug, PartialEq)]
-pub enum Known {
+pub(crate) enum Known {
     /// Nothing: apply it.
     New,
     /// It was applied (or failed) there, and the result is kept.
@@ -66,7 +63,7 @@ pub enum Known {
     Expired,
 }
 
-/// How to take back one change of the open transaction.
+/// An undo record for the open transaction.
 #[derive(Debug)]
 enum Undo {
     Created(u128),
@@ -82,21 +79,21 @@ struct Pending {
     records: Vec<u8>,
     /// The bytes that these take, without what stands between them.
     size: usize,
-    /// How many they are.
+    /// The number of records.
     slots: u32,
     /// How many of them are kept.
     live: u32,
-    /// Whose the last record is.
+    /// The client of the last record.
     last_client: Option<u128>,
 }
 
-/// See the module's documentation. Changes belong to the writer's open transaction until
+/// Changes belong to the writer's open transaction until
 /// [`DedupTable::committed`] or [`DedupTable::rolled_back`].
 #[derive(Debug)]
-pub struct DedupTable {
+pub(crate) struct DedupTable {
     limits: Limits,
     clients: HashMap<u128, Client, RandomState>,
-    /// Clients by [`Client::queued`]. Only who comes to be dropped is looked at more closely.
+    /// The eviction queue, ordered by [`Client::queued`].
     order: BTreeMap<CommandPosition, u128>,
     /// How many kept results each row of the table holds; never 0.
     rows: BTreeMap<u64, u32>,
@@ -115,7 +112,7 @@ pub struct DedupTable {
 
 impl DedupTable {
     /// Reads the table.
-    pub fn load(conn: &Connection, limits: Limits) -> Result<DedupTable> {
+    pub(crate) fn load(conn: &Connection, limits: Limits) -> Result<DedupTable> {
         let mut records: HashMap<u128, Vec<(RequestId, CommandPosition)>> = HashMap::new();
         let mut since: HashMap<u128, CommandPosition> = HashMap::new();
         let mut on_disk = BTreeSet::new();
@@ -195,7 +192,7 @@ impl DedupTable {
     }
 
     /// What is known about a command.
-    pub fn known(&self, request_id: &RequestId) -> Known {
+    pub(crate) fn known(&self, request_id: &RequestId) -> Known {
         let Some(client) = self.clients.get(&request_id.client) else { return Known::New };
         if let Some(position) = client.results.get(request_id.sequence) {
             return Known::Stored(position);
@@ -235,8 +232,8 @@ impl DedupTable {
     }
 
     /// Records a command that [`DedupTable::known`] called new, and drops what it acknowledges.
-    /// `index` is the entry's log index; entries come in rising order. `is_transaction`: it was a transaction.
-    pub fn record(
+    /// `index` is the entry's log index; entries come in ascending order. `is_transaction`: it was a transaction.
+    pub(crate) fn record(
         &mut self,
         index: u64,
         request_id: &RequestId,
@@ -245,7 +242,7 @@ impl DedupTable {
     ) {
         let pending = self.pending.entry(index).or_default();
         let position = CommandPosition { index, slot: pending.slots };
-        // An honest client never acknowledges a command that it is just sending.
+        // A correct client never acknowledges a command that it is just sending.
         let acked_below = request_id.acked_below.min(request_id.sequence);
         let request_id = RequestId { acked_below, ..*request_id };
 
@@ -311,9 +308,9 @@ impl DedupTable {
         }
     }
 
-    /// Writes the changes into the table, in the caller's transaction, which ends with `applied`.
-    /// Answers whether a row carries how far that is; else the caller must write it.
-    pub fn store(&mut self, conn: &Connection, applied: &Applied) -> Result<bool> {
+    /// Writes the changes in the caller's transaction. Returns whether a row records the position
+    /// of `applied`; if not, the caller must store it.
+    pub(crate) fn store(&mut self, conn: &Connection, applied: &Applied) -> Result<bool> {
         if self.dead.len() >= DEAD_ROWS || self.large.iter().any(|i| self.dead.contains(i)) {
             self.sweep(conn)?;
         }
@@ -366,7 +363,7 @@ impl DedupTable {
     }
 
     /// The transaction was committed: its changes stand.
-    pub fn committed(&mut self) {
+    pub(crate) fn committed(&mut self) {
         let pending = std::mem::take(&mut self.pending);
         let kept = pending.into_iter().map(|(index, pending)| (index, pending.live));
         self.rows.extend(kept.filter(|(_, live)| *live > 0));
@@ -378,7 +375,7 @@ impl DedupTable {
         self.undo.clear();
     }
 
-    /// The transaction was rolled back: takes its changes back.
+    /// Undoes the changes of a rolled-back transaction.
     pub(crate) fn rolled_back(&mut self) {
         let pending = std::mem::take(&mut self.pending);
         for index in pending.keys() {

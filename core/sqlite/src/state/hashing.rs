@@ -33,7 +33,7 @@ pub(crate) fn hash_row(row: &[Value]) -> [u8; 32] {
     hash.finalize().into()
 }
 
-/// Adds `bytes` so that nothing else looks the same.
+/// Hashes `bytes` with a tag and a length prefix.
 pub(crate) fn update(hash: &mut Sha256, tag: u8, bytes: &[u8]) {
     hash.update([tag]);
     hash.update((bytes.len() as u64).to_le_bytes());

@@ -1,9 +1,9 @@
-//! Idempotency keys: what came of the writes that carried one, so that a client that was restarted can ask
-//! again. Part of the replicated format.
+//! Idempotency keys: the stored results of keyed writes, for clients that retry after a restart.
+//! Part of the replicated format.
 //!
-//! All of it is in two tables, made by the first command with a key, and changed in the transaction of the
-//! command; nothing is remembered beside them. Keys go in the order in which they came, so what is kept is a
-//! function of the log alone: `_quorumlite_key_order` numbers them without gaps, and sums their sizes up.
+//! All state is in two tables, created on first use and changed in the command's transaction. Keys
+//! expire in arrival order, so the state is a function of the log: `_quorumlite_key_order` numbers
+//! them without gaps and keeps a running total of their sizes.
 
 use prost::Message;
 use quorumlite_base::error::{Error, ErrorKind, Result};
@@ -40,7 +40,7 @@ impl Default for KeyLimits {
     }
 }
 
-/// An idempotency key with what it was used for, both as 128 bits that stand for them.
+/// The 128-bit hashes of an idempotency key and of its request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Key {
     /// The text that the caller chose.
@@ -53,7 +53,7 @@ pub struct Key {
 /// Makes the tables of keys where they are not there yet; says whether that was so.
 ///
 /// # Errors
-/// This node's own.
+/// A local failure.
 pub(crate) fn prepare(conn: &Connection) -> Result<bool> {
     let exists = "SELECT 1 FROM sqlite_schema WHERE name = '_quorumlite_key_order'";
     if internal::with(conn, exists, |statement| statement.exists([]))? {
@@ -73,7 +73,7 @@ pub(crate) fn prepare(conn: &Connection) -> Result<bool> {
 }
 
 impl Key {
-    /// Of a write with these statements.
+    /// The key of a write with these statements.
     ///
     /// # Errors
     /// `Config` (`CONFIG_KEY`): it is empty or too long.
@@ -86,7 +86,7 @@ impl Key {
                 // As none at all.
                 Params::Named(values) if values.is_empty() => hash.update(hashing::hash_row(&[])),
                 Params::Named(values) => {
-                    // Some languages give them in an order of chance, with or without their prefix.
+                    // Some languages pass names in random order, with or without their prefix.
                     let name = |name: &str| name.trim_start_matches([':', '@', '$']).to_owned();
                     let mut named: Vec<_> =
                         values.iter().map(|(n, value)| (name(n), value)).collect();
@@ -101,7 +101,7 @@ impl Key {
         Ok(Key { request: hashing::half(hash), ..Key::of_transaction(key)? })
     }
 
-    /// Of a transaction.
+    /// The key of a transaction.
     ///
     /// # Errors
     /// As [`Key::of_write`].
@@ -123,11 +123,11 @@ impl Key {
         self.request == [0; 16]
     }
 
-    /// What a command with this key answers without being run; none where it is to be run. In the transaction
-    /// of the command, whose time is `now`.
+    /// The result that a command with this key gets without running, if any. `now` is the command's
+    /// time.
     ///
     /// # Errors
-    /// This node's own.
+    /// A local failure.
     pub fn answer(
         &self,
         conn: &Connection,
@@ -141,7 +141,7 @@ impl Key {
         Ok((kept.exceeds(limits, 1) && kept.is_young(now)).then(|| Err(too_many_keys())))
     }
 
-    /// What came of the first use of the key, as `conn` sees it.
+    /// The result of the first use of the key, as `conn` sees it.
     fn find(&self, conn: &Connection, now: i64) -> Result<Option<CommandResult>> {
         let sql = "SELECT log_index, request, result FROM _quorumlite_keys \
                    WHERE name = ?1 AND timestamp_us > ?2";
@@ -166,7 +166,7 @@ impl Key {
     /// Why a transaction with this key need not begin, as `conn` sees it.
     ///
     /// # Errors
-    /// This node's own.
+    /// A local failure.
     pub fn settled(&self, conn: &Connection, now: i64) -> Result<Option<Error>> {
         let exists = "SELECT 1 FROM sqlite_schema WHERE name = '_quorumlite_keys'";
         if !internal::with(conn, exists, |s| s.exists([]))? {
@@ -175,11 +175,11 @@ impl Key {
         Ok(self.find(conn, now)?.and_then(Result::err))
     }
 
-    /// Keeps what came of a command that succeeded at `index`, for which [`Key::answer`] had nothing; drops
+    /// Keeps the result of a command that succeeded at `index`, for which [`Key::answer`] had nothing; drops
     /// what is old. In the transaction of the command.
     ///
     /// # Errors
-    /// This node's own.
+    /// A local failure.
     pub fn keep(
         &self,
         conn: &Connection,
@@ -219,7 +219,7 @@ impl Key {
     }
 }
 
-/// What `_quorumlite_key_order` says. The numbers are 0 where it is empty.
+/// What `_quorumlite_key_order` says. The numbers are 0 if it is empty.
 #[derive(Default)]
 struct Stored {
     first: i64,
@@ -267,7 +267,7 @@ impl Stored {
     }
 
     fn remove_oldest(&self, conn: &Connection) -> Result<()> {
-        // Used again since, it has another number.
+        // A reused key has a new number, and stays.
         let sql = "DELETE FROM _quorumlite_keys WHERE number = ?1 AND name = \
                    (SELECT name FROM _quorumlite_key_order WHERE number = ?1)";
         internal::with(conn, sql, |s| s.execute([self.first]))?;

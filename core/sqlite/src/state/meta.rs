@@ -1,5 +1,5 @@
-//! [`Applied`]: how far the state machine has come, kept in the database next to the data: in the
-//! last row of recent commands, or in `_quorumlite_meta` where the last entry has no such row.
+//! [`Applied`]: the state machine's position in the log. It is stored in the last row of the
+//! deduplication table, or in `_quorumlite_meta` if the last entry has no row there.
 
 use bytes::Bytes;
 use prost::Message;
@@ -17,7 +17,7 @@ pub(crate) const FORMAT_VERSION: i64 = 1;
 /// Where the level was raised: versions that know no levels must not open that.
 const WITH_LEVEL: i64 = 2;
 
-/// A log id: the term in which an entry was proposed and its place in the log.
+/// A log ID: an entry's term and index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
     /// The term of the leader that proposed the entry.
@@ -26,7 +26,7 @@ pub struct Position {
     pub index: u64,
 }
 
-/// How far a database has come along the log, read and written with the data in one transaction.
+/// A database's position in the log, written in the same transaction as the data.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Applied {
     /// The last entry applied; none in a database that has seen no log.
@@ -35,7 +35,7 @@ pub struct Applied {
     pub membership: Option<(Option<Position>, Bytes)>,
     /// The time of the last command, in microseconds since 1970 (UTC). Never goes back.
     pub timestamp_us: i64,
-    /// The entries whose commands were taken back before they were applied, in rising order.
+    /// The entries whose commands were voided before they were applied, in ascending order.
     pub voided: Vec<u64>,
     /// What entries mean from here on, where that was ever raised.
     pub raised: Option<Raised>,
@@ -46,13 +46,13 @@ pub struct Applied {
 pub struct Raised {
     /// See [`Levels`](crate::Levels).
     pub level: u32,
-    /// The last entry that may mean something else; 0 where there is none.
+    /// The last entry that may mean something else; 0 if there is none.
     pub after: u64,
 }
 
-/// Whose database it is; opaque here. A page image brings that of its sender, so it is said anew before an
-/// image is installed.
-pub type Owner = [u8; 16];
+/// The ID of a database's directory. A page image has its sender's, which is replaced before
+/// installation.
+pub(crate) type Owner = [u8; 16];
 
 /// Reads what [`store_owner`] wrote.
 pub(crate) fn load_owner(conn: &Connection) -> Result<Option<Owner>> {
@@ -60,22 +60,22 @@ pub(crate) fn load_owner(conn: &Connection) -> Result<Option<Owner>> {
         None => Ok(None),
         Some(SqlValue::Blob(bytes)) => match bytes.try_into() {
             Ok(owner) => Ok(Some(owner)),
-            Err(_) => Err(not_a_replica("what says whose it is, is damaged")),
+            Err(_) => Err(not_a_replica("its directory ID is damaged")),
         },
-        Some(_) => Err(not_a_replica("what says whose it is, is damaged")),
+        Some(_) => Err(not_a_replica("its directory ID is damaged")),
     }
 }
 
-/// Says whose database it is.
+/// Stores the ID of the directory.
 pub(crate) fn store_owner(conn: &Connection, owner: Owner) -> Result<()> {
     put(conn, "owner", owner)
 }
 
-/// So many voided entries are remembered; each was a crash of every replica.
+/// This many voided entries are remembered; each was a crash of every replica.
 const MAX_VOIDED: usize = 1024;
 
 impl Applied {
-    /// The applied index, 0 where nothing was applied.
+    /// The applied index, 0 if nothing was applied.
     pub fn index(&self) -> u64 {
         self.position.map_or(0, |p| p.index)
     }
@@ -124,7 +124,7 @@ impl Applied {
     /// Reads what [`Applied::store`] wrote.
     ///
     /// # Errors
-    /// `Corruption` where the rows make no sense, `Config` where a later version wrote them.
+    /// `Corruption` if the rows make no sense, `Config` if a later version wrote them.
     pub fn load(conn: &Connection) -> Result<Applied> {
         let version = integer(conn, "format_version")?;
         match version {
@@ -162,8 +162,8 @@ impl Applied {
         Ok(Applied { position, membership, timestamp_us, voided, raised })
     }
 
-    /// Writes what differs from `before`. Runs in the caller's transaction, of which a row of recent
-    /// commands may have `position_in_dedup_table` the position and the time already.
+    /// Writes the differences from `before` in the caller's transaction, except for a position and
+    /// time that the deduplication table already holds.
     pub fn store(
         &self,
         before: &Applied,
@@ -239,7 +239,7 @@ fn store_position(
     put(conn, index_key, to_integer(position.index)?)
 }
 
-pub fn put(conn: &Connection, key: &str, value: impl ToSql) -> Result<()> {
+pub(crate) fn put(conn: &Connection, key: &str, value: impl ToSql) -> Result<()> {
     internal::with(conn, "REPLACE INTO _quorumlite_meta VALUES (?1, ?2)", |s| {
         s.execute(params![key, value])
     })?;
@@ -253,7 +253,7 @@ pub(crate) fn to_integer(v: u64) -> Result<i64> {
     })
 }
 
-pub fn integer(conn: &Connection, key: &str) -> Result<Option<i64>> {
+pub(crate) fn integer(conn: &Connection, key: &str) -> Result<Option<i64>> {
     match get(conn, key)? {
         None => Ok(None),
         Some(SqlValue::Integer(v)) => Ok(Some(v)),
@@ -279,9 +279,8 @@ pub(crate) fn not_a_replica(why: &str) -> Error {
     )
 }
 
-/// How far the database has come by what the last row says, and the time then; none where the last
-/// entries had no row.
-pub fn position_in_dedup_table(conn: &Connection) -> Result<Option<(Position, i64)>> {
+/// The position and time in the last row of the deduplication table, if it has them.
+pub(crate) fn position_in_dedup_table(conn: &Connection) -> Result<Option<(Position, i64)>> {
     let sql = "SELECT log_index, results FROM _quorumlite_recent ORDER BY log_index DESC LIMIT 1";
     let row: Option<(i64, Vec<u8>)> =
         internal::with(conn, sql, |s| s.query_row([], |r| Ok((r.get(0)?, r.get(1)?))).optional())?;

@@ -1,5 +1,5 @@
-//! [`RecordMessage`]: how commands and their results are kept in `_quorumlite_recent`, one row per
-//! log entry. Part of the replicated format: tags are never used again for something else.
+//! [`RecordMessage`]: the encoding of `_quorumlite_recent`, one row per log entry. Part of the
+//! replicated format: never reuse a tag.
 
 use prost::Message;
 use quorumlite_base::error::{Error, ErrorKind, Result};
@@ -12,10 +12,9 @@ use crate::runtime::error::beginning;
 const MAX_KEPT_ROWS: usize = 4096;
 /// All results of a command that take more bytes than this are not kept.
 const MAX_KEPT_COMMAND: usize = 16 << 10;
-/// So many without columns never do: two numbers each.
+/// This many results without columns always fit.
 const FEW_RESULTS: usize = MAX_KEPT_COMMAND / 32;
-/// The same for a transaction that was tried. Its results are all kept, as its caller may look at them later: two
-/// numbers for each statement, 24 bytes at most.
+/// The limit for interactive transactions, whose results (at most 24 bytes each) are all kept.
 const MAX_KEPT_TRANSACTION: usize = 4 << 20;
 /// Once the results of an entry take more bytes than this, no further ones are kept: a row must
 /// stay below the size that SQLite allows, whatever an entry holds.
@@ -24,7 +23,7 @@ const MAX_KEPT_ENTRY: usize = 4 << 20;
 const MAX_KEPT_MESSAGE: usize = 4096;
 
 #[derive(Clone, PartialEq, Message)]
-pub struct RowMessage {
+pub(crate) struct RowMessage {
     #[prost(message, repeated, tag = "1")]
     pub records: Vec<RecordMessage>,
     /// The term of the entry, and the time after it: with the row's key this is how far the
@@ -36,7 +35,7 @@ pub struct RowMessage {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct RecordMessage {
+pub(crate) struct RecordMessage {
     #[prost(fixed64, tag = "1")]
     client_high: u64,
     #[prost(fixed64, tag = "2")]
@@ -55,14 +54,14 @@ pub struct RecordMessage {
     error: Option<ErrorMessage>,
     #[prost(bool, tag = "9")]
     dropped: bool,
-    /// The client, and the place at which it became known, are those of the record before.
+    /// The client and its incarnation are those of the previous record.
     #[prost(bool, tag = "10")]
     same_client: bool,
 }
 
 /// A [`RowMessage`] without its results.
 #[derive(Clone, PartialEq, Message)]
-pub struct RowHeads {
+pub(crate) struct RowHeads {
     #[prost(message, repeated, tag = "1")]
     pub records: Vec<RecordHead>,
     #[prost(uint64, tag = "2")]
@@ -72,7 +71,7 @@ pub struct RowHeads {
 }
 
 #[derive(Clone, PartialEq, Message)]
-pub struct RecordHead {
+pub(crate) struct RecordHead {
     #[prost(fixed64, tag = "1")]
     client_high: u64,
     #[prost(fixed64, tag = "2")]
@@ -136,8 +135,8 @@ struct ErrorMessage {
 }
 
 impl RowHeads {
-    /// Whose each record is, and the place at which its client became known.
-    pub fn request_ids(&self) -> impl Iterator<Item = (RequestId, CommandPosition)> + '_ {
+    /// Each record's request ID and client incarnation.
+    pub(crate) fn request_ids(&self) -> impl Iterator<Item = (RequestId, CommandPosition)> + '_ {
         let mut of = (0, CommandPosition { index: 0, slot: 0 });
         self.records.iter().map(move |head| {
             if !head.same_client {
@@ -152,10 +151,10 @@ impl RowHeads {
 }
 
 impl RecordMessage {
-    /// `before`: the bytes that earlier records of the same row take. `since` is where the client
-    /// became known; none where the record before has the same client, which then became known at
-    /// the same place, for the client that was used last is never dropped. `is_transaction`: of a transaction.
-    pub fn new(
+    /// `before` is the size of the row's earlier records. `since` is the client's incarnation, or
+    /// `None` if the previous record has the same client, which cannot have been evicted in
+    /// between.
+    pub(crate) fn new(
         request_id: &RequestId,
         since: Option<CommandPosition>,
         result: &CommandResult,
@@ -196,7 +195,7 @@ impl RecordMessage {
         message
     }
 
-    /// Puts this record behind the others of its [`RowMessage`], and says how large it is.
+    /// Puts this record behind the others of its [`RowMessage`], and returns how large it is.
     pub(crate) fn append_to(&self, records: &mut Vec<u8>) -> usize {
         let after_tag = records.len() + 1;
         prost::encoding::message::encode(1, self, records);
@@ -304,20 +303,19 @@ impl ErrorMessage {
     }
 }
 
-/// What came of a [`Command`]: one result per statement, or an error, the same on every node, and
-/// then nothing of the command was applied.
+/// One result per statement, or a deterministic error, in which case nothing was applied.
 pub type CommandResult = Result<Vec<ExecuteResult>, Error>;
 
 /// Where in the log a command stands: the entry's index and the command's number in the entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct CommandPosition {
+pub(crate) struct CommandPosition {
     pub index: u64,
     pub slot: u32,
 }
 
-/// Who sent a command.
+/// Identifies a command across retries.
 #[derive(Debug, Clone, Copy)]
-pub struct RequestId {
+pub(crate) struct RequestId {
     pub client: u128,
     pub sequence: u64,
     pub acked_below: u64,

@@ -1,6 +1,5 @@
-//! The settings of the content, by `PRAGMA quorumlite_...`: the [`Budget`](crate::runtime::budget) of a command, and some of
-//! SQLite's switches. Every replica must compute by the same ones, so they are replicated, and in force for the
-//! commands after the one that sets them.
+//! Replicated settings (`PRAGMA quorumlite_...`): the step budget and some SQLite switches. A
+//! change takes effect with the next command.
 
 use std::ops::RangeInclusive;
 
@@ -18,18 +17,17 @@ use crate::state::meta;
 /// What the names of all begin with, in lower case.
 const PREFIX: &str = "quorumlite_";
 
-/// Less would refuse honest writes; more is a day.
+/// From the least that ordinary writes need up to about a day.
 const STEPS: RangeInclusive<i64> = 1_000_000..=10_000_000_000_000;
 
-/// One of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Setting {
+pub(crate) enum Setting {
     WriteSteps,
     /// By its number in [`SWITCHES`].
     Switch(usize),
 }
 
-/// Name (`foreign_keys` first), what it is to SQLite, and whether it is on where nobody has set it.
+/// Each switch's name, SQLite option and default. `foreign_keys` comes first.
 const SWITCHES: [(&str, DbConfig, bool); 3] = [
     ("foreign_keys", DbConfig::SQLITE_DBCONFIG_ENABLE_FKEY, true),
     ("dqs_dml", DbConfig::SQLITE_DBCONFIG_DQS_DML, false),
@@ -41,15 +39,15 @@ const SWITCHES_KEY: &str = "switches";
 
 /// How [`SWITCHES`] are set: a bit for each that is not as it is by default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Switches(pub u8);
+pub(crate) struct Switches(pub u8);
 
 impl Switches {
     fn is_on(self, switch: usize) -> bool {
         SWITCHES[switch].2 != (self.0 >> switch & 1 == 1)
     }
 
-    /// Whether they are checked.
-    pub fn foreign_keys(self) -> bool {
+    /// Whether foreign keys are enforced.
+    pub(crate) fn foreign_keys(self) -> bool {
         self.is_on(0)
     }
 
@@ -58,13 +56,13 @@ impl Switches {
         self.0 |= u8::from(on != SWITCHES[switch].2) << switch;
     }
 
-    /// Has them hold on `conn`, between two commands: no foreign key may be violated there.
+    /// Configures `conn`. Call it between commands, when no deferred violation is pending.
     ///
     /// # Errors
-    /// This node's own.
+    /// A local failure.
     pub(crate) fn apply_to(self, conn: &Connection) -> Result<()> {
         for (switch, (_, config, _)) in SWITCHES.iter().enumerate() {
-            // Where it changes, SQLite compiles all statements anew.
+            // Where it changes, SQLite compiles all statements again.
             conn.set_db_config(*config, self.is_on(switch)).map_err(error::internal)?;
         }
         Ok(())
@@ -73,16 +71,16 @@ impl Switches {
 
 /// What a statement wants of a setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Request {
+pub(crate) enum Request {
     Get(Setting),
     Set(Setting, i64),
 }
 
-/// What `statement` wants of a setting, if that is what it is about.
+/// Parses `statement` if it reads or changes a setting.
 ///
 /// # Errors
 /// `Sql`: not a value that it may have.
-pub fn request(statement: &Statement) -> Option<Result<Request>> {
+pub(crate) fn request(statement: &Statement) -> Option<Result<Request>> {
     let (setting, value) = after_name(&statement.sql)?;
     let without_parameters = match &statement.params {
         Params::Positional(values) => values.is_empty(),
@@ -176,7 +174,7 @@ impl Setting {
 /// What a command may use, in steps, as the open transaction of `conn` sees it.
 ///
 /// # Errors
-/// This node's own.
+/// A local failure.
 pub(crate) fn write_steps(conn: &Connection) -> Result<u64> {
     let steps = meta::integer(conn, "write_steps")?.and_then(|steps| u64::try_from(steps).ok());
     Ok(steps.unwrap_or(DEFAULT_STEPS))
@@ -185,7 +183,7 @@ pub(crate) fn write_steps(conn: &Connection) -> Result<u64> {
 /// The switches, as the open transaction of `conn` sees them.
 ///
 /// # Errors
-/// This node's own.
+/// A local failure.
 pub(crate) fn switches(conn: &Connection) -> Result<Switches> {
     let switches = meta::integer(conn, SWITCHES_KEY)?.and_then(|bits| u8::try_from(bits).ok());
     Ok(Switches(switches.unwrap_or_default()))
@@ -195,8 +193,8 @@ pub(crate) fn switches(conn: &Connection) -> Result<Switches> {
 /// one have what is set.
 ///
 /// # Errors
-/// This node's own.
-pub fn run(conn: &Connection, request: Request) -> Result<Rows> {
+/// A local failure.
+pub(crate) fn run(conn: &Connection, request: Request) -> Result<Rows> {
     let (setting, value) = match request {
         Request::Set(Setting::WriteSteps, steps) => {
             return meta::put(conn, "write_steps", steps).map(|()| Rows::default());
@@ -221,7 +219,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_setting_is_told_from_other_pragmas() {
+    fn the_setting_is_distinguished_from_other_pragmas() {
         let ask = |sql: &str| request(&sql.into()).map(|r| r.map_err(|e| e.code().to_string()));
         for sql in ["pragma quorumlite_write_steps", " /**/ PRAGMA\nQuorumlite_Write_Steps ; -- x"]
         {

@@ -21,9 +21,9 @@ const PROBLEMS: usize = 100;
 /// What a check of the database found.
 #[derive(Debug, Default)]
 pub struct CheckedDatabase {
-    /// How far the database has come; none where there is no database, or nothing in it yet.
+    /// The applied state; `None` if there is no database, or nothing in it yet.
     pub applied: Option<Applied>,
-    /// Whose database it is, where it says.
+    /// The ID of the data directory, if stored.
     pub owner: Option<Owner>,
     /// What is wrong with it.
     pub problems: Vec<Error>,

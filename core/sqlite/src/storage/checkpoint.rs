@@ -1,5 +1,5 @@
-//! Checkpoints: moving SQLite's write-ahead log into the main file, off the apply path, when we
-//! want it and never when SQLite wants it.
+//! Checkpoints: copying the WAL into the main file, off the apply thread. SQLite's automatic ones
+//! are disabled.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ impl Database {
         self.shared.checkpoint_passive(&checkpointer)
     }
 
-    /// Makes everything that was applied survive a power cut, and says what that is. Neither reads
+    /// Makes everything that was applied survive a power cut, and returns what that is. Neither reads
     /// nor writes wait for it.
     ///
     /// Syncs SQLite's write-ahead log, as a commit with `synchronous=FULL` would do.
@@ -108,7 +108,7 @@ impl Database {
 }
 
 fn fail(shared: &Shared, error: Error) -> Error {
-    // After a failed sync nobody knows what is on the disk: never go on as if nothing was.
+    // After a failed sync the state of the disk is unknown, so the node must stop.
     if error.kind() == quorumlite_base::error::ErrorKind::Closed {
         error
     } else {
@@ -133,7 +133,7 @@ impl Shared {
 
     /// A complete checkpoint that leaves the write-ahead log empty. No read and no write may run:
     /// the caller holds the gate and the write lock.
-    pub fn truncate(&self, checkpointer: &Checkpointer, gate: &ReaderGate) -> Result<bool> {
+    pub(crate) fn truncate(&self, checkpointer: &Checkpointer, gate: &ReaderGate) -> Result<bool> {
         self.complete(checkpointer, Mode::Truncate, gate)
     }
 
@@ -153,7 +153,7 @@ impl Shared {
     }
 
     /// Stops reads and writes for a moment, moves all of the write-ahead log into the main file and
-    /// then, still in that moment, calls `f`. None where reads or writes did not make way.
+    /// then, still in that moment, calls `f`. `None` if reads or writes did not make way.
     ///
     /// New reads wait for up to `wait` for the old ones to end (which are interrupted then, if
     /// `interrupt` says so), and as long again for the writer.
@@ -165,8 +165,8 @@ impl Shared {
         interrupt: bool,
         f: impl FnOnce() -> Result<T>,
     ) -> Result<Option<T>> {
-        // Most of the work, while nobody has to wait; then what was written meanwhile, which is less
-        // each time.
+        // Do most of the work without blocking. Each pass copies the writes made during the
+        // previous one.
         let mut before = 0;
         for _ in 0..PASSES {
             let done = self.checkpoint_passive(checkpointer)?.checkpointed_frames;

@@ -1,4 +1,4 @@
-//! [`CheckpointPolicy`]: when SQLite's write-ahead log is checkpointed, and how much that may disturb.
+//! [`CheckpointPolicy`]: when to checkpoint, and in which mode.
 
 use std::time::{Duration, Instant};
 
@@ -58,7 +58,7 @@ impl CheckpointPolicy {
         }
     }
 
-    /// Notes that the log is filled up to `wal` now, and says how long it takes to grow by one
+    /// Notes that the log is filled up to `wal` now, and returns how long it takes to grow by one
     /// checkpoint's worth, if it goes on as it does.
     fn pace(&mut self, wal: u64) -> Duration {
         let now = env::now();
@@ -77,7 +77,7 @@ impl CheckpointPolicy {
         pace.mul_f64(missing as f64 / PASSIVE_BYTES as f64).clamp(SHORT_INTERVAL, INTERVAL)
     }
 
-    /// Makes a checkpoint where one is due, and says when to look again.
+    /// Makes a checkpoint where one is due, and returns when to look again.
     pub async fn checkpoint(&mut self, database: &Database) -> Duration {
         let quiet = self.at_rest(database.applied_index());
         self.nothing_left = false;
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_between_two_writes_is_no_rest() {
+    fn a_short_pause_does_not_count_as_idle() {
         let mut last = CheckpointPolicy::default();
         assert!(!last.at_rest(7));
         assert!(!last.at_rest(7), "not for long enough");

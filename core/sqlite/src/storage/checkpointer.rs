@@ -23,16 +23,16 @@ pub struct CheckpointOutcome {
 }
 
 /// Owns the connection that makes checkpoints.
-pub struct Checkpointer {
+pub(crate) struct Checkpointer {
     conn: Option<Connection>,
 }
 
 /// What a checkpoint may do (<https://www.sqlite.org/c3ref/wal_checkpoint_v2.html>).
 #[derive(Clone, Copy)]
-pub enum Mode {
-    /// Only looks.
+pub(crate) enum Mode {
+    /// Only reports the counts.
     Noop,
-    /// Waits for nobody, moves what it can.
+    /// Copies as much as it can without waiting.
     Passive,
     /// Moves everything, so that the next transaction writes over the log from its beginning, or
     /// fails.
@@ -42,18 +42,18 @@ pub enum Mode {
 }
 
 impl Checkpointer {
-    pub fn open(path: &Path) -> Result<Checkpointer> {
+    pub(crate) fn open(path: &Path) -> Result<Checkpointer> {
         let conn = connection::open_checkpointer(path)?;
         Ok(Checkpointer { conn: Some(conn) })
     }
 
-    pub fn close(&mut self) {
+    pub(crate) fn close(&mut self) {
         self.conn = None;
     }
 
     /// # Errors
     /// `Closed` after [`Checkpointer::close`].
-    pub fn check_open(&self) -> Result<()> {
+    pub(crate) fn check_open(&self) -> Result<()> {
         self.connection().map(|_| ())
     }
 
@@ -61,7 +61,7 @@ impl Checkpointer {
         self.conn.as_ref().ok_or_else(Error::closed)
     }
 
-    /// None where others were in the way (`SQLITE_BUSY`).
+    /// `None` if others were in the way (`SQLITE_BUSY`).
     pub(crate) fn run(&self, mode: Mode) -> Result<Option<CheckpointOutcome>> {
         let mode = match mode {
             Mode::Noop => ffi::SQLITE_CHECKPOINT_NOOP,

@@ -13,14 +13,14 @@ const FORMAT: &[u8] = b"quorumlite content 1";
 
 /// Tags in front of what is hashed: no two contents give the same bytes.
 mod tag {
-    pub const NULL: u8 = 0;
-    pub const INTEGER: u8 = 1;
+    pub(crate) const NULL: u8 = 0;
+    pub(crate) const INTEGER: u8 = 1;
     pub(crate) const REAL: u8 = 2;
-    pub const TEXT: u8 = 3;
-    pub const BLOB: u8 = 4;
-    pub const TABLE: u8 = 16;
+    pub(crate) const TEXT: u8 = 3;
+    pub(crate) const BLOB: u8 = 4;
+    pub(crate) const TABLE: u8 = 16;
     pub(crate) const ROW: u8 = 17;
-    pub const END: u8 = 18;
+    pub(crate) const END: u8 = 18;
 }
 
 /// SHA-256 (64 hexadecimal digits) of the content, and the applied log index that it belongs to, 0
@@ -33,14 +33,14 @@ mod tag {
 /// page things are.
 ///
 /// # Errors
-/// What SQLite says; `SQLITE_INTERRUPT` where the connection's deadline passed.
-pub fn content_hash(conn: &Connection) -> quorumlite_base::error::Result<(String, u64)> {
+/// What SQLite says; `SQLITE_INTERRUPT` if the connection's deadline passed.
+pub(crate) fn content_hash(conn: &Connection) -> quorumlite_base::error::Result<(String, u64)> {
     content_hash_from(conn, || {})
 }
 
 /// As [`content_hash`]; calls `begun` once what will be hashed is fixed, whatever is committed
 /// later.
-pub fn content_hash_from(
+pub(crate) fn content_hash_from(
     conn: &Connection,
     begun: impl FnOnce(),
 ) -> quorumlite_base::error::Result<(String, u64)> {
@@ -98,7 +98,7 @@ fn is_internal(column: &str) -> String {
 }
 
 /// Of a result (<https://www.sqlite.org/limits.html>).
-const MOST_COLUMNS: usize = 2000;
+const MAX_COLUMNS: usize = 2000;
 
 struct Table {
     name: String,
@@ -142,7 +142,7 @@ impl Table {
             let (columns, name) = (columns.join(", "), quote(&self.name));
             format!("SELECT {columns} FROM main.{name} NOT INDEXED{order}")
         };
-        Ok(list.chunks(MOST_COLUMNS).map(select).collect())
+        Ok(list.chunks(MAX_COLUMNS).map(select).collect())
     }
 }
 

@@ -1,8 +1,8 @@
-//! A copy of the database for other programs: a plain file of SQLite, without what the node keeps in it.
+//! Copies the database to a plain SQLite file without the internal tables.
 //!
-//! It begins as a page image, which holds nobody up. The write-ahead log is copied along where the image is an older one,
-//! which another node is being sent: as long as an image lives, the log only grows, and SQLite takes from it what is
-//! complete.
+//! The copy starts from a page image. If that is an older image, shared with a snapshot transfer,
+//! the WAL is copied too: it only grows while an image exists, and SQLite recovers its complete
+//! transactions.
 
 use std::ffi::c_int;
 use std::io;
@@ -21,7 +21,7 @@ use rusqlite::{Connection, OpenFlags};
 
 use crate::exec::connection::prepare_to_check;
 use crate::runtime::internal::{INTERNAL_PREFIX, node_error};
-use crate::runtime::limits::LEFT;
+use crate::runtime::limits::MIN_FREE_BYTES;
 use crate::runtime::{error, internal};
 use crate::state::meta::Applied;
 use crate::storage::database::Database;
@@ -32,7 +32,7 @@ use crate::vfs::memory::vfs::vfs_of;
 use crate::vfs::paths::{Files, beside};
 use crate::vfs::temporary::TemporaryFiles;
 
-/// So many bytes are copied at once.
+/// This many bytes are copied at once.
 const CHUNK: usize = 1 << 20;
 /// How often it is begun where the image has to go before all is copied.
 const ATTEMPTS: u32 = 3;
@@ -40,15 +40,15 @@ const ATTEMPTS: u32 = 3;
 pub(crate) const INSTRUCTIONS: c_int = 10_000;
 
 impl Database {
-    /// Writes all that is applied by now to the new file `copy`, and says at which index of the log that is.
+    /// Writes all that is applied by now to the new file `copy`, and returns at which index of the log that is.
     ///
     /// # Errors
-    /// `Busy` (`BUSY_IMAGE`) where too much was written meanwhile, several times; what `cancel` says; `BACKUP_FAILED`.
+    /// `Busy` (`BUSY_IMAGE`) if too much was written meanwhile, several times; cancellation; `BACKUP_FAILED`.
     pub fn copy_to(&self, copy: &Path, cancel: &Cancel) -> Result<u64> {
         self.copy_with_progress(copy, cancel, &|_, _| {})
     }
 
-    /// As [`Database::copy_to`]; `tell` hears how many bytes of how many are copied.
+    /// As [`Database::copy_to`], calling `tell` with the copied and total bytes.
     pub fn copy_with_progress(
         &self,
         copy: &Path,
@@ -65,7 +65,7 @@ impl Database {
         on_copy(copy, cancel, prepare_to_check, |conn| Ok(Applied::load(conn)?.index()))
     }
 
-    /// Makes ready where such a copy has to lie to be the database in `dir`.
+    /// Prepares `dir` and returns the path of its database file.
     pub fn prepare_path(dir: &Path) -> Result<PathBuf> {
         Files::prepare(dir).map(|files| files.main)
     }
@@ -91,7 +91,7 @@ impl Database {
     fn copy_pages(&self, copy: &Path, cancel: &Cancel, tell: &dyn Fn(u64, u64)) -> Result<()> {
         let wanted = self.applied_index();
         let image = self.image_with_grace_period(cancel)?;
-        // Of an attempt before: SQLite would put it over what is copied now.
+        // SQLite would replay the WAL of an earlier attempt over the new copy.
         remove(&beside(copy, "-wal"))?;
         let mut file = create(copy)?;
         check_free_space(&file, image.len()).map_err(|e| backup_failed("write", copy, e))?;
@@ -137,7 +137,7 @@ impl Database {
 /// Checks every page of a copy, as the pages of an image are checked that a node receives.
 ///
 /// # Errors
-/// `Corruption` (`CORRUPTION_DATABASE`); what `cancel` says.
+/// `Corruption` (`CORRUPTION_DATABASE`); cancellation.
 pub fn check_copy(copy: &Path, cancel: &Cancel) -> Result<()> {
     on_copy(copy, cancel, prepare_to_check, |conn| {
         integrity::problems(conn)?.first().map_or(Ok(()), |problem| Err(damaged(problem)))
@@ -148,7 +148,7 @@ pub fn check_copy(copy: &Path, cancel: &Cancel) -> Result<()> {
 /// stay as they are.
 ///
 /// # Errors
-/// `BACKUP_FAILED`; what `cancel` says.
+/// `BACKUP_FAILED`; cancellation.
 pub fn vacuum_copy(copy: &Path, to: &Path, cancel: &Cancel) -> Result<()> {
     // SQLite takes an empty file, and leaves it its permissions.
     let file = create(to)?;
@@ -158,7 +158,7 @@ pub fn vacuum_copy(copy: &Path, to: &Path, cancel: &Cancel) -> Result<()> {
     on_copy(copy, cancel, prepare_to_check, |conn| vacuum_into(conn, to))
 }
 
-/// Writes the database of `conn` anew into `to`, which is empty.
+/// Writes the database of `conn` again into `to`, which is empty.
 pub(crate) fn vacuum_into(conn: &Connection, to: &Path) -> Result<()> {
     // Not always UTF-8.
     let name = ValueRef::Text(to.as_os_str().as_encoded_bytes());
@@ -169,7 +169,7 @@ pub(crate) fn vacuum_into(conn: &Connection, to: &Path) -> Result<()> {
 
 /// Takes away what makes the database a replica; returns the index that was applied.
 fn make_plain(conn: &Connection) -> Result<u64> {
-    // What ours have left in their pages is nobody's business.
+    // Erase the pages of the dropped internal tables.
     internal::batch(conn, "PRAGMA secure_delete = ON; PRAGMA foreign_keys = OFF")?;
     // With write-ahead logging a file cannot be opened where nothing can be written beside it.
     keep_journal(conn, "delete")?;
@@ -183,7 +183,7 @@ fn make_plain(conn: &Connection) -> Result<u64> {
     Ok(index)
 }
 
-/// Has the file have this journal mode from now on.
+/// Sets the file's journal mode.
 pub(crate) fn keep_journal(conn: &Connection, wanted: &str) -> Result<()> {
     let mode: Option<String> =
         internal::with(conn, &format!("PRAGMA journal_mode = {wanted}"), |s| {
@@ -250,15 +250,17 @@ fn open(copy: &Path, cancel: &Cancel) -> Result<Connection> {
         Connection::open_with_flags_and_vfs(copy, flags, vfs_of(copy)?).map_err(error::internal)?;
     let cancel = cancel.clone();
     conn.progress_handler(INSTRUCTIONS, Some(move || cancel.ended())).map_err(error::internal)?;
-    // Who has made the copy syncs it, once.
+    // The caller syncs the finished copy.
     internal::batch(&conn, "PRAGMA synchronous = OFF")?;
     Ok(conn)
 }
 
+/// Checks the disk before a write.
+///
 /// # Errors
-/// There are not `bytes` more to be had without that.
+/// Writing `bytes` would leave too little free space.
 pub fn check_free_space(file: &File, bytes: u64) -> io::Result<()> {
-    file.on_disk().map_or(Ok(()), |file| check_room(file, bytes, LEFT))
+    file.on_disk().map_or(Ok(()), |file| check_room(file, bytes, MIN_FREE_BYTES))
 }
 
 fn remove(path: &Path) -> Result<()> {
@@ -272,7 +274,7 @@ fn create(path: &Path) -> Result<File> {
     File::create(path).map_err(|e| backup_failed("create", path, e))
 }
 
-pub fn check_cancelled(cancel: &Cancel) -> Result<()> {
+pub(crate) fn check_cancelled(cancel: &Cancel) -> Result<()> {
     cancel.why().map_or(Ok(()), Err)
 }
 

@@ -1,4 +1,4 @@
-//! [`Database`]: the replica's SQLite database, as everybody but the writer sees it.
+//! [`Database`]: the shared handle foreverything except writing.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -17,7 +17,7 @@ use rusqlite::Connection;
 use crate::exec::preflight::Preflight;
 use crate::read::readers;
 use crate::read::readers::Readers;
-use crate::runtime::limits::LEFT;
+use crate::runtime::limits::MIN_FREE_BYTES;
 use crate::speculative::read_set::ReadSet;
 use crate::speculative::write_history::WriteHistory;
 use crate::state::meta::{Applied, Position};
@@ -36,7 +36,7 @@ const HASH_TIME: Duration = Duration::from_secs(3600);
 /// How often it is begun where checkpoints interrupt it.
 const HASH_ATTEMPTS: u32 = 5;
 
-/// The replica's database. Cheap to clone; all clones are one.
+/// The replica's database. Clones are cheap and share it.
 #[derive(Clone)]
 pub struct Database {
     pub(crate) shared: Arc<Shared>,
@@ -50,7 +50,7 @@ pub(crate) struct Shared {
     pub names: Arc<FileNames>,
     pub readers: Readers,
     applied_index: Arc<AtomicU64>,
-    /// That of the last transaction whose `COMMIT` has begun.
+    /// The index of the last transaction whose `COMMIT` has begun.
     committing_index: AtomicU64,
     /// The highest that is applied or committed; 0 while the database has seen no log.
     level: Arc<AtomicU32>,
@@ -64,7 +64,7 @@ pub(crate) struct Shared {
     /// The local failure that stopped this node, if there was one.
     failed: Mutex<Option<Error>>,
     has_failed: AtomicBool,
-    /// What is not applied any more, and its index beside it, 0 where there is none.
+    /// The entry at which applying has halted. `halted_index` mirrors its index, or is 0.
     halted: Mutex<Option<Halted>>,
     halted_index: AtomicU64,
     /// Entries of which another node says that they were voided.
@@ -83,7 +83,7 @@ impl Database {
         files::exists(&Files::in_directory(dir).main)
     }
 
-    /// Whether nothing of it need survive.
+    /// Whether the database has no files on disk.
     pub fn is_in_memory(&self) -> bool {
         MemoryFolder::holds(&self.shared.files.main)
     }
@@ -141,7 +141,7 @@ impl Database {
         self.shared.applied.lock().position.map(|position| position.term)
     }
 
-    /// How far the database has come, published after each commit.
+    /// The applied state, published after each commit.
     pub fn applied(&self) -> Applied {
         self.shared.applied.lock().clone()
     }
@@ -156,7 +156,7 @@ impl Database {
         self.shared.level.fetch_max(level, Ordering::AcqRel);
     }
 
-    /// The last entry that may be of another apply level than the one in force; 0 where none is.
+    /// The last entry that may be of another apply level than the one in force; 0 if none is.
     pub fn last_of_other_levels(&self) -> u64 {
         self.shared.applied.lock().raised.map_or(0, |raised| raised.after)
     }
@@ -185,11 +185,10 @@ impl Database {
 
     /// How many bytes its disk has room for, where that is known.
     pub fn free_bytes(&self) -> Option<u64> {
-        disk::free_bytes(&system::open_dir(&self.shared.files.folder).ok()?, LEFT)
+        disk::free_bytes(&system::open_dir(&self.shared.files.folder).ok()?, MIN_FREE_BYTES)
     }
 
-    /// What this node does not apply, and nothing after it, because applying it ended the process or
-    /// stopped the node before.
+    /// The entry at which applying has halted because it crashed or stopped the node.
     pub fn halted(&self) -> Option<Halted> {
         if self.shared.halted_index.load(Ordering::Acquire) == 0 {
             return None;
@@ -212,17 +211,17 @@ impl Database {
         self.shared.applied.lock().voided.clone()
     }
 
-    /// How applying goes on, for the one who watches it.
+    /// The progress of the apply thread.
     pub fn monitor(&self) -> Weak<ApplyMonitor> {
         self.shared.monitor.clone()
     }
 
-    /// What lets the cluster take back a command that holds it up.
+    /// Lets the cluster void a command that stalls it.
     pub fn watchdog(&self) -> &ApplyWatchdog {
         &self.shared.watchdog
     }
 
-    /// See [`ApplyWatchdog`]. False where the entry is applied, or may be.
+    /// See [`ApplyWatchdog`]. False if the entry is applied, or may be.
     pub fn hold(&self, hold: Hold) -> bool {
         self.shared.watchdog.hold(hold) && self.applied_index() < hold.index
     }
@@ -233,9 +232,9 @@ impl Database {
     }
 
     /// # Errors
-    /// `STORAGE_REPLACED` where somebody has removed, moved or replaced the files: this node must stop.
+    /// `STORAGE_REPLACED` if somebody has removed, moved or replaced the files: this node must stop.
     pub fn check_files(&self) -> Result<()> {
-        // Held while an installation puts another file in the place of this one.
+        // Held while an installation puts another file in place of this one.
         let Some(checkpointer) = self.shared.checkpointer.try_lock() else { return Ok(()) };
         if checkpointer.check_open().is_err() {
             return Ok(());
@@ -266,7 +265,7 @@ impl Database {
         release
     }
 
-    /// Has nothing be applied from `index` on, as after deaths at that entry, until it is tried again.
+    /// Halts applying at `index`, as repeated crashes would, until a retry.
     #[cfg(any(test, feature = "testing"))]
     pub fn halt(&self, index: u64) {
         let reason = "a test wants it".to_owned();
@@ -279,7 +278,7 @@ impl Database {
         self.shared.checkpointer.try_lock().is_none()
     }
 
-    /// Where a test puts a page image for [`Writer::install`]. Removed when the database is opened.
+    /// Where a test puts a page image for `Writer::install`. Removed when the database is opened.
     #[cfg(test)]
     pub(crate) fn incoming_path(&self) -> std::path::PathBuf {
         self.shared.files.incoming.clone()
@@ -291,10 +290,10 @@ impl Database {
     }
 
     /// A hash of the logical content (SHA-256, hexadecimal) and the applied index it belongs to. It
-    /// gives way to checkpoints that cannot wait any longer, and begins again then.
+    /// yields to checkpoints that cannot wait any longer, and begins again then.
     ///
     /// # Errors
-    /// Those of reading, and what `cancel` says; `Busy` where it had to give way several times.
+    /// Those of reading, and cancellation; `Busy` if it had to yield several times.
     pub fn content_hash_unless(&self, cancel: &Cancel) -> Result<(String, u64)> {
         for _ in 0..HASH_ATTEMPTS {
             let deadline = env::now() + HASH_TIME;
@@ -307,17 +306,17 @@ impl Database {
         Err(readers::interrupted())
     }
 
-    /// As [`Database::content_hash_unless`] nothing.
+    /// As [`Database::content_hash_unless`], without cancellation.
     #[cfg(test)]
     pub(crate) fn content_hash(&self) -> Result<(String, u64)> {
         self.content_hash_unless(&Cancel::new())
     }
 
-    /// As [`Database::content_hash_unless`], but what it gives way to ends it. Calls `begun` once what will
-    /// be hashed is fixed.
+    /// As [`Database::content_hash_unless`], without retries. Calls `begun` once the snapshot is
+    /// taken.
     ///
     /// # Errors
-    /// Those of reading; `SQLITE_INTERRUPT` where it gave way.
+    /// Read errors; `SQLITE_INTERRUPT` if a checkpoint interrupted it.
     pub fn content_hash_from(&self, begun: impl FnOnce()) -> Result<(String, u64)> {
         let (deadline, cancel) = (env::now() + HASH_TIME, Cancel::new());
         self.shared
@@ -388,7 +387,7 @@ impl Shared {
         }
     }
 
-    /// Remembers that this node's own failure forbids to go on; the first one counts.
+    /// Records a local failure, which stops all writing. The first one is kept.
     pub(crate) fn fail(&self, error: Error) -> Error {
         self.failed.lock().get_or_insert_with(|| error.clone());
         self.has_failed.store(true, Ordering::Release);
@@ -422,8 +421,7 @@ impl Shared {
         self.applied.lock().position
     }
 
-    /// What was synced is in the files up to `position`, and these still have their names: only then it is
-    /// found again.
+    /// Publishes `position` as durable, if the synced files are still at their paths.
     pub(crate) fn publish_synced(&self, position: Option<Position>) -> Result<()> {
         self.names.check().map_err(|e| self.fail(e))?;
         self.publish_durable(position);

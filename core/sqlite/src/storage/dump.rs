@@ -1,8 +1,8 @@
-//! The database as a text of statements, of which SQLite's shell and `execute_script_file` make it anew.
+//! Dumps the database as SQL for SQLite's shell or `execute_script_file`.
 //!
-//! It is as the shell's `.dump` writes it (<https://www.sqlite.org/cli.html>), and also keeps what that leaves out: rowids
-//! that applications may have remembered, `user_version` and `application_id`. A full-text table goes with its index, for
-//! which there is no other way where it has no content of its own; an R*Tree is filled again.
+//! The format is that of `.dump` (<https://www.sqlite.org/cli.html>), plus rowids, `user_version`
+//! and `application_id`. Full-text tables include their index, since contentless ones cannot be
+//! rebuilt; R*Trees are refilled.
 
 use std::collections::HashSet;
 use std::io::Write;
@@ -21,11 +21,11 @@ use crate::sql::{identifier, quote, tokens};
 use crate::storage::content_hash::rowid_name;
 use crate::storage::copy::{check_cancelled, on_copy};
 
-/// Writes what is in `copy`, which nobody has open, to `out`; `to` is its name in errors. Where there are patterns in
+/// Writes what is in `copy`, which is not open, to `out`; `to` is its name in errors. Where there are patterns in
 /// `only`, just the tables that are `LIKE` one, with what belongs to them.
 ///
 /// # Errors
-/// `BACKUP_FAILED`; what `cancel` says.
+/// `BACKUP_FAILED`; cancellation.
 pub fn dump(
     copy: &Path,
     only: &[String],
@@ -79,7 +79,7 @@ impl<W: Write> Dump<'_, W> {
                 self.write(&format!("{pragma}={number};\n"))?;
             }
         }
-        // Virtual tables come before those in which they keep their content, also where VACUUM has put them last. Views
+        // Virtual tables come before those in which they keep their content, even if VACUUM has put them last. Views
         // and triggers have no page, either.
         let schema = "SELECT type, name, sql, iif(type = 'table', rootpage, 1) AS page FROM sqlite_schema \
                       WHERE sql NOT NULL ORDER BY type <> 'table', page > 0, rowid";
@@ -268,7 +268,7 @@ fn is_tree(module: &str) -> bool {
     ["rtree", "rtree_i32"].contains(&module)
 }
 
-/// Puts a value behind `to`, so that SQLite reads the same again.
+/// Appends `value` as a literal that SQLite reads back exactly.
 fn literal(conn: &Connection, value: ValueRef<'_>, to: &mut String) -> rusqlite::Result<()> {
     match value {
         ValueRef::Null => *to += "NULL",
@@ -297,7 +297,7 @@ fn literal(conn: &Connection, value: ValueRef<'_>, to: &mut String) -> rusqlite:
     Ok(())
 }
 
-/// A text as SQL has it. The shell takes a carriage return before the end of a line away, also within a text.
+/// Quotes a string. Carriage returns are escaped, since the shell strips them at line ends.
 fn text(value: &str) -> String {
     let quoted = format!("'{}'", value.replace('\'', "''"));
     if !value.contains('\r') {

@@ -1,5 +1,5 @@
-//! [`Image`]: the pages of the database at one position of the log, for a node that needs all of
-//! it; and the checks of one that was received.
+//! [`Image`]: the database's pages at one log position, for snapshot transfers; and verification of
+//! received images.
 
 use std::fmt::Write as _;
 use std::io::Read;
@@ -31,17 +31,17 @@ use crate::vfs::paths::disk_error;
 use crate::vfs::{memory, paths};
 
 /// How long reads and writes may hold up an image, each time that it tries.
-const PATIENCE: Duration = Duration::from_millis(100);
+const GATE_WAIT: Duration = Duration::from_millis(100);
 /// How often it tries; from the middle on it interrupts reads.
 const ATTEMPTS: u32 = 20;
 /// How long a backup waits for transactions and streams before it ends them.
-const SPARED: Duration = Duration::from_secs(5);
+const GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// How far SQLite's write-ahead log may grow while an image is read, in bytes, where the image is not
 /// longer than that itself. What has come over is not lost: the next image is compared with it.
-const HELD_UP: u64 = 1 << 30;
+const MAX_WAL_BYTES: u64 = 1 << 30;
 
-/// The database file as it is after a complete checkpoint. While it lives, commits go into the
+/// The database file as it is after a complete checkpoint. While it exists, commits go into the
 /// write-ahead log only and no checkpoint is made, so do not keep it for longer than needed.
 #[derive(Clone)]
 pub struct Image(Arc<ImageFile>);
@@ -51,13 +51,13 @@ impl Database {
     /// moment; afterwards they go on. Images that live at the same time are the same image.
     ///
     /// # Errors
-    /// `Busy` where reads and writes never made way, `Closed`, or the disk failed.
+    /// `Busy` if reads and writes never made way, `Closed`, or the disk failed.
     pub fn image(&self) -> Result<Image> {
-        self.image_holding_up(HELD_UP)
+        self.image_with_wal_limit(MAX_WAL_BYTES)
     }
 
     /// As [`Database::image`], with another limit to how much the image may hold up.
-    pub(crate) fn image_holding_up(&self, bytes: u64) -> Result<Image> {
+    pub(crate) fn image_with_wal_limit(&self, bytes: u64) -> Result<Image> {
         for attempt in 0..ATTEMPTS {
             if let Some(image) = self.try_image(bytes, attempt >= ATTEMPTS / 2)? {
                 return Ok(image);
@@ -66,22 +66,22 @@ impl Database {
         Err(Error::new(
             ErrorKind::Busy,
             "BUSY_IMAGE",
-            "reads and writes left no moment for a checkpoint: try again",
+            "reads and writes kept blocking a checkpoint: try again",
         ))
     }
 
     /// As [`Database::image`], but open transactions and streams get a while to end by themselves.
     ///
     /// # Errors
-    /// Also what `cancel` says.
+    /// Also cancellation.
     pub(crate) fn image_with_grace_period(&self, cancel: &Cancel) -> Result<Image> {
-        let until = env::now() + SPARED;
+        let until = env::now() + GRACE_PERIOD;
         for _ in 0..ATTEMPTS / 2 {
             while self.readers().is_held() && env::now() < until {
                 cancel.why().map_or(Ok(()), Err)?;
-                env::block_for(PATIENCE / 10);
+                env::block_for(GATE_WAIT / 10);
             }
-            if let Some(image) = self.try_image(HELD_UP, false)? {
+            if let Some(image) = self.try_image(MAX_WAL_BYTES, false)? {
                 return Ok(image);
             }
         }
@@ -96,11 +96,12 @@ impl Database {
         if let Some(image) = shared.image() {
             return Ok(Some(Image(image)));
         }
-        let image = shared.empty_wal(&checkpointer, Mode::Truncate, PATIENCE, interrupt, || {
-            let image = ImageFile::open(&shared.files, self.applied(), bytes)?;
-            shared.names.check().map_err(|e| shared.fail(e))?;
-            Ok(Arc::new(image))
-        })?;
+        let image =
+            shared.empty_wal(&checkpointer, Mode::Truncate, GATE_WAIT, interrupt, || {
+                let image = ImageFile::open(&shared.files, self.applied(), bytes)?;
+                shared.names.check().map_err(|e| shared.fail(e))?;
+                Ok(Arc::new(image))
+            })?;
         if let Some(image) = &image {
             *shared.image.lock() = Arc::downgrade(image);
         }
@@ -125,10 +126,10 @@ impl Image {
     }
 
     /// # Errors
-    /// `Busy` where too much was written since the image was made: checkpoints cannot wait for it any
+    /// `Busy` if too much was written since the image was made: checkpoints cannot wait for it any
     /// longer, so it must go, and another one be asked for.
     pub fn check_held_up(&self) -> Result<()> {
-        if files::len(&self.0.wal).is_ok_and(|wal| wal > self.0.held_up) {
+        if files::len(&self.0.wal).is_ok_and(|wal| wal > self.0.max_wal_bytes) {
             return Err(Error::new(
                 ErrorKind::Busy,
                 "BUSY_IMAGE",
@@ -162,7 +163,7 @@ impl Image {
     }
 
     /// # Errors
-    /// `Busy` where what was read since the image was made may not be of one state.
+    /// `Busy` if what was read since the image was made may not be of one state.
     pub fn check(&self) -> Result<()> {
         if !self.0.is_over.load(Ordering::Acquire) {
             return Ok(());
@@ -170,15 +171,15 @@ impl Image {
         Err(Error::new(
             ErrorKind::Busy,
             "BUSY_IMAGE",
-            "another copy of the database was put in the place of the one that was being read: try again",
+            "another copy of the database replaced the one that was being read: try again",
         ))
     }
 }
 
-/// Checks a page image in a file of its own that nobody has open, and says what it contains.
+/// Checks a page image in a file of its own that is not open, and returns what it contains.
 ///
 /// # Errors
-/// `Corruption` where it is not a complete, sound replica.
+/// `Corruption` if it is not a complete, sound replica.
 pub fn verify_image(path: &Path) -> Result<Applied> {
     let mut file = File::open(path).map_err(|e| disk_error("open", path, e))?;
     let len = file.len().map_err(|e| disk_error("stat", path, e))?;
@@ -194,7 +195,7 @@ pub fn verify_image(path: &Path) -> Result<Applied> {
     if let Some(problem) = problems.first() {
         return Err(bad_image(problem));
     }
-    // Tables of ours that are of another form make SQL of ours wrong.
+    // Malformed internal tables show up as SQL errors.
     let of_image = |e: Error| match e.kind() {
         ErrorKind::Sql => bad_image(e.message()).with_source(e),
         _ => e,
@@ -207,7 +208,7 @@ pub fn verify_image(path: &Path) -> Result<Applied> {
     Ok(applied)
 }
 
-/// Says in a sound image, which nobody has open, whose database it will be.
+/// Sets the directory ID in a verified image that is not open.
 ///
 /// # Errors
 /// The disk failed.

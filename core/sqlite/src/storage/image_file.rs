@@ -15,7 +15,7 @@ use crate::runtime::internal::{node_error, sqlite_io_error};
 use crate::state::meta::Applied;
 use crate::vfs::paths::Files;
 
-pub struct ImageFile {
+pub(crate) struct ImageFile {
     /// Only its file is used. Opened through SQLite, since opening and closing the file by any
     /// other means would drop the locks that SQLite holds on it in this process.
     pub(crate) conn: Mutex<Option<Connection>>,
@@ -24,37 +24,37 @@ pub struct ImageFile {
     pub(crate) page_size: u32,
     pub(crate) wal: PathBuf,
     /// It may not be read any more once the write-ahead log is longer than this.
-    pub(crate) held_up: u64,
+    pub(crate) max_wal_bytes: u64,
     /// The file has changed since.
     pub(crate) is_over: AtomicBool,
 }
 
 impl ImageFile {
-    pub(crate) fn open(files: &Files, applied: Applied, held_up: u64) -> Result<ImageFile> {
+    pub(crate) fn open(files: &Files, applied: Applied, max_wal_bytes: u64) -> Result<ImageFile> {
         let conn = connection::open_reader(&files.main)?;
         let len = main_size(&conn)?;
         let mut header = [0; HEADER];
         read_main(&conn, 0, &mut header)?;
         let page_size = check_header(&header, len)?;
-        let (wal, held_up) = (files.wal.clone(), held_up.max(len));
+        let (wal, max_wal_bytes) = (files.wal.clone(), max_wal_bytes.max(len));
         let (conn, is_over) = (Mutex::new(Some(conn)), AtomicBool::new(false));
-        Ok(ImageFile { conn, applied, len, page_size, wal, held_up, is_over })
+        Ok(ImageFile { conn, applied, len, page_size, wal, max_wal_bytes, is_over })
     }
 
     /// The file is about to change: returns when nobody reads it, and nobody will.
-    pub fn end(&self) {
+    pub(crate) fn end(&self) {
         let _nobody_reads = self.conn.lock();
         self.is_over.store(true, Ordering::Release);
     }
 
     /// As [`ImageFile::end`], and does not keep the file open.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.end();
         *self.conn.lock() = None;
     }
 
     /// What it contains.
-    pub fn applied(&self) -> &Applied {
+    pub(crate) fn applied(&self) -> &Applied {
         &self.applied
     }
 }

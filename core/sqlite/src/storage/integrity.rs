@@ -1,7 +1,7 @@
-//! What `PRAGMA quick_check` says of the pages of a database, apart from what it says of values.
+//! Checks pages with `PRAGMA quick_check`.
 //!
-//! It looks at those too, and works out generated columns: what it finds there every replica has, and is no damage.
-//! Pages come first, so nothing is overlooked where it fails at a value.
+//! Its complaints about values are ignored, since every replica has the same values. It checks
+//! pages first, so an error in a value hides nothing.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -14,11 +14,11 @@ use crate::exec::connection;
 use crate::runtime::internal;
 use crate::storage::placeholders::with_placeholders;
 
-/// The problems of the database; none where its pages are sound.
+/// The problems of the database; `None` if its pages are sound.
 ///
 /// # Errors
 /// The file cannot be read.
-pub fn problems(conn: &Connection) -> Result<Vec<String>> {
+pub(crate) fn problems(conn: &Connection) -> Result<Vec<String>> {
     let mut problems = Vec::new();
     // It would not begin where a column calls a function that is not there.
     let checked = with_placeholders(conn, || {
@@ -40,10 +40,10 @@ pub fn problems(conn: &Connection) -> Result<Vec<String>> {
 /// How long the file is taken for sound where the same statement finds it damaged again.
 const SOUND: Duration = Duration::from_secs(600);
 
-/// The last statement that found the file damaged which was sound, and when that was looked at. Who sends it again and again
-/// does not have the whole file read each time.
+/// The last statement that reported corruption in an intact file, so that retries do not rescan the
+/// file.
 #[derive(Default)]
-pub struct IntegrityCache(Option<(String, Instant)>);
+pub(crate) struct IntegrityCache(Option<(String, Instant)>);
 
 impl IntegrityCache {
     /// Whether the pages are sound though `sql` has found them damaged. No transaction may be open.

@@ -1,4 +1,5 @@
-//! The files: checkpoints and when they are made, SQLite's write-ahead log, page images, plain copies and what a full disk looks like.
+//! [`database::Database`] and operations on the whole file: checkpoints, page images, copies, dumps
+//! and checks.
 
 pub(crate) mod check;
 pub(crate) mod checkpoint;

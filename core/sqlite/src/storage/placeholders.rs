@@ -1,4 +1,5 @@
-//! Indexes on functions of the application, in a file that is worked on without these: they are copied as they are.
+//! Placeholders for user-defined functions, so that files with indexes on them can be copied and
+//! checked.
 
 use quorumlite_base::error::Result;
 use rusqlite::Connection;
@@ -7,8 +8,7 @@ use rusqlite::functions::{Context, FunctionFlags};
 use crate::runtime::callbacks::missing_function;
 use crate::runtime::error;
 
-/// Calls `work` until it does not fail for want of a function. Each is there by its name from then on, and fails where it is
-/// called.
+/// Retries `work`, defining each missing function as one that fails when called.
 pub(crate) fn with_placeholders<T>(
     conn: &Connection,
     mut work: impl FnMut() -> Result<T>,

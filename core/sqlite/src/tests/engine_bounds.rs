@@ -1,5 +1,4 @@
-//! What one statement may take of time and memory is bounded, and the bound is the statement's
-//! failure, never the node's.
+//! Time and memory limits fail the statement, never the node.
 
 use super::*;
 use crate::exec::execute;
@@ -159,7 +158,7 @@ fn what_is_copied_counts_towards_the_budget() {
 
 /// A full-text index writes what it holds back at the next savepoint: that one is the command's.
 #[test]
-fn what_virtual_tables_hold_back_is_written_by_the_command() {
+fn each_command_flushes_virtual_tables() {
     let engine = Engine::new();
     engine.run("CREATE VIRTUAL TABLE docs USING fts5(body)");
     engine.conn.execute_batch("BEGIN").unwrap();
@@ -173,7 +172,7 @@ fn what_virtual_tables_hold_back_is_written_by_the_command() {
 
 /// SQLite compares each key of the patch with all keys of the target.
 #[test]
-fn patching_json_is_paid_for_by_its_keys() {
+fn patching_json_is_charged_by_its_keys() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a)");
     let object = |keys: usize, prefix: char| {

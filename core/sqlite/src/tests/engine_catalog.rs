@@ -146,7 +146,7 @@ fn the_schema_is_what_users_made_of_it() {
 
 /// Messages and names are in the words of the query.
 #[test]
-fn nobody_sees_the_names_that_stand_in() {
+fn replacement_table_names_are_hidden() {
     let engine = Engine::new();
     for sql in [
         "SELECT nope FROM sqlite_schema",

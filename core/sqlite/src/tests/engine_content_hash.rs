@@ -1,4 +1,4 @@
-//! The content hash tells what is different, and nothing else.
+//! The content hash changes exactly when the logical content does.
 
 use super::*;
 use crate::storage::content_hash::content_hash;

@@ -18,7 +18,7 @@ fn autoincrement_at_its_end_is_the_statements_failure() {
 }
 
 #[test]
-fn a_full_disk_is_the_nodes_trouble() {
+fn a_full_disk_is_a_local_failure() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a)");
     disk_full::pretend(true);

@@ -1,4 +1,4 @@
-//! EXPLAIN and PRAGMA in a query: they look, at what there is now.
+//! EXPLAIN and PRAGMA in queries are read-only and see the current schema.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -20,7 +20,7 @@ fn shown(readers: &Readers, sql: &str) -> String {
 }
 
 #[test]
-fn explain_shows_the_plan_of_the_schema_of_now() {
+fn explain_shows_the_plan_of_the_current_schema() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a, b)");
     let readers = Readers::new(&engine.path, Arc::new(AtomicU64::new(0)));
@@ -92,7 +92,7 @@ fn explaining_a_write_is_a_read_and_writes_nothing() {
         let program = shown(&readers, &format!("EXPLAIN {write}"));
         assert!(program.contains("Halt"), "{write}: {program}");
         readers.query(&format!("EXPLAIN QUERY PLAN {write}").into(), soon()).unwrap();
-        // Without EXPLAIN it is what it was: also where the text before it was explained.
+        // Without EXPLAIN it is what it was: even if the text before it was explained.
         let error = readers.query(&write.into(), soon()).unwrap_err();
         assert_eq!(error.code(), "FORBIDDEN_WRITE_IN_QUERY", "{write}");
     }
@@ -128,7 +128,7 @@ fn what_may_not_run_may_not_be_explained_either() {
 }
 
 #[test]
-fn a_pragma_that_only_looks_is_answered_by_a_query() {
+fn a_pragma_that_only_reads_is_answered_by_a_query() {
     let engine = Engine::new();
     engine.run("CREATE TABLE t(a)");
     let readers = Readers::new(&engine.path, Arc::new(AtomicU64::new(0)));

@@ -1,4 +1,4 @@
-//! What may not be replicated says so, with the reason; what SQLite does on its own behalf works.
+//! Statements that cannot be replicated are refused with a reason; SQLite's internal ones work.
 
 use quorumlite_base::error::ErrorKind;
 
@@ -163,7 +163,7 @@ fn what_sqlite_does_itself_is_allowed() {
 }
 
 #[test]
-fn external_content_that_went_astray_is_the_statements_failure() {
+fn inconsistent_external_content_fails_the_statement() {
     let engine = Engine::new();
     engine.run("CREATE TABLE doc(id INTEGER PRIMARY KEY, body)");
     engine.run("CREATE VIRTUAL TABLE f USING fts5(body, content='doc', content_rowid='id')");
@@ -253,7 +253,7 @@ fn a_trigger_that_drop_fires_has_no_exceptions() {
 
 /// Each of these once ended every node, in the statement itself or at the next savepoint.
 #[test]
-fn nothing_hangs_on_the_tables_of_a_virtual_table() {
+fn user_objects_on_shadow_tables_are_refused() {
     let engine = Engine::new();
     engine.run("CREATE VIRTUAL TABLE docs USING fts5(body)");
     engine.run("CREATE VIRTUAL TABLE boxes USING rtree(id, x0, x1)");

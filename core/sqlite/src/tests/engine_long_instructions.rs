@@ -1,4 +1,4 @@
-//! What takes long within one instruction of SQLite's, where it does not look whether it was interrupted.
+//! Cancellation and budgets within single long instructions.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -82,8 +82,8 @@ fn a_read_that_is_cut_short_gives_no_answer() {
     let sql = "SELECT snippet(f, 0, '[', ']', '', 4) FROM f('needle')";
     // So that the look at the end of the read comes at each place in turn.
     for steps in 19_000..20_000 {
-        assert!(ActiveRead::goes_on_after(u64::MAX), "there is no read");
-        assert!(ActiveRead::goes_on_after(steps));
+        assert!(ActiveRead::continues_after(u64::MAX), "there is no read");
+        assert!(ActiveRead::continues_after(steps));
         let _running = ActiveRead::begin(after(60_000), &ended);
         match execute::read(&reader, &sql.into()) {
             Ok(rows) => assert_eq!(rows.into_values(), [[text("the [needle] is here")]]),

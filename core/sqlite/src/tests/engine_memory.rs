@@ -1,4 +1,4 @@
-//! What a statement holds is counted, whatever it is, and at the bound it is the statement that fails.
+//! Memory accounting for each size class.
 
 use super::*;
 use crate::exec::execute;
@@ -52,7 +52,7 @@ fn a_text_is_taken_where_no_steps_are_left() {
 }
 
 #[test]
-fn pieces_of_each_size_have_a_limit() {
+fn each_size_class_has_a_limit() {
     for bytes in [100, 111, 112, 200, 255, 256, 4095, 4096, 4368, 8191, 8192, 1 << 20] {
         let _memory_limit = MemoryLimit::running(false);
         let taken = (0..).take_while(|_| memory::take(bytes).is_some()).count();
@@ -62,7 +62,7 @@ fn pieces_of_each_size_have_a_limit() {
 
 /// An index holds back what it is given as long as it was told to.
 #[test]
-fn the_words_of_a_full_text_index_are_paid_for() {
+fn the_words_of_a_full_text_index_are_charged() {
     let mut r = state_support::Replica::new();
     for sql in [
         "CREATE VIRTUAL TABLE docs USING fts5(body, content='')",
@@ -78,7 +78,7 @@ fn the_words_of_a_full_text_index_are_paid_for() {
 
 /// It does so in few instructions.
 #[test]
-fn what_a_search_of_an_rtree_looks_at_is_paid_for() {
+fn what_a_search_of_an_rtree_looks_at_is_charged() {
     let mut r = state_support::Replica::new();
     for sql in [
         "CREATE VIRTUAL TABLE rt USING rtree(id, x0, x1)",

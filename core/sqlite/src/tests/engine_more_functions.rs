@@ -120,7 +120,7 @@ fn regular_expressions() {
 }
 
 #[test]
-fn no_pattern_holds_up_the_writer() {
+fn no_pattern_stalls_the_writer() {
     let engine = Engine::new();
     let search = |length| {
         Statement::new(

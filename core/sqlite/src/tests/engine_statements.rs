@@ -70,7 +70,7 @@ fn parameters_must_match_the_statement() {
 
 /// SQLite looks for each of them from the first one on.
 #[test]
-fn many_names_of_parameters_are_paid_for() {
+fn many_names_of_parameters_are_charged() {
     let engine = Engine::new();
     let names: Vec<String> = (0..10_000).map(|i| format!("name{i}")).collect();
     let sql = format!("SELECT 7 IN (:{})", names.join(", :"));

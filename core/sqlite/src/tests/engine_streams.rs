@@ -1,4 +1,4 @@
-//! Streams, the places of reads, and what ends them.
+//! Streams, read permits and cancellation.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,16 +17,16 @@ use crate::read::stream::{RowSource, StreamTimeouts};
 /// Counts for longer than anybody waits.
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
                        SELECT count(*) FROM n";
-/// So many rows that no consumer gets them all.
+/// This many rows that no consumer gets them all.
 const NUMBERS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
                        SELECT i FROM n";
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const GATE_WAIT: Duration = Duration::from_secs(60);
 
-const PACE: StreamTimeouts = StreamTimeouts { batch: PATIENCE, idle: PATIENCE };
+const PACE: StreamTimeouts = StreamTimeouts { batch: GATE_WAIT, idle: GATE_WAIT };
 
 fn soon() -> Instant {
-    Instant::now() + PATIENCE
+    Instant::now() + GATE_WAIT
 }
 
 fn readers(engine: &Engine, permits: usize) -> Readers {
@@ -50,7 +50,7 @@ async fn next(rows: &mut RowSource) -> quorumlite_base::error::Result<Option<Row
 }
 
 #[tokio::test]
-async fn a_stream_gives_all_rows_in_order_and_in_pieces() {
+async fn a_stream_gives_all_rows_in_order_and_in_batches() {
     let engine = Engine::new();
     let readers = readers(&engine, 4);
     let limited = format!("{NUMBERS} LIMIT 25000");
@@ -152,7 +152,7 @@ async fn a_stream_that_is_dropped_or_cancelled_ends_at_once() {
 }
 
 #[tokio::test]
-async fn a_stream_gives_way_to_a_checkpoint_that_cannot_wait() {
+async fn a_stream_yields_to_a_checkpoint_that_cannot_wait() {
     let engine = Engine::new();
     let readers = readers(&engine, 4);
     let mut rows = open(&readers, NUMBERS).await.unwrap();
@@ -161,8 +161,8 @@ async fn a_stream_gives_way_to_a_checkpoint_that_cannot_wait() {
     tokio::time::sleep(Duration::from_millis(200)).await;
     // A checkpoint that would not interrupt it does not even hold others back.
     let begin = Instant::now();
-    assert!(readers.gate_within(PATIENCE, false).is_none());
-    assert!(begin.elapsed() < PATIENCE / 2);
+    assert!(readers.gate_within(GATE_WAIT, false).is_none());
+    assert!(begin.elapsed() < GATE_WAIT / 2);
     let gate = readers.gate_within(Duration::ZERO, true).expect("the stream makes way");
     drop(gate);
     let error = loop {
@@ -180,7 +180,7 @@ async fn a_stream_gives_way_to_a_checkpoint_that_cannot_wait() {
 async fn a_stream_that_nobody_reads_gives_its_snapshot_up() {
     let engine = Engine::new();
     let readers = readers(&engine, 1);
-    let pace = StreamTimeouts { batch: PATIENCE, idle: Duration::from_millis(200) };
+    let pace = StreamTimeouts { batch: GATE_WAIT, idle: Duration::from_millis(200) };
     let deadline = soon();
     let mut rows = 'stream: loop {
         let begin = Instant::now();
@@ -214,7 +214,7 @@ async fn a_stream_that_nobody_reads_gives_its_snapshot_up() {
 }
 
 #[tokio::test]
-async fn streams_have_places_of_their_own_and_say_when_there_is_none() {
+async fn streams_have_their_own_permits() {
     let engine = Engine::new();
     let readers = readers(&engine, 2);
     let mut held =
@@ -223,7 +223,7 @@ async fn streams_have_places_of_their_own_and_say_when_there_is_none() {
     let error = readers.stream("SELECT 1".into(), None, PACE, late, &Cancel::new(), ()).await;
     let error = error.map(drop).unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Busy, "BUSY_STREAMS"));
-    assert!(error.message().starts_with("2 streams are open"), "{error}");
+    assert!(error.message().contains("limit of 2 streams"), "{error}");
     // Everybody else goes on.
     let permit = readers.admit(ReadKind::Query, soon()).await.unwrap();
     readers.read(&"SELECT 1".into(), soon(), &Cancel::new(), permit).unwrap();
@@ -251,7 +251,7 @@ async fn reads_wait_for_a_place_and_the_first_to_come_is_the_first_to_go() {
         .await
         .unwrap_err();
     assert_eq!((error.kind(), error.code()), (ErrorKind::Busy, "BUSY_READ_QUEUE"));
-    assert!(error.retryable() && error.message().contains("2 reads run at once"), "{error}");
+    assert!(error.retryable() && error.message().contains("limit of 2 reads"), "{error}");
     let order = Arc::new(AtomicU64::new(0));
     let mut waiting = Vec::new();
     for i in 0..20 {
@@ -364,4 +364,23 @@ fn reads_of_slow_instructions_end_in_time() {
     let deadline = begin + Duration::from_millis(100);
     assert_eq!(readers.query(&slow.as_str().into(), deadline).unwrap_err().code(), "TIMEOUT");
     assert!(begin.elapsed() < Duration::from_secs(3), "{:?}", begin.elapsed());
+}
+
+#[test]
+fn a_nested_read_restores_the_counters_of_the_outer_one() {
+    let engine = Engine::new();
+    let readers = readers(&engine, 4);
+    let read = move |sql: &str, changes, cancel: &Cancel| {
+        let counters = crate::ChangeCounters { changes, ..Default::default() };
+        let permit = readers.try_permit().unwrap();
+        readers.read_for_session(&sql.into(), counters, &Default::default(), soon(), cancel, permit)
+    };
+    let (nested, calls) = (read.clone(), AtomicU64::new(0));
+    let cancel = Cancel::asking(move || {
+        nested("SELECT 1", 1, &Cancel::new()).unwrap();
+        calls.fetch_add(1, Ordering::SeqCst) < 2
+    });
+    // The query finishes before it is cancelled only if `changes()` loses its value.
+    let sql = format!("{NUMBERS} WHERE changes() <> 7 LIMIT 1");
+    assert_eq!(read(&sql, 7, &cancel).unwrap_err().code(), "CANCELLED");
 }

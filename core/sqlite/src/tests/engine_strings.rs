@@ -121,7 +121,7 @@ fn the_limits_of_string_functions_are_sqlites() {
 
 /// Each result is tiny, so only the function itself can exhaust the budget.
 #[test]
-fn one_call_cannot_hold_up_the_writer() {
+fn one_call_cannot_stall_the_writer() {
     let engine = Engine::new();
     let call =
         |call| Statement::new(format!("SELECT {call}"), vec![Value::from("a".repeat(100_000))]);

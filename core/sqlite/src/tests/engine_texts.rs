@@ -1,4 +1,4 @@
-//! Texts that cost more than they look.
+//! SQL texts with many statements or unusual whitespace.
 
 use super::*;
 

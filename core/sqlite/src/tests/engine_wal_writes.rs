@@ -1,4 +1,4 @@
-//! Gathering the writes to SQLite's write-ahead log changes nothing of what is in it.
+//! Buffering WAL writes does not change the WAL's content.
 
 use quorumlite_base::value::Value;
 

@@ -22,7 +22,7 @@ fn trigger(name: &str, statements: &str) -> String {
 
 /// The estimated cost is charged before SQLite starts.
 #[test]
-fn a_long_trigger_does_not_hold_up_all_nodes_when_another_table_is_altered() {
+fn a_long_trigger_does_not_stall_all_nodes_when_another_table_is_altered() {
     let sums = vec!["new.a + new.b"; 100].join(", ");
     let long = trigger("g", &vec![format!("SELECT {sums}"); 6].join("; "));
     let common = format!("INSERT INTO log WITH c AS (SELECT {sums} FROM t) SELECT 1 FROM c");
@@ -58,7 +58,7 @@ fn a_long_trigger_does_not_hold_up_all_nodes_when_another_table_is_altered() {
 
 /// Each text is short, but the widest is copied for each way that leads to it.
 #[test]
-fn short_views_of_a_wide_one_do_not_hold_up_all_nodes_when_a_table_is_altered() {
+fn short_views_of_a_wide_one_do_not_stall_all_nodes_when_a_table_is_altered() {
     let mut r = replica();
     r.execute(&[&format!("CREATE VIEW v0 AS SELECT 1 AS x{}", ", 1 + 1 + 1 + 1".repeat(10))])
         .unwrap();

@@ -358,7 +358,7 @@ fn names_of_columns_count_towards_what_a_write_returns() {
 /// The setting is content: of the commands after it, of other replicas, of the next open, and undone
 /// with what it is part of.
 #[test]
-fn what_a_command_may_use_is_a_setting_of_the_content() {
+fn the_budget_is_a_replicated_setting() {
     const LOOK: &str = "PRAGMA quorumlite_write_steps";
     // Some 4 million steps.
     const LONG: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 400000) \
@@ -377,7 +377,7 @@ fn what_a_command_may_use_is_a_setting_of_the_content() {
     r = r.reopen();
     assert_eq!(r.execute(&[LONG]).unwrap_err().code(), "SQL_TOO_LONG");
 
-    // Undone with its command, also where that takes its transaction with it.
+    // Undone with its command, even if that takes its transaction with it.
     let high = set(300_000_000);
     for failing in ["INSERT INTO missing VALUES (1)", "INSERT OR ROLLBACK INTO t(rowid) VALUES (1)"]
     {

@@ -1,4 +1,4 @@
-//! The same bytes on every node: one named test for each thing that plain SQLite computes anew on
+//! The same bytes on every node: one named test for each thing that plain SQLite computes again on
 //! each machine.
 
 use std::process::Command as Process;
@@ -72,7 +72,7 @@ fn default_datetime_now_subsec() {
 }
 
 #[test]
-fn triggers_that_ask_for_time_and_chance() {
+fn triggers_that_use_time_and_randomness() {
     let r = on_two_replicas(&[
         "CREATE TABLE t(a);;CREATE TABLE log(at, r, b, u)",
         "CREATE TRIGGER tt AFTER INSERT ON t BEGIN INSERT INTO log VALUES \

@@ -96,7 +96,7 @@ fn write_dump(copy: &Path, to: &Path) {
 }
 
 #[test]
-fn a_copy_has_all_of_the_content_and_nothing_of_ours() {
+fn a_copy_has_all_of_the_content_and_nothing_internal() {
     let mut r = replica();
     let (copies, check_cancelled) = (Copies::new(), Cancel::new());
     let (copy, compact) = (copies.at("copy"), copies.at("compact"));
@@ -121,7 +121,7 @@ fn a_copy_has_all_of_the_content_and_nothing_of_ours() {
 }
 
 #[test]
-fn what_ours_had_in_their_pages_is_gone() {
+fn a_copy_erases_internal_pages() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
     // Its row is kept for who asks again.

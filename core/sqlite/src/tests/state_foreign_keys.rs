@@ -1,10 +1,10 @@
-//! What SQLite counts of foreign keys until COMMIT belongs to one command, and never ends a node.
+//! Deferred foreign key counts are per command and never stop a node.
 
 use super::state_support::*;
 
 /// Each of these leaves SQLite's counter below zero, which its COMMIT refuses.
 #[test]
-fn a_parent_that_comes_for_a_row_that_was_never_counted_ends_no_node() {
+fn a_parent_that_comes_for_a_row_that_was_never_counted_does_not_stop_the_node() {
     let tree = "CREATE TABLE p(id INTEGER PRIMARY KEY, up INT REFERENCES p(id) ON DELETE SET NULL \
                 DEFERRABLE INITIALLY DEFERRED)";
     let child = "CREATE TABLE c(id INTEGER PRIMARY KEY, p INT REFERENCES p(id) DEFERRABLE INITIALLY DEFERRED)";
@@ -100,7 +100,7 @@ fn a_column_may_have_the_name_of_a_literal_in_an_index() {
 /// REPLACE deletes row 1, whose foreign key action changes row 2, which is just being updated: SQLite then writes back what
 /// that was before, and leaves the index alone.
 #[test]
-fn an_index_that_sqlite_damages_ends_no_node() {
+fn an_index_that_sqlite_damages_does_not_stop_the_node() {
     let schema = [
         "CREATE TABLE t(id INTEGER PRIMARY KEY, u UNIQUE, p REFERENCES t ON DELETE SET NULL)",
         "CREATE INDEX i ON t(p)",
@@ -131,7 +131,7 @@ fn an_index_that_sqlite_damages_ends_no_node() {
     assert_eq!(at_once.state(), one_by_one.state());
     assert_eq!(at_once.query("SELECT id FROM t"), [[7.into()]]);
 
-    // One that cannot be carried out at all fails alike on all.
+    // One that cannot be executed at all fails alike on all.
     one_by_one
         .execute(&["INSERT INTO t VALUES (1, 'a', NULL), (2, 'b', 1), (3, 'c', NULL)"])
         .unwrap();

@@ -15,7 +15,7 @@ use crate::state::dedup::Limits;
 use crate::storage::database::Database;
 use crate::storage::image::{Image, verify_image};
 
-const PATIENCE: Duration = Duration::from_millis(200);
+const GATE_WAIT: Duration = Duration::from_millis(200);
 
 fn filled(rows: usize) -> Replica {
     let mut r = Replica::new();
@@ -54,7 +54,7 @@ fn a_checkpoint_makes_what_was_applied_durable() {
     assert_eq!(outcome.wal_frames, outcome.checkpointed_frames);
     assert_eq!(r.db.durable(), Some(at(2)));
     assert!(r.db.wal_bytes() > 0);
-    assert!(r.db.checkpoint_truncate(PATIENCE).unwrap());
+    assert!(r.db.checkpoint_truncate(GATE_WAIT).unwrap());
     assert_eq!(r.db.wal_bytes(), 0);
     assert!(r.db.file_bytes() > 100_000);
 }
@@ -62,20 +62,20 @@ fn a_checkpoint_makes_what_was_applied_durable() {
 #[test]
 fn a_read_holds_a_checkpoint_up_but_not_the_writer() {
     let mut r = filled(10);
-    assert!(r.db.checkpoint_truncate(PATIENCE).unwrap());
+    assert!(r.db.checkpoint_truncate(GATE_WAIT).unwrap());
     let path = folder(&r).join("quorumlite.replica");
     let reader = crate::exec::connection::open_reader(&path).unwrap();
     reader.execute_batch("BEGIN; SELECT count(*) FROM t").unwrap();
     r.execute(&["INSERT INTO t(b) VALUES (1)"]).unwrap();
     let outcome = r.db.checkpoint().unwrap();
     assert!(!outcome.complete, "{outcome:?}");
-    assert!(!r.db.checkpoint_truncate(PATIENCE).unwrap());
+    assert!(!r.db.checkpoint_truncate(GATE_WAIT).unwrap());
     assert_eq!(r.db.durable(), Some(at(2)));
     // The barrier does not need the checkpoint.
     assert_eq!(r.db.barrier().unwrap().position, Some(at(3)));
     assert_eq!(r.db.durable(), Some(at(3)));
     reader.execute_batch("COMMIT").unwrap();
-    assert!(r.db.checkpoint_truncate(PATIENCE).unwrap());
+    assert!(r.db.checkpoint_truncate(GATE_WAIT).unwrap());
 }
 
 /// What a crash finds at each of these moments: the main file and the write-ahead log, not the
@@ -95,7 +95,7 @@ fn a_restarted_log_is_written_over_from_its_beginning() {
         assert_eq!(copy.query("PRAGMA integrity_check"), [[Value::Text("ok".into())]]);
     };
     let (frames, bytes) = (r.db.wal_frames().unwrap().unwrap(), r.db.wal_bytes());
-    assert!(r.db.checkpoint_restart(PATIENCE).unwrap());
+    assert!(r.db.checkpoint_restart(GATE_WAIT).unwrap());
     assert_eq!(r.db.durable(), Some(at(2)));
     crash(&r);
     for _ in 0..4 {
@@ -106,7 +106,7 @@ fn a_restarted_log_is_written_over_from_its_beginning() {
     }
     assert_eq!(r.db.barrier().unwrap().position, Some(at(6)));
     assert_eq!(r.db.durable(), Some(at(6)));
-    assert!(r.db.checkpoint_truncate(PATIENCE).unwrap());
+    assert!(r.db.checkpoint_truncate(GATE_WAIT).unwrap());
     assert_eq!((r.db.wal_frames().unwrap(), r.db.wal_bytes()), (Some(0), 0));
     crash(&r);
     assert_eq!(r.count("t"), 1004);
@@ -133,8 +133,8 @@ fn complete_checkpoints_succeed_under_hot_reads_and_writes() {
         let checkpoints = s.spawn(move || {
             let mut emptied = (0, 0);
             while !stop.load(Ordering::Relaxed) {
-                emptied.0 += usize::from(db.checkpoint_restart(PATIENCE).unwrap());
-                emptied.1 += usize::from(db.checkpoint_truncate(PATIENCE).unwrap());
+                emptied.0 += usize::from(db.checkpoint_restart(GATE_WAIT).unwrap());
+                emptied.1 += usize::from(db.checkpoint_truncate(GATE_WAIT).unwrap());
                 let applied = db.applied().position;
                 assert!(db.barrier().unwrap().position >= applied);
                 assert!(db.durable() >= applied);
@@ -149,7 +149,7 @@ fn complete_checkpoints_succeed_under_hot_reads_and_writes() {
     });
     assert!(emptied.0 > 0 && emptied.1 > 0, "{emptied:?}");
     assert_eq!(r.count("t"), 800);
-    assert!(r.db.checkpoint_truncate(PATIENCE).unwrap());
+    assert!(r.db.checkpoint_truncate(GATE_WAIT).unwrap());
     assert_eq!(r.db.wal_bytes(), 0);
     let check = r.query("PRAGMA integrity_check");
     assert_eq!(check, [[Value::Text("ok".into())]]);
@@ -157,9 +157,9 @@ fn complete_checkpoints_succeed_under_hot_reads_and_writes() {
 
 /// While an image is read the write-ahead log cannot be emptied: that has an end.
 #[test]
-fn an_image_gives_way_when_too_much_is_written() {
+fn an_image_yields_when_too_much_is_written() {
     let mut r = filled(10);
-    let image = r.db.image_holding_up(1 << 20).unwrap();
+    let image = r.db.image_with_wal_limit(1 << 20).unwrap();
     let mut written = 0;
     let refused = loop {
         match image.read(0, 4096) {
@@ -248,7 +248,7 @@ fn an_installed_image_replaces_the_state() {
             r.execute(&["INSERT INTO t(b) VALUES ('after')"]).unwrap();
         }
         assert_eq!(to.count("t WHERE b = 'after'"), from.count("t WHERE b = 'after'"));
-        assert!(to.db.checkpoint_truncate(PATIENCE).unwrap());
+        assert!(to.db.checkpoint_truncate(GATE_WAIT).unwrap());
         to = to.reopen();
         assert_eq!(to.state(), from.state());
     }
@@ -282,7 +282,7 @@ fn an_image_that_is_being_read_outlives_an_installation() {
     to.writer.install(&path).unwrap();
     // The new database is free of the old image's hold.
     to.execute(&["INSERT INTO t(b) VALUES (1)"]).unwrap();
-    assert!(to.db.checkpoint_truncate(PATIENCE).unwrap());
+    assert!(to.db.checkpoint_truncate(GATE_WAIT).unwrap());
     if cfg!(windows) {
         // There it had to let go of its file.
         assert_eq!(old.read(0, 4096).unwrap_err().code(), "BUSY_IMAGE");
@@ -310,7 +310,7 @@ fn an_image_ends_with_an_installation_that_leaves_its_file_in_use() {
     to.writer.swap(&path, &lock).unwrap_err();
     // The database of before goes on, and a checkpoint changes what the image would read.
     to.execute(&["INSERT INTO t(b) VALUES (1)"]).unwrap();
-    assert!(to.db.checkpoint_truncate(PATIENCE).unwrap());
+    assert!(to.db.checkpoint_truncate(GATE_WAIT).unwrap());
     assert_eq!(to.count("t"), 11);
     assert_eq!(old.read(0, 4096).unwrap_err().code(), "BUSY_IMAGE");
 }
@@ -433,7 +433,7 @@ fn a_crash_during_an_installation_leaves_the_old_or_the_new_state() {
             copy(&image, &incoming);
         }
         if steps >= 2 {
-            assert!(to.db.checkpoint_truncate(PATIENCE).unwrap());
+            assert!(to.db.checkpoint_truncate(GATE_WAIT).unwrap());
         }
         let Replica { dir, db, writer, .. } = to;
         drop((db, writer));
@@ -461,8 +461,8 @@ fn after_close_every_call_says_closed() {
     r.db.close();
     r.db.close();
     assert_eq!(r.db.checkpoint().unwrap_err().kind(), ErrorKind::Closed);
-    assert_eq!(r.db.checkpoint_truncate(PATIENCE).unwrap_err().kind(), ErrorKind::Closed);
-    assert_eq!(r.db.checkpoint_restart(PATIENCE).unwrap_err().kind(), ErrorKind::Closed);
+    assert_eq!(r.db.checkpoint_truncate(GATE_WAIT).unwrap_err().kind(), ErrorKind::Closed);
+    assert_eq!(r.db.checkpoint_restart(GATE_WAIT).unwrap_err().kind(), ErrorKind::Closed);
     assert_eq!(r.db.barrier().unwrap_err().kind(), ErrorKind::Closed);
     assert_eq!(r.db.wal_frames().unwrap_err().kind(), ErrorKind::Closed);
     assert_eq!(r.db.image().err().unwrap().kind(), ErrorKind::Closed);

@@ -65,7 +65,7 @@ fn a_key_that_comes_again_answers_what_it_answered_first() {
 }
 
 #[test]
-fn what_failed_leaves_its_key_free() {
+fn a_failed_write_leaves_its_key_unused() {
     let mut r = replica(100, 1 << 20);
     let insert = "INSERT INTO u VALUES (1)";
     assert_eq!(code(&write(&mut r, 1, "k", insert)), "SQLITE_ERROR");
@@ -156,7 +156,7 @@ fn a_key_that_is_used_every_25_hours_is_new_each_time() {
 
 /// Who was told that there was no room must not find the write later.
 #[test]
-fn a_late_copy_of_a_write_for_which_there_was_no_room_is_not_applied() {
+fn a_late_duplicate_after_busy_keys_is_not_applied() {
     let mut r = replica(1, 1 << 20);
     write(&mut r, 0, "a", INSERT).unwrap();
     let statements = vec![Statement::from(INSERT)];

@@ -1,4 +1,4 @@
-//! Indexes that SQLite has left damaged are made anew, each by itself, and only where the command needs them.
+//! Indexes that SQLite has left damaged are made again, each by itself, and only where the command needs them.
 
 use quorumlite_base::error::ErrorKind;
 
@@ -21,7 +21,7 @@ fn damaged(r: &mut Replica, table: &str, unique: &str) {
     }
 }
 
-/// The index on `a.p` has let in two rows with the same value, so it cannot be made anew.
+/// The index on `a.p` has let in two rows with the same value, so it cannot be made again.
 fn let_in_twice(r: &mut Replica) {
     damaged(r, "a", "UNIQUE");
     r.execute(&["INSERT INTO a(id, u, p) VALUES (1, 'c', NULL)"]).unwrap();
@@ -29,7 +29,7 @@ fn let_in_twice(r: &mut Replica) {
 }
 
 #[test]
-fn an_index_that_cannot_be_made_anew_is_no_hindrance_to_the_others() {
+fn an_index_that_cannot_be_rebuilt_does_not_block_the_others() {
     let mut r = Replica::new();
     let_in_twice(&mut r);
     damaged(&mut r, "b", "");
@@ -42,7 +42,7 @@ fn an_index_that_cannot_be_made_anew_is_no_hindrance_to_the_others() {
     assert_eq!(r.query("PRAGMA integrity_check"), [["ok".into()]]);
 }
 
-/// It ends there, and says what helps.
+/// It ends there, and returns what helps.
 #[test]
 fn a_transaction_that_meets_a_damaged_index_says_what_to_do() {
     let mut r = Replica::new();
@@ -56,7 +56,7 @@ fn a_transaction_that_meets_a_damaged_index_says_what_to_do() {
 
 /// That of `b` is still damaged after a command that had to do with `a` alone.
 #[test]
-fn only_the_indexes_of_the_tables_concerned_are_made_anew() {
+fn only_the_indexes_of_the_tables_concerned_are_rebuilt() {
     let mut r = Replica::new();
     damaged(&mut r, "a", "");
     damaged(&mut r, "b", "");
@@ -84,9 +84,9 @@ fn a_command_may_damage_an_index_in_some_places_and_not_in_any_number() {
 }
 
 /// The row that is deleted is found, and its index is damaged as on every node. But the table cannot be read to its end,
-/// which is this node's own trouble: others carry the command out.
+/// which is a local failure: others carry the command out.
 #[test]
-fn a_node_that_cannot_make_an_index_anew_stops() {
+fn a_node_that_cannot_make_an_index_again_stops() {
     let mut r = Replica::new();
     damaged(&mut r, "b", "");
     for id in 10..60 {
@@ -117,7 +117,7 @@ fn a_node_that_cannot_make_an_index_anew_stops() {
 /// SQLite 3.55 leaves the entry of an index on an expression in place, follows it to a row that is just being written, and
 /// takes the file for damaged.
 #[test]
-fn a_statement_in_which_sqlite_loses_its_way_ends_no_node() {
+fn spurious_corruption_does_not_stop_the_node() {
     let mut r = Replica::new();
     r.execute(&[
         "CREATE TABLE cat(id INTEGER PRIMARY KEY, name TEXT, parent INTEGER REFERENCES cat(id))",
@@ -145,7 +145,7 @@ fn a_statement_in_which_sqlite_loses_its_way_ends_no_node() {
 
 /// Whether the file is sound does not depend on a full-text index that disagrees with its content.
 #[test]
-fn a_confused_index_is_no_damage_of_the_file() {
+fn an_inconsistent_index_is_not_file_corruption() {
     let mut r = Replica::new();
     for sql in [
         "CREATE VIRTUAL TABLE f USING fts5(a)",
@@ -179,7 +179,7 @@ fn a_full_text_index_that_grows_is_sound() {
     }
 }
 
-/// On a sound file: see [`a_statement_in_which_sqlite_loses_its_way_ends_no_node`].
+/// On a sound file: see [`spurious_corruption_does_not_stop_the_node`].
 const LOST: &str = "UPDATE cat SET id = id";
 const CATS: [&str; 3] = [
     "CREATE TABLE cat(id INTEGER PRIMARY KEY, name TEXT, parent INTEGER REFERENCES cat(id))",

@@ -1,5 +1,4 @@
-//! What a command makes of the schema's text is its own affair: whatever SQLite then says of it is the
-//! command's error, wholly rolled back, and no node's.
+//! Errors caused by the schema's text fail and roll back the command, and do not stop the node.
 
 use quorumlite_base::error::Result;
 use quorumlite_base::statement::ExecuteResult;
@@ -77,7 +76,7 @@ fn a_schema_whose_text_grows_too_long_is_the_commands_error() {
     r.execute(&["INSERT INTO t VALUES (1)"]).unwrap();
 }
 
-/// A statement of 20 KB in the schema, read anew late in a command.
+/// A statement of 20 KB in the schema, read again late in a command.
 #[test]
 fn a_schema_that_is_read_late_in_a_command_is_read_whole() {
     let mut r = Replica::new();

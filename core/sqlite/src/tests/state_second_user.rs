@@ -1,5 +1,4 @@
-//! Whoever else opens the database file of an open node, with the very copy of SQLite that the node uses: a
-//! Rust program links only one.
+//! Another connection from the same SQLite library finds the database locked.
 
 use std::time::Duration;
 

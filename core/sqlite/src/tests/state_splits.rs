@@ -123,7 +123,7 @@ prop_compose! {
         let (mut statements, mut steps) = (statements, steps);
         steps.truncate(statements.len());
         if let [.., last] = &mut steps[..] && seed % 3 == 0 {
-            // What came before it is taken back, or kept.
+            // What came before it is rolled back, or kept.
             last.act = if seed % 2 == 0 { StepKind::Return } else { StepKind::Release };
             steps.insert(0, Step { act: StepKind::Savepoint, ..Step::default() });
             statements.insert(0, Statement::from(""));

@@ -1,5 +1,4 @@
-//! What the tests of the state machine share: a replica in a directory of its own, short ways to
-//! make entries, and everything that must be equal on all replicas.
+//! Test helpers: replicas, log entries and state comparison.
 
 use std::time::{Duration, Instant};
 
@@ -109,7 +108,7 @@ impl Replica {
     }
 }
 
-/// The rows of both tables; none where no command had a key.
+/// The rows of both tables; `None` if no command had a key.
 fn keys(conn: &Connection) -> Vec<String> {
     let mut all = Vec::new();
     for table in ["_quorumlite_key_order", "_quorumlite_keys"] {

@@ -1,4 +1,4 @@
-//! SQLite's switches that are settings of the content.
+//! The replicated SQLite switches.
 
 use quorumlite_base::error::Result;
 use quorumlite_base::value::Value;
@@ -23,7 +23,7 @@ fn set(r: &mut Replica, switch: &str) {
 }
 
 #[test]
-fn foreign_keys_are_off_for_all_where_the_content_says_so() {
+fn foreign_keys_are_off_for_all_where_configured() {
     let mut r = replica();
     assert_eq!(code(&r.execute(&[ORPHAN])), "SQLITE_CONSTRAINT_FOREIGNKEY");
     // In force from the next command on.
@@ -51,7 +51,7 @@ fn foreign_keys_are_off_for_all_where_the_content_says_so() {
 }
 
 #[test]
-fn double_quoted_strings_are_taken_where_the_content_says_so() {
+fn double_quoted_strings_are_taken_where_configured() {
     let mut r = replica();
     let view = "CREATE VIEW texts AS SELECT \"text\" AS a";
     let check = "CREATE TABLE c(a CHECK (a <> \"no\"))";

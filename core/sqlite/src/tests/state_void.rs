@@ -1,4 +1,4 @@
-//! Entries whose commands were taken back, and what is compiled before it is proposed.
+//! Voided entries and preflight compilation.
 
 use std::time::{Duration, Instant};
 
@@ -26,7 +26,7 @@ fn log() -> Vec<Entry> {
 }
 
 #[test]
-fn a_voided_entry_is_skipped_alike_however_it_is_met() {
+fn a_voided_entry_is_skipped_identically_however_it_is_met() {
     let mut together = Replica::new();
     together.writer.void(2);
     let results = together.writer.apply(log()).unwrap();
@@ -51,7 +51,7 @@ fn a_voided_entry_is_skipped_alike_however_it_is_met() {
 }
 
 #[test]
-fn who_sent_a_voided_command_again_gets_the_same_answer() {
+fn retrying_a_voided_command_gives_the_same_result() {
     let mut replica = Replica::new();
     replica.writer.void(2);
     replica.writer.apply(log()).unwrap();
@@ -115,7 +115,7 @@ fn doubling_views(replica: &mut Replica, views: usize) {
 
 /// Each view doubles the tables that it is made of.
 #[test]
-fn what_does_not_end_to_be_compiled_is_refused_before_it_is_proposed() {
+fn preflight_refuses_slow_compilations() {
     let mut replica = Replica::new();
     replica.execute(&["CREATE TABLE t(a)"]).unwrap();
     replica.execute(&["CREATE VIEW v0 AS SELECT a FROM t"]).unwrap();
@@ -131,7 +131,7 @@ fn what_does_not_end_to_be_compiled_is_refused_before_it_is_proposed() {
     assert!(begun.elapsed() < Duration::from_secs(10), "{:?}", begun.elapsed());
 }
 
-/// Each change of the schema has what follows compiled anew.
+/// Each change of the schema has what follows compiled again.
 #[test]
 fn a_write_whose_statements_take_too_long_together_is_refused() {
     let mut replica = Replica::new();

@@ -1,6 +1,5 @@
-//! [`Background`]: what a checkpoint writes goes to the disk in small pieces.
-//!
-//! SQLite would hand over megabytes with one sync, and the syncs of the log, with every write, would wait behind them.
+//! [`Background`]: flushes a checkpoint's writes in small chunks. One large sync would delay the
+//! Raft log's syncs, and with them every write.
 
 use std::ffi::c_int;
 use std::fs::File;
@@ -12,7 +11,7 @@ use rusqlite::ffi;
 use crate::runtime::context;
 use crate::runtime::context::Scoped;
 
-/// While it lives, nobody waits for what this thread writes and syncs.
+/// Paces this thread's writes and syncs until dropped.
 pub(crate) struct Background {
     _scope: Scoped<Option<Trickle>>,
 }

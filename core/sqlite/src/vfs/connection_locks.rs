@@ -1,12 +1,8 @@
-//! SQLite's locks on the database file, as far as they are a matter between the connections of this node.
+//! SQLite's file locks (<https://www.sqlite.org/lockingv3.html>) between this node's connections.
 //!
-//! SQLite keeps one set of locks for all connections that use the same copy of it, and asks the operating
-//! system only for the first of them. A Rust program links one copy: its own connection to the database
-//! file would share the locks of ours, and come past the
-//! [`FileLock`](crate::vfs::file_lock::FileLock). So the locks of ours are kept here, and
-//! SQLite's set stays empty: whoever else opens the file asks the operating system, and finds it locked.
-//!
-//! The states and who excludes whom: <https://www.sqlite.org/lockingv3.html>.
+//! Connections of one SQLite library share their system locks, so an application's own connection
+//! would get past the [`FileLock`](crate::vfs::file_lock::FileLock). Keeping our locks here leaves
+//! SQLite's table empty: other connections must ask the system, and find the file locked.
 
 use std::ffi::{CStr, c_int};
 use std::io;
@@ -28,12 +24,12 @@ const EXCLUSIVE: c_int = ffi::SQLITE_LOCK_EXCLUSIVE;
 
 /// The locks of one file.
 #[derive(Debug, Default)]
-pub struct FileLocks {
+pub(crate) struct FileLocks {
     /// How many connections hold SHARED or more.
     shared: usize,
     /// What the one holds that has more than SHARED, if there is one.
     highest: c_int,
-    /// The VFS below has taken the file for this process, which also keeps the index of the write-ahead
+    /// The base VFS has taken the file for this process, which also keeps the index of the write-ahead
     /// log in memory.
     claimed: bool,
 }
@@ -45,7 +41,7 @@ static FILES: Mutex<Files> = Mutex::new(Vec::new());
 
 /// What one connection holds of its file.
 #[derive(Debug)]
-pub struct ConnectionLock {
+pub(crate) struct ConnectionLock {
     file: Arc<Mutex<FileLocks>>,
     level: c_int,
 }
@@ -67,7 +63,7 @@ impl ConnectionLock {
     ///
     /// # Errors
     /// The file is gone.
-    pub fn of(name: &CStr) -> io::Result<ConnectionLock> {
+    pub(crate) fn of(name: &CStr) -> io::Result<ConnectionLock> {
         let id = FileId::behind(new_files::path(name).ok_or(io::ErrorKind::InvalidInput)?)?;
         let _whole = Whole::new();
         let mut files = FILES.lock();
@@ -82,7 +78,7 @@ impl ConnectionLock {
     }
 
     /// As [`ConnectionLock::of`], where the locks of the file are known.
-    pub fn on(file: Arc<Mutex<FileLocks>>) -> ConnectionLock {
+    pub(crate) fn on(file: Arc<Mutex<FileLocks>>) -> ConnectionLock {
         ConnectionLock { file, level: NONE }
     }
 
@@ -91,8 +87,8 @@ impl ConnectionLock {
         self.file.lock().highest > SHARED
     }
 
-    /// Takes `level`; false where another connection excludes it.
-    pub fn lock(&mut self, level: c_int) -> bool {
+    /// Takes `level`; false if another connection excludes it.
+    pub(crate) fn lock(&mut self, level: c_int) -> bool {
         if self.level >= level {
             return true;
         }
@@ -119,7 +115,7 @@ impl ConnectionLock {
     }
 
     /// Gives back what is more than `level`, which is SHARED or NONE.
-    pub fn unlock(&mut self, level: c_int) {
+    pub(crate) fn unlock(&mut self, level: c_int) {
         if self.level <= level {
             return;
         }

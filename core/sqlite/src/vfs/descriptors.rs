@@ -1,7 +1,7 @@
-//! The descriptors that SQLite has of our files, and whether these still lead there.
+//! Checks that SQLite's file descriptors still refer to our files.
 //!
-//! An application that closes a descriptor twice may close one of ours, and the next file that anybody opens gets its
-//! number. SQLite would go on in that file, and give up its write-ahead log for what nobody finds again.
+//! An application that closes a descriptor twice may close one of ours, whose number is then
+//! reused. SQLite would checkpoint into the wrong file and discard the WAL.
 
 use std::ffi::{CStr, OsStr, c_int, c_void};
 use std::fs::File;

@@ -1,8 +1,8 @@
-//! A VFS that is the default one with another clock: that of the command being applied.
+//! The VFS for databases on disk: the default one with wrapped files and the current command's
+//! clock.
 //!
-//! Replacing the clock below SQLite, not its date functions, covers every way to ask for the time
-//! (CURRENT_TIMESTAMP, DEFAULTs, triggers, 'now') and keeps SQLite's own rules about which of them
-//! an index or a generated column may use.
+//! Replacing the clock instead of the date functions covers CURRENT_TIMESTAMP, DEFAULTs, triggers
+//! and 'now', and keeps SQLite's rules for indexes and generated columns.
 
 use std::ffi::{CStr, c_int, c_void};
 use std::sync::OnceLock;
@@ -25,13 +25,13 @@ const UNIX_EPOCH_JULIAN_MS: i64 = 210_866_760_000_000;
 /// 9999-12-31 23:59:59.999, the last instant that SQLite's date functions accept.
 const LAST_JULIAN_MS: i64 = 464_269_060_799_999;
 
-/// The VFS below ours, where it is not the default one: that which keeps the index of a write-ahead log
+/// The base VFS, where it is not the default one: that which keeps the index of a write-ahead log
 /// within this process. Its own lock on the file, and that of
 /// [`FileLock`](crate::vfs::file_lock::FileLock), keep everybody else away. Windows has
 /// no such VFS: there the index is a file, which nobody else comes to.
 const BASE: Option<&CStr> = if cfg!(unix) { Some(c"unix-excl") } else { None };
 
-/// The VFS below ours as it was when ours was registered; its real clock serves reads.
+/// The base VFS as it was when ours was registered; its real clock serves reads.
 struct DefaultVfs(*mut ffi::sqlite3_vfs);
 
 // SAFETY: a registered VFS is immutable and lives as long as the process; SQLite itself calls the
@@ -44,7 +44,7 @@ static DEFAULT: OnceLock<Option<DefaultVfs>> = OnceLock::new();
 
 /// Registers the VFS on the first call (not as the default: other users of SQLite in this process
 /// keep theirs) and gives its name. Also puts the gate on local time in place.
-pub fn name() -> quorumlite_base::error::Result<&'static CStr> {
+pub(crate) fn name() -> quorumlite_base::error::Result<&'static CStr> {
     match fork::once(&DEFAULT, register) {
         Some(_) => Ok(NAME),
         None => Err(Error::new(
@@ -192,7 +192,7 @@ unsafe extern "C" {
     fn _localtime64_s(tm: *mut c_void, time: *const c_void) -> c_int;
 }
 
-/// Local time is the node's own affair: refused while a command is applied, the system's otherwise.
+/// Refuses local time during a command, and uses the system's otherwise.
 unsafe extern "C" fn local_time(time: *const c_void, tm: *mut c_void) -> c_int {
     if command_context::is_active() {
         return 1;

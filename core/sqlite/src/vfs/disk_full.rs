@@ -1,8 +1,7 @@
-//! Telling a full disk from a full table: SQLite says SQLITE_FULL for both.
+//! Distinguishes a full disk from exhausted AUTOINCREMENT rowids, which are both SQLITE_FULL.
 //!
-//! The first is this node's trouble and must stop it; the second (AUTOINCREMENT at its end) is the
-//! same on every node, and taking it for the first would let one statement stop the whole cluster,
-//! again after each restart. Only a write to a file can find the disk full, so the VFS watches them.
+//! The first must stop this node. The second happens on every node and must fail only the
+//! statement. So the VFS records whether a write found the disk full.
 
 use std::ffi::c_int;
 
@@ -12,12 +11,12 @@ use crate::runtime::context;
 use crate::vfs::file::{File, InnerFile};
 
 /// Whether a write of this thread found the disk full since [`forget`].
-pub fn seen() -> bool {
+pub(crate) fn seen() -> bool {
     context::with(|c| c.disk_full.get())
 }
 
-/// Begins to look anew on this thread.
-pub fn forget() {
+/// Clears the flag.
+pub(crate) fn forget() {
     context::with(|c| c.disk_full.set(false));
 }
 

@@ -1,21 +1,16 @@
-//! [`FileLock`]: keeps every other user of SQLite away from the database file, also those in this very
-//! process.
+//! [`FileLock`]: keeps other SQLite users, including those in this process, out of the database
+//! file.
 //!
-//! Another SQLite library that opens the file sees none of our locks where they are POSIX locks: those
-//! belong to the process, do not conflict within it, and all go when anybody in it closes the file. It
-//! takes itself for the last user then, and removes the write-ahead log that we go on writing to. A lock
-//! of an open file description belongs to its descriptor alone
-//! (<https://man7.org/linux/man-pages/man2/F_GETLK.2const.html>): stock SQLite finds "database is
-//! locked", whoever asks, and leaves the files alone.
+//! POSIX locks do not conflict within a process, and closing any descriptor releases them. Another
+//! SQLite library would consider itself the last user and delete our WAL. An open file description
+//! lock (<https://man7.org/linux/man-pages/man2/F_GETLK.2const.html>) belongs to its descriptor, so
+//! every other SQLite gets "database is locked".
 //!
-//! What lies under it are the bytes of SQLite's own locks
-//! (<https://www.sqlite.org/lockingv3.html>, `PENDING_BYTE` in `os.h`). Whoever wants to read takes the
-//! first one for a moment, so holding that one is enough; the others are looked at once, for a
-//! connection that was there before us, and left to our own SQLite.
+//! The lock covers SQLite's `PENDING_BYTE` (<https://www.sqlite.org/lockingv3.html>), which every
+//! reader takes briefly. The shared range is tested once, to detect existing connections.
 //!
-//! On Windows a lock belongs to its handle anyway, and keeps all others from reading these bytes, too: they
-//! lie in a page that SQLite never uses. Elsewhere there may be no such locks, on some file
-//! systems neither: then other users are not kept away, which the log says.
+//! Windows locks belong to their handle and also block reads, but SQLite never uses that page. On
+//! systems without such locks, a warning is logged.
 
 use std::fs::File;
 use std::io;
@@ -56,16 +51,16 @@ struct Found {
 }
 
 impl FileLock {
-    /// Locks the database file at `path`, which nobody has open.
+    /// Locks the database file at `path`, which is not open.
     ///
     /// # Errors
-    /// `CONFIG_DATABASE_IN_USE` where somebody has; otherwise the file cannot be opened.
+    /// `CONFIG_DATABASE_IN_USE` if somebody has; otherwise the file cannot be opened.
     pub fn take(path: &Path) -> Result<FileLock> {
         let process = std::process::id();
         if MemoryFolder::holds(path) {
             return Ok(FileLock { file: None, process });
         }
-        // A child that was forked in between would keep the lock, or wait for ever for the list.
+        // A child that was forked in between would keep the lock, or wait forever for the list.
         let _whole = Whole::new();
         let open = || {
             let file = open_above(|| File::options().read(true).write(true).open(path))?;
@@ -89,7 +84,7 @@ impl FileLock {
             }
             Err(e) => tracing::warn!(
                 path = %path.display(), error = %e,
-                "the file system has no locks that keep other users of SQLite away: let nobody open \
+                "the file system has no locks that keep other users of SQLite away: do not open \
                  this file while the node is open"
             ),
         }

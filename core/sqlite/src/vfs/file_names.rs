@@ -1,8 +1,8 @@
-//! [`FileNames`]: whether the database's files are still those that their names lead to.
+//! [`FileNames`]: detects database files that were removed or replaced.
 //!
-//! SQLite goes on with a file that was removed or replaced, and all that is written to it is lost when the
-//! last one closes it. So nothing counts as durable before this was looked at. By name only: to open the
-//! database file and close it again would drop the locks that SQLite has on it.
+//! SQLite keeps writing to an unlinked file, and the data is lost on close. So nothing counts as
+//! durable before this check. It uses only paths, because opening and closing the file would drop
+//! SQLite's locks.
 
 use std::io;
 use std::path::Path;
@@ -20,23 +20,23 @@ use crate::vfs::paths::disk_error;
 
 /// The main file and the write-ahead log that SQLite has open; none in memory, where nobody can replace them.
 #[derive(Debug)]
-pub struct FileNames(Mutex<Vec<Place>>);
+pub(crate) struct FileNames(Mutex<Vec<Place>>);
 
 impl FileNames {
     /// The files that connections have opened just now.
-    pub fn of(main: &Path, wal: &Path) -> Result<FileNames> {
+    pub(crate) fn of(main: &Path, wal: &Path) -> Result<FileNames> {
         places(main, wal).map(|places| FileNames(Mutex::new(places)))
     }
 
-    /// Others have come in their places.
-    pub fn renew(&self, main: &Path, wal: &Path) -> Result<()> {
+    /// Updates the identities after a snapshot was installed.
+    pub(crate) fn renew(&self, main: &Path, wal: &Path) -> Result<()> {
         *self.0.lock() = places(main, wal)?;
         Ok(())
     }
 
     /// # Errors
-    /// `STORAGE_REPLACED` where one was removed, moved away or replaced.
-    pub fn check(&self) -> Result<()> {
+    /// `STORAGE_REPLACED` if one was removed, moved away or replaced.
+    pub(crate) fn check(&self) -> Result<()> {
         let failed = |e: io::Error| {
             as_replaced(&e).unwrap_or_else(|| disk_error("find", Path::new("the database"), e))
         };

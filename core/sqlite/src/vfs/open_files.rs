@@ -1,4 +1,4 @@
-//! Telling that the process has too many files open: SQLite only says that it cannot open one.
+//! Detects exhausted file descriptors, which SQLite reports only as a failure to open.
 
 use std::io;
 
@@ -7,7 +7,7 @@ use quorumlite_base::host::disk::is_too_many_files;
 use crate::runtime::context;
 
 /// Remembers why a file could not be opened just now, on this thread.
-pub fn note(reason: Option<i32>) {
+pub(crate) fn note(reason: Option<i32>) {
     context::with(|c| c.too_many_files.set(reason.is_some_and(is_too_many_files)));
 }
 

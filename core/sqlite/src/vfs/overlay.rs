@@ -1,9 +1,9 @@
-//! The VFS of connections on trial: the files are those of the database, and cannot be changed through it.
+//! The overlay VFS: a read-only view of the database's files, for speculative execution and
+//! snapshot readers.
 //!
-//! An object of ours stands in front of each file of the VFS below. Reading goes through; writing does not,
-//! whatever SQLite believes. Shared memory is a [`WalIndex`] of the connection's own, and its locks always
-//! succeed, as the connection is alone with it, but for those of a recovery and of a checkpoint: these would
-//! work on the files.
+//! Reads pass through to the underlying VFS, and writes fail. Shared memory is a private
+//! [`WalIndex`]. Its locks always succeed, except those for recovery and checkpoints, which would
+//! change the files.
 
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::path::Path;
@@ -20,7 +20,7 @@ use super::wal_index::WalIndex;
 use crate::runtime::context;
 use crate::vfs::memory::vfs::vfs_of;
 
-/// The places of the locks that a checkpoint and a recovery take.
+/// The indexes of the checkpoint and recovery locks.
 const CHECKPOINT_LOCK: c_int = 1;
 const RECOVERY_LOCK: c_int = 2;
 
@@ -45,7 +45,7 @@ struct OverlayFile {
 }
 
 /// The name of the VFS for the database at `path`; it is registered on the first call.
-pub fn name(path: &Path) -> Result<&'static CStr> {
+pub(crate) fn name(path: &Path) -> Result<&'static CStr> {
     static ON_DISK: OnceLock<Option<&CStr>> = OnceLock::new();
     static IN_MEMORY: OnceLock<Option<&CStr>> = OnceLock::new();
     let (registered, name) = match MemoryFolder::holds(path) {
@@ -86,7 +86,7 @@ fn register(name: &'static CStr, below: &CStr) -> Option<&'static CStr> {
 /// The index of a connection that was opened with this VFS, and has no transaction open.
 ///
 /// # Errors
-/// This node's own.
+/// A local failure.
 pub(crate) fn index_of(conn: &mut Connection) -> Result<&mut WalIndex> {
     let file = wal_index::main_file(conn)?;
     // SAFETY: the main file of such a connection is a `OverlayFile` with an index, which lives until the connection
@@ -101,7 +101,7 @@ unsafe extern "C" fn open(
     flags: c_int,
     flags_out: *mut c_int,
 ) -> c_int {
-    // SAFETY: `vfs` belongs to an `Overlay`, the VFS below is registered, the arguments come from
+    // SAFETY: `vfs` belongs to an `Overlay`, the base VFS is registered, the arguments come from
     // SQLite, and `file` is large enough for a file of either VFS.
     unsafe {
         let below = (*vfs.cast::<Overlay>()).below;

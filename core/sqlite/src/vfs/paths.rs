@@ -13,8 +13,7 @@ use crate::runtime::internal::node_error;
 /// The folder of the database within a node's directory.
 const FOLDER: &str = "state";
 
-/// Not called `.db`: other SQLite libraries cannot open it while the node is open, and shall not be
-/// tempted.
+/// Not named `.db`, to discourage opening it with other tools.
 const FILE: &str = "quorumlite.replica";
 
 /// A page image that is being received.
@@ -77,7 +76,7 @@ impl Files {
         sync_dir(&self.folder)
     }
 
-    /// Puts `image` in the place of the database, which nobody has open and whose write-ahead log
+    /// Puts `image` in place of the database, which is not open and whose write-ahead log
     /// holds nothing that the main file lacks.
     ///
     /// The old log goes, durably, before the new file comes: after a crash there is the old
@@ -98,7 +97,7 @@ fn remove(path: &Path) -> Result<()> {
     }
 }
 
-/// Removes a database that nobody has open, and all that SQLite would put over the next one of that name.
+/// Removes a database that is not open, and all that SQLite would put over the next one of that name.
 pub(crate) fn remove_with_journals(path: &Path) -> Result<()> {
     for ending in ["-journal", "-wal", "-shm"] {
         remove(&beside(path, ending))?;
@@ -126,27 +125,27 @@ pub(crate) fn disk_error(verb: &str, path: &Path, e: io::Error) -> Error {
 }
 
 /// The file that SQLite calls like `path`, with `ending`.
-pub fn beside(path: &Path, ending: &str) -> PathBuf {
+pub(crate) fn beside(path: &Path, ending: &str) -> PathBuf {
     let mut name = OsString::from(path);
     name.push(ending);
     name.into()
 }
 
 /// SQLite's `MAX_PATHNAME`, less what it adds for the names of other files.
-const LONGEST_PATH: usize = 512 - 8;
+const MAX_PATH_BYTES: usize = 512 - 8;
 
 /// The path as SQLite is to be given it: absolute, since it takes a name that begins with `file:` for a
 /// URI.
 ///
 /// # Errors
-/// `Config` (`CONFIG_DIRECTORY`) where it is longer than SQLite can use.
-pub fn absolute(path: &Path) -> quorumlite_base::error::Result<PathBuf> {
+/// `Config` (`CONFIG_DIRECTORY`) if it is longer than SQLite can use.
+pub(crate) fn absolute(path: &Path) -> quorumlite_base::error::Result<PathBuf> {
     let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    if absolute.as_os_str().len() > LONGEST_PATH {
+    if absolute.as_os_str().len() > MAX_PATH_BYTES {
         return Err(Error::config(
             "CONFIG_DIRECTORY",
             format!(
-                "the path of the database, {}, is longer than the {LONGEST_PATH} bytes that SQLite \
+                "the path of the database, {}, is longer than the {MAX_PATH_BYTES} bytes that SQLite \
                  can use; name a data directory with a shorter one",
                 absolute.display()
             ),

@@ -1,7 +1,8 @@
-//! Temporary files lie beside the database: the system's folder may be small, or not writable.
+//! Puts temporary files next to the database, since the system's directory may be small or
+//! read-only.
 //!
-//! SQLite opens them without a name. They are unlinked as soon as they are open, so one name for each
-//! folder is enough; it is kept for ever, as the file object points to it.
+//! They are unlinked right after opening, so one name per directory is enough. The name is never
+//! freed, because the file object points to it.
 
 use std::collections::HashMap;
 use std::ffi::CStr;
@@ -25,19 +26,19 @@ static NAMES: Mutex<Option<HashMap<PathBuf, &'static CStr>>> = Mutex::new(None);
 #[cfg(windows)]
 static NAMES: Mutex<Option<HashMap<PathBuf, &'static [u8]>>> = Mutex::new(None);
 
-/// While it lives, what this thread opens without a name belongs to one connection.
-pub struct TemporaryFiles {
+/// While it exists, what this thread opens without a name belongs to one connection.
+pub(crate) struct TemporaryFiles {
     _scope: Scoped<*mut ffi::sqlite3>,
 }
 
 impl TemporaryFiles {
-    pub fn of(conn: &Connection) -> Self {
+    pub(crate) fn of(conn: &Connection) -> Self {
         // SAFETY: the handle is only compared and asked for its file's name while it is open.
         TemporaryFiles { _scope: context::scoped(|c| &c.connection, unsafe { conn.handle() }) }
     }
 
-    /// Whether one lives on this thread.
-    pub(crate) fn are_of_a_statement() -> bool {
+    /// Whether a user statement is running on this thread.
+    pub(crate) fn in_user_statement() -> bool {
         !context::with(|c| c.connection.get()).is_null()
     }
 }

@@ -1,17 +1,15 @@
-//! [`WalIndex`]: a copy of the index of SQLite's write-ahead log, as it is while a reader holds its state.
+//! [`WalIndex`]: a private copy of the WAL index, valid while a reader holds its snapshot.
 //!
-//! The format is part of SQLite's own promises (<https://www.sqlite.org/walformat.html>, section 2): a
-//! header, twice; how far the log was moved into the main file; and for each 4096 frames (pages) their
-//! numbers with a hash table.
+//! The format is documented (<https://www.sqlite.org/walformat.html>, section 2): two copies of a
+//! header, the checkpoint state, and page numbers with a hash table forevery 4096 frames.
 //!
-//! Why a copy of the newest header goes with an older reader. That reader's lock keeps the log from being
-//! filled from its beginning again, and the main file from being changed beyond what the reader sees. So all
-//! frames up to the copied header stay where they are, and with them and the main file the state of that
-//! header can be read for as long as the reader lives. There is one exception: where everything was in the
-//! main file already, the log may begin anew. Then the copy says so too, and SQLite reads the main file alone.
+//! The copied header may be newer than the reader. The reader's lock keeps the WAL from restarting
+//! and checkpoints from passing its snapshot, so all frames up to that header stay valid. The
+//! exception is a fully checkpointed WAL, which may restart; the copy records that, and SQLite then
+//! reads only the main file.
 //!
-//! For the same reasons a header that was noted when the reader took its state ([`LogState`]) stays good: who reads by it
-//! sees that state. SQLite passes over what the index has of later frames.
+//! For the same reasons, a header saved with the snapshot ([`LogState`]) stays valid. SQLite
+//! ignores later frames in the index.
 
 use std::ffi::{c_int, c_void};
 use std::sync::atomic::{AtomicU32, Ordering, fence};
@@ -33,32 +31,31 @@ const HEADER: usize = 12;
 /// What comes after the second copy of it, up to the first page number: how far the log is moved, and the
 /// marks and locks of readers.
 const CHECKPOINT: std::ops::Range<usize> = 2 * HEADER..34;
-/// Words of the header: the last frame, and the two that are new whenever the log begins anew.
+/// Words of the header: the last frame, and the two that are new whenever the log begins again.
 const LAST_FRAME: usize = 4;
 const SALTS: [usize; 2] = [8, 9];
 /// Frames of a region; the first one has so many fewer as the headers take.
 const FRAMES: u32 = 4096;
 const FEWER: u32 = CHECKPOINT.end as u32;
 
-/// How often the header is read while somebody writes it, which takes no time; after that its writer has lost the
-/// processor in the middle, and gets so many breaks to go on.
+/// A torn header is retried by spinning, then by sleeping in case its writer was preempted.
 const ATTEMPTS: u32 = 100;
 const BREAKS: u32 = 50_000;
 const BREAK: Duration = Duration::from_micros(100);
 
 /// A state of the log: its header, and how far it is moved into the main file.
 #[derive(Clone, Copy)]
-pub struct LogState {
+pub(crate) struct LogState {
     header: [u32; HEADER],
     checkpoint: [u32; CHECKPOINT.end - CHECKPOINT.start],
 }
 
 impl LogState {
-    /// That of now, of the database that `conn` has read before.
+    /// The current state. `conn` must have read the database before.
     ///
     /// # Errors
-    /// This node's own.
-    pub fn of(conn: &Connection) -> Result<LogState> {
+    /// A local failure.
+    pub(crate) fn of(conn: &Connection) -> Result<LogState> {
         let (header, checkpoint) = read_header(Shared::of(conn)?.region(0)?)?;
         Ok(LogState { header, checkpoint })
     }
@@ -72,9 +69,8 @@ impl LogState {
 /// A region; words that the writer may be writing are read as SQLite reads them, one by one.
 type Region = Vec<AtomicU32>;
 
-/// See the module's documentation.
 #[derive(Default)]
-pub struct WalIndex {
+pub(crate) struct WalIndex {
     /// SQLite keeps pointers into them until the file is closed: none ever grows.
     regions: Vec<Region>,
     /// Of which log the frames were copied, and up to which one: these never change.
@@ -94,7 +90,7 @@ impl WalIndex {
     /// may be read through this copy meanwhile. Says which state that is.
     ///
     /// # Errors
-    /// This node's own.
+    /// A local failure.
     pub(crate) fn copy(&mut self, reader: &Connection) -> Result<LogState> {
         let state = LogState::of(reader)?;
         self.copy_state(reader, &state).map(|()| state)
@@ -103,7 +99,7 @@ impl WalIndex {
     /// As [`WalIndex::copy`], of a `state` in which the log was since `reader` holds its transaction.
     ///
     /// # Errors
-    /// This node's own.
+    /// A local failure.
     pub(crate) fn copy_state(&mut self, reader: &Connection, state: &LogState) -> Result<()> {
         let shared = Shared::of(reader)?;
         let LogState { header, checkpoint } = state;
@@ -146,7 +142,7 @@ fn region_of(frame: u32) -> usize {
 }
 
 /// The header, and what belongs to it: read between two looks at the header, which is written first when
-/// the log begins anew.
+/// the log begins again.
 fn read_header(
     region: &[AtomicU32],
 ) -> Result<([u32; HEADER], [u32; CHECKPOINT.end - CHECKPOINT.start])> {
@@ -174,10 +170,7 @@ fn read_header(
             false => env::block_for(BREAK),
         }
     }
-    Err(node_error(
-        "SQLITE_PROTOCOL",
-        "the index of SQLite's write-ahead log does not come to rest",
-    ))
+    Err(node_error("SQLITE_PROTOCOL", "the index of SQLite's write-ahead log keeps changing"))
 }
 
 /// The index that all connections to the database share.
@@ -192,24 +185,24 @@ impl<'a> Shared<'a> {
     }
 
     fn region(&self, i: usize) -> Result<&'a [AtomicU32]> {
-        let mut place: *mut c_void = std::ptr::null_mut();
+        let mut address: *mut c_void = std::ptr::null_mut();
         let number = c_int::try_from(i).unwrap_or(c_int::MAX);
         // SAFETY: the file belongs to a connection that is open and that this thread has to itself; the
         // arguments are those of SQLite's own calls, and nothing is extended.
         let code = unsafe {
             match (*self.file).pMethods.as_ref().and_then(|methods| methods.xShmMap) {
-                Some(map) => map(self.file, number, REGION as c_int, 0, &mut place),
+                Some(map) => map(self.file, number, REGION as c_int, 0, &mut address),
                 None => ffi::SQLITE_IOERR_SHMMAP,
             }
         };
-        if code != ffi::SQLITE_OK || place.is_null() {
+        if code != ffi::SQLITE_OK || address.is_null() {
             let message =
                 format!("the index of SQLite's write-ahead log lacks a part: {}", code_name(code));
             return Err(node_error("SQLITE_IOERR_SHMMAP", message));
         }
         // SAFETY: a region has this size, is aligned to its words, and stays where it is while a
         // connection to the database is open. Others write to it meanwhile: hence atomics.
-        Ok(unsafe { std::slice::from_raw_parts(place.cast::<AtomicU32>(), WORDS) })
+        Ok(unsafe { std::slice::from_raw_parts(address.cast::<AtomicU32>(), WORDS) })
     }
 }
 

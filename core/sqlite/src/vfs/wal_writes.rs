@@ -21,7 +21,7 @@ const MAX_BUFFER: usize = 256 << 10;
 
 /// Its methods take a function that writes bytes at an offset, and return SQLite result codes.
 #[derive(Default)]
-pub struct WalBuffer {
+pub(crate) struct WalBuffer {
     bytes: Vec<u8>,
     /// The file offset of `bytes`.
     at: i64,

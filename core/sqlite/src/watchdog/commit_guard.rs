@@ -1,16 +1,12 @@
-//! [`ApplyWatchdog`]: lets a cluster take back a command that holds it up.
+//! [`ApplyWatchdog`]: lets the cluster void a command that stalls it.
 //!
-//! Steps ([`budget`](crate::runtime::budget)) bound what a command does, equally on every node, but
-//! they do not see all that SQLite does for it. What they miss would hold up every node for hours. So a
-//! leader whose apply thread has worked on one command for much longer than its budget stands for has an
-//! entry committed that voids it. That must not happen where a node has applied the command, or will
-//! have by then. Each member is asked first to **hold** the entry: it goes on with it, but does not commit
-//! it before it knows what was decided. That it learns from the log, whatever becomes of the leader: from
-//! the leader's decision, which comes in any case, or from an entry of a later term. (What the leader had
-//! proposed is before that one, or lost.)
+//! The step budget does not cover all of SQLite's work. If a command runs far longer than its
+//! budget implies, the leader commits an entry that voids it. No node may have applied the command
+//! by then, so each member first **holds** the entry: it keeps running it, but does not commit
+//! until the log shows the leader's decision or an entry of a later term.
 //!
-//! A member that is started again has forgotten what it held. If it commits the entry before it hears of a
-//! decision against it, it finds that out when it applies the decision, and stops.
+//! A restarted member forgets its hold. If it commits the entry and later applies a decision to
+//! void it, it stops.
 
 use std::collections::BTreeSet;
 use std::ops::{Range, RangeInclusive};
@@ -22,7 +18,7 @@ use rusqlite::{Connection, InterruptHandle};
 
 use crate::state::meta::Position;
 
-/// An entry of which a leader wants to know that nobody commits it before a decision.
+/// A leader's request not to commit an entry until it has decided.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Hold {
     /// The entry.
@@ -33,7 +29,6 @@ pub struct Hold {
     pub after: u64,
 }
 
-/// See the module's documentation.
 #[derive(Default)]
 pub struct ApplyWatchdog {
     state: Mutex<State>,
@@ -48,7 +43,7 @@ struct State {
     held: Option<Hold>,
     /// Up to this entry this node may have applied more than it knows, and told callers.
     answered: u64,
-    /// Entries that were taken back, as far as the writer does not know it yet.
+    /// Voided entries that the writer has not seen yet.
     voided: BTreeSet<u64>,
     /// The last committed entry that this node has heard of.
     observed: Option<Position>,
@@ -60,12 +55,12 @@ struct State {
 
 /// How a transaction ended that was not committed.
 #[derive(Debug, PartialEq, Eq)]
-pub enum RolledBack {
-    /// As it says itself.
+pub(crate) enum RolledBack {
+    /// For its own reasons.
     ByItself,
-    /// Something in it was taken back: whatever it ended with may come from being interrupted.
+    /// One of its entries was voided, so its error may come from the interrupt.
     Voided,
-    /// So, because the node is closed.
+    /// The node is closing.
     Abandoned,
 }
 
@@ -76,7 +71,7 @@ struct Open {
 }
 
 impl State {
-    /// Whether something in the open transaction was taken back since it began.
+    /// Whether something in the open transaction was voided since it began.
     fn is_voided(&self) -> bool {
         let Some(open) = &self.open else { return false };
         self.voided.range(open.entries.clone()).next().is_some()
@@ -95,7 +90,7 @@ impl State {
 }
 
 impl ApplyWatchdog {
-    /// The writer opens a transaction for `entries`. Gives those among them that were taken back.
+    /// The writer opens a transaction for `entries`. Gives those among them that were voided.
     pub fn begin(&self, conn: &Connection, entries: RangeInclusive<u64>) -> BTreeSet<u64> {
         let mut state = self.state.lock();
         state.settled = state.settled.max(entries.start().saturating_sub(1));
@@ -105,7 +100,7 @@ impl ApplyWatchdog {
         voided
     }
 
-    /// Waits until nothing in the open transaction is held. False: something in it was taken back, and it
+    /// Waits until nothing in the open transaction is held. False: something in it was voided, and it
     /// must be rolled back.
     ///
     /// # Errors
@@ -138,12 +133,13 @@ impl ApplyWatchdog {
         }
     }
 
-    /// A power cut may have taken back what this node had applied of the entries up to `upto`.
+    /// Treats entries up to `upto` as possibly applied, since a power cut may have rewound the
+    /// database.
     pub fn assume_applied(&self, upto: u64) {
         self.state.lock().answered = upto;
     }
 
-    /// Does not commit the entry until the log says what was decided. False where it may be committed
+    /// Does not commit the entry until the log says what was decided. False if it may be committed
     /// already, or the decision may have come.
     pub fn hold(&self, hold: Hold) -> bool {
         let mut state = self.state.lock();
@@ -168,8 +164,8 @@ impl ApplyWatchdog {
         before.map_or(0, |at| at.index) + 1..upto.index + 1
     }
 
-    /// What a committed entry says. `decided`: it takes back the entry with this index, or none where that
-    /// is 0.
+    /// Processes a committed entry. `decided` is the index that it voids, or 0 for a decision to
+    /// void nothing.
     pub fn observe(&self, at: Position, decided: Option<u64>) {
         let mut state = self.state.lock();
         if let Some(index) = decided.filter(|index| *index > state.settled && *index < at.index) {
@@ -186,7 +182,7 @@ impl ApplyWatchdog {
         self.changed.notify_all();
     }
 
-    /// Everything up to `upto` is part of a copy of the database that takes the place of this one.
+    /// A snapshot up to `upto` replaces the database.
     pub fn replaced(&self, upto: Option<Position>) {
         let mut state = self.state.lock();
         state.held = None;
@@ -194,25 +190,24 @@ impl ApplyWatchdog {
         self.changed.notify_all();
     }
 
-    /// The writer makes another database ready, outside of a transaction, until this is said with none: `cancel` ends it
-    /// where nobody waits for it any longer.
+    /// Sets or clears the means to cancel the assembly of a replacement database.
     pub fn replaces(&self, cancel: Option<Cancel>) {
         self.state.lock().replacing = cancel;
     }
 
-    /// Ends once more what is taken back: a batch goes on with its next statement when one is interrupted.
+    /// Interrupts a voided transaction again, since a batch continues with its next statement.
     pub fn repeat_interrupt(&self) {
         self.state.lock().interrupt();
     }
 
-    /// Nothing will be heard any more.
+    /// No more entries will arrive.
     pub fn close(&self) {
         self.state.lock().closed = true;
         self.changed.notify_all();
     }
 
-    /// Nobody waits any longer for the transaction that is open: it is not committed, and applied when the
-    /// node is opened again. To be called until it has ended.
+    /// Aborts the open transaction, which is applied after the next start. Call it repeatedly until
+    /// the transaction ends.
     pub fn abandon(&self) {
         let mut state = self.state.lock();
         state.abandoned = true;
@@ -264,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_held_waits_for_the_decision() {
+    fn a_held_entry_waits_for_the_decision() {
         for (entry, decision, commits) in [
             (at(2, 10), Some(6), false),
             (at(2, 10), Some(0), true),
@@ -286,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_promised_that_may_be_broken_already() {
+    fn a_possibly_committed_entry_is_not_held() {
         let (watchdog, _conn) = open();
         assert!(!watchdog.hold(Hold { index: 4, ..HOLD }), "it is committed");
         assert_eq!(watchdog.commit(at(2, 10)), 1..11);
@@ -301,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_taken_back_before_its_turn_is_told_when_that_comes() {
+    fn an_entry_voided_early_is_reported_at_begin() {
         let (watchdog, conn) = open();
         watchdog.observe(at(2, 12), Some(9));
         assert!(watchdog.may_commit().unwrap());
@@ -311,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn a_statement_of_what_is_taken_back_ends() {
+    fn voiding_interrupts_the_statement() {
         let (watchdog, conn) = open();
         let endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n";
         let observed = std::thread::spawn({

@@ -1,23 +1,17 @@
-//! The mark in the file `applying`: what this node applies at the moment, so that a command which
-//! ends the process is known after it. Without it, such a command would end the process again at each
-//! start, on every replica.
+//! [`CrashMarker`]: records in the file `applying` which entries are being applied, so that a
+//! command that crashes the process does not do so at every start.
 //!
-//! The mark is a `pwrite` a transaction and never synced: it must survive the end of the process, not
-//! that of the machine. What a power cut makes of it is told by the boot id where the system has one,
-//! and else costs one suspicion. How it is judged:
+//! The marker costs one `pwrite` per transaction and is never synced: it need only survive the
+//! process. The rules:
 //!
-//! * The first death makes everything in the transaction **suspect**, and says little: a busy node is
-//!   always applying something when it is killed. From then on the suspects are applied one by one,
-//!   and the mark says whether a statement is running, so that the next deaths name one entry.
-//! * An entry with [`HALT`] points is not applied any more. A statement that crashes has them after
-//!   the first death and two of its own. One is not enough: a process that is killed again and again,
-//!   each time soon after its start, may well be hit in the same statement once. Deaths that probably
-//!   came from outside count half: after more than half a second of applying, or at a moment when no
-//!   statement ran. Of these it takes five.
-//! * An error of this node's own that stops it says more than a death, since nobody outside causes
-//!   it: the second one halts. Those that have nothing to do with the command do not count: a full
-//!   disk, damage.
-//! * Where the machine was started anew meanwhile, nothing is counted.
+//! * The first crash makes the whole transaction **suspect**. That proves little, since a busy node
+//!   is always applying something. Suspects are then applied one at a time.
+//! * An entry with [`HALT`] points is no longer applied. That takes two more crashes within its
+//!   statement, since repeated kills may hit the same statement once.
+//! * Crashes that probably came from outside count half: those after half a second of applying, or
+//!   while no statement ran. Five of them halt.
+//! * The second local failure halts, unless it is unrelated to the command, like a full disk.
+//! * Nothing counts across a reboot, if the system has a boot ID.
 
 use std::io::Read;
 use std::path::Path;
@@ -38,7 +32,7 @@ use crate::watchdog::marker_file::{
 };
 use crate::watchdog::monitor::ApplyMonitor;
 
-/// Points of an error, of a death in a statement that ran by itself, and of any other death.
+/// Points of an error, of a crash in a statement that ran by itself, and of any other crash.
 const ERROR: u32 = 3;
 const FULL: u32 = 2;
 const HALF: u32 = 1;
@@ -71,7 +65,6 @@ impl Found {
     }
 }
 
-/// See the module's documentation.
 #[derive(Debug)]
 pub struct CrashMarker {
     monitor: Arc<ApplyMonitor>,
@@ -82,8 +75,8 @@ pub struct CrashMarker {
 }
 
 impl CrashMarker {
-    /// Judges what is left in `dir`, a node's directory, of the process before. A file that cannot be
-    /// read or written costs no more than what it is for.
+    /// Evaluates the marker that the previous process left in `dir`. An I/O error only disables
+    /// crash detection.
     pub fn open(dir: &Path, applied: u64) -> CrashMarker {
         if MemoryFolder::holds(dir) {
             // No process comes after this one.
@@ -138,7 +131,7 @@ impl CrashMarker {
         self.monitor.clone()
     }
 
-    /// What must not be applied any more, if there is such a thing.
+    /// The entry at which applying has halted, if any.
     pub fn halted(&self) -> Option<Halted> {
         let Suspect { first, last, crashes, points } = self.record.suspect;
         (first == last && points >= HALT).then(|| Halted {
@@ -174,7 +167,7 @@ impl CrashMarker {
         }
     }
 
-    /// So many steps a command may use.
+    /// This many steps a command may use.
     pub(crate) fn allow(&self, steps: u64) {
         self.monitor.steps.store(steps, Ordering::Relaxed);
     }
@@ -197,7 +190,7 @@ impl CrashMarker {
         self.write_all(true);
     }
 
-    /// The next try at what is halted is the last one again.
+    /// Allows one more attempt at the halted entry.
     pub fn retry(&mut self) {
         self.record.suspect.points = self.record.suspect.points.min(HALT - FULL);
         self.clear();
@@ -219,14 +212,14 @@ impl CrashMarker {
         out[..HEAD].copy_from_slice(&self.record.encode());
         out[FAILED_AT as usize] = u8::from(failed);
         // A zero stays behind the text.
-        let room = &mut out[REASON_AT as usize..LENGTH - 1];
-        let reason = &self.reason.as_bytes()[..self.reason.len().min(room.len())];
-        room[..reason.len()].copy_from_slice(reason);
+        let space = &mut out[REASON_AT as usize..LENGTH - 1];
+        let reason = &self.reason.as_bytes()[..self.reason.len().min(space.len())];
+        space[..reason.len()].copy_from_slice(reason);
         write(self.monitor.file.as_ref(), 0, &out);
     }
 }
 
-/// What the file in `dir`, a node's directory that nobody has open, says is halted.
+/// What the file in `dir`, a node's directory that is not open, says is halted.
 pub fn halted_in(dir: &Path, applied: u64) -> Option<Halted> {
     let found = decode(&std::fs::read(dir.join(FILE)).ok()?)?;
     let suspect = found.judge(applied, boot_id());
@@ -237,8 +230,8 @@ pub fn halted_in(dir: &Path, applied: u64) -> Option<Halted> {
     })
 }
 
-/// Whether the command may be to blame. Whatever kind of error it is: what SQLite says of a COMMIT, say, is that
-/// of a statement, and what looks like a damaged file may come from its SQL. But a full disk is not its fault.
+/// Whether the command may have caused `error`. Even apparent corruption may come from its SQL, but
+/// a full disk does not.
 fn counts(error: &Error) -> bool {
     match error.code() {
         "TRANSACTION_LOST" => true,
@@ -247,7 +240,7 @@ fn counts(error: &Error) -> bool {
     }
 }
 
-/// Tells one run of the machine from another; 0 where the system does not say.
+/// Tells one run of the machine from another; 0 if the system does not say.
 fn boot_id() -> u64 {
     let id = quorumlite_base::host::boot::id();
     // FNV-1a: only has to differ.
@@ -266,7 +259,7 @@ mod tests {
     use crate::watchdog::monitor::CommandTimer;
 
     /// What a process leaves that dies in `f`, and what the next one finds.
-    fn die(dir: &Path, applied: u64, f: impl FnOnce(&mut CrashMarker)) -> CrashMarker {
+    fn crash(dir: &Path, applied: u64, f: impl FnOnce(&mut CrashMarker)) -> CrashMarker {
         f(&mut CrashMarker::open(dir, applied));
         CrashMarker::open(dir, applied)
     }
@@ -277,13 +270,13 @@ mod tests {
     }
 
     #[test]
-    fn two_deaths_in_the_same_statement_halt_after_a_first_one() {
+    fn two_crashes_in_the_same_statement_halt_after_a_first_one() {
         let dir = tempfile::tempdir().unwrap();
-        let mark = die(dir.path(), 5, |mark| mark.begin(6, 9));
+        let mark = crash(dir.path(), 5, |mark| mark.begin(6, 9));
         assert_eq!(mark.halted(), None);
         assert!(mark.is_suspect(9) && !mark.is_suspect(10));
-        assert_eq!(die(dir.path(), 7, in_a_statement).halted(), None, "it may have been a kill");
-        let mark = die(dir.path(), 7, in_a_statement);
+        assert_eq!(crash(dir.path(), 7, in_a_statement).halted(), None, "it may have been a kill");
+        let mark = crash(dir.path(), 7, in_a_statement);
         let halted = mark.halted().unwrap();
         assert_eq!((halted.index, halted.attempts), (8, 3));
         assert_eq!(halted.reason, DIED);
@@ -292,24 +285,24 @@ mod tests {
     }
 
     #[test]
-    fn what_was_committed_is_no_death() {
+    fn a_committed_entry_is_not_suspect() {
         let dir = tempfile::tempdir().unwrap();
-        die(dir.path(), 5, |mark| mark.begin(6, 9));
+        crash(dir.path(), 5, |mark| mark.begin(6, 9));
         let mark = CrashMarker::open(dir.path(), 9);
         assert_eq!(mark.record.suspect, Suspect::default());
     }
 
     #[test]
-    fn a_death_in_another_entry_begins_anew() {
+    fn a_crash_in_another_entry_begins_again() {
         let dir = tempfile::tempdir().unwrap();
-        die(dir.path(), 5, |mark| mark.begin(6, 6));
-        let mark = die(dir.path(), 6, in_a_statement);
+        crash(dir.path(), 5, |mark| mark.begin(6, 6));
+        let mark = crash(dir.path(), 6, in_a_statement);
         assert_eq!(mark.halted(), None);
         assert_eq!(mark.record.suspect, Suspect { first: 8, last: 8, crashes: 1, points: HALF });
     }
 
     #[test]
-    fn a_death_that_may_come_from_outside_counts_half() {
+    fn a_crash_that_may_come_from_outside_counts_half() {
         let dir = tempfile::tempdir().unwrap();
         let killed_late = |mark: &mut CrashMarker| {
             in_a_statement(mark);
@@ -317,21 +310,21 @@ mod tests {
             mark.monitor().watch(seen);
         };
         for crashes in 1..=4 {
-            let mark = die(dir.path(), 7, killed_late);
+            let mark = crash(dir.path(), 7, killed_late);
             assert_eq!(mark.halted(), None, "after {crashes}");
         }
-        assert_eq!(die(dir.path(), 7, killed_late).halted().unwrap().attempts, 5);
+        assert_eq!(crash(dir.path(), 7, killed_late).halted().unwrap().attempts, 5);
 
         let dir = tempfile::tempdir().unwrap();
         for _ in 0..2 {
-            die(dir.path(), 7, in_a_statement);
+            crash(dir.path(), 7, in_a_statement);
         }
         let committing = |mark: &mut CrashMarker| {
             in_a_statement(mark);
             mark.command(None);
         };
-        assert_eq!(die(dir.path(), 7, committing).halted(), None);
-        assert!(die(dir.path(), 7, in_a_statement).halted().is_some());
+        assert_eq!(crash(dir.path(), 7, committing).halted(), None);
+        assert!(crash(dir.path(), 7, in_a_statement).halted().is_some());
     }
 
     #[test]
@@ -381,7 +374,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let error = |code| Error::new(ErrorKind::Unavailable, code, "x");
         let fail = |code| {
-            die(dir.path(), 7, move |mark| {
+            crash(dir.path(), 7, move |mark| {
                 in_a_statement(mark);
                 mark.failed(&error(code));
             })
@@ -396,23 +389,23 @@ mod tests {
     }
 
     #[test]
-    fn a_retry_is_one_more_chance() {
+    fn a_retry_allows_one_more_attempt() {
         let dir = tempfile::tempdir().unwrap();
         for _ in 0..2 {
-            die(dir.path(), 7, in_a_statement);
+            crash(dir.path(), 7, in_a_statement);
         }
-        let mut mark = die(dir.path(), 7, in_a_statement);
+        let mut mark = crash(dir.path(), 7, in_a_statement);
         assert!(mark.halted().is_some());
         mark.retry();
         assert_eq!(mark.halted(), None);
         assert_eq!(CrashMarker::open(dir.path(), 7).halted(), None);
-        assert_eq!(die(dir.path(), 7, in_a_statement).halted().unwrap().attempts, 4);
+        assert_eq!(crash(dir.path(), 7, in_a_statement).halted().unwrap().attempts, 4);
     }
 
     #[test]
-    fn another_run_of_the_machine_is_no_death() {
+    fn a_reboot_is_not_a_crash() {
         let dir = tempfile::tempdir().unwrap();
-        let mark = die(dir.path(), 7, |mark| {
+        let mark = crash(dir.path(), 7, |mark| {
             mark.record.boot ^= 1;
             in_a_statement(mark);
         });
@@ -420,9 +413,9 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_nothing() {
+    fn a_corrupt_marker_is_ignored() {
         let dir = tempfile::tempdir().unwrap();
-        die(dir.path(), 7, in_a_statement);
+        crash(dir.path(), 7, in_a_statement);
         let path = dir.path().join(FILE);
         let whole = std::fs::read(&path).unwrap();
         assert_eq!(whole.len(), LENGTH);
@@ -437,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn the_kind_of_an_error_says_nothing_of_whose_it_is() {
+    fn errors_count_regardless_of_their_kind() {
         for (kind, code, counts) in [
             (ErrorKind::Constraint, "SQLITE_CONSTRAINT_FOREIGNKEY", true),
             (ErrorKind::Corruption, "SQLITE_CORRUPT_INDEX", true),
@@ -449,8 +442,8 @@ mod tests {
                 in_a_statement(mark);
                 mark.failed(&Error::new(kind, code, "x"));
             };
-            die(dir.path(), 7, fail);
-            assert_eq!(die(dir.path(), 7, fail).halted().is_some(), counts, "{code}");
+            crash(dir.path(), 7, fail);
+            assert_eq!(crash(dir.path(), 7, fail).halted().is_some(), counts, "{code}");
         }
     }
 }

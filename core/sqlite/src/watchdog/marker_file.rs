@@ -10,7 +10,7 @@ pub(crate) const FILE: &str = "applying";
 
 pub(crate) const MAGIC: [u8; 8] = *b"QLAPPLY1";
 
-/// What counts, with its checksum.
+/// The bytes covered by the checksum.
 pub(crate) const CHECKED: usize = 56;
 
 /// What is written for each transaction.
@@ -37,7 +37,7 @@ pub(crate) struct Suspect {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Record {
-    /// What is being applied; 0 where nothing is.
+    /// What is being applied; 0 if nothing is.
     pub(crate) first: u64,
     pub(crate) last: u64,
     pub(crate) boot: u64,

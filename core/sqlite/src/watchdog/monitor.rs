@@ -8,30 +8,28 @@ use quorumlite_base::env::threads::ProcessorTime;
 
 use super::marker_file::{MarkFile, SLOW_AT, write};
 
-/// No command is taken back that has used less.
+/// The minimum CPU time before a command is voided.
 const LEAST: Duration = Duration::from_secs(30);
 
-/// What a step of a command's budget stands for at most, on a slow machine: some seconds are two minutes
-/// there.
+/// The longest time that one budget step takes on a slow machine.
 const STEP: Duration = Duration::from_nanos(480);
 
-/// What the apply thread and the one who watches its pace share.
 #[derive(Debug)]
 pub struct ApplyMonitor {
     pub(crate) file: Option<MarkFile>,
-    /// The number of the transaction that is applied, 0 where none is.
+    /// The number of the transaction that is applied, 0 if none is.
     pub(crate) busy: AtomicU64,
-    /// The entry whose command runs, 0 where none does, and how many have begun to.
+    /// The entry whose command runs, 0 if none does, and how many have begun to.
     pub(crate) entry: AtomicU64,
     pub(crate) commands: AtomicU64,
     /// What a command may use, in steps.
     pub(crate) steps: AtomicU64,
-    /// That of the apply thread.
+    /// The apply thread's CPU clock.
     pub(crate) time: OnceLock<ProcessorTime>,
     pub(crate) after_reboot: bool,
 }
 
-/// The longest that one command was seen to run.
+/// Measures the CPU time of the running command.
 #[derive(Debug, Default)]
 pub struct CommandTimer {
     command: u64,
@@ -62,7 +60,7 @@ impl ApplyMonitor {
         self.busy.load(Ordering::Acquire) != 0
     }
 
-    /// Whether the machine was started anew since the node was open the last time.
+    /// Whether the machine was started again since the node was open the last time.
     pub fn is_after_reboot(&self) -> bool {
         self.after_reboot
     }
@@ -82,7 +80,7 @@ impl ApplyMonitor {
         (used.saturating_sub(seen.since) > bound).then_some(entry)
     }
 
-    /// To be called twice a second: notes where one transaction takes long. `seen` is what the call
+    /// Call this twice a second: notes where one transaction takes long. `seen` is what the call
     /// before returned.
     pub fn watch(&self, seen: u64) -> u64 {
         let busy = self.busy.load(Ordering::Acquire);

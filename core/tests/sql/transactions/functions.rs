@@ -84,7 +84,7 @@ async fn changed_arguments_conflict_at_commit_but_changed_rows_do_not() {
     run(&session, &["BEGIN", "UPDATE t SET v = twice(v) WHERE k = 1"]).await;
     node.execute("UPDATE t SET v = 3 WHERE k = 1", ()).await.unwrap();
     let said = conflict(session.execute("COMMIT", ()).await.map(|_| 0));
-    assert!(said.contains("call a function of the application with other values"), "{said}");
+    assert!(said.contains("call a user-defined function with other values"), "{said}");
 
     run(&session, &["BEGIN", "UPDATE t SET v = twice(v) WHERE k = 1"]).await;
     node.execute("UPDATE t SET v = 5 WHERE k = 2", ()).await.unwrap();

@@ -7,7 +7,7 @@ use rusqlite::{Connection, ffi};
 
 use crate::runtime::{error, internal};
 
-/// See the module's documentation. By default that of an empty one.
+/// The default is an empty database.
 #[derive(Default)]
 pub(crate) struct Image {
     copy: Option<Connection>,
@@ -15,7 +15,7 @@ pub(crate) struct Image {
 }
 
 impl Image {
-    /// How many pages that of `conn` would have.
+    /// The size of the temporary database of `conn`, in pages.
     pub(crate) fn pages_of(conn: &Connection) -> Result<u32> {
         internal::with(conn, "PRAGMA temp.page_count", |s| s.query_row([], |row| row.get(0)))
     }
@@ -34,7 +34,7 @@ impl Image {
     }
 }
 
-/// Says how many they were (<https://www.sqlite.org/backup.html>).
+/// Returns the number of pages copied (<https://www.sqlite.org/backup.html>).
 fn copy_pages(from: (&Connection, &CStr), to: (&Connection, &CStr)) -> Result<u32> {
     // SAFETY: both handles are open, and this thread has them to itself; the names are terminated. The backup is not used
     // after it is finished.

@@ -1,11 +1,10 @@
-//! The temporary tables, views and indexes of one session. No other node learns of them.
+//! A session's temporary tables, views and indexes, which are not replicated.
 //!
-//! They lie in the `temp` database of a connection that is the session's own ([`tables`]). That connection is a guest: for
-//! each call it is shown the state that a snapshot holds, through files that cannot be written. So it holds nothing up between
-//! two calls, and whatever ends reads ends its statements.
+//! They live in the `temp` database of the session's own connection ([`tables`]). For each call,
+//! that connection reads a snapshot through the overlay VFS, so it holds nothing between calls.
 //!
-//! [`names`] tells which statements come here, [`call`] carries them out, [`reads`] finds what they need of the replicated
-//! tables, and [`image`] is a copy: to go back to, and for while the connection is closed.
+//! [`names`] decides which statements run there, [`reads`] finds the replicated tables they use,
+//! and [`image`] copies the temporary database for rollback and while the connection is closed.
 
 pub(crate) mod image;
 pub(crate) mod names;

@@ -1,8 +1,9 @@
-//! [`Names`]: those of a session's temporary objects, and which statements are about them.
+//! [`Names`]: a session's temporary objects, and which statements use them.
 //!
-//! The text decides, and not a compiler: that would need the replicated schema, in which this node may be behind or which the open
-//! transaction may have changed. The text is enough, since SQLite looks for a name in `temp` first, and since replicated views and
-//! triggers mean replicated tables only. In doubt a word counts as a table, which costs a refusal at worst.
+//! The decision uses only the text, because this node's schema may be behind or changed by the open
+//! transaction. That suffices: SQLite resolves names in `temp` first, and replicated views and
+//! triggers use only replicated tables. An ambiguous word counts as a table, which at worst causes
+//! a refusal.
 
 use std::collections::HashMap;
 
@@ -13,15 +14,15 @@ use crate::runtime::internal;
 use crate::sql::{begins_with, first_statement, identifier, mentions, offset_in, tokens, verb};
 
 /// The pragmas whose argument is a table or an index.
-const OF_OBJECTS: &str = "table_info table_xinfo table_list index_list index_info index_xinfo \
+const OBJECT_PRAGMAS: &str = "table_info table_xinfo table_list index_list index_info index_xinfo \
                           foreign_key_list foreign_key_check integrity_check quick_check";
 
-/// What a statement is about.
+/// The kinds of object that a statement uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
-    /// Nothing temporary.
+    /// Only replicated objects.
     Replicated,
-    /// Nothing else.
+    /// Only temporary objects.
     Temporary,
     /// It may read what is replicated, too.
     Both,
@@ -36,7 +37,7 @@ enum Kind {
     Index,
 }
 
-/// See the module's documentation. In lower case.
+/// In lower case.
 #[derive(Clone, Default)]
 pub(crate) struct Names(HashMap<String, Kind>);
 
@@ -49,7 +50,7 @@ struct Name<'a> {
 }
 
 impl Scope {
-    /// That of `sql` in a session without temporary objects.
+    /// The scope of `sql` in a session without temporary objects.
     pub fn of_first(sql: &str) -> Scope {
         if !begins_with(sql, &["CREATE"]) || !mentions(sql, "temp") {
             return Scope::Replicated;
@@ -77,7 +78,7 @@ impl Names {
         self.0.is_empty()
     }
 
-    /// That of the first statement of `sql`.
+    /// The scope of the first statement of `sql`.
     pub(crate) fn scope(&self, sql: &str) -> Scope {
         let plain = plain(sql);
         let (sql, _) = first_statement(&plain);
@@ -150,7 +151,7 @@ impl Names {
             || name.schema.is_none() && is(&name.name, "sqlite_temp_schema sqlite_temp_master")
     }
 
-    /// Whether it is something temporary that the `words` after a CREATE make.
+    /// Whether the `words` after CREATE define a temporary object.
     fn creates(&self, words: &[&str]) -> bool {
         let Some((kind, rest)) = skip(words, "UNIQUE VIRTUAL").split_first() else { return false };
         if is(kind, "TEMP TEMPORARY") {
@@ -165,9 +166,9 @@ impl Names {
         on.and_then(|on| name(&made.rest[on + 1..])).is_some_and(|table| self.has_table(&table))
     }
 
-    /// None where it is not about tables and indexes.
+    /// `None` if it is not about tables and indexes.
     fn of_pragma(&self, pragma: &Name<'_>) -> Option<Scope> {
-        if !is(&pragma.name, OF_OBJECTS) {
+        if !is(&pragma.name, OBJECT_PRAGMAS) {
             return None;
         }
         let argument = pragma.rest.get(1).and_then(|word| identifier(word));
@@ -187,7 +188,7 @@ impl Names {
         })
     }
 
-    /// That of the tables which stand after FROM, JOIN and IN; none where there are none.
+    /// The scope of the tables after FROM, JOIN and IN, if there are any.
     fn of_reads(&self, words: &[&str]) -> Option<Scope> {
         let mut scope = None;
         // For each open parenthesis: whether a comma there stands between tables.
@@ -233,7 +234,7 @@ impl Names {
         if is(&table.name, "json_each json_tree jsonb_each jsonb_tree") {
             return None;
         }
-        let pragma = table.name.strip_prefix("pragma_").filter(|name| is(name, OF_OBJECTS));
+        let pragma = table.name.strip_prefix("pragma_").filter(|name| is(name, OBJECT_PRAGMAS));
         match (pragma, table.rest) {
             (Some(pragma), ["(", text, ")", ..]) if text.starts_with('\'') => {
                 self.of_pragma(&Name { schema: None, name: pragma.to_owned(), rest: table.rest })
@@ -245,8 +246,8 @@ impl Names {
     }
 }
 
-/// `sql`, written so that [`tokens`] parts it as SQLite does. To that a vertical tab is a blank where it follows on one, and
-/// the number of a parameter ends with its digits.
+/// Normalizes `sql` so that [`tokens`] splits it as SQLite does: a vertical tab continues
+/// whitespace, and `?NNN` ends with its digits.
 fn plain(sql: &str) -> String {
     let mut plain = String::with_capacity(sql.len());
     let (mut end, mut before) = (0, "");

@@ -1,8 +1,7 @@
-//! What a statement about temporary objects reads of the replicated tables, told by its instructions as in
-//! [`program`](crate::exec::program).
+//! Finds the replicated tables that a statement on temporary objects reads, from its bytecode.
 //!
-//! No other node could run it again. So its transaction records a stand-in for each of those tables, which the commit takes for a
-//! read that cannot be compared: nobody may have written the table meanwhile.
+//! Other nodes cannot rerun the statement. Its transaction records a proxy read of each table
+//! instead, and conflicts if that table was written meanwhile.
 
 use std::collections::BTreeSet;
 
@@ -18,11 +17,11 @@ use crate::runtime::stack::with_deep_stack;
 use crate::runtime::{error, internal};
 use crate::sql::{begins_with, first_statement, quote};
 
-/// Stands in for what depends on the schema.
+/// The proxy for a dependency on the schema.
 const SCHEMA: &str = "SELECT 1 FROM sqlite_schema LIMIT 1";
-/// And for a virtual table, which may read anything.
+/// The proxy for a virtual table, which may read anything.
 const ANYTHING: &str = "SELECT 1 FROM json_each(0)";
-/// The virtual tables that do not: they know the schema at most.
+/// The virtual tables that depend at most on the schema.
 const HARMLESS: &str = "SELECT 1 FROM sqlite_schema, sqlite_master, json_each(0), json_tree(0), jsonb_each(0), \
      jsonb_tree(0), pragma_table_list, pragma_table_info(0), pragma_table_xinfo(0), pragma_index_list(0), \
      pragma_index_info(0), pragma_index_xinfo(0), pragma_foreign_key_list(0)";
@@ -36,7 +35,7 @@ struct Opened {
     uses_main: bool,
 }
 
-/// The stand-ins for `sql`.
+/// The proxy reads for `sql`.
 ///
 /// # Errors
 /// It does not compile.

@@ -1,7 +1,7 @@
-//! [`TemporaryTables`]: what a session has of them, and what its transaction may go back to.
+//! [`TemporaryTables`]: a session's temporary database and its rollback points.
 //!
-//! Not by a transaction of SQLite's: that would go on holding the state of the main database. The first change after a BEGIN or a
-//! SAVEPOINT leaves a copy behind instead.
+//! An SQLite transaction would also pin a snapshot of the main database. So the first change after
+//! BEGIN or SAVEPOINT saves a copy instead.
 
 use std::sync::{Arc, Weak};
 
@@ -18,7 +18,7 @@ use crate::runtime::internal::reload_schema;
 use crate::vfs::overlay;
 use crate::vfs::wal_index::LogState;
 
-/// See the module's documentation. Each method waits for the statement that is under way, if there is one.
+/// Each method waits for the statement that is in progress, if there is one.
 #[derive(Default)]
 pub struct TemporaryTables(pub(crate) Arc<Mutex<Content>>);
 
@@ -30,11 +30,11 @@ pub(crate) struct Content {
     marks: Vec<Mark>,
 }
 
-/// Where they are.
+/// The current location of the temporary database.
 pub(crate) enum Pages {
     Open(Box<Reader>),
     Closed(Image),
-    /// The names stay: what was meant for these tables must not reach others.
+    /// The names are kept, so that statements for these tables do not reach replicated ones.
     Lost(Error),
 }
 
@@ -44,14 +44,14 @@ impl Default for Pages {
     }
 }
 
-/// How it was before the first change under so many savepoints.
+/// The state before the first change at a savepoint depth.
 struct Mark {
     depth: usize,
     image: Image,
     names: Names,
 }
 
-/// Those of all sessions that have had a connection.
+/// The temporary tables of all sessions that have had a connection.
 #[derive(Default)]
 pub(crate) struct AllTemporary(Mutex<Vec<Weak<Mutex<Content>>>>);
 
@@ -61,18 +61,18 @@ impl TemporaryTables {
         self.0.lock().names.scope(sql)
     }
 
-    /// Whether there are none, nor any to come back.
+    /// Whether no temporary object exists or could be restored by a rollback.
     pub fn is_empty(&self) -> bool {
         let content = self.0.lock();
         content.names.is_empty() && content.marks.is_empty()
     }
 
-    /// Whether something can still be taken back.
+    /// Whether there are uncommitted changes.
     pub fn has_changes(&self) -> bool {
         !self.0.lock().marks.is_empty()
     }
 
-    /// Takes back what was changed under `depth` savepoints or more; with 0, in the whole transaction.
+    /// Rolls back the changes at savepoint `depth` and deeper; 0 means the whole transaction.
     pub fn undo(&self, depth: usize) {
         let content = &mut *self.0.lock();
         let kept = content.marks.partition_point(|mark| mark.depth < depth);
@@ -81,7 +81,7 @@ impl TemporaryTables {
         }
     }
 
-    /// Only `depth` savepoints are left: what was changed under more belongs to the last of these.
+    /// Merges deeper savepoints into the one at `depth`.
     pub fn release(&self, depth: usize) {
         let marks = &mut self.0.lock().marks;
         let first = marks.partition_point(|mark| mark.depth < depth);
@@ -91,7 +91,7 @@ impl TemporaryTables {
         }
     }
 
-    /// Nothing will be taken back.
+    /// Discards all rollback points.
     pub fn commit(&self) {
         self.0.lock().marks.clear();
     }
@@ -105,7 +105,7 @@ impl Drop for TemporaryTables {
 }
 
 impl Content {
-    /// The connection, on the `state` that `host` holds.
+    /// Points the connection at the snapshot that `host` holds, calling `open` if it is closed.
     pub(crate) fn connect(
         &mut self,
         open: impl FnOnce(&dyn Fn(&mut Connection) -> Result<()>) -> Result<Reader>,
@@ -118,8 +118,8 @@ impl Content {
             // Pages that never leave the cache need no file. With `temp_store` large sorts would be in memory too.
             let settings = format!(
                 "PRAGMA query_only = OFF; PRAGMA temp.journal_mode = MEMORY; PRAGMA cache_spill = OFF; \
-                 PRAGMA temp.cache_size = {}; PRAGMA temp.max_page_count = {MOST_PAGES}",
-                2 * MOST_PAGES
+                 PRAGMA temp.cache_size = {}; PRAGMA temp.max_page_count = {MAX_PAGES}",
+                2 * MAX_PAGES
             );
             internal::batch(&own.conn, &settings)?;
             image.put_into(&own.conn)?;
@@ -140,14 +140,14 @@ impl Content {
         Ok(own)
     }
 
-    /// To be called, when connected, before a change in a transaction that has `depth` savepoints.
+    /// Call this, when connected, before a change in a transaction that has `depth` savepoints.
     pub(crate) fn mark(&mut self, depth: usize) -> Result<()> {
         let Pages::Open(own) = &self.pages else { return Err(Error::closed()) };
         if self.marks.last().is_some_and(|mark| mark.depth >= depth) {
             return Ok(());
         }
         let kept: u32 = self.marks.iter().map(|mark| mark.image.pages).sum();
-        if kept + Image::pages_of(&own.conn)? > MOST_KEPT_PAGES {
+        if kept + Image::pages_of(&own.conn)? > MAX_SAVED_PAGES {
             return Err(too_large(
                 "each open savepoint keeps a copy of the temporary tables, and these would take more than 256 MiB: \
                  release some",
@@ -157,7 +157,7 @@ impl Content {
         Ok(())
     }
 
-    /// Nobody knows what the connection holds.
+    /// Marks the tables as lost after a failure left their state unknown.
     pub(crate) fn lose(&mut self, cause: Error) {
         let advice = "the temporary tables of this session are lost, open another one";
         self.pages = Pages::Lost(cause.context(advice).with_retryable(false));
@@ -201,10 +201,10 @@ impl AllTemporary {
 }
 
 /// The most that the temporary objects of a session may take, in pages: 64 MiB.
-const MOST_PAGES: u32 = 16 << 10;
+const MAX_PAGES: u32 = 16 << 10;
 
 /// The same for all copies that its open transaction may go back to.
-const MOST_KEPT_PAGES: u32 = 4 * MOST_PAGES;
+const MAX_SAVED_PAGES: u32 = 4 * MAX_PAGES;
 
 pub(crate) fn too_large(message: &str) -> Error {
     Error::new(ErrorKind::Busy, "BUSY_TEMP_TOO_LARGE", message).with_retryable(false)

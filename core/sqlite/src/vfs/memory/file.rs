@@ -30,7 +30,7 @@ pub(super) struct OpenFile {
 }
 
 impl OpenFile {
-    /// None where `file` is used by others than SQLite.
+    /// `None` if `file` is used by others than SQLite.
     pub(super) fn new(file: Arc<MemoryFile>, quota: Option<TempQuota>) -> Option<OpenFile> {
         let Shared { locks, index } = file.shared()?;
         let (lock, index) = (ConnectionLock::on(locks.clone()), index.clone());

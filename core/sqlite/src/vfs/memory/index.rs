@@ -1,5 +1,5 @@
-//! [`IndexUser`]: the index of a write-ahead log, which the connections to a database share, and its locks
-//! (<https://www.sqlite.org/walformat.html>, section 2). What is in it is SQLite's affair.
+//! [`IndexUser`]: the shared WAL index and its locks (<https://www.sqlite.org/walformat.html>,
+//! section 2). Its content is opaque here.
 
 use std::ffi::c_void;
 use std::ops::Range;
@@ -11,7 +11,7 @@ use rusqlite::ffi;
 
 const LOCKS: usize = ffi::SQLITE_SHM_NLOCK as usize;
 
-/// That of one database.
+/// The WAL index of one database.
 #[derive(Default)]
 pub(super) struct Index {
     /// SQLite keeps pointers into them, and writes through these: none moves or goes while there is a user.
@@ -23,7 +23,7 @@ pub(super) struct Index {
 }
 
 /// What one connection has of an index. Its locks go with it, and the content with the last one: the next connection
-/// makes that anew from the log, which may be another one by then.
+/// makes that again from the log, which may be another one by then.
 pub(super) struct IndexUser {
     index: Arc<Mutex<Index>>,
     held: [bool; LOCKS],
@@ -45,7 +45,7 @@ impl IndexUser {
         index.regions.get(number).map_or(std::ptr::null_mut(), |at| at.as_ptr().cast_mut().cast())
     }
 
-    /// Takes all of `locks`, or none: false where others are in the way.
+    /// Takes all of `locks`, or none: false if others are in the way.
     pub(super) fn lock(&mut self, locks: Range<usize>, exclusive: bool) -> bool {
         let locks = locks.start..locks.end.min(LOCKS);
         let mut index = self.index.lock();

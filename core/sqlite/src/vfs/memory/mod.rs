@@ -1,7 +1,7 @@
-//! SQLite on the files of a [`MemoryFolder`](quorumlite_base::host::memory_folder::MemoryFolder): the same database and the same
-//! write-ahead log as on a disk, so that snapshots, trials, checkpoints and images need not know.
+//! Runs SQLite on a [`MemoryFolder`](quorumlite_base::host::memory_folder::MemoryFolder), with the
+//! same files as on disk, so that snapshots, checkpoints and images work unchanged.
 //!
-//! SQLite's own databases in memory have no write-ahead log: there a reader would hold the writer up.
+//! SQLite's own in-memory databases have no WAL, so readers would block the writer.
 
 pub(crate) mod file;
 pub(crate) mod index;

@@ -1,8 +1,8 @@
-//! [`TempQuota`]: what the temporary files of nodes in memory may take.
+//! [`TempQuota`]: limits the temporary files of in-memory nodes.
 //!
-//! SQLite moves a large sort, the tables behind DISTINCT and the like, and the journal of savepoints into files, so that
-//! they take no memory. Here they do, and one statement over a few rows can make any amount of them. Whether a write comes to
-//! the bound may depend on what else runs: such a node has no replica that could decide otherwise.
+//! SQLite spills large sorts, transient tables and savepoint journals to files, which here use
+//! memory. The outcome may depend on concurrent statements; that is safe because such a node has no
+//! replicas.
 
 use std::ffi::c_int;
 use std::sync::Arc;
@@ -24,13 +24,13 @@ pub(super) struct TempQuota {
 }
 
 impl TempQuota {
-    /// None yet, for the statement that runs on this thread.
+    /// An empty share of the current statement's quota.
     pub(super) fn new() -> TempQuota {
         let statement = CACHE.try_with(|c| c.temp_bytes.clone()).unwrap_or_default();
         TempQuota { statement, bytes: 0, is_journal: false }
     }
 
-    /// None yet, for the journal of savepoints. It lives as long as its transaction, and has as much as a statement.
+    /// A separate quota for the savepoint journal, which lasts as long as its transaction.
     pub(super) fn of_journal() -> TempQuota {
         TempQuota { statement: Arc::default(), bytes: 0, is_journal: true }
     }
@@ -46,8 +46,8 @@ impl TempQuota {
         }
         let of_statement = self.statement.fetch_add(more, Ordering::Relaxed) + more;
         let of_process = HELD_BY_PROCESS.fetch_add(more, Ordering::Relaxed) + more;
-        // What the node itself writes between the statements of users is little, and would stop it by failing.
-        let is_own = self.is_journal && !TemporaryFiles::are_of_a_statement();
+        // Internal writes are small, and refusing them would stop the node.
+        let is_own = self.is_journal && !TemporaryFiles::in_user_statement();
         if is_own
             || of_statement <= TEMP_BYTES_PER_STATEMENT && of_process <= TEMP_BYTES_PER_PROCESS
         {

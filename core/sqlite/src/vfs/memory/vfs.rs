@@ -1,8 +1,7 @@
-//! The VFS of connections that have to do with a node in memory.
+//! The VFS for in-memory nodes.
 //!
-//! It is one of its own since temporary files have no name by which to tell: here all of them are in memory. Paths of
-//! real files lead to SQLite's default VFS, for the connection that reads such a file and writes it anew in memory. The
-//! clock is that of [`clock_vfs`].
+//! It is a separate VFS because temporary files have no path to decide by. Real paths go to
+//! SQLite's default VFS, for importing files. The clock is that of [`disk`].
 
 use std::ffi::{CStr, c_char, c_int};
 use std::path::Path;
@@ -31,7 +30,7 @@ unsafe impl Sync for Real {}
 static REAL: OnceLock<Option<Real>> = OnceLock::new();
 
 /// Registers the VFS on the first call, and gives its name.
-pub fn name() -> Result<&'static CStr> {
+pub(crate) fn name() -> Result<&'static CStr> {
     let clock = disk::name()?;
     match fork::once(&REAL, || register(clock)) {
         Some(_) => Ok(NAME),

@@ -1,4 +1,4 @@
-//! Work on many rows or large values that is none of those the bounds are for: none may refuse it.
+//! The limits do not refuse ordinary work on many rows or large values.
 
 use quorumlite_base::statement::Statement;
 use quorumlite_base::value::Value;

@@ -1,5 +1,4 @@
-//! What a connection remembers of earlier commands decides nothing: a replica that was just opened and one
-//! that runs for long come to the same rows.
+//! Connection caches never affect results: restarted and long-running replicas agree.
 
 use quorumlite_base::error::ErrorKind;
 
@@ -30,7 +29,7 @@ fn texts(sql: &[&str]) -> Vec<String> {
 /// What is near to the bound of compiling is decided by a run of the whole command: a full-text index that was
 /// written in the middle of it would have another segment.
 #[test]
-fn a_full_text_index_is_written_alike_whoever_has_compiled_what() {
+fn a_full_text_index_is_written_identically_whoever_has_compiled_what() {
     let wide: Vec<String> = (0..1500).map(|i| format!("c{i}")).collect();
     let mut setup = texts(&[
         "CREATE VIRTUAL TABLE docs USING fts5(body)",
@@ -259,7 +258,7 @@ fn a_search_in_a_write_leaves_its_counts_alone() {
 /// An index that was just connected does not know how often its options were changed, and writes that at its
 /// beginning.
 #[test]
-fn a_full_text_index_is_made_anew_with_its_options() {
+fn a_full_text_index_is_rebuilt_with_its_options() {
     let rank = "INSERT INTO f(f, rank) VALUES ('rank', 'bm25(3.0)')";
     let rebuild = "INSERT INTO f(f) VALUES ('rebuild')";
     let setup = texts(&[
@@ -272,7 +271,7 @@ fn a_full_text_index_is_made_anew_with_its_options() {
     assert_equal_after_a_restart(&setup, &[&[rebuild]]);
     assert_equal_after_a_restart(&setup, &[&["INSERT INTO docs VALUES ('rebuild')"]]);
     assert_equal_after_a_restart(&setup, &[&["INSERT INTO f VALUES ('two')", rank, rebuild]]);
-    // A command that fails has its tables connected anew, too.
+    // A command that fails has its tables connected again, too.
     let mut failed = Replica::new();
     let mut spared = Replica::new();
     for replica in [&mut failed, &mut spared] {
@@ -358,7 +357,7 @@ fn a_full_text_index_is_made_and_filled_by_a_command_that_fails() {
 
 /// Rust, and the cache of compiled statements with it, takes more for blanks than SQLite does.
 #[test]
-fn what_only_looks_like_a_blank_leads_to_no_statement_of_ours() {
+fn unicode_whitespace_does_not_reach_internal_statements() {
     let mut r = Replica::new();
     r.execute(&["CREATE TABLE t(a)"]).unwrap();
     for sql in [
@@ -441,7 +440,7 @@ fn which_names_are_taken_does_not_depend_on_what_was_applied_together() {
 
 /// What an index has read it keeps until the transaction after that in which it was made.
 #[test]
-fn a_new_full_text_index_is_made_anew_alike_whatever_is_applied_together() {
+fn a_new_full_text_index_is_rebuilt_identically_whatever_is_applied_together() {
     for (content, anew) in [("", "rebuild"), (", content=''", "delete-all")] {
         let texts = [
             format!("CREATE VIRTUAL TABLE f USING fts5(a{content})"),
