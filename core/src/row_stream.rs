@@ -13,9 +13,9 @@ use quorumlite_base::value::Value;
 use quorumlite_sqlite::RowSource;
 use tokio::sync::Mutex;
 
-/// The rows of [`Node::query_stream`](crate::Node::query_stream), some at a time; also a
-/// [`Stream`] of batches. May be used from any thread; where several ask, each gets other rows.
-/// Dropping it ends the read, and so does [`RowStream::close`].
+/// The result of [`Node::query_stream`](crate::Node::query_stream); also a [`Stream`] of batches.
+/// Concurrent callers get different rows. Dropping it or calling [`RowStream::close`] ends the
+/// read.
 pub struct RowStream {
     /// None of them, with their columns.
     head: Rows,
@@ -58,9 +58,8 @@ impl RowStream {
         self.head.declared_types()
     }
 
-    /// The next rows: at least one, at most `max` (0 counts as 1), and never more than 1,000 or about
-    /// 1 MiB. `None` at the end. After an error always that error: who shares the stream must not take it
-    /// for complete. Whoever stops waiting for it loses nothing.
+    /// Returns 1 to `max` rows (0 counts as 1), at most 1,000 or about 1 MiB, or `None` at the end.
+    /// An error repeats on later calls, so no caller mistakes it for the end. Cancel safe.
     ///
     /// # Errors
     /// `Timeout` where they do not come in time (`TIMEOUT`) or the read was cancelled (`CANCELLED`),
@@ -72,7 +71,7 @@ impl RowStream {
         next.await.transpose()
     }
 
-    /// As [`RowStream::next_rows`], as many as have been read together.
+    /// Like [`RowStream::next_rows`], but returns a whole batch.
     ///
     /// # Errors
     /// As [`RowStream::next_rows`].
@@ -80,8 +79,8 @@ impl RowStream {
         self.next_rows(usize::MAX).await
     }
 
-    /// Ends the read, from any thread; harmless if it has ended. Whoever waits for rows, or asks for
-    /// more, gets `CANCELLED`, unless all of them were given before.
+    /// Ends the read from any thread. Pending and later calls fail with `CANCELLED`, unless all
+    /// rows were already returned. Idempotent.
     pub fn close(&self) {
         self.cancel.cancel();
         // Somebody who has it locked waits for rows, and is told.

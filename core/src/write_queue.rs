@@ -1,8 +1,8 @@
-//! [`WriteQueue`]: writes that their callers do not wait for. While some of them are on their way, the next ones
-//! gather, and go together: one entry of the log, and one round to the leader, for hundreds.
+//! [`WriteQueue`]: writes whose callers do not wait. While one group is in flight the next
+//! accumulates, so hundreds share one log entry and one round trip.
 //!
-//! Their order is that of the calls, so one group follows the other, and a group that gets no answer is sent again
-//! until it has one, by the identities of its writes.
+//! Groups are sent one at a time to preserve call order. An unanswered group is resent with the
+//! same request IDs.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -31,15 +31,16 @@ const CLOSE_WAIT: Duration = Duration::from_secs(5);
 
 type Outcome = Option<Result<ExecuteResult>>;
 
-/// A write that [`Node::enqueue`](crate::Node::enqueue) has taken. It is carried out whether this is kept or not.
+/// A write accepted by [`Node::enqueue`](crate::Node::enqueue). Dropping this does not cancel the
+/// write.
 #[derive(Clone)]
 pub struct QueuedWrite {
     outcome: watch::Receiver<Outcome>,
 }
 
 impl QueuedWrite {
-    /// Waits until the write is durable on a majority of the voters, and applied, and gives what it did. May be
-    /// asked again.
+    /// Waits until the write is durable on a majority and applied, and returns its result. It can
+    /// be called repeatedly.
     ///
     /// # Errors
     /// As [`Node::execute`](crate::Node::execute), of this write alone. It is tried until there is an answer, so there is no `Timeout`;

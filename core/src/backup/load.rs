@@ -35,9 +35,9 @@ const ABANDON: Duration = Duration::from_secs(10);
 /// How a file is loaded.
 #[derive(Debug, Clone, Default)]
 pub struct LoadOptions {
-    /// How long the cluster may take for each step of many; that of the node if unset. There is no bound for all of them.
+    /// The timeout of each step; the node's if unset. The load as a whole has no time limit.
     pub timeout: Option<Duration>,
-    /// Ends it from outside, before the content is replaced. Dropping its future does so, too.
+    /// Cancels the load until the content is replaced. Dropping the future does the same.
     pub cancel: Option<Cancel>,
 }
 

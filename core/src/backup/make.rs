@@ -47,27 +47,27 @@ impl FromStr for BackupFormat {
 pub struct BackupOptions {
     /// What it is: by default a database file.
     pub format: BackupFormat,
-    /// Whether a file that has the name already is replaced, at once and as a whole. Otherwise it is an error.
+    /// Atomically replaces an existing file. Without this, an existing file is an error.
     pub overwrite: bool,
-    /// Whether the database file is written once more without free pages (SQLite's `VACUUM`): smaller where much was
-    /// deleted. It needs room for both.
+    /// Runs `VACUUM` on the copy to remove free pages. This needs disk space for two copies.
     pub vacuum: bool,
-    /// Whether it is compressed, with gzip. [`Node::load`](crate::Node::load), [`Config::boot`](crate::Config::boot) and
-    /// [`Node::execute_script_file`](crate::Node::execute_script_file) take it as it is.
+    /// Compresses with gzip. [`Node::load`](crate::Node::load),
+    /// [`Config::boot`](crate::Config::boot) and
+    /// [`Node::execute_script_file`](crate::Node::execute_script_file) accept compressed files.
     pub compress: bool,
-    /// Of [`BackupFormat::Sql`]: only the tables and views whose names are `LIKE` one of these, with their indexes and
-    /// triggers. All where there is none.
+    /// For [`BackupFormat::Sql`]: `LIKE` patterns that select tables and views, with their indexes
+    /// and triggers. Empty selects all.
     pub tables: Vec<String>,
-    /// It has at least all up to this log index, such as that of a write on another node: this one waits for that.
+    /// Waits until this log index is applied, for example that of a write made on another node.
     pub after: u64,
-    /// Ends it from outside. Dropping its future does so, too.
+    /// Cancels the backup. Dropping the future does the same.
     pub cancel: Option<Cancel>,
 }
 
 /// What a file has in it that was written or loaded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct BackupSummary {
-    /// The log index at which that is the content of the database: all that was written up to there, and nothing later.
+    /// The log index of the content: it includes every write up to this index and none after it.
     pub index: u64,
     /// Its size in bytes.
     pub bytes: u64,
@@ -76,9 +76,10 @@ pub struct BackupSummary {
 /// How far a backup is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct BackupProgress {
-    /// What is being done: `copy`, `vacuum`, `check`, `dump` and `compress`, in this order, as far as they are wanted.
+    /// `copy`, `vacuum`, `check`, `dump` or `compress`. The stages that are needed run in this
+    /// order.
     pub stage: &'static str,
-    /// Bytes of this stage that are done. Only `copy` and `compress` know more than none and all.
+    /// Bytes processed in this stage. Only `copy` and `compress` report partial progress.
     pub done: u64,
     /// Bytes that this stage reads.
     pub total: u64,

@@ -1,4 +1,4 @@
-//! [`Backup`]: one that is being made, for who wants to know how far it is, or wants its bytes.
+//! [`Backup`]: a backup that reports its progress or streams its bytes.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -30,7 +30,8 @@ pub enum BackupStep {
     Done(BackupSummary),
 }
 
-/// A backup under way, made by [`Node::begin_backup`](crate::Node::begin_backup). Dropping it ends it, and leaves nothing behind.
+/// A backup in progress, from [`Node::begin_backup`](crate::Node::begin_backup). Dropping it
+/// cancels it and removes its files.
 pub struct Backup {
     steps: Mutex<BoxStream<'static, Result<BackupStep>>>,
     cancel: Cancel,
@@ -74,8 +75,7 @@ impl Backup {
         Backup { steps: Mutex::new(steps.boxed()), cancel }
     }
 
-    /// Waits for the next step. After [`BackupStep::Done`] or an error it is always that. Whoever stops waiting loses
-    /// nothing.
+    /// Waits for the next step. [`BackupStep::Done`] and errors repeat on later calls. Cancel safe.
     ///
     /// # Errors
     /// As [`Node::backup`](crate::Node::backup).
@@ -84,7 +84,7 @@ impl Backup {
         self.cancel.unless(async { next.await.unwrap_or_else(|| Err(Error::closed())) }).await
     }
 
-    /// Ends it, from any thread: [`Backup::next`] says `CANCELLED` from now on.
+    /// Cancels the backup from any thread. [`Backup::next`] then fails with `CANCELLED`.
     pub fn close(&self) {
         self.cancel.cancel();
         if let Ok(mut steps) = self.steps.try_lock() {

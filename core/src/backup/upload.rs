@@ -1,4 +1,4 @@
-//! [`Upload`]: a file that comes piece by piece, and is loaded once it is all there.
+//! [`Upload`]: a file that arrives in chunks and is loaded when complete.
 
 use std::fmt;
 use std::io::{Read, Write};
@@ -18,8 +18,8 @@ use super::scratch::{Folder, scratch};
 use crate::local::{LocalNode, WriteOptions};
 use crate::script::{ScriptSummary, run_script};
 
-/// What is loaded from a stream, made by [`Node::begin_load`](crate::Node::begin_load). It lies in the data directory until it is loaded or
-/// dropped; the database is as it was until then.
+/// A file being received, from [`Node::begin_load`](crate::Node::begin_load). It is stored in the
+/// data directory until it is loaded or dropped. The database does not change before then.
 pub struct Upload {
     node: LocalNode,
     state: Mutex<State>,
@@ -55,7 +55,7 @@ impl Upload {
         Ok(())
     }
 
-    /// Loads what has come, as [`Node::load`](crate::Node::load) does.
+    /// Loads the received file, as [`Node::load`](crate::Node::load) does.
     ///
     /// # Errors
     /// As [`Node::load`](crate::Node::load).
@@ -77,7 +77,7 @@ impl Upload {
         run_script(&self.node, Box::new(script), options).await
     }
 
-    /// Throws away what has come, unless a call is under way.
+    /// Discards the received data, unless a call is in progress.
     pub fn close(&self) {
         if let Ok(mut state) = self.state.try_lock() {
             *state = State::Over;

@@ -30,8 +30,9 @@ use crate::session::SessionOptions;
 /// Bytes on their way within the process.
 const PIPE: usize = 1 << 20;
 
-/// Each call has a connection of its own, so that it ends in the node when it is dropped. It fails as that of a [`Node`]
-/// does, and with `Unavailable` (`ATTACH_FAILED`) where the node has gone or does not let it in.
+/// A client of a node. Each call has its own connection, so dropping the call cancels it in the
+/// node. Calls fail as those of [`Node`] do, and with `Unavailable` (`ATTACH_FAILED`) if the node
+/// is gone or refuses the connection.
 #[derive(Debug, Clone)]
 pub struct Client {
     place: Place,
@@ -50,7 +51,7 @@ impl Client {
         Client { place: Place::Here(node), timeout }
     }
 
-    /// For the node that runs in `dir`; none where none is there that lets tools in.
+    /// Connects to the node that runs in `dir`. Returns `None` if no node listens there.
     ///
     /// # Errors
     /// `Config` (`CONFIG_PERMISSION`, `CONFIG_ATTACH`) where it is of another user or version; `Busy` (`BUSY_ATTACHED`);

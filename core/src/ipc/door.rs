@@ -1,8 +1,8 @@
-//! The socket in the data directory, and who gets in.
+//! The listener on the socket in the data directory.
 //!
-//! Programs that copy a directory fail at a socket (`shutil.copytree`, `fs.cp`), and a process that is killed leaves its
-//! socket there. So where the system has a [`Bell`], the socket is there only for a moment after somebody has rung:
-//! connections outlive its name.
+//! Programs that copy a directory (`shutil.copytree`, `fs.cp`) fail on a socket, and a killed
+//! process leaves its socket behind. So on systems with a [`Bell`], the socket file exists only
+//! briefly after a client asks for it. Established connections outlive the file.
 
 use std::io;
 use std::path::PathBuf;

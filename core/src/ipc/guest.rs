@@ -1,4 +1,5 @@
-//! One connection, as the node sees it. All that it has begun ends with it: its transaction, its read, its backup.
+//! The node's end of one client connection. Closing it ends the client's transaction, read or
+//! backup.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,11 +1,11 @@
-//! How the command line tool talks to a node: to one that runs in another process, through a socket in its data directory,
-//! and in the same words to one that it has opened itself. Not a stable interface: the tool is the interface.
+//! The protocol between the command line tool and a node, over a socket in the data directory or a
+//! pipe within the process. This is not a stable interface.
 //!
-//! [`door`] lets in, [`guest`] serves one connection, [`Client`] is the other end.
+//! [`listener`] accepts connections, [`server`] serves one, and [`Client`] is the other end.
 //!
-//! A client begins with [`HELLO`](wire::HELLO), and the node answers with an empty reply, or an error. Then come frames
-//! (four bytes of length, and a message of [`wire`]): a request, its reply, the next request. A request that comes before the
-//! reply ends the work on the one before, as the end of the connection does.
+//! A client sends [`HELLO`](wire::HELLO), and the node answers with an empty reply or an error.
+//! Requests and replies then alternate, each a four-byte length and a [`wire`] message. A new
+//! request, or a disconnect, cancels the request in progress.
 
 mod client;
 mod connection;

@@ -34,7 +34,8 @@ impl ClientSession {
         ClientSession { line: Mutex::new(line) }
     }
 
-    /// Begins anew with these options, having seen all that it has. Says at which level it reads.
+    /// Restarts the session with these options, keeping its position. Returns its consistency
+    /// level.
     pub async fn begin(&self, options: &SessionOptions) -> Result<Consistency> {
         let start = SessionStart {
             consistency: options.consistency.map(|level| level.as_str().to_owned()),
@@ -81,7 +82,7 @@ impl ClientSession {
         Ok(head.like(all))
     }
 
-    /// Reads beside the transaction, at the session's level. What would write is refused.
+    /// Runs a read-only statement outside the transaction, at the session's consistency level.
     pub async fn read(&self, statement: &Statement, timeout: Option<Duration>) -> Result<Rows> {
         match self.call(Ask::Read(statement_to_proto(statement)), timeout).await? {
             Some(Say::Rows(rows)) => rows_from_proto(Some(rows)),
@@ -95,7 +96,7 @@ impl ClientSession {
         self.call(Ask::Batch(Batch { statements }), None).await.map(drop)
     }
 
-    /// The rows that the last write has changed, and those that all of them have.
+    /// The values of `changes()` and `total_changes()`.
     pub async fn changes(&self) -> Result<(u64, u64)> {
         match self.call(Ask::Changes(()), None).await? {
             Some(Say::Changes(changes)) => Ok((changes.last, changes.total)),
@@ -108,7 +109,7 @@ impl ClientSession {
         Ok(self.call(Ask::InTransaction(()), None).await? == Some(Say::Yes(true)))
     }
 
-    /// Ends the call that was dropped, and the rows that were not asked for.
+    /// Cancels a dropped call and discards unread rows.
     pub async fn forget(&self) -> Result<()> {
         self.call(Ask::Forget(()), None).await.map(drop)
     }

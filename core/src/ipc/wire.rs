@@ -1,5 +1,5 @@
-//! What a tool and a node say to each other. As between nodes, fields may be added and never renumbered: the tool may be of
-//! another version than the application's library.
+//! The messages between a client and a node. Fields may be added but never renumbered, because the
+//! tool and the application's library can be different versions.
 
 use std::time::Duration;
 
@@ -149,7 +149,7 @@ pub(super) struct FileToLoad {
 pub(super) struct Reply {
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// None where there is nothing to say but that it is done.
+    /// `None` for a success without a result.
     #[prost(oneof = "Say", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
     pub say: Option<Say>,
 }

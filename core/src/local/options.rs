@@ -5,35 +5,35 @@ use std::time::Duration;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
 
-/// How one read is answered. Unset fields take the node's configuration.
+/// The options of one read. Unset fields default to the node's configuration.
 #[derive(Debug, Clone, Default)]
 pub struct ReadOptions {
     /// How fresh the answer must be.
     pub consistency: Option<Consistency>,
-    /// For reads at [`Consistency::None`] and [`Consistency::Session`]: no answer (`Unavailable`,
-    /// code `STALE`) if the data of this node is older than this: all that the leader had committed
-    /// at some moment since then, as far as this node heard, must be applied here.
+    /// For [`Consistency::None`] and [`Consistency::Session`]: fails with `Unavailable` (`STALE`)
+    /// unless this node has applied everything that the leader had committed at some moment within
+    /// this duration.
     pub max_staleness: Option<Duration>,
-    /// The deadline of the call. Of a stream: of its opening, and of each batch that is asked for.
+    /// The timeout of the call. For a stream, it applies to opening it and to each batch.
     pub timeout: Option<Duration>,
-    /// Ends the read from outside. Dropping its future does so, too.
+    /// Cancels the read. Dropping the future does the same.
     pub cancel: Option<Cancel>,
-    /// Of a stream: how long it waits until its rows are asked for, 5 minutes if unset. After that
-    /// it ends (`Busy`, code `BUSY_STREAM_IDLE`), since it holds a snapshot.
+    /// How long a stream may go unread; 5 minutes if unset. It then releases its snapshot and fails
+    /// with `Busy` (`BUSY_STREAM_IDLE`).
     pub idle_timeout: Option<Duration>,
 }
 
-/// How one write is carried out. Unset fields take the node's configuration.
+/// The options of one write. Unset fields default to the node's configuration.
 #[derive(Debug, Clone, Default)]
 pub struct WriteOptions {
     /// The deadline of the call. A write that misses it may still be applied; the error's code
     /// says so.
     pub timeout: Option<Duration>,
-    /// An idempotency key: a text of 1 to 255 bytes that you choose for this write, and for no other one. Asked
-    /// for again with it, by whichever client on whichever node, a write that was applied is not applied again,
-    /// and answers what it answered first. A write that failed has no effect, and leaves its key free.
+    /// An idempotency key of 1 to 255 bytes, unique to this write. Repeating an applied write with
+    /// the same key, on any node, returns the first result and applies nothing. A failed write does
+    /// not use up its key.
     ///
-    /// The cluster keeps a key for 24 hours by the time of its log; where there are more than a million, the
-    /// oldest go earlier, but none within 10 minutes.
+    /// Keys are kept for 24 hours of log time. Beyond a million keys the oldest expire sooner, but
+    /// never within 10 minutes.
     pub key: Option<String>,
 }

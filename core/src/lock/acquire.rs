@@ -26,8 +26,8 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// How a lock is taken.
 #[derive(Debug, Clone, Default)]
 pub struct LockOptions {
-    /// For how long the lock stays taken after its holder was last heard of: 0.1 s to a day, 15 s if unset. It has to
-    /// outlast a change of the leader, and the longest write of the cluster.
+    /// How long the lock stays held after its last renewal: 0.1 s to a day, 15 s if unset. It must
+    /// outlast a failover and the cluster's longest write.
     pub ttl: Option<Duration>,
     /// How long to wait for it; the node's timeout if unset.
     pub timeout: Option<Duration>,

@@ -1,4 +1,4 @@
-//! [`Lock`]: what the holder has, and [`Tenure`]: how long it can be sure of it.
+//! [`Lock`]: a held lock. [`Tenure`]: the time until which the holder can rely on it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -24,20 +24,21 @@ impl Lock {
         &self.name
     }
 
-    /// The fencing token: the log index at which it was taken, so greater than that of every earlier holder. Whatever
-    /// is outside of the database can refuse who comes with a smaller one than it has seen.
+    /// The fencing token: the log index at which the lock was acquired. It exceeds that of every
+    /// earlier holder, so an external system can reject requests that carry an older token.
     pub fn token(&self) -> u64 {
         self.token
     }
 
-    /// A statement that fails (`LOCK_LOST`) once the lock is released or somebody else has taken it. A batch or a
-    /// transaction that has it is applied only while that is not so.
+    /// A statement that fails with `LOCK_LOST` once the lock is released or has another holder.
+    /// Include it in a batch or transaction to make that write conditional on the lock.
     pub fn guard(&self) -> String {
         guard(&self.name, self.token)
     }
 
-    /// Whether it is held for certain. That ends for good when no renewal was confirmed for four fifths of the ttl, by
-    /// this machine's monotonic clock; the rest is for stopping, and for clocks that differ. Asks nobody.
+    /// Whether the lock is certainly still held; a local check. It becomes permanently false when
+    /// no renewal was confirmed for four fifths of the ttl on the monotonic clock. The last fifth
+    /// allows for clock drift and for stopping work.
     pub fn is_held(&self) -> bool {
         self.tenure.left().is_some()
     }
@@ -48,8 +49,8 @@ impl Lock {
         async move { tenure.over.cancelled().await }
     }
 
-    /// Releases it, and waits until others can have it. Where the cluster does not answer, it runs out by itself. Doing
-    /// so again is harmless; who stops waiting does not stop it.
+    /// Releases the lock and waits until others can acquire it. If the cluster is unreachable, the
+    /// lock expires. Idempotent; dropping the future does not stop the release.
     ///
     /// # Errors
     /// `Conflict` (`LOCK_LOST`): it had been lost before, so that somebody else may have had it meanwhile. Said once.

@@ -1,5 +1,5 @@
-//! The task of one claim: it takes the lock, renews it, and releases whatever it may have taken, whether anybody still
-//! waits for it or not.
+//! The task that acquires, renews and releases one lock. It releases the lock even if the caller
+//! has stopped waiting.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

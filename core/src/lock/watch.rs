@@ -1,4 +1,4 @@
-//! Who holds a lock, by this node's copy. Nothing here goes through the log.
+//! Reads a lock's holder from the local replica, without going through the log.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! [`Migration`] and [`Migrations`]: what a program wants its database to have been through.
+//! [`Migration`] and [`Migrations`]: an application's migrations, from a list or a folder.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -38,8 +38,8 @@ impl Migration {
         Migration::of(version, name.into(), Work::Sql(sql.into().into()))
     }
 
-    /// One that calls `work` with a transaction, which it must not end. As with
-    /// [`Node::transaction`](crate::Node::transaction), `work` may run more than once.
+    /// A migration that calls `work` with a transaction, which `work` must not end. As with
+    /// [`Node::transaction`](crate::Node::transaction), it may run more than once.
     pub fn function<F, Fut>(version: u64, name: impl Into<String>, work: F) -> Migration
     where
         F: Fn(Transaction) -> Fut + Send + Sync + 'static,
@@ -49,13 +49,14 @@ impl Migration {
         Migration::of(version, name.into(), Work::Function(Some(work)))
     }
 
-    /// One whose function is called by who drives a [`Migrator`](crate::Migrator): in another language, say.
+    /// A migration that the caller of a [`Migrator`](crate::Migrator) runs, for example in another
+    /// language.
     pub fn external(version: u64, name: impl Into<String>) -> Migration {
         Migration::of(version, name.into(), Work::Function(None))
     }
 
-    /// Whether foreign keys are off while it runs, and checked at its end: for rebuilding a table. A text can also say
-    /// `PRAGMA foreign_keys = OFF`.
+    /// Disables foreign keys during the migration and checks them at its end, as rebuilding a table
+    /// requires. SQL migrations can use `PRAGMA foreign_keys = OFF` instead.
     pub fn foreign_keys_off(self, off: bool) -> Migration {
         Migration { keys_off: off, ..self }
     }
@@ -83,7 +84,7 @@ impl fmt::Debug for Migration {
     }
 }
 
-/// All migrations of a program, those that are applied as well.
+/// All migrations of an application, including those already applied.
 #[derive(Debug, Clone)]
 pub enum Migrations {
     /// The files of a folder that are called like `0001_people.sql`.

@@ -1,6 +1,6 @@
-//! What the database has recorded of its migrations, and how that compares with those of the program.
+//! The history of applied migrations, and its comparison with the application's list.
 //!
-//! The table is an ordinary one: it describes the schema, so it goes wherever that goes, into backups and dumps.
+//! The history is an ordinary table, so backups and dumps carry it along with the schema.
 
 use std::collections::BTreeMap;
 
@@ -19,16 +19,16 @@ const RECORD: &str = "INSERT INTO quorumlite_migrations VALUES (?, ?, ?, CURRENT
 const EXISTS: &str = "SELECT 1 FROM sqlite_schema WHERE name = 'quorumlite_migrations'";
 const ALL: &str = "SELECT version, name, checksum FROM quorumlite_migrations";
 
-/// What [`Node::migrate`] has found and done: versions, in rising order.
+/// The result of [`Node::migrate`]: migration versions, in ascending order.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct MigrationReport {
     /// Those that this call has applied.
     pub applied: Vec<u64>,
-    /// Those that a dry run has tried and rolled back; empty after any other.
+    /// Run and rolled back by a dry run; otherwise empty.
     pub pending: Vec<u64>,
-    /// Those that were applied before, or by somebody else meanwhile.
+    /// Applied earlier, or concurrently by another caller.
     pub present: Vec<u64>,
-    /// Those of the database that come after all of this program: a newer one has applied them.
+    /// Applied by a newer version of the application and unknown to this one.
     pub newer: Vec<u64>,
 }
 

@@ -1,7 +1,7 @@
-//! [`Node::migrate`], and [`Migrator`], which applies what is pending and hands out what only its caller can run.
+//! [`Node::migrate`] and [`Migrator`], which apply pending migrations.
 //!
-//! The lock saves work and keeps the order. That nothing is applied twice or half does not depend on it: a migration,
-//! its record and the guard of the lock are one write.
+//! The lock avoids duplicate work and keeps the order. Safety does not depend on it: a migration,
+//! its history row and the lock's guard are one write.
 
 use std::fmt;
 use std::time::Duration;
@@ -28,18 +28,19 @@ const LOSSES: u32 = 3;
 /// How migrations are applied.
 #[derive(Debug, Clone, Default)]
 pub struct MigrateOptions {
-    /// Runs all that are pending in one transaction on this node, and rolls it back.
+    /// Runs all pending migrations in one transaction on this node, then rolls back.
     pub dry_run: bool,
-    /// How long to wait for others who migrate, and how long each migration may take; 10 minutes if unset.
+    /// The limit for each migration, and for waiting on another migrator; 10 minutes if unset.
     pub timeout: Option<Duration>,
 }
 
 impl Node {
-    /// Applies those of `migrations` that the database has not been through, in the order of their versions, each all
-    /// or nothing and once in the whole cluster, however many call this at the same time. When it returns, this node
-    /// reads the new schema. Where nothing is pending, nothing is written.
+    /// Applies the pending migrations in version order. Each is atomic and is applied once in the
+    /// cluster, even with concurrent callers. On return, this node reads the new schema. If none is
+    /// pending, nothing is written.
     ///
-    /// A database that a newer program has taken further is no error: see [`MigrationReport::newer`].
+    /// A database that a newer application has migrated further is not an error: see
+    /// [`MigrationReport::newer`].
     ///
     /// # Errors
     /// That of the first one that fails; those before it stay applied. `Config`, before anything is applied, where the
@@ -74,8 +75,8 @@ impl Node {
     }
 }
 
-/// What [`Node::migrate`] does, step by step, for functions that the core cannot call: those of another language.
-/// Dropping it, or the future of a step, gives up what is not committed, and the lock.
+/// [`Node::migrate`] one step at a time, for migrations written in another language. Dropping it,
+/// or a step's future, rolls back uncommitted work and releases the lock.
 pub struct Migrator(tokio::sync::Mutex<Option<Run>>);
 
 /// What [`Migrator::next`] wants.
@@ -94,7 +95,7 @@ pub enum MigrationStep {
 }
 
 impl Migrator {
-    /// Commits what the function of the last step has done, and goes on to the next function, or to the end.
+    /// Commits the previous step, then advances to the next external migration or to the end.
     ///
     /// # Errors
     /// As [`Node::migrate`]; it is closed then.
@@ -111,8 +112,8 @@ impl Migrator {
         })
     }
 
-    /// Rolls back what the function of the last step has done, and says whether to go on with [`Migrator::next`], which
-    /// has it called again. If not, it is closed.
+    /// Rolls back the previous step and returns whether to retry it with [`Migrator::next`]. If
+    /// not, the migrator is closed.
     pub fn again(&self) -> impl Future<Output = bool> + Send {
         boxed(async move {
             let mut place = self.0.lock().await;
@@ -127,7 +128,7 @@ impl Migrator {
         })
     }
 
-    /// Rolls back what is not committed, and releases the lock. Doing so again is harmless.
+    /// Rolls back uncommitted work and releases the lock. Idempotent.
     pub fn close(&self) -> impl Future<Output = ()> + Send {
         boxed(async move {
             if let Some(run) = self.0.lock().await.take() {

@@ -1,7 +1,7 @@
-//! Migrations: numbered changes of the database, each applied once in the whole cluster.
+//! Migrations: numbered schema changes, each applied once in the cluster.
 //!
-//! [`definition`] is what a program brings, [`folder`] reads it from files, [`history`] compares it with what the database
-//! has recorded, [`text`] takes SQL apart, and [`migrator`] applies what is pending.
+//! [`definition`] loads them, [`history`] finds the pending ones, [`text`] splits their SQL, and
+//! [`migrator`] applies them.
 
 mod definition;
 mod history;

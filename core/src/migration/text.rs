@@ -1,4 +1,4 @@
-//! [`Statements`]: all that one migration sends, ours and those of its text.
+//! [`Statements`]: the statements of one migration, including its bookkeeping.
 
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::statement::Statement;

@@ -14,14 +14,15 @@ use crate::backup::{
 };
 
 impl Node {
-    /// Writes the database of this node into the file `path`, while everything goes on: reads and writes wait for it a
-    /// moment at most. It is of one state, which has all that this handle has written and read.
+    /// Writes an online backup of this node's database to `path`. It is a consistent snapshot that
+    /// includes everything this handle has written or read. Reads and writes pause briefly at most.
     ///
-    /// On any node, also without a leader. Until it is complete, checked and on disk it lies in a folder beside `path`,
-    /// which needs room for it, and with [`BackupFormat::Sql`] for the database as well.
+    /// It works on any node, even without a leader. The file is built, checked and synced in a
+    /// folder beside `path`; [`BackupFormat::Sql`] also needs space there for a copy of the
+    /// database.
     ///
-    /// It is a plain SQLite file, readable for this user only, with the same pages, rowids, `user_version` and
-    /// `application_id`; only what the node keeps there for itself is taken out.
+    /// The result is a plain SQLite file, readable only by this user, with the same pages, rowids,
+    /// `user_version` and `application_id`. Quorumlite's internal tables are removed.
     ///
     /// # Errors
     /// `Config`: `CONFIG_BACKUP_EXISTS` where there is a file and `overwrite` was not said, `CONFIG_BACKUP_PATH` where none
@@ -36,8 +37,8 @@ impl Node {
         backup(&self.local, path, options).await
     }
 
-    /// As [`Node::backup`], into `to`, which may block, and is flushed at the end. It gets its first byte when all are
-    /// checked. `overwrite` means nothing here.
+    /// Like [`Node::backup`], but writes to `to`, which may block, and flushes it. Writing starts
+    /// after the whole backup is checked. `overwrite` is ignored.
     ///
     /// # Errors
     /// As [`Node::backup`]; `Unavailable` (`BACKUP_FAILED`) where `to` fails.
@@ -68,14 +69,14 @@ impl Node {
         }
     }
 
-    /// As [`Node::backup`], step by step; it begins when the first one is asked for. Without a `path` the steps have its
-    /// bytes: until these are taken it lies in the data directory, which needs the room.
+    /// Like [`Node::backup`], one step at a time, starting at the first [`Backup::next`]. Without a
+    /// `path`, the steps carry the bytes, which are staged in the data directory.
     pub fn begin_backup(&self, path: Option<PathBuf>, options: BackupOptions) -> Backup {
         Backup::new(&self.local, path, options)
     }
 
-    /// The bytes of the file that [`Node::backup`] would write, without a disk: for a database that fits into memory
-    /// twice.
+    /// Returns the bytes that [`Node::backup`] would write. It uses no disk, and memory for twice
+    /// the database.
     ///
     /// # Errors
     /// `Busy` (`BUSY_IMAGE`) and `Corruption` as for [`Node::backup`]; `Unavailable` (`BACKUP_FAILED`) where the process
@@ -84,14 +85,13 @@ impl Node {
         serialize(&self.local).await
     }
 
-    /// Replaces **the whole content** of the database, on all nodes, by that of an SQLite file: a backup, or a database
-    /// that was never replicated. On any node; everybody reads and writes the old content up to one index of the log, and
-    /// the new one from there on.
+    /// Replaces **the entire database** on all nodes with a SQLite file, such as a backup. It can
+    /// be called on any node, and takes effect atomically at one log index.
     ///
-    /// The file is only read, and may be compressed with gzip. What it has that cannot be replicated is refused before anything changes. It goes through the
-    /// log, so each node needs room for it about four times meanwhile. At the end writes wait while every replica puts the new
-    /// database in the place of the old one: about as long as copying it twice takes. What the cluster has beside the tables
-    /// stays: members, settings, idempotency keys.
+    /// The file is only read, and may be compressed with gzip. Content that cannot be replicated is
+    /// rejected before anything changes. The file goes through the log, so each node temporarily
+    /// needs about four times its size in free space. At the end, writes pause for about the time
+    /// of two copies. Members, settings and idempotency keys are kept.
     ///
     /// # Errors
     /// `Config` (`CONFIG_LOAD`) where the file cannot be read, or is damaged; those of the statement that made what cannot be
@@ -105,7 +105,8 @@ impl Node {
         load_file(&self.local, path.into(), options).await
     }
 
-    /// As [`Node::load`], with all that `from` has, which may block. This node needs room for it once more.
+    /// Like [`Node::load`], but reads from `from`, which may block. This node needs space for one
+    /// more copy.
     ///
     /// # Errors
     /// As [`Node::load`].
@@ -122,7 +123,7 @@ impl Node {
         upload.finish(options).await
     }
 
-    /// As [`Node::load`], for a file that is handed over piece by piece.
+    /// Like [`Node::load`], for a file that the caller supplies in chunks.
     pub fn begin_load(&self) -> Upload {
         Upload::new(&self.local)
     }

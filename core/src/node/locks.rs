@@ -7,11 +7,11 @@ use super::Node;
 use crate::lock::{Lock, LockHolder, LockOptions, lock, lock_holder, next_lock_holder, try_lock};
 
 impl Node {
-    /// Takes the lock `name`, of which there is one in the whole cluster, and waits while somebody else has it. It is
-    /// renewed in the background until it is released or dropped, or this handle is closed. It is not reentrant.
+    /// Acquires the cluster-wide lock `name`, waiting while it is held. It is renewed in the
+    /// background until it is released or dropped, or this handle closes. It is not reentrant.
     ///
-    /// Reads of this handle then see all that earlier holders wrote. Who drops the future holds nothing: what it took
-    /// meanwhile is released.
+    /// Afterwards this handle's reads see every write of earlier holders. Dropping the future
+    /// releases anything it has acquired.
     ///
     /// # Errors
     /// `Timeout` (`TIMEOUT_LOCK`) where it was not to be had in time; `Config` (`CONFIG_LOCK`) for a name that has not 1 to
@@ -25,7 +25,8 @@ impl Node {
         boxed(async move { lock(&self.local, &self.lock_queues, &name, options).await })
     }
 
-    /// As [`Node::lock`], but gives `None` where somebody else has it. The timeout is for the cluster's answer.
+    /// Like [`Node::lock`], but returns `None` if the lock is held. The timeout limits the wait for
+    /// the cluster's answer.
     ///
     /// # Errors
     /// As [`Node::lock`].
@@ -38,8 +39,8 @@ impl Node {
         boxed(async move { try_lock(&self.local, &name, options).await })
     }
 
-    /// Who holds the lock `name`; `None` where nobody does, or its ttl has run out by this node's clock. It is as fresh
-    /// as a read of this handle, and may have changed when it is looked at: only taking a lock decides.
+    /// Returns the holder of the lock `name`, or `None` if it is free or has expired by this node's
+    /// clock. The answer is as fresh as this handle's reads and may already be outdated.
     ///
     /// # Errors
     /// `Config` (`CONFIG_LOCK`) for the name; as [`Node::query`].
@@ -51,8 +52,8 @@ impl Node {
         boxed(async move { lock_holder(&self.local, &name).await })
     }
 
-    /// Waits, for however long, until the [holder](Node::lock_holder) is another than the one with the token `known`
-    /// (`None`: nobody), and says who it is then. One who came and went in between may be left out.
+    /// Waits without a timeout until the [holder](Node::lock_holder)'s token differs from `known`
+    /// (`None`: no holder), and returns the new holder. Short-lived holders may be missed.
     ///
     /// # Errors
     /// `Config` (`CONFIG_LOCK`) for the name; `Closed`; `Unavailable` where this node has stopped.

@@ -1,4 +1,4 @@
-//! What an application says about the members of its cluster: who leads, who votes, who goes.
+//! Leadership and membership changes.
 
 use std::time::Duration;
 
@@ -56,7 +56,8 @@ impl Node {
         })
     }
 
-    /// Hands leadership to another voter and returns when it leads. It is asked once.
+    /// Transfers leadership to another voter and returns when it leads. The transfer is not
+    /// retried.
     ///
     /// # Errors
     /// `Config` where `node_id` is no member (`CONFIG_MEMBER`), is a learner, does not answer or lacks a part
@@ -75,7 +76,7 @@ impl Node {
         })
     }
 
-    /// Gives a learner a vote, once it has caught up. Does nothing where it votes already.
+    /// Makes a learner a voter once it has caught up. Does nothing to a voter.
     ///
     /// # Errors
     /// `Config` where it is no member (`CONFIG_MEMBER`), does not answer (`CONFIG_QUORUM`), or the cluster
@@ -84,8 +85,8 @@ impl Node {
         self.change_member(Method::Promote, node_id, false, timeout).await
     }
 
-    /// Makes a voter a learner, which keeps its copy and never votes, also after it was opened anew with
-    /// the same options. Does nothing where it is one.
+    /// Makes a voter a learner, which keeps its replica but does not vote, even after a restart
+    /// with the same options. Does nothing to a learner.
     ///
     /// # Errors
     /// As [`Node::remove_member`].
@@ -98,11 +99,11 @@ impl Node {
         self.change_member(Method::Demote, node_id, force, timeout).await
     }
 
-    /// Removes a member from the cluster. It keeps its data, is no longer sent anything, and says
-    /// `NOT_A_MEMBER`: close it. Opened with [`Config::join`](crate::Config::join) it joins again.
+    /// Removes a member. It keeps its data, receives no more updates and fails with `NOT_A_MEMBER`,
+    /// so close it. It can rejoin with [`Config::join`](crate::Config::join).
     ///
-    /// `force` removes it also where, of the voters that are left, too few answer now: writes then wait until
-    /// a majority of them is there.
+    /// `force` removes it even if the remaining voters have no reachable majority. Writes then wait
+    /// until they do.
     ///
     /// # Errors
     /// `Config` where it is no member (`CONFIG_MEMBER`), is the last voter (`CONFIG_LAST_VOTER`), or too few
@@ -116,7 +117,8 @@ impl Node {
         self.change_member(Method::RemoveMember, node_id, force, timeout).await
     }
 
-    /// Removes this node from its cluster; then close it. Does nothing where it is no member any more.
+    /// Removes this node from its cluster; close it afterwards. Does nothing if it is no longer a
+    /// member.
     ///
     /// # Errors
     /// As [`Node::remove_member`].
@@ -130,12 +132,13 @@ impl Node {
         })
     }
 
-    /// Has the cluster keep so many voters by itself, or, with none, leaves that to the application again, as
-    /// it is at first. A setting of the cluster, the same on all nodes.
+    /// Sets the cluster-wide policy for maintaining the number of voters. `None`, the default,
+    /// leaves that to the application.
     ///
-    /// Members beyond that number are learners. When a voter has been away for a while, one of them votes in
-    /// its place until it has been back for as long. Voters are spread over [`Config::failure_domain`](crate::Config::failure_domain)s. A
-    /// member that was opened as a learner, or demoted by a call, is left alone.
+    /// Surplus members are learners. One of them replaces a voter that stays unreachable, until
+    /// that voter has been back for as long. Voters are spread over
+    /// [`Config::failure_domain`](crate::Config::failure_domain)s. Members that were opened as
+    /// learners or demoted explicitly are never promoted.
     ///
     /// # Errors
     /// `Config` (`CONFIG_VOTERS`) for a policy that makes no sense; `Unavailable` or `Timeout` without a quorum.

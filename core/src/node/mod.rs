@@ -33,11 +33,12 @@ impl Node {
         Node { local, lock_queues: Arc::default() }
     }
 
-    /// Closes this handle; the last handle stops the node and releases its directory. Reads of the
-    /// handle that are running end at once, with `Closed`, and have ended when this returns (unless
-    /// SQLite does not let go of one for several seconds); writes that are under way get two seconds to end as
-    /// they would have, and those that were [enqueued](Node::enqueue) get five. A node that leads hands over first.
-    /// Closing again waits for the same end; who stops waiting does not stop it.
+    /// Closes this handle. Closing the last one transfers leadership, stops the node and releases
+    /// its directory.
+    ///
+    /// Running reads fail with `Closed`, and this waits up to five seconds for them to stop. Writes
+    /// in progress get two seconds to finish, and [queued writes](Node::enqueue) five. Idempotent;
+    /// dropping the future does not stop the shutdown.
     ///
     /// # Errors
     /// `Timeout` (`QUEUE_NOT_WRITTEN`): the node is closed, but some of the enqueued writes were not written in

@@ -17,7 +17,7 @@ impl Node {
         self.query_with(Statement::new(sql, params), ReadOptions::default()).await
     }
 
-    /// Reads with options. The read ends when this is dropped.
+    /// Like [`Node::query`], with options. Dropping the future cancels the read.
     pub fn query_with(
         &self,
         statement: Statement,
@@ -26,14 +26,13 @@ impl Node {
         self.local.query_with(statement, options)
     }
 
-    /// Reads rows piece by piece, for results of any size: only some are in memory at a time. All of
-    /// them are of one state of the database, that of the beginning.
+    /// Streams a result of any size in batches, all from one snapshot. At `weak`, the local replica
+    /// answers after catching up with the leader.
     ///
-    /// At `weak` the local copy answers, as fresh as the leader's was. The state is held while the
-    /// stream lives, and holds up SQLite's write-ahead log: once 128 MiB were written meanwhile, or
-    /// another node or a backup needs a copy of the database, the stream ends with `BUSY_READ_INTERRUPTED`. So
-    /// read on without long pauses; see [`ReadOptions::idle_timeout`]. It ends when it is dropped, when
-    /// it is closed, and with the node.
+    /// An open stream blocks WAL checkpoints. It fails with `BUSY_READ_INTERRUPTED` after 128 MiB
+    /// of concurrent writes, or when another node or a backup needs a copy of the database, so
+    /// avoid long pauses (see [`ReadOptions::idle_timeout`]). It ends when dropped or closed, or
+    /// when the node closes.
     ///
     /// # Errors
     /// As [`Node::query`], and `Busy` (`BUSY_STREAMS`) where no place among the streams became free
@@ -46,10 +45,9 @@ impl Node {
         self.local.query_stream(statement, options)
     }
 
-    /// Answers a read on the calling thread, without a runtime, if nothing has to be waited for:
-    /// at `none`, at `session` on a node that is not behind, at `weak` on the leader, and at `linearizable` where there
-    /// is no other member; and where not too many other reads run.
-    /// `None` says that [`Node::query_with`] has to be called instead.
+    /// Runs a read on the calling thread, without a runtime, if it needs no waiting: at `none`, at
+    /// `session` on a node that has caught up, at `weak` on the leader, or at `linearizable` on a
+    /// single node, and only if a read permit is free. On `None`, call [`Node::query_with`].
     ///
     /// # Errors
     /// As [`Node::query`].
@@ -57,9 +55,8 @@ impl Node {
         self.local.query_here(statement, options, true)
     }
 
-    /// As [`Node::query_now`], for a thread that has other things to do, such as that of an event loop: only a read whose
-    /// text ended at once the last time is begun, and it is given up after half a millisecond. `None` also for one that
-    /// fails.
+    /// Like [`Node::query_now`], for an event loop's thread: runs only SQL that finished quickly
+    /// last time, and gives up after 0.5 ms. Also returns `None` if the statement fails.
     ///
     /// # Errors
     /// Those of [`Node::query`] that are not about the statement.

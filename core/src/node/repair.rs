@@ -13,15 +13,13 @@ use quorumlite_sqlite::ReadKind;
 use super::Node;
 
 impl Node {
-    /// Takes back the commands of the log entry at `index`, which no node could apply: every node
-    /// skips them, and whoever sent them gets the error `COMMAND_VOIDED`. The decision is replicated;
-    /// it may be asked for on any node, and needs a majority of the voters. Returns when this node has
-    /// gone on beyond it.
+    /// Makes every node skip the log entry at `index`, which none could apply. Its senders get
+    /// `COMMAND_VOIDED`. This can be called on any node, needs a majority, and returns when this
+    /// node has passed the entry.
     ///
-    /// `index` is what [`Status::halted`](crate::Status::halted) says. A member that has applied the entry all the same will
-    /// differ from the others and stop: so this is refused while the leader, or any member that
-    /// answers, has applied it, or none has halted there. `force` leaves out what the other members
-    /// say.
+    /// Take `index` from [`Status::halted`](crate::Status::halted). A member that did apply the
+    /// entry would diverge and stop, so the call is refused if the leader or a reachable member has
+    /// applied it, or if none has halted there. `force` ignores the other members' state.
     ///
     /// # Errors
     /// `Config` (`CONFIG_VOID`) where it is refused, `Unavailable` or `Timeout` without a quorum.
@@ -41,10 +39,9 @@ impl Node {
         })
     }
 
-    /// Tries the command before which this node has halted once more, on this node alone, and goes on
-    /// if it gets over it: when what ended the process came from outside or is mended (more memory,
-    /// say). If it ends the process again, the node opens halted again. Does nothing on a node that
-    /// has not halted.
+    /// Retries, on this node only, the command at which it has halted. Use it after fixing an
+    /// external cause such as lack of memory. If the process dies again, the node reopens halted.
+    /// Does nothing on a node that has not halted.
     ///
     /// # Errors
     /// The error that stops the node where it has to stop again; `Timeout`.
@@ -57,9 +54,9 @@ impl Node {
         )
     }
 
-    /// Lets the time of commands (`CURRENT_TIMESTAMP`, `uuid7()`) go back to the leader's clock, on all
-    /// nodes. It never goes back by itself, so a write under a clock that was far ahead makes it stand
-    /// still until then. May be called on any node; returns when this node has applied it.
+    /// Resets log time (`CURRENT_TIMESTAMP`, `uuid7()`) to the leader's clock on all nodes. Log
+    /// time never decreases otherwise, so one write under a clock that was far ahead freezes it.
+    /// This can be called on any node, and returns when that node has applied the reset.
     ///
     /// # Errors
     /// `Config` (`CONFIG_CLOCK`) where the time is not ahead of the leader's clock; `Unavailable` or

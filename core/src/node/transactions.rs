@@ -9,10 +9,9 @@ use crate::session::{Session, SessionOptions};
 use crate::transaction::{Attempts, Transaction, TransactionOptions};
 
 impl Node {
-    /// Runs `work` in a [`Transaction`] and commits it; an error of `work` rolls it back. **`work` may run more
-    /// than once**: on a conflict all of it runs again, up to 10 times. So it should do nothing outside of the
-    /// transaction that must not be repeated, and takes a copy of what it needs each time. Where it has committed
-    /// or rolled back by itself, its value is returned as it is.
+    /// Runs `work` in a [`Transaction`] and commits, or rolls back if `work` fails. **`work` may
+    /// run more than once**: a conflict retries it, up to 10 times, so its side effects must be
+    /// safe to repeat. If `work` commits or rolls back itself, its value is returned unchanged.
     ///
     /// ```
     /// # use quorumlite::{Config, Node, params};
@@ -71,8 +70,8 @@ impl Node {
         Attempts::new(&self.local, options)
     }
 
-    /// Begins a transaction: see [`Transaction`]. Costs nothing before its first statement. Where the commit
-    /// fails with `Conflict`, run all of it again, or use [`Node::transaction`], which does.
+    /// Begins a [`Transaction`], which holds no resources before its first statement. If the commit
+    /// fails with `Conflict`, run it again; [`Node::transaction`] does that automatically.
     ///
     /// # Errors
     /// `Closed`; `Config` for an idempotency key that is none.
@@ -80,7 +79,7 @@ impl Node {
         Transaction::new(&self.local, options, 0, Duration::MAX)
     }
 
-    /// Opens a session: see [`Session`]. There may be any number of them.
+    /// Opens a [`Session`], a SQLite-style connection. There is no limit on their number.
     ///
     /// # Errors
     /// `Closed`.

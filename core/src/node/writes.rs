@@ -16,8 +16,8 @@ use crate::script::{ScriptSummary, run_script, unreadable};
 use crate::write_queue::QueuedWrite;
 
 impl Node {
-    /// Runs one write: it is durable on a majority of the voters, and applied, when this returns.
-    /// On any node; retried by itself through a change of the leader, and never applied twice.
+    /// Runs one write, on any node. On return it is durable on a majority of the voters and
+    /// applied. It is retried across a failover and never applied twice.
     ///
     /// # Errors
     /// `Sql`, `Constraint` and `Forbidden` for the statement; `Unavailable` and `Timeout` for the
@@ -40,7 +40,7 @@ impl Node {
         only(self.local.write(Arc::new([statement]), options).await?)
     }
 
-    /// Runs several statements as one write, all or nothing, and gives a result for each.
+    /// Runs several statements as one atomic write, and returns a result for each.
     ///
     /// # Errors
     /// As [`Node::execute`]; the message names the statement that failed, counted from 1.
@@ -61,15 +61,14 @@ impl Node {
         self.local.write(statements.into(), options).await
     }
 
-    /// Takes a write into the queue of this handle, and returns at once: [`QueuedWrite::wait`] gives its result,
-    /// [`Node::flush`] waits for all. For many small writes whose results are not needed one by one: they go
-    /// together, hundreds at a time, yet each for itself: one that fails takes no other with it. Each is applied
-    /// exactly once, in the order of the calls, and tried until it is, through changes of the leader.
+    /// Queues a write without waiting for its result. [`QueuedWrite::wait`] returns the result, and
+    /// [`Node::flush`] waits for all. Queued writes are sent in groups but succeed or fail
+    /// independently. Each is applied exactly once, in call order, and is retried across failovers.
     ///
-    /// A write in the queue is in memory only: it is lost if the process ends before it is sent. Reads do not see it
-    /// before it is written. A failure that nobody asks for is in the log of the process.
+    /// The queue is in memory: unsent writes are lost if the process exits, and reads do not see
+    /// them. Failures that no caller waits for are logged.
     ///
-    /// With 16,384 writes or 16 MiB in the queue this waits until there is room.
+    /// This waits while the queue holds 16,384 writes or 16 MiB.
     ///
     /// # Errors
     /// `Busy` (`BUSY_QUEUE`) where there was no room before the deadline: the write is not in the queue. `Closed`.
@@ -81,9 +80,9 @@ impl Node {
         self.enqueue_with(Statement::new(sql, params), WriteOptions::default()).await
     }
 
-    /// Like [`Node::enqueue`], with options; the timeout is for the room in the queue. The write has its place with
-    /// this call, not when its future is first polled, and where there is room that needs no runtime. Dropped before
-    /// there was room, it is not written.
+    /// Like [`Node::enqueue`], with options; the timeout limits the wait for queue capacity. The
+    /// call fixes the write's order, not the first poll, and needs no runtime unless the queue is
+    /// full. Dropping the future while it waits discards the write.
     pub fn enqueue_with(
         &self,
         statement: Statement,
@@ -94,7 +93,7 @@ impl Node {
         async move { entering?.admitted(deadline).await }
     }
 
-    /// Waits until all writes that were enqueued before have their results, whatever these are.
+    /// Waits until every write queued so far has succeeded or failed.
     ///
     /// # Errors
     /// `Timeout` (`TIMEOUT_QUEUE`): some are still on their way, and go on. `Closed`.
@@ -103,12 +102,12 @@ impl Node {
         self.local.queue().flush(self.local.deadline(timeout)).await
     }
 
-    /// Runs a text of many statements, such as the `.dump` of a database. Where it has no BEGIN and COMMIT of its own,
-    /// it is one transaction, all or nothing.
+    /// Runs a SQL script, such as a `.dump`. Unless it has its own BEGIN and COMMIT, it is one
+    /// transaction.
     ///
-    /// A transaction of more than 16 MB or 100,000 statements goes in pieces, each all or nothing: others may see
-    /// what is there so far, and after an error it stays. PRAGMAs are taken as [`Session`](crate::Session) takes them.
-    /// Full-text tables of a dump are filled with their documents again.
+    /// A transaction of more than 16 MB or 100,000 statements is split into atomic chunks: readers
+    /// can see the chunks so far, and they remain after an error. PRAGMAs behave as in a
+    /// [`Session`](crate::Session). A dump's full-text indexes are rebuilt from their documents.
     ///
     /// # Errors
     /// Those of the first statement that fails; the message names its line. `Sql` (`SQL_SCRIPT`) where the text ends
@@ -138,7 +137,8 @@ impl Node {
         self.execute_script_from(file, options).await
     }
 
-    /// As [`Node::execute_script`], with a text that is read piece by piece, and may be compressed with gzip.
+    /// Like [`Node::execute_script`], but reads the script incrementally. It may be compressed with
+    /// gzip.
     ///
     /// # Errors
     /// As [`Node::execute_script`], and `Unavailable` (`SCRIPT_READ`) where it cannot be read.

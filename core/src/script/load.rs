@@ -1,4 +1,5 @@
-//! [`Node::execute_script`](crate::Node::execute_script), and [`Loader`], which puts the statements of a script together to commands.
+//! [`Node::execute_script`](crate::Node::execute_script) and [`Loader`], which groups a script's
+//! statements into commands.
 
 use std::io::Read;
 use std::time::Duration;
@@ -36,7 +37,7 @@ pub struct ScriptSummary {
     pub rows_affected: u64,
     /// The log index of the last write.
     pub index: u64,
-    /// In how many writes it went: one for each transaction, unless that was too large.
+    /// The number of writes: one per transaction, or more if a transaction had to be split.
     pub commands: u64,
 }
 

@@ -1,4 +1,4 @@
-//! [`Statements`]: the statements of a text that is read piece by piece.
+//! [`Statements`]: splits a script into statements while reading it.
 
 use std::io::Read;
 

@@ -1,7 +1,7 @@
-//! [`TemporaryTables`]: those that a script makes and drops again in one transaction, as in the procedure by which a table
-//! lost a column before SQLite had a statement for that.
+//! [`TemporaryTables`]: temporary tables that a script creates and drops in one transaction,
+//! typically to rebuild a table.
 //!
-//! They are ordinary tables here. That makes no difference: nobody else sees one that is gone before the transaction ends.
+//! They become ordinary tables, which no other connection can see before the transaction ends.
 
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_sqlite::{first_keyword, identifier, tokens};

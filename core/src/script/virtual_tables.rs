@@ -1,7 +1,7 @@
-//! [`VirtualTables`]: how a dump of `sqlite3` makes virtual tables, and how that is done here.
+//! [`VirtualTables`]: loads the virtual tables of a `sqlite3` dump.
 //!
-//! It writes their CREATE into the schema table, and then the rows of the tables in which they keep their content.
-//! Neither can be replicated. So the CREATE is run as such, and a full-text index is given its documents again.
+//! A dump writes to the schema table and to shadow tables directly, and neither can be replicated.
+//! So the CREATE statement is executed, and a full-text index is rebuilt from its documents.
 
 use std::collections::HashMap;
 

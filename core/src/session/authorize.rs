@@ -1,4 +1,5 @@
-//! What the authorizer of a session says to the statements that SQLite may never see: BEGIN and its like, and PRAGMAs.
+//! Calls a session's authorizer for statements that SQLite may never see: transaction control and
+//! PRAGMAs.
 
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::{Error, ErrorKind, Result};

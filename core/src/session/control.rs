@@ -1,4 +1,4 @@
-//! [`Control`]: what a text wants of the session's transaction
+//! [`Control`]: a parsed transaction control statement
 //! (<https://www.sqlite.org/lang_transaction.html>, <https://www.sqlite.org/lang_savepoint.html>).
 
 use quorumlite_base::error::{Error, ErrorKind, Result};

@@ -1,7 +1,7 @@
-//! [`Counters`]: what `last_insert_rowid()`, `changes()` and `total_changes()` say in a session.
+//! [`Counters`]: a session's `last_insert_rowid()`, `changes()` and `total_changes()`.
 //!
-//! Within a transaction each number that somebody has looked at must be the same when it commits. So none is looked
-//! at here before somebody asks for it.
+//! A counter that is read in a transaction must have the same value at commit, so they are
+//! evaluated lazily.
 
 use quorumlite_base::statement::Statement;
 use quorumlite_sqlite::{ChangeCounters, identifier, mentions, tokens};

@@ -31,17 +31,17 @@ use crate::local::{LocalNode, ReadOptions, STREAM_IDLE, WriteOptions};
 use crate::row_stream::RowStream;
 use crate::transaction::{Attempts, Transaction, TransactionOptions, TransactionResult};
 
-/// What a tool that was written for SQLite takes for its connection, made by [`Node::session`](crate::Node::session).
+/// A SQLite-style connection, from [`Node::session`](crate::Node::session).
 ///
-/// Statements come as text, BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE among them; outside of a transaction
-/// each is carried out at once. A transaction is a [`Transaction`]: it blocks nobody, costs nothing before its first
-/// statement, and its COMMIT may fail with `Conflict`, after which it has to be run again from BEGIN on.
+/// It accepts BEGIN, COMMIT, ROLLBACK, SAVEPOINT and RELEASE as SQL, and autocommits otherwise.
+/// Each transaction is an optimistic [`Transaction`]: it blocks no other writer, and its COMMIT may
+/// fail with `Conflict`, after which it must be repeated from BEGIN.
 ///
-/// `last_insert_rowid()`, `changes()` and `total_changes()` are those of this session, as functions in SQL too.
-/// PRAGMAs that belong to a connection are remembered and answered as SQLite answers them. Temporary tables, views and
-/// indexes are its own: they lie in memory, no other node learns of them, and a write to a replicated table cannot read them.
+/// `last_insert_rowid()`, `changes()`, `total_changes()` and connection PRAGMAs are per session. So
+/// are temporary tables, views and indexes: they are in memory, are not replicated, and cannot be
+/// read by a write to a replicated table.
 ///
-/// Clones are the same session, which carries out one statement at a time. Dropping the last one rolls back.
+/// Clones share the session, which runs one statement at a time. Dropping the last rolls back.
 ///
 /// [`Transaction`]: crate::Transaction
 #[derive(Clone)]
@@ -122,8 +122,8 @@ impl Session {
         result
     }
 
-    /// Answers a read on the calling thread, as [`Node::query_now`](crate::Node::query_now) does, where no transaction is open. `None` says
-    /// that [`Session::execute`] has to be called instead.
+    /// Like [`Node::query_now`](crate::Node::query_now), outside a transaction. On `None`, call
+    /// [`Session::execute`].
     ///
     /// # Errors
     /// As [`Node::query`](crate::Node::query).
@@ -164,7 +164,7 @@ impl Session {
         }
     }
 
-    /// Lets the statements that begin from now on call these, in the place of those before: see [`Callbacks`].
+    /// Replaces the [`Callbacks`] for subsequent statements.
     pub fn set_callbacks(&self, callbacks: Callbacks) {
         *self.inner.callbacks.lock() = callbacks;
         *self.inner.descriptions.lock() = DescriptionCache::default();
@@ -174,8 +174,8 @@ impl Session {
         self.inner.callbacks.lock().clone()
     }
 
-    /// Answers a read of any size piece by piece, as [`Node::query_stream`](crate::Node::query_stream) does, where no transaction is open. `None`
-    /// says that [`Session::execute`] has to be called instead.
+    /// Like [`Node::query_stream`](crate::Node::query_stream), outside a transaction. On `None`,
+    /// call [`Session::execute`].
     ///
     /// # Errors
     /// As [`Node::query_stream`](crate::Node::query_stream).
@@ -240,14 +240,13 @@ impl Session {
         result
     }
 
-    /// Whether a transaction is open: after a BEGIN, until it ends. It also ends by an error that took it along,
-    /// such as that of INSERT OR ROLLBACK.
+    /// Whether a transaction is open. Some errors end one, such as that of INSERT OR ROLLBACK.
     pub fn in_transaction(&self) -> bool {
         self.inner.in_transaction.load(Ordering::Acquire)
     }
 
-    /// The rowid of the last row that this session inserted; 0 before that. Within a transaction, to look at it is
-    /// to rely on it: see [`TransactionResult`].
+    /// The rowid of this session's last insert, or 0. Reading it before COMMIT can cause a
+    /// conflict: see [`TransactionResult`].
     pub fn last_insert_rowid(&self) -> i64 {
         self.inner.counters.lock().last_insert_rowid()
     }
@@ -274,7 +273,7 @@ impl Session {
         Ok(node.core()?.consensus.database().applied_index() < options.after)
     }
 
-    /// What a statement takes and gives, without running it.
+    /// Returns a statement's parameters and columns without running it.
     ///
     /// # Errors
     /// `Sql` where it does not compile.
@@ -367,8 +366,8 @@ impl Session {
         Ok(limited.rewritten(&columns))
     }
 
-    /// Rolls back what is open, and ends the statement that is under way, unless that is a write of its own; later calls
-    /// fail with `Closed`. Doing so again is harmless.
+    /// Rolls back any transaction and cancels the running statement, unless that is an autocommit
+    /// write. Later calls fail with `Closed`. Idempotent.
     pub async fn close(&self) {
         self.inner.closing.cancel();
         self.inner.transaction.lock().cancel();

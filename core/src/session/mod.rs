@@ -1,9 +1,8 @@
-//! Sessions: transaction control as SQL text, and what a connection remembers from statement to statement, for
-//! tools and drivers that were written for SQLite.
+//! Sessions: SQLite-style connections for drivers and tools.
 //!
-//! [`Session`] is the handle, [`control`] reads BEGIN and its like, [`open`] is the transaction, [`pragmas`] answers
-//! what belongs to a connection, and [`counters`] knows `last_insert_rowid()` and `changes()`. [`temporary`] has the
-//! tables that are its own. What any other statement does is up to [`Node`](crate::Node) and [`Transaction`](crate::Transaction).
+//! [`Session`] is the handle, [`control`] parses transaction control, and [`open`] is the open
+//! transaction. [`pragmas`], [`counters`] and [`temporary`] hold per-connection state. Other
+//! statements run as on a [`Node`](crate::Node) or in a [`Transaction`](crate::Transaction).
 
 mod authorize;
 mod control;

@@ -6,24 +6,23 @@ use quorumlite_base::consistency::Consistency;
 
 use crate::transaction::{TransactionMode, TransactionOptions};
 
-/// How a session carries out its statements. Unset fields take the node's configuration.
+/// The options of a session. Unset fields default to the node's configuration.
 #[derive(Debug, Clone)]
 pub struct SessionOptions {
-    /// How fresh its reads are, and the state at which a transaction begins.
+    /// The consistency level of reads and of each transaction's snapshot.
     pub consistency: Option<Consistency>,
     /// The deadline of each statement.
     pub timeout: Option<Duration>,
-    /// How long a transaction may wait between two statements, 60 s by default: people type slowly. See
-    /// [`Transaction`](crate::Transaction) for what happens then. A stream outside of one waits as long for who reads it,
-    /// but 5 minutes at least.
+    /// The longest pause between two statements of a [`Transaction`](crate::Transaction); 60 s by
+    /// default. A stream outside a transaction may go unread for as long, but at least 5 minutes.
     pub idle_timeout: Duration,
     /// How long a transaction may take from its first statement on, 5 minutes by default.
     pub total_timeout: Duration,
-    /// Everything that it reads includes this log index: that of another session, see
+    /// Reads include at least this log index, typically another session's
     /// [`Session::index`](crate::Session::index).
     pub after: u64,
-    /// A TEXT that is not UTF-8 comes with U+FFFD in it, and not as the error `SQL_INVALID_UTF8`: in reads outside of a
-    /// transaction that are no streams.
+    /// Replaces invalid UTF-8 with U+FFFD instead of failing with `SQL_INVALID_UTF8`. It does not
+    /// apply to transactions or streams.
     pub lossy_text: bool,
 }
 

@@ -1,8 +1,8 @@
-//! [`Settings`]: the PRAGMAs that belong to a connection, answered as SQLite answers them
-//! (<https://www.sqlite.org/pragma.html>). Tools send them when they connect, and read some of them back.
+//! [`Settings`]: per-connection PRAGMAs (<https://www.sqlite.org/pragma.html>), which tools set and
+//! read back when they connect.
 //!
-//! What they would tune is the node's own affair, so most are only remembered. Those that would change what SQL
-//! means are refused, unless they ask for what holds anyway.
+//! The node does its own tuning, so most values are only stored. A value that would change the
+//! meaning of SQL is rejected.
 
 use std::collections::HashMap;
 

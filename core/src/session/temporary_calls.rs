@@ -20,8 +20,9 @@ use crate::driver::numbered;
 use crate::transaction::TransactionResult;
 
 impl Session {
-    /// Whether it has temporary tables or views, or a transaction that may bring some back. While it has, a name may mean
-    /// something else in it than in other sessions: who pools sessions, or remembers what they describe, has to know.
+    /// Whether the session has temporary tables or views, or a rollback could restore some. Names
+    /// may then resolve differently than in other sessions, which matters to pools and metadata
+    /// caches.
     pub fn has_temporary(&self) -> bool {
         self.inner.has_temporary.load(Ordering::Acquire)
     }

@@ -18,8 +18,8 @@ const PATIENCE: u32 = 2;
 const PAUSE: Duration = Duration::from_millis(1);
 const LONGEST_PAUSE: Duration = Duration::from_millis(64);
 
-/// Begins a transaction again after each conflict, as [`Node::transaction`](crate::Node::transaction) does: for loops of one's own, in
-/// another language, say. Where one ends with a `Conflict`, [`Attempts::again`] says whether to go on.
+/// The retry policy of [`Node::transaction`](crate::Node::transaction), for callers that write
+/// their own loop. After a `Conflict`, [`Attempts::again`] decides whether to retry.
 pub struct Attempts {
     node: LocalNode,
     options: TransactionOptions,
@@ -74,8 +74,8 @@ impl Attempts {
         Transaction::new(&self.node, options, self.after.load(Ordering::Relaxed), Duration::MAX)
     }
 
-    /// Whether to try again after `ended`, which is the last one that was begun: it has met a conflict, and
-    /// there are retries left. Waits a moment, so that those who met do not meet again.
+    /// Whether to retry after `ended`, the latest attempt: true if it had a conflict and retries
+    /// remain. Backs off briefly first.
     pub async fn again(&self, ended: &Transaction) -> bool {
         let Some(index) = ended.conflict() else { return false };
         let conflicts = self.conflicts.fetch_add(1, Ordering::Relaxed);

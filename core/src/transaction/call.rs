@@ -1,4 +1,4 @@
-//! [`Attempt`]: the statements of one call of a transaction, on the thread that carries them out.
+//! [`Attempt`]: runs the statements of one call in a transaction.
 
 use std::time::Instant;
 

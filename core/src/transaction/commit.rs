@@ -27,8 +27,9 @@ const RESERVATION_ROUND_TRIPS: u32 = 2;
 const LARGE: usize = 1 << 20;
 
 impl Transaction {
-    /// Commits, and returns the log index of the commit: it is durable on a majority of the voters, and applied on
-    /// this node's leader. A transaction that wrote nothing sends nothing, and returns the index that it read.
+    /// Commits and returns the log index. The commit is then durable on a majority of the voters
+    /// and applied on the leader. A transaction without writes sends nothing and returns its
+    /// snapshot's index.
     ///
     /// # Errors
     /// `Conflict` (`CONFLICT`): nothing was applied, run the transaction again. `Constraint`: a deferred foreign

@@ -25,20 +25,19 @@ use super::options::{TransactionMode, TransactionOptions};
 use super::record::{Recorded, TransactionResult};
 use crate::local::{LocalNode, ReadOptions};
 
-/// A transaction that reads, decides and writes, made by [`Node::begin`](crate::Node::begin) or given to the callback of
-/// [`Node::transaction`](crate::Node::transaction).
+/// An interactive transaction with optimistic concurrency control, from
+/// [`Node::begin`](crate::Node::begin) or [`Node::transaction`](crate::Node::transaction).
 ///
-/// It runs on this node alone, on the state that the database had at its first statement, and sees its own
-/// writes; nobody else does, and nobody waits for it. [`Transaction::commit`] sends its statements through the log:
-/// every node runs them again, and if one of them would show you something else than it did (`Conflict`), nothing
-/// is applied. Values are compared, not rows or pages: that somebody else wrote is no conflict where you would
-/// have seen the same.
+/// It runs on this node, on a snapshot taken at its first statement plus its own writes, and blocks
+/// no other writer. [`Transaction::commit`] sends its statements through the log, and every node
+/// runs them again. If any result that you saw differs, the commit fails with `Conflict` and
+/// nothing is applied. Results are compared by value, so a concurrent write that leaves them
+/// unchanged is no conflict.
 ///
-/// The state that it reads holds up SQLite's write-ahead log, so it is given up after
-/// [`idle_timeout`](TransactionOptions::idle_timeout) without a statement, and after
-/// [`total_timeout`](TransactionOptions::total_timeout) in any case. What was done until then can still be
-/// committed; further statements fail. Dropping the last clone rolls back, and so does dropping the future of one
-/// of its statements.
+/// The snapshot blocks WAL checkpoints, so it is released after
+/// [`idle_timeout`](TransactionOptions::idle_timeout) or
+/// [`total_timeout`](TransactionOptions::total_timeout). Earlier work can still be committed, but
+/// further statements fail. Dropping the last clone, or a statement's future, rolls back.
 #[derive(Clone)]
 pub struct Transaction {
     pub(super) inner: Arc<Inner>,
@@ -162,7 +161,7 @@ impl Transaction {
         results.pop().ok_or_else(over)
     }
 
-    /// Writes with several statements, all or none of them.
+    /// Runs several writing statements atomically.
     ///
     /// # Errors
     /// As [`Transaction::execute`]; the message names the statement that failed, counted from 1.
@@ -178,13 +177,13 @@ impl Transaction {
         Ok(self.run(statements, Kind::Batch).await?.1)
     }
 
-    /// What [`Transaction::commit`] returned, once it has: for those who have it committed by
-    /// [`Node::transaction`](crate::Node::transaction) and keep a clone.
+    /// The index that [`Transaction::commit`] returned, or `None` before then. Useful on a clone
+    /// kept from [`Node::transaction`](crate::Node::transaction).
     pub fn index(&self) -> Option<u64> {
         self.inner.committed.get().copied()
     }
 
-    /// Ends the transaction without any effect. Doing so again is harmless.
+    /// Discards the transaction's writes and ends it. Idempotent.
     pub fn rollback(&self) -> impl Future<Output = ()> + Send {
         boxed(async move {
             let inner = &*self.inner;

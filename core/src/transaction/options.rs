@@ -36,20 +36,20 @@ impl FromStr for TransactionMode {
     }
 }
 
-/// How a transaction is carried out. Unset fields take the node's configuration.
+/// The options of a transaction. Unset fields default to the node's configuration.
 #[derive(Debug, Clone)]
 pub struct TransactionOptions {
-    /// How often [`Node::transaction`](crate::Node::transaction) runs its callback again after conflicts; 10 by
-    /// default. [`Node::begin`](crate::Node::begin) has nothing to run again.
+    /// How many times [`Node::transaction`](crate::Node::transaction) retries after a conflict; 10
+    /// by default. [`Node::begin`](crate::Node::begin) ignores it.
     pub retries: u32,
-    /// What is done about others who write at the same time. [`Node::transaction`](crate::Node::transaction) goes
-    /// over to [`TransactionMode::Immediate`] by itself after two conflicts.
+    /// How to treat concurrent writers. [`Node::transaction`](crate::Node::transaction) switches to
+    /// [`TransactionMode::Immediate`] after two conflicts.
     pub mode: TransactionMode,
-    /// It only reads: any number of statements, all of one state. They may be whatever
-    /// [`Node::query`](crate::Node::query) takes; nothing is recorded of them.
+    /// Allows only reads, all from one snapshot. Any number of statements that
+    /// [`Node::query`](crate::Node::query) accepts may run; none is recorded.
     pub read_only: bool,
-    /// How fresh the state is that it reads: that of the first statement. The commit compares what was read with
-    /// the newest state, whatever this says; a transaction that only reads has no such comparison.
+    /// The consistency level of the snapshot. A transaction that writes is validated against the
+    /// newest state regardless; one that only reads is not.
     pub consistency: Option<Consistency>,
     /// The deadline of each call.
     pub timeout: Option<Duration>,
@@ -57,10 +57,11 @@ pub struct TransactionOptions {
     pub idle_timeout: Duration,
     /// How long it may take from its first statement on, 60 s by default.
     pub total_timeout: Duration,
-    /// An idempotency key, as that of a write ([`WriteOptions::key`](crate::WriteOptions::key)). A transaction whose
-    /// key has committed before is not run again: its first statement fails with `CONFIG_KEY_COMMITTED`, or its
-    /// commit, where the first one was still on its way. So after a `Timeout`, or a restart, run it again with the
-    /// key: either it commits now, or this error says that it had, and at which [index](crate::Error::index).
+    /// An idempotency key, like [`WriteOptions::key`](crate::WriteOptions::key). If the key has
+    /// already committed, the first statement (or the commit, if the earlier one was still in
+    /// flight) fails with `CONFIG_KEY_COMMITTED`. So after a `Timeout` or restart, repeat the
+    /// transaction with the same key: it either commits now, or that error gives the earlier
+    /// commit's [index](crate::Error::index).
     pub key: Option<String>,
 }
 

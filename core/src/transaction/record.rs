@@ -1,5 +1,5 @@
-//! What is kept of the statements of a transaction, and which parts of their results its caller has looked at:
-//! only these must be the same when it commits.
+//! Records a transaction's statements and which results the caller has read. Only those results are
+//! validated at commit.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,14 +11,14 @@ use quorumlite_sqlite::{
     digest_error,
 };
 
-/// What one write of a transaction did.
+/// The result of one write in a transaction.
 ///
-/// Before the commit its numbers are those that the transaction sees, and what you read of them has to be the same
-/// when it commits, or that is a conflict. Once it has committed they are those of the commit. So any number of
-/// transactions may insert into one table at once, as long as they ask only afterwards which rowids they got.
+/// Before the commit its counters are provisional. Reading one makes the commit fail with a
+/// conflict if the value changes. After the commit they are final, so concurrent inserts do not
+/// conflict if they read their rowids only then.
 ///
-/// Read them before the commit or after it: what another thread reads while it is under way is not compared, and
-/// where it gives no answer they stay as they were.
+/// Values read during the commit are not validated. If the commit's outcome is unknown, they stay
+/// provisional.
 #[derive(Clone)]
 pub struct TransactionResult {
     rows: Rows,

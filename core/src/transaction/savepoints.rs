@@ -1,4 +1,4 @@
-//! Savepoints of a [`Transaction`]: places to which it can go back.
+//! Savepoints of a [`Transaction`] (<https://www.sqlite.org/lang_savepoint.html>).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,7 +9,7 @@ use super::call::Kind;
 use super::handle::{NO_SAVEPOINT, Transaction};
 
 impl Transaction {
-    /// Marks a place to which [`Transaction::return_to_savepoint`] leads back. They nest.
+    /// Creates a savepoint for [`Transaction::return_to_savepoint`]. Savepoints nest.
     ///
     /// # Errors
     /// As [`Transaction::query`].
@@ -17,7 +17,7 @@ impl Transaction {
         self.run(Vec::new(), Kind::Act(StepKind::Savepoint, 0)).await.map(drop)
     }
 
-    /// Takes back what was written since the last savepoint, which goes with it.
+    /// Rolls back to the latest savepoint and releases it.
     ///
     /// # Errors
     /// `Config` (`CONFIG_SAVEPOINT`) where there is none; else as [`Transaction::query`], and then the transaction
@@ -32,7 +32,7 @@ impl Transaction {
         })
     }
 
-    /// Forgets the last savepoint, and keeps what was written since.
+    /// Releases the latest savepoint, keeping the writes made since.
     ///
     /// # Errors
     /// As [`Transaction::return_to_savepoint`].
@@ -40,8 +40,8 @@ impl Transaction {
         self.run(Vec::new(), Kind::Act(StepKind::Release, 0)).await.map(drop)
     }
 
-    /// Begins a block of calls that [`Transaction::end_savepoint`] ends, and returns its number. The bindings make
-    /// their own blocks of it, of which a careless caller may run several at once.
+    /// Creates a savepoint and returns its number for [`Transaction::end_savepoint`]. Bindings use
+    /// this for nested blocks, which a caller might wrongly overlap.
     ///
     /// # Errors
     /// As [`Transaction::query`].
@@ -52,7 +52,7 @@ impl Transaction {
         Ok(number)
     }
 
-    /// Ends the block with this number; what it wrote is kept or taken back.
+    /// Ends the numbered savepoint, keeping or rolling back its writes.
     ///
     /// # Errors
     /// `Config` (`CONFIG_SAVEPOINT`) where a block that began later has not ended; else as [`Transaction::query`].

@@ -1,4 +1,4 @@
-//! Streams of rows on the state of a transaction that only reads.
+//! Row streams on the snapshot of a read-only transaction.
 
 use std::sync::{Arc, Weak};
 
@@ -10,14 +10,13 @@ use super::handle::{Inner, Transaction};
 use crate::row_stream::RowStream;
 
 impl Transaction {
-    /// Reads rows piece by piece, for results of any size, in a transaction that is
-    /// [`read_only`](crate::TransactionOptions::read_only). All streams of one are of its state, as its other reads are, which
-    /// go on beside them.
+    /// Streams a result of any size in a [`read_only`](crate::TransactionOptions::read_only)
+    /// transaction. All its streams and reads share one snapshot and can be interleaved.
     ///
-    /// A stream ends at its last row, when it is closed or dropped, and with its transaction: after the commit, the
-    /// rollback or the drop of that it gives `CONFIG_TRANSACTION_OVER`, also where rows are left. While it is read, the
-    /// transaction is not idle; it ends by itself (`BUSY_STREAM_IDLE`) where nobody asks for its next rows for
-    /// [`idle_timeout`](crate::TransactionOptions::idle_timeout). [`total_timeout`](crate::TransactionOptions::total_timeout) ends
+    /// A stream ends at its last row, or when closed or dropped. Once the transaction ends, it
+    /// fails with `CONFIG_TRANSACTION_OVER`. The transaction is not idle while the stream is read;
+    /// a stream left unread for [`idle_timeout`](crate::TransactionOptions::idle_timeout) fails
+    /// with `BUSY_STREAM_IDLE`. [`total_timeout`](crate::TransactionOptions::total_timeout) ends
     /// both.
     ///
     /// # Errors

@@ -1,5 +1,5 @@
-//! What a transaction has to do with the temporary tables of its session: it shows them its state, and answers at its commit for
-//! what they have read of that.
+//! Lets statements on a session's temporary tables read a transaction's state, and records those
+//! reads for validation at commit.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
