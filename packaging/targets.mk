@@ -23,7 +23,7 @@ install-test: $(PACKAGING)/stamp
 # Runs the core's tests under wine, where the standalone SQL logic tests would take over half an hour.
 TESTS ?= --lib --test sql --test cluster --test storage -- --skip sql_logic::standalone
 test-windows:
-	$(PYTHON) packaging/cargo_for_targets.py test --locked --no-fail-fast --profile dist-trial \
+	$(PYTHON) packaging/cargo_for_targets.py test --locked --no-fail-fast --profile dist-quick \
 		--target x86_64-pc-windows-gnu -p quorumlite $(foreach c,base log transport sqlite cluster,-p quorumlite-$(c)) $(TESTS)
 
 # Fails if the documents, packages and versions disagree.

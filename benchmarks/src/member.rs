@@ -162,7 +162,7 @@ impl Caller for One {
         let consistency = Some(level.parse()?);
         let options = ReadOptions { consistency, ..ReadOptions::default() };
         let statement = Statement::new(SELECT, params![id]);
-        match self.0.query_now(&statement, &options)? {
+        match self.0.try_query_blocking(&statement, &options)? {
             Some(rows) => One::check(&rows),
             None => One::check(&self.0.query_with(statement, options).await?),
         }

@@ -152,7 +152,7 @@ impl NativeConnection {
     ) -> Step<'e> {
         let statement = plain_statement(sql, names, values);
         if !writes {
-            let now = guarded(|| self.session.query_now(&statement, self.never.clone()));
+            let now = guarded(|| self.session.try_query_blocking(&statement, self.never.clone()));
             if let Some(result) = now.transpose() {
                 return self.end(env, result, false);
             }
@@ -192,7 +192,7 @@ impl NativeConnection {
         let mut all = self.kept.borrow_mut();
         let Some(kept) = all.get_mut(usize::from(index)) else { return Ok(false) };
         let statement = plain_statement(std::mem::take(&mut kept.sql), kept.names.clone(), values);
-        let answer = guarded(|| self.session.query_at_once(&statement));
+        let answer = guarded(|| self.session.try_query_inline(&statement));
         kept.sql = statement.sql;
         match &answer {
             Ok(Some(result)) if has_columns(result.rows(), &kept.expected) => {

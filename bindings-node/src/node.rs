@@ -204,7 +204,8 @@ impl NativeNode {
             Ok(options) => options.unwrap_or_default(),
             Err(e) => return ended(env, e),
         };
-        if inline && let Ok(Some(rows)) = guarded(|| self.node.query_at_once(&statement, &options))
+        if inline
+            && let Ok(Some(rows)) = guarded(|| self.node.try_query_inline(&statement, &options))
         {
             return outcome(env, self.bigint, Ok(Success::Rows(rows)));
         }
@@ -228,7 +229,7 @@ impl NativeNode {
             Ok(options) => options.unwrap_or_default(),
             Err(e) => return ended(env, e),
         };
-        let now = guarded(|| self.node.query_now(&statement, &options)).transpose();
+        let now = guarded(|| self.node.try_query_blocking(&statement, &options)).transpose();
         let rows = now.unwrap_or_else(|| block(self.node.query_with(statement, options)));
         outcome(env, self.bigint, rows.map(Success::Rows))
     }

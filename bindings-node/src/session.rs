@@ -73,7 +73,7 @@ impl NativeSession {
         cancel: Cancel<'_>,
     ) -> Result<Object<'e>> {
         let (session, statement) = (self.session.clone(), statement(sql, params));
-        if inline && let Ok(Some(result)) = guarded(|| session.query_at_once(&statement)) {
+        if inline && let Ok(Some(result)) = guarded(|| session.try_query_inline(&statement)) {
             return outcome(env, self.bigint, Ok(Success::Statement(result)));
         }
         self.run(env, cancel, async move {

@@ -283,7 +283,7 @@ impl NativeNode {
             cancel: Some(signals::asking(process, self.handle.key, raised.clone(), || true)),
             ..options.clone()
         };
-        let now = detached(py, &call, || node.query_now(&statement, &asking));
+        let now = detached(py, &call, || node.try_query_blocking(&statement, &asking));
         if let Some(raised) = lock(&raised).take() {
             return Err(raised);
         }

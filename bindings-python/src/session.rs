@@ -51,7 +51,7 @@ impl NativeSession {
         let began = interrupts.load(Ordering::Acquire);
         let goes_on = move || interrupts.load(Ordering::Acquire) == began;
         let cancel = signals::asking(process, self.node, raised.clone(), goes_on);
-        let now = detached(py, call, || session.query_now(statement, cancel));
+        let now = detached(py, call, || session.try_query_blocking(statement, cancel));
         if let Some(raised) = lock(&raised).take() {
             return Err(raised);
         }
@@ -83,7 +83,7 @@ impl NativeSession {
     ) -> PyResult<Operation> {
         let (call, session) = self.own.begin(py)?;
         let statement = convert::statement(sql, params)?;
-        if let Some(result) = self.query_now(py, &call, &session, &statement)? {
+        if let Some(result) = self.try_query_blocking(py, &call, &session, &statement)? {
             return Ok(Operation::ended(call.process(), Ok(Success::Statement(result))));
         }
         Operation::start_here(py, &call, async move {
@@ -100,7 +100,7 @@ impl NativeSession {
     ) -> PyResult<Option<Tuples>> {
         let (call, session) = self.own.begin(py)?;
         let Some(values) = convert::plain_values(params) else { return Ok(None) };
-        let result = self.query_now(py, &call, &session, &Statement::new(sql, values))?;
+        let result = self.try_query_blocking(py, &call, &session, &Statement::new(sql, values))?;
         Ok(result.map(|result| Tuples::new(Arc::new(result))))
     }
 

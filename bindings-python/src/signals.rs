@@ -22,7 +22,7 @@ pub(crate) fn asking(
     raised: Arc<Mutex<Option<PyErr>>>,
     goes_on: impl Fn() -> bool + Send + Sync + 'static,
 ) -> Cancel {
-    Cancel::asking(move || {
+    Cancel::with_check(move || {
         if !goes_on() {
             return false;
         }

@@ -138,7 +138,7 @@ async fn make_dump(node: &Client, tables: Vec<String>) -> Result<(File, u64), Fa
     let file = folder.path().join("dump.sql");
     let options = BackupOptions { format: BackupFormat::Sql, tables, ..Default::default() };
     let made = node.backup(&file, options, |_| {}).await?;
-    let dump = quorumlite::host::open_last(&file).map_err(unusable)?;
+    let dump = quorumlite::host::open_before_removal(&file).map_err(unusable)?;
     folder.close().map_err(unusable)?;
     Ok((dump, made.index))
 }

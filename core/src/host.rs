@@ -5,6 +5,6 @@ pub use quorumlite_base::env::runtime::{Runtime, runtime};
 #[doc(hidden)]
 pub use quorumlite_base::{
     env::threads::start as spawn_thread,
-    host::{absolute, system::open_last},
+    host::{absolute, system::open_before_removal},
     logging::{LogRecord, start_logging},
 };

@@ -1,4 +1,4 @@
-//! [`RowStream`]: rows that are read piece by piece.
+//! [`RowStream`]: rows that are read in chunks.
 
 use std::fmt;
 use std::pin::Pin;

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
-use quorumlite_base::env::FOR_EVER;
+use quorumlite_base::env::FOREVER;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::ExecuteResult;
 use quorumlite_base::sync::Mutex;
@@ -132,7 +132,7 @@ impl WriteQueue {
             runtime.spawn(async move { queue.send_all(&core, &session).await });
         }
         drop(state);
-        let place = PlaceInQueue { queue: self.clone(), number: Some(number) };
+        let place = QueueSlot { queue: self.clone(), number: Some(number) };
         Ok(Entering { write: QueuedWrite { outcome: receiver }, entered, place })
     }
 
@@ -168,7 +168,7 @@ impl Entering {
             Some(true) => {}
             Some(false) => return Err(Error::closed()),
             // It may have been let in just now.
-            None if place.leave() => return Err(no_room()),
+            None if place.leave() => return Err(queue_full()),
             None => {}
         }
         place.keep();
@@ -180,16 +180,16 @@ impl Entering {
 pub(crate) struct Entering {
     write: QueuedWrite,
     entered: oneshot::Receiver<()>,
-    place: PlaceInQueue,
+    place: QueueSlot,
 }
 
 /// Leaves the queue when it is dropped, if it was not let in.
-struct PlaceInQueue {
+struct QueueSlot {
     queue: Arc<WriteQueue>,
     number: Option<u64>,
 }
 
-impl PlaceInQueue {
+impl QueueSlot {
     fn keep(&mut self) {
         self.number = None;
     }
@@ -212,14 +212,14 @@ impl PlaceInQueue {
     }
 }
 
-impl Drop for PlaceInQueue {
+impl Drop for QueueSlot {
     fn drop(&mut self) {
         self.leave();
     }
 }
 
 impl State {
-    /// Lets in what there is room for, in order.
+    /// Lets in what there is space for, in order.
     fn let_in(&mut self) {
         while let Some(next) = self.waiting.get_mut(self.let_in) {
             let size = next.size();
@@ -270,7 +270,7 @@ impl WriteQueue {
                 group.into_iter().map(|waiting| (waiting.write, waiting.outcome)).unzip();
             let results = tokio::select! {
                 biased;
-                results = core.writes.execute_group(&writes, env::now() + FOR_EVER) => results,
+                results = core.writes.execute_group(&writes, env::now() + FOREVER) => results,
                 () = self.given_up.cancelled() => {
                     vec![Err(stopped_maybe_applied(&Error::closed())); writes.len()]
                 }
@@ -350,7 +350,7 @@ fn settle(outcome: &watch::Sender<Outcome>, result: CommandResult, session: &Ato
     outcome.send_replace(Some(result));
 }
 
-fn no_room() -> Error {
+fn queue_full() -> Error {
     Error::new(
         ErrorKind::Busy,
         "BUSY_QUEUE",

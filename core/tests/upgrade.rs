@@ -3,7 +3,7 @@
 //!
 //! `make upgrade-test` builds this very file in another revision too, and names the executable in
 //! `QUORUMLITE_OTHER_BUILD`; so it may use only what that revision has. Without that variable this only tests a rolling
-//! restart. `storage/fixtures.rs` tests the files of earlier builds. What changes with an apply level is tested in `cluster/versions.rs`.
+//! restart. `storage/fixtures.rs` tests the files of earlier builds. What changes with a feature version is tested in `cluster/versions.rs`.
 
 #![cfg(unix)]
 
@@ -130,7 +130,7 @@ struct Process {
     child: Child,
     orders: ChildStdin,
     answers: BufReader<ChildStdout>,
-    level: u32,
+    feature_version: u32,
 }
 
 impl Process {
@@ -146,10 +146,10 @@ impl Process {
             .expect("a child process");
         let orders = child.stdin.take().expect("its input");
         let answers = BufReader::new(child.stdout.take().expect("its output"));
-        let mut process = Process { child, orders, answers, level: 0 };
+        let mut process = Process { child, orders, answers, feature_version: 0 };
         let answer = process.answer();
-        let level = answer.strip_prefix("open ").ok_or_else(|| answer.clone())?;
-        process.level = level.parse().expect("a level");
+        let feature_version = answer.strip_prefix("open ").ok_or_else(|| answer.clone())?;
+        process.feature_version = feature_version.parse().expect("a feature version");
         Ok(process)
     }
 
@@ -301,13 +301,13 @@ fn members_are_upgraded_and_downgraded_one_after_the_other_under_load() {
     for order in orders {
         println!("n1, n2 and n3 are replaced in the order {order:?}");
         let mut all = Mixed::start();
-        let old = all.members[0].as_ref().expect("it runs").level;
+        let old = all.members[0].as_ref().expect("it runs").feature_version;
         let [first, second, last] = *order;
         all.replace(first, Build::New);
-        let new = all.members[first].as_ref().expect("it runs").level;
+        let new = all.members[first].as_ref().expect("it runs").feature_version;
         all.replace(second, Build::New);
         if new > old {
-            // Once the last member knows it too, the newer level is in force, and there is no way back.
+            // Once the last member knows it too, the newer feature version is in force, and there is no way back.
             all.replace(first, Build::Old);
             all.replace(second, Build::Old);
             all.replace(first, Build::New);

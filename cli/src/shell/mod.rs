@@ -334,7 +334,7 @@ impl Shell {
         let answer = self.wait(self.session.run(&sql.into()))?;
         let mut printer = Printer::new(&self.style, sql, answer.rows.columns());
         printer.rows(answer.rows.values(), &mut self.output)?;
-        while answer.goes_on
+        while answer.has_more
             && let Some(rows) = self.wait(self.session.more_rows())?
         {
             printer.rows(rows.values(), &mut self.output)?;

@@ -44,11 +44,11 @@ impl<R: Read> Separated<R> {
         self.taken = 0;
         let (begin, mut row) = (self.line, Vec::new());
         loop {
-            let (value, goes_on) = self.value()?;
+            let (value, has_more) = self.value()?;
             let value = String::from_utf8(value)
                 .map_err(|_| invalid(format!("line {begin} is not UTF-8 text")))?;
             row.push(value);
-            if !goes_on {
+            if !has_more {
                 return Ok(Some(row));
             }
         }

@@ -52,7 +52,7 @@ impl Cancel {
 
     /// Creates a token that calls `should_continue` about 20 times a second on the thread running the read,
     /// and cancels when it returns false. For languages that must poll for signals.
-    pub fn asking(should_continue: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+    pub fn with_check(should_continue: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Cancel(Arc::new(Inner { check: Some(Box::new(should_continue)), ..Default::default() }))
     }
 
@@ -125,26 +125,26 @@ impl Cancel {
         self.state() != ACTIVE
     }
 
-    /// Whether [`Cancel::ask`] does anything.
+    /// Whether [`Cancel::run_check`] does anything.
     #[doc(hidden)]
-    pub fn asks(&self) -> bool {
-        self.0.check.is_some() || self.0.parents.iter().any(Cancel::asks)
+    pub fn has_check(&self) -> bool {
+        self.0.check.is_some() || self.0.parents.iter().any(Cancel::has_check)
     }
 
     /// Runs the check callbacks of this token and its parents, which are application code.
     #[doc(hidden)]
-    pub fn ask(&self) {
+    pub fn run_check(&self) {
         if self.0.check.as_ref().is_some_and(|should_continue| !should_continue()) {
             self.cancel();
         }
-        self.0.parents.iter().for_each(Cancel::ask);
+        self.0.parents.iter().for_each(Cancel::run_check);
     }
 
     /// Calls `listener` on cancellation (immediately if already cancelled) until the guard is
     /// dropped. It may be called more than once, and a call in progress may outlast the guard.
     #[doc(hidden)]
-    pub fn listen(&self, listener: Listener) -> Listening {
-        let mut listening = Listening(Vec::new());
+    pub fn listen(&self, listener: Listener) -> ListenerGuard {
+        let mut listening = ListenerGuard(Vec::new());
         self.register(&listener, &mut listening);
         if self.ended() {
             listener();
@@ -152,7 +152,7 @@ impl Cancel {
         listening
     }
 
-    fn register(&self, listener: &Listener, listening: &mut Listening) {
+    fn register(&self, listener: &Listener, listening: &mut ListenerGuard) {
         let mut listeners = self.0.listeners.lock();
         let id = listeners.next;
         listeners.next += 1;
@@ -205,9 +205,9 @@ impl fmt::Debug for Cancel {
 
 /// See [`Cancel::listen`].
 #[must_use = "nobody listens when this is dropped"]
-pub struct Listening(Vec<(Cancel, u64)>);
+pub struct ListenerGuard(Vec<(Cancel, u64)>);
 
-impl Drop for Listening {
+impl Drop for ListenerGuard {
     fn drop(&mut self) {
         for (cancel, id) in &self.0 {
             cancel.0.listeners.lock().by_id.remove(id);
@@ -262,12 +262,12 @@ mod tests {
 
     #[test]
     fn a_check_callback_can_cancel() {
-        let asked = Cancel::asking(|| false);
+        let asked = Cancel::with_check(|| false);
         let read = Cancel::child([&asked]);
-        assert!(read.asks() && !read.ended());
-        read.ask();
+        assert!(read.has_check() && !read.ended());
+        read.run_check();
         assert!(read.ended());
-        assert!(!Cancel::child([&Cancel::new()]).asks());
+        assert!(!Cancel::child([&Cancel::new()]).has_check());
     }
 
     #[test]

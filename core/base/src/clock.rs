@@ -39,11 +39,14 @@ pub fn sleep_until(deadline: Instant) -> Sleep {
 
 /// A delay between half of `at_most` and `at_most` that ends on a whole wall-clock second, or on a multiple
 /// of `at_most` if that is shorter. Periodic timers then fire together and wake the machine only once.
-pub fn in_step(at_most: Duration) -> Duration {
-    in_step_at(wall_clock().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default(), at_most)
+pub fn coalesced_delay(at_most: Duration) -> Duration {
+    coalesced_delay_at(
+        wall_clock().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default(),
+        at_most,
+    )
 }
 
-fn in_step_at(date: Duration, at_most: Duration) -> Duration {
+fn coalesced_delay_at(date: Duration, at_most: Duration) -> Duration {
     let step = at_most.min(Duration::from_secs(1)).as_nanos().max(1);
     let beyond = Duration::from_nanos((date.saturating_add(at_most).as_nanos() % step) as u64);
     // The lower bound is needed because the wall clock may stand still.
@@ -83,7 +86,7 @@ pub(crate) fn yield_cpu() {
 
 /// Total time that the machine has been suspended since boot, which [`now`] excludes. Zero if
 /// unknown, and on Windows, where [`now`] includes it.
-pub fn asleep() -> Duration {
+pub fn suspended_time() -> Duration {
     #[cfg(any(target_os = "linux", target_os = "android"))]
     return read(libc::CLOCK_BOOTTIME).saturating_sub(read(libc::CLOCK_MONOTONIC));
     #[cfg(target_vendor = "apple")]
@@ -101,7 +104,7 @@ fn read(clock: libc::clockid_t) -> Duration {
 }
 
 /// The cap on timeouts: adding it to an `Instant` cannot overflow.
-pub const FOR_EVER: Duration = Duration::from_secs(365 * 24 * 3600);
+pub const FOREVER: Duration = Duration::from_secs(365 * 24 * 3600);
 
 #[cfg(test)]
 mod tests {
@@ -113,13 +116,13 @@ mod tests {
             for begin in
                 (0..1_000).map(|i| Duration::from_micros(1_700_000_000_000_000 + i * 1_013))
             {
-                let first = in_step_at(begin, period);
-                let second = in_step_at(begin + first, period);
+                let first = coalesced_delay_at(begin, period);
+                let second = coalesced_delay_at(begin + first, period);
                 assert!([first, second].iter().all(|wait| (period / 2..=period).contains(wait)));
                 let end = (begin + first + second).as_micros();
                 assert_eq!(end % period.as_micros().min(1_000_000), 0, "{period:?} from {begin:?}");
             }
         }
-        assert_eq!(in_step_at(Duration::from_secs(1), Duration::ZERO), Duration::ZERO);
+        assert_eq!(coalesced_delay_at(Duration::from_secs(1), Duration::ZERO), Duration::ZERO);
     }
 }

@@ -107,7 +107,7 @@ struct Inner {
 
 impl Error {
     /// An error of `kind` with a stable `code` (upper case, words joined by `_`) and a message that
-    /// says what happened and how to mend it.
+    /// says what happened and how to fix it.
     ///
     /// `Unavailable`, `Conflict` and `Busy` start out retryable, all other kinds do not.
     pub fn new(
@@ -211,7 +211,7 @@ impl Error {
         &self.0.code
     }
 
-    /// What happened and how to mend it, for people.
+    /// What happened and how to fix it, for people.
     pub fn message(&self) -> &str {
         &self.0.message
     }

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, Waker};
 use futures_util::Stream;
 use tokio::sync::Notify;
 
-use crate::cancel::{Cancel, Listening};
+use crate::cancel::{Cancel, ListenerGuard};
 use crate::sync::Mutex;
 
 /// Events buffered per stream. On overflow the oldest are dropped.
@@ -233,7 +233,7 @@ impl Queue {
 /// reports their number in an [`EventKind::Missed`] event.
 pub struct EventStream {
     queue: Arc<Queue>,
-    _listening: Listening,
+    _listening: ListenerGuard,
 }
 
 impl EventStream {

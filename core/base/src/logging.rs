@@ -20,7 +20,7 @@ use tracing_core::span::Current;
 use crate::env::threads;
 use crate::error::{Error, Result};
 use crate::host::fork;
-use crate::host::fork::Whole;
+use crate::host::fork::ForkGuard;
 use crate::sync::Mutex;
 
 /// Maximum queued records. Further records are dropped and counted.
@@ -103,7 +103,7 @@ pub fn start_logging(
                 }
             }
         };
-        threads::spawn("quorumlite-logs", work).map_err(threads::none_to_be_had)?;
+        threads::spawn("quorumlite-logs", work).map_err(threads::spawn_error)?;
     }
     LEVEL.store(levels, Ordering::Relaxed);
     tracing::callsite::rebuild_interest_cache();
@@ -125,7 +125,7 @@ fn install() -> Result<()> {
 impl Queue {
     /// Runs `work` on the locked queue under a fork guard.
     fn with<T>(work: impl FnOnce(&mut Queue) -> T) -> T {
-        let _whole = Whole::new();
+        let _no_fork = ForkGuard::new();
         work(&mut QUEUE.lock())
     }
 
@@ -199,7 +199,7 @@ fn entered<T>(work: impl FnOnce(&mut Vec<Id>) -> T) -> Option<T> {
 
 /// The one-based index of an item in an append-only list. Adds the item if it is missing.
 fn intern<T>(list: &Mutex<Vec<T>>, is: impl Fn(&T) -> bool, make: impl FnOnce() -> T) -> usize {
-    let _whole = Whole::new();
+    let _no_fork = ForkGuard::new();
     let mut list = list.lock();
     if let Some(at) = list.iter().position(is) {
         return at + 1;
@@ -231,7 +231,7 @@ impl Context {
     }
 
     fn node_id(self) -> Option<String> {
-        let _whole = Whole::new();
+        let _no_fork = ForkGuard::new();
         NODES.lock().get(usize::from(self.node).checked_sub(1)?).cloned()
     }
 }
@@ -347,7 +347,7 @@ impl Subscriber for Hook {
         let Some(Some(id)) = entered(|entered| entered.last().cloned()) else {
             return Current::none();
         };
-        let _whole = Whole::new();
+        let _no_fork = ForkGuard::new();
         let metadata = SPANS.lock().get(usize::from(Context::of(&id).span) - 1).copied();
         metadata.map_or_else(Current::none, |metadata| Current::new(id, metadata))
     }

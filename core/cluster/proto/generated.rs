@@ -151,12 +151,12 @@ pub struct ClockEntry {
     #[prost(sint64, tag = "1")]
     pub timestamp_us: i64,
 }
-/// The body of an entry that raises the level of the cluster.
+/// The body of an entry that raises the feature version of the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LevelEntry {
+pub struct FeatureVersionEntry {
     /// The feature version of the following entries.
     #[prost(uint32, tag = "1")]
-    pub level: u32,
+    pub feature_version: u32,
 }
 /// Rows of a result, values in row order.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -450,9 +450,9 @@ pub struct AppendRequest {
     /// CRC32C of the commands at `prev_log_id`, in some of the messages without entries.
     #[prost(uint32, optional, tag = "6")]
     pub prev_checksum: ::core::option::Option<u32>,
-    /// Entries up to here may be of another apply level than the one in force.
+    /// Entries up to here may be of another feature version than the one in force.
     #[prost(uint64, tag = "7")]
-    pub earlier_levels_upto: u64,
+    pub earlier_feature_versions_upto: u64,
     /// As in `VoteRequest`.
     #[prost(bytes = "vec", tag = "8")]
     pub directory: ::prost::alloc::vec::Vec<u8>,
@@ -755,9 +755,9 @@ pub struct PingResponse {
     /// ...and whether it includes the sender.
     #[prost(bool, tag = "6")]
     pub listed: bool,
-    /// The newest apply level that the node knows; 0 if it does not say.
+    /// The newest feature version that the node knows; 0 if it does not say.
     #[prost(uint32, tag = "7")]
-    pub newest_level: u32,
+    pub newest_feature_version: u32,
     /// The version of the library; empty if the node does not say.
     #[prost(string, tag = "8")]
     pub version: ::prost::alloc::string::String,
@@ -797,9 +797,9 @@ pub struct SnapshotBegin {
     /// Bytes of a page.
     #[prost(uint32, tag = "7")]
     pub page_size: u32,
-    /// The apply level of the content; 0 if it is of none, and from older versions.
+    /// The feature version of the content; 0 if it is of none, and from older versions.
     #[prost(uint32, tag = "8")]
-    pub level: u32,
+    pub feature_version: u32,
     /// As in `VoteRequest`.
     #[prost(bytes = "vec", tag = "9")]
     pub directory: ::prost::alloc::vec::Vec<u8>,

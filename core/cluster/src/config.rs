@@ -14,7 +14,7 @@ use quorumlite_base::host;
 use quorumlite_base::host::memory_folder::MemoryFolder;
 use quorumlite_base::role::Role;
 use quorumlite_base::voter_policy::VoterPolicy;
-use quorumlite_sqlite::Levels;
+use quorumlite_sqlite::FeatureVersions;
 use quorumlite_transport::Security;
 use quorumlite_transport::local_network::is_local_network;
 use quorumlite_transport::srv::is_service;
@@ -62,7 +62,7 @@ pub struct Config {
     pub(crate) transaction_entries: Option<usize>,
     pub(crate) runaway_after: Option<Duration>,
     #[doc(hidden)]
-    pub pretended_levels: Option<(u32, u32)>,
+    pub pretended_feature_versions: Option<(u32, u32)>,
     pub(crate) pretended_fingerprint: Option<String>,
     pub(crate) pretended_clock_us: Option<i64>,
 }
@@ -271,7 +271,7 @@ impl Config {
             check_interval: None,
             transaction_entries: None,
             runaway_after: None,
-            pretended_levels: None,
+            pretended_feature_versions: None,
             pretended_fingerprint: None,
             pretended_clock_us: None,
         }
@@ -331,15 +331,17 @@ impl Config {
         self
     }
 
-    /// The apply levels that this node knows: for tests of builds that differ.
+    /// The feature versions that this node knows: for tests of builds that differ.
     #[doc(hidden)]
-    pub fn pretended_levels(mut self, levels: RangeInclusive<u32>) -> Self {
-        self.pretended_levels = Some(levels.into_inner());
+    pub fn pretended_feature_versions(mut self, feature_versions: RangeInclusive<u32>) -> Self {
+        self.pretended_feature_versions = Some(feature_versions.into_inner());
         self
     }
 
-    pub(crate) fn levels(&self) -> Levels {
-        let pretended = self.pretended_levels.map(|(oldest, newest)| Levels { oldest, newest });
+    pub(crate) fn feature_versions(&self) -> FeatureVersions {
+        let pretended = self
+            .pretended_feature_versions
+            .map(|(oldest, newest)| FeatureVersions { oldest, newest });
         pretended.unwrap_or_default()
     }
 

@@ -32,9 +32,9 @@ use crate::maintenance::replica_check::ReplicaCheck;
 use crate::maintenance::status::Reporter;
 use crate::maintenance::void::ApplyRecovery;
 use crate::maintenance::{backups, observer, replica_check, shipper, status, watchdog};
-use crate::membership::levels::VersionUpgrade;
+use crate::membership::feature_versions::VersionUpgrade;
 use crate::membership::service::MembershipService;
-use crate::membership::{levels, removal, voter_manager};
+use crate::membership::{feature_versions, removal, voter_manager};
 use crate::peers::Peers;
 use crate::replica::Replica;
 use crate::routing::failover::Failover;
@@ -120,7 +120,7 @@ impl ClusterCore {
         let events = Events::default();
         let options = Options {
             max_log_bytes: config.max_log_bytes,
-            levels: config.levels(),
+            feature_versions: config.feature_versions(),
             transaction_entries: config.transaction_entries,
             pretended_clock_us: config.pretended_clock_us,
         };
@@ -230,7 +230,7 @@ impl ClusterCore {
         match entered {
             Ok(()) => {
                 core.replica.identity.set_address(core.replica.address.clone());
-                core.upgrade.publish_level();
+                core.upgrade.publish_feature_version();
                 if config.announce {
                     core.announce().await;
                 }
@@ -241,7 +241,7 @@ impl ClusterCore {
                         observer::start_polling(&core.observer);
                         removal::start(&core.membership);
                         voter_manager::start(&core.replica);
-                        levels::start(&core.upgrade);
+                        feature_versions::start(&core.upgrade);
                     }
                     observer::start(&core.observer);
                     status::start(&core.reporter);

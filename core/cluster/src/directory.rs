@@ -10,7 +10,7 @@ use quorumlite_base::address::validate_node_id;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::disk::Cause;
 use quorumlite_base::host::folder::Folder;
-use quorumlite_base::host::fork::{OpenDirectory, Own};
+use quorumlite_base::host::fork::{CloseOnFork, OpenDirectory};
 use quorumlite_base::host::memory_folder::MemoryFolder;
 use quorumlite_base::host::system::is_alive;
 use quorumlite_base::host::{disk, files, private, system};
@@ -41,7 +41,7 @@ pub enum DataDirectory {
 /// A directory on a disk that this process owns.
 pub struct Locked {
     folder: Folder,
-    lock: Own<File>,
+    lock: CloseOnFork<File>,
     _open: OpenDirectory,
 }
 

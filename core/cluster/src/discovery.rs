@@ -10,7 +10,7 @@ use quorumlite_base::address::split_address;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_transport::local_network::is_local_network;
-use quorumlite_transport::{CallError, Peer, machines, nodes_of};
+use quorumlite_transport::{CallError, Peer, machines, resolve_service};
 
 use crate::peers::Peers;
 
@@ -31,7 +31,7 @@ impl Peers {
         // Resolve concurrently, so that a slow lookup delays no other.
         let asked = addresses.into_iter().map(|address| async {
             let anybody = is_local_network(&address);
-            let nodes = nodes_of(address).await.into_iter();
+            let nodes = resolve_service(address).await.into_iter();
             join_all(nodes.map(|node| self.handshake(node, anybody, deadline))).await
         });
         join_all(asked).await.into_iter().flatten().collect()
@@ -48,7 +48,7 @@ impl Peers {
             let anybody = is_local_network(&address);
             let found = async move {
                 let all = async {
-                    let nodes = nodes_of(address.clone()).await;
+                    let nodes = resolve_service(address.clone()).await;
                     join_all(nodes.iter().map(|node| machines(node))).await.concat()
                 };
                 let found = env::timeout(HELLO_TIMEOUT, all).await;

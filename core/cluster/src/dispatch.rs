@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_sqlite::Hold;
-use quorumlite_transport::{Handler, Local, Peer, still_same_meaning};
+use quorumlite_transport::{Handler, Local, Peer, recheck_compatible};
 
 use crate::consensus::{Consensus, codec};
 use crate::maintenance::load::Loader;
@@ -42,7 +42,7 @@ impl Handler for Dispatcher {
         // Check again: this node may have joined a cluster since the handshake.
         let admitted = services.as_ref().map_or(Ok(()), |services| {
             services.replica.identity.admit(peer)?;
-            still_same_meaning(&*services.replica.identity, peer)
+            recheck_compatible(&*services.replica.identity, peer)
         });
         Box::pin(answer(services, admitted, same_cluster, method, body))
     }
@@ -51,7 +51,7 @@ impl Handler for Dispatcher {
         if let Some(services) = self.services.get().and_then(Weak::upgrade)
             && let Some(address) = &peer.address
         {
-            services.replica.client.is_back(address);
+            services.replica.client.reset_backoff(address);
         }
     }
 
@@ -63,7 +63,7 @@ impl Handler for Dispatcher {
         }
     }
 
-    fn is_only_for_its_answer(&self, method: u32) -> bool {
+    fn cancels_on_disconnect(&self, method: u32) -> bool {
         method == Method::Query as u32 || method == Method::ReserveWrites as u32
     }
 }

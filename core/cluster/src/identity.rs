@@ -9,7 +9,7 @@ use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::sync::RwLock;
 use quorumlite_log::Log;
-use quorumlite_sqlite::{Database, Levels, fingerprint};
+use quorumlite_sqlite::{Database, FeatureVersions, fingerprint};
 use quorumlite_transport::{Build, ClusterId, Local, Peer, Traffic};
 
 use crate::config::Config;
@@ -25,10 +25,10 @@ pub struct Identity {
     stored: RwLock<StoredIdentity>,
     /// `None` after shutdown, when another process may own the directory.
     directory: RwLock<Option<Arc<DataDirectory>>>,
-    levels: Levels,
+    feature_versions: FeatureVersions,
     fingerprint: String,
-    /// The apply level of its cluster, once that has one.
-    level: RwLock<Arc<AtomicU32>>,
+    /// The feature version of its cluster, once that has one.
+    feature_version: RwLock<Arc<AtomicU32>>,
     /// This node's address, once it is a member.
     address: RwLock<Option<String>>,
     /// A random ID that changes each time the node is opened.
@@ -48,15 +48,15 @@ impl Identity {
     pub fn new(
         stored: StoredIdentity,
         directory: Arc<DataDirectory>,
-        (levels, pretended): (Levels, Option<String>),
+        (feature_versions, pretended): (FeatureVersions, Option<String>),
         instance: Vec<u8>,
     ) -> Self {
         Identity {
             stored: RwLock::new(stored),
             directory: RwLock::new(Some(directory)),
-            levels,
+            feature_versions,
             fingerprint: pretended.unwrap_or_else(|| fingerprint().to_owned()),
-            level: RwLock::default(),
+            feature_version: RwLock::default(),
             address: RwLock::new(None),
             peers_digest: RwLock::new(None),
             instance,
@@ -73,8 +73,8 @@ impl Identity {
     }
 
     /// Reports this feature version in later handshakes.
-    pub(crate) fn follow_level(&self, level: Arc<AtomicU32>) {
-        *self.level.write() = level;
+    pub(crate) fn follow_feature_version(&self, feature_version: Arc<AtomicU32>) {
+        *self.feature_version.write() = feature_version;
     }
 
     /// Announces `address` in later handshakes.
@@ -240,15 +240,15 @@ impl Local for Identity {
 
     fn build(&self) -> Build {
         Build {
-            level: self.level(),
-            oldest_level: self.levels.oldest,
-            newest_level: self.levels.newest,
+            feature_version: self.feature_version(),
+            oldest_feature_version: self.feature_versions.oldest,
+            newest_feature_version: self.feature_versions.newest,
             fingerprint: self.fingerprint.clone(),
         }
     }
 
-    fn level(&self) -> u32 {
-        self.level.read().load(Ordering::Acquire)
+    fn feature_version(&self) -> u32 {
+        self.feature_version.read().load(Ordering::Acquire)
     }
 
     fn address(&self) -> Option<String> {
@@ -267,7 +267,7 @@ impl Local for Identity {
         self.traffic.clone()
     }
 
-    fn meet(&self, peer: &Peer) {
+    fn on_hello(&self, peer: &Peer) {
         if let Some(address) = &peer.address
             && peer.cluster_id.is_some()
             && peer.cluster_id == self.cluster_id()
@@ -276,7 +276,7 @@ impl Local for Identity {
         }
     }
 
-    fn other_build(&self, refusal: &Error) {
+    fn on_incompatible_build(&self, refusal: &Error) {
         *self.other_build.write() = Some((refusal.clone(), env::now()));
     }
 
@@ -356,6 +356,6 @@ pub(crate) fn load_identity(
             stored
         }
     };
-    let build = (config.levels(), config.pretended_fingerprint.clone());
+    let build = (config.feature_versions(), config.pretended_fingerprint.clone());
     Ok(Identity::new(stored, directory.clone(), build, instance))
 }

@@ -155,7 +155,7 @@ impl Peers {
             clock_us,
             membership: membership.map(|(term, index)| proto::LogId { term, index }),
             listed,
-            newest_level: self.replica.identity.build().newest_level,
+            newest_feature_version: self.replica.identity.build().newest_feature_version,
             version: VERSION.to_owned(),
             free_bytes: self.consensus.database().free_bytes().map_or(0, |free| free.max(1)),
         }))

@@ -169,7 +169,7 @@ impl Log {
         let writer = Arc::new(SharedWriter::new(writer));
         let (running, queue) = (writer.clone(), shared.clone());
         let thread = threads::spawn("quorumlite-log", move || running.run(&queue))
-            .map_err(threads::none_to_be_had)?;
+            .map_err(threads::spawn_error)?;
         let thread_id = thread.thread().id();
         Ok(Log(Arc::new(Handle { shared, writer, thread: Mutex::new(Some(thread)), thread_id })))
     }

@@ -6,12 +6,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorumlite_base::env::Mistake;
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::host::folder::{FileId, Folder, check_descriptor};
-use quorumlite_base::host::fork::Own;
+use quorumlite_base::host::fork::CloseOnFork;
 use quorumlite_base::host::private;
 use quorumlite_base::host::system::FileExt;
-use quorumlite_base::host::write_back::Trickle;
+use quorumlite_base::host::write_back::PacedWriteBack;
 
 /// The write size for zero-filling. Linux sizes page cache folios by the writes that create them,
 /// and walks a whole folio on each later write and sync.
@@ -89,14 +89,14 @@ impl Storage for Directory {
         // Written zeros, not a hole and not unwritten extents: both would make each later sync
         // wait for the file system's own bookkeeping.
         let zeros = vec![0; len.min(ZEROS) as usize];
-        let (mut offset, filling) = (0, Trickle::begin());
+        let (mut offset, filling) = (0, PacedWriteBack::begin());
         while offset < len {
             let chunk = &zeros[..(len - offset).min(zeros.len() as u64) as usize];
             file.write_all_at(chunk, offset)?;
             offset += chunk.len() as u64;
-            filling.give_way();
+            filling.yield_cpu();
         }
-        Trickle::begin().send_range(&file, len)?;
+        PacedWriteBack::begin().send_range(&file, len)?;
         Ok(Arc::new(DiskFile::new(file)?))
     }
 
@@ -113,7 +113,7 @@ impl Storage for Directory {
     }
 
     fn sync(&self) -> io::Result<()> {
-        if Mistake::SkipDirectorySync.is_made() { Ok(()) } else { self.folder.sync() }
+        if InjectedBug::SkipDirectorySync.is_active() { Ok(()) } else { self.folder.sync() }
     }
 
     fn check(&self, name: &str, file: &dyn SegmentFile) -> io::Result<()> {
@@ -127,12 +127,12 @@ impl Storage for Directory {
 }
 
 struct DiskFile {
-    file: Own<File>,
+    file: CloseOnFork<File>,
     id: FileId,
 }
 
 impl DiskFile {
-    fn new(file: Own<File>) -> io::Result<DiskFile> {
+    fn new(file: CloseOnFork<File>) -> io::Result<DiskFile> {
         Ok(DiskFile { id: FileId::of(&file)?, file })
     }
 

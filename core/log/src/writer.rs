@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
-use quorumlite_base::env::Mistake;
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::host::disk::is_too_many_files;
 use quorumlite_base::host::folder::replaced;
 use quorumlite_base::sync::Mutex;
@@ -323,11 +323,10 @@ impl Writer {
         self.write_buffer()?;
         if self.synced < self.end {
             let begun = env::now();
-            if !Mistake::SkipLogSync.is_made() {
-                self.active
-                    .file
-                    .sync()
-                    .or_else(|e| Mistake::IgnoreFailedSync.is_made().then_some(()).ok_or(e))?;
+            if !InjectedBug::SkipLogSync.is_active() {
+                self.active.file.sync().or_else(|e| {
+                    InjectedBug::IgnoreFailedSync.is_active().then_some(()).ok_or(e)
+                })?;
             }
             self.shared.synced(env::since(begun));
         }

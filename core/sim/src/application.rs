@@ -18,7 +18,7 @@ use crate::{kernel, rng};
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
 /// How long a node that may have been removed is left without a leader.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(10);
-/// The apply levels of the old build, and of the new one, in which commands see another time.
+/// The feature versions of the old build, and of the new one, in which commands see another time.
 const BUILDS: [std::ops::RangeInclusive<u32>; 2] = [5..=5, 5..=6];
 
 pub fn main(machine: usize) {
@@ -110,7 +110,7 @@ fn config(machine: usize) -> Config {
         .max_log_bytes(MAX_LOG_BYTES)
         .check_interval(Duration::from_secs(4));
     if plan.is_upgraded {
-        config = config.pretended_levels(build);
+        config = config.pretended_feature_versions(build);
     }
     if plan.has_learner && machine == plan.machines - 1 {
         config = config.role(Role::Learner);

@@ -9,7 +9,7 @@ use std::sync::{Mutex, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorumlite::simulation::Mistake;
+use quorumlite::simulation::InjectedBug;
 use tempfile::TempDir;
 use tracing::Level;
 
@@ -25,7 +25,7 @@ const MALLOC: &str = "glibc.malloc.arena_max=1:glibc.malloc.hugetlb=1:glibc.mall
 /// A range of seeds and how to run them.
 pub struct Campaign {
     pub seeds: Range<u64>,
-    pub bug: Option<Mistake>,
+    pub bug: Option<InjectedBug>,
     /// Each is run twice.
     pub twice: bool,
 }
@@ -96,17 +96,18 @@ impl Campaign {
 }
 
 /// Prints the trace of `seed`. True where it passes.
-pub fn replay(seed: u64, bug: Option<Mistake>, log: Option<Level>) -> bool {
+pub fn replay(seed: u64, bug: Option<InjectedBug>, log: Option<Level>) -> bool {
     let (mut command, _root) = process(seed, 0, bug);
     command.arg("--trace").args(log.map(|level| format!("--log={level}")));
     command.status().expect("this program starts").success()
 }
 
 /// Prints the table of `docs/testing.md`, for `only` or else for all. True where each is found within so many `seeds`.
-pub fn find_bugs(seeds: u64, only: &[Mistake]) -> bool {
+pub fn find_bugs(seeds: u64, only: &[InjectedBug]) -> bool {
     println!("| bug | what it is | seeds needed | found by |\n|---|---|---:|---|");
     let mut are_found = true;
-    for (bug, what) in Mistake::ALL.iter().filter(|(m, _)| only.is_empty() || only.contains(m)) {
+    for (bug, what) in InjectedBug::ALL.iter().filter(|(m, _)| only.is_empty() || only.contains(m))
+    {
         let mut failed = BTreeMap::new();
         Campaign { seeds: 0..seeds, bug: Some(*bug), twice: false }.run(|seed, outcome| {
             // A seed that fails without the bug too says nothing of it.
@@ -128,7 +129,7 @@ pub fn find_bugs(seeds: u64, only: &[Mistake]) -> bool {
 }
 
 /// The command for one seed, and the folder that it works in.
-fn process(seed: u64, core: usize, bug: Option<Mistake>) -> (Command, TempDir) {
+fn process(seed: u64, core: usize, bug: Option<InjectedBug>) -> (Command, TempDir) {
     let mut folder = tempfile::Builder::new();
     folder.prefix("quorumlite-sim-");
     // Prefer a RAM disk for speed, unless it is too small (64 MB in a container).
@@ -155,7 +156,7 @@ fn has_free_space(folder: &str) -> bool {
 }
 
 /// The last line of a run that passes, or why it does not.
-fn verdict(seed: u64, core: usize, bug: Option<Mistake>) -> Result<String, String> {
+fn verdict(seed: u64, core: usize, bug: Option<InjectedBug>) -> Result<String, String> {
     let (mut command, root) = process(seed, core, bug);
     let mut child = command.stdout(Stdio::piped()).spawn().expect("this program starts");
     let mut output = child.stdout.take().expect("it is piped");

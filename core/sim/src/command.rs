@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use quorumlite::simulation::{IS_POSSIBLE, Mistake};
+use quorumlite::simulation::{IS_POSSIBLE, InjectedBug};
 use tracing::Level;
 
 use crate::campaign::{self, Campaign};
@@ -26,14 +26,14 @@ enum Command {
         twice: bool,
         /// A bug to inject into all nodes.
         #[arg(long, value_parser = bug)]
-        bug: Option<Mistake>,
+        bug: Option<InjectedBug>,
     },
     /// Runs one seed, and prints all that happens.
     Replay {
         seed: u64,
         /// A bug to inject into all nodes.
         #[arg(long, value_parser = bug)]
-        bug: Option<Mistake>,
+        bug: Option<InjectedBug>,
         /// Also prints what the nodes log: error, warn, info, debug or trace.
         #[arg(long)]
         log: Option<Level>,
@@ -45,7 +45,7 @@ enum Command {
         seeds: u64,
         /// Only these.
         #[arg(value_parser = bug)]
-        only: Vec<Mistake>,
+        only: Vec<InjectedBug>,
     },
     /// The process of one seed.
     #[command(hide = true)]
@@ -54,7 +54,7 @@ enum Command {
         root: PathBuf,
         core: usize,
         #[arg(long, value_parser = bug)]
-        bug: Option<Mistake>,
+        bug: Option<InjectedBug>,
         #[arg(long)]
         trace: bool,
         #[arg(long)]
@@ -62,8 +62,8 @@ enum Command {
     },
 }
 
-fn bug(name: &str) -> Result<Mistake, String> {
-    let all = || Mistake::ALL.iter().map(|(bug, _)| *bug);
+fn bug(name: &str) -> Result<InjectedBug, String> {
+    let all = || InjectedBug::ALL.iter().map(|(bug, _)| *bug);
     let found = all().find(|bug| format!("{bug:?}").eq_ignore_ascii_case(name));
     found.ok_or_else(|| format!("take one of {:?}", all().collect::<Vec<_>>()))
 }

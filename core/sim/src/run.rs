@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorumlite::simulation::Mistake;
+use quorumlite::simulation::InjectedBug;
 use tracing::Level;
 
 use crate::invariants::{bounds, equal_state, liveness};
@@ -16,7 +16,7 @@ use crate::{kernel, nemesis, workloads};
 /// What is to be run.
 pub struct Run {
     pub seed: u64,
-    pub bug: Option<Mistake>,
+    pub bug: Option<InjectedBug>,
     /// An empty folder.
     pub root: PathBuf,
     /// Which of the cores that this process may use it keeps to.
@@ -29,7 +29,7 @@ impl Run {
     /// Ends this process, which must have no other thread, with the verdict.
     pub fn start(self) -> ! {
         configure_process(self.core);
-        Mistake::choose(self.bug);
+        InjectedBug::choose(self.bug);
         kernel::start(self.seed);
         trace::start(self.root.display().to_string(), self.shows_trace, self.log);
         let world = World::create(Plan::draw(), self.root);

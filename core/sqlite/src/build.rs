@@ -8,9 +8,9 @@ use rusqlite::{Connection, ffi};
 use sha2::{Digest, Sha256};
 
 use crate::exec::connection;
+use crate::feature_versions::FIRST_FEATURE_VERSION;
 use crate::functions;
 use crate::functions::{regexp, zones};
-use crate::levels::FIRST_LEVEL;
 use crate::policy::modules::known_functions;
 use crate::runtime::allocator;
 
@@ -70,9 +70,9 @@ pub fn version() -> &'static str {
     rusqlite::version()
 }
 
-/// 16 hexadecimal digits: equal for builds that compute the same at each level that they share.
+/// 16 hexadecimal digits: equal for builds that compute the same at each feature version that they share.
 ///
-/// So it holds nothing that a later level brings (a function, say): that has to be left out here. Where it is
+/// So it holds nothing that a later feature version brings (a function, say): that has to be left out here. Where it is
 /// forgotten, builds refuse each other that could work together, and nothing worse.
 pub fn fingerprint() -> &'static str {
     static FINGERPRINT: OnceLock<String> = OnceLock::new();
@@ -88,9 +88,9 @@ pub fn fingerprint() -> &'static str {
 
 fn parts() -> Vec<String> {
     let mut parts = vec![
-        // Not the newest one: builds with different levels work together.
-        format!("level {FIRST_LEVEL}"),
-        // They came within that level, before the first release. A build without them would refuse what the others apply.
+        // Not the newest one: builds with different feature versions work together.
+        format!("feature version {FIRST_FEATURE_VERSION}"),
+        // They came within that feature version, before the first release. A build without them would refuse what the others apply.
         "locks, migrations, answers of functions".to_owned(),
         format!("sqlite {}", source_id()),
         format!("pointers {}", usize::BITS),
@@ -150,9 +150,15 @@ mod tests {
     #[test]
     fn a_fingerprint_is_made_of_everything_that_matters_and_of_no_compiler() {
         let parts = parts();
-        for expected in
-            ["level ", "locks", "sqlite 20", "pointers 64", "limits ", "ENABLE_FTS5", "uuid7 s "]
-        {
+        for expected in [
+            "feature version ",
+            "locks",
+            "sqlite 20",
+            "pointers 64",
+            "limits ",
+            "ENABLE_FTS5",
+            "uuid7 s ",
+        ] {
             assert!(parts.iter().any(|p| p.starts_with(expected)), "{expected}: {parts:?}");
         }
         assert!(!parts.iter().any(|p| p.contains("COMPILER") || p.contains("MUTEX")), "{parts:?}");

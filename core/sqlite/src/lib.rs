@@ -16,8 +16,8 @@
 mod apply;
 mod build;
 mod exec;
+mod feature_versions;
 mod functions;
-mod levels;
 mod policy;
 mod read;
 mod runtime;
@@ -49,7 +49,7 @@ pub use exec::leases;
 pub use exec::precheck::refuse_early;
 pub use exec::recorded_calls::RecordedCalls;
 pub use exec::with_callbacks::CallbackEffect;
-pub use levels::{FIRST_LEVEL, Levels};
+pub use feature_versions::{FIRST_FEATURE_VERSION, FeatureVersions};
 pub use policy::catalog::journal_mode;
 pub use read::admission::ReadKind;
 pub use read::permits::Permit;

@@ -23,11 +23,11 @@ use super::make::BackupSummary;
 use super::scratch::Folder;
 use crate::local::LocalNode;
 
-/// Pieces that may be on their way at once.
+/// Chunks that may be on their way at once.
 const WINDOW: usize = 16;
 /// How often each node has what is loaded meanwhile: in the log and in the database, here also as it was made ready.
 const COPIES: u64 = 4;
-/// The rate, in bytes a second, at which every replica can read and write its database anew at the least.
+/// The rate, in bytes a second, at which every replica can read and write its database again at the least.
 const SLOWEST_DISK: u64 = 5_000_000;
 /// How long is tried to take back what was sent.
 const ABANDON: Duration = Duration::from_secs(10);
@@ -66,13 +66,13 @@ pub(crate) fn load_file(
         let end = cancel.unless(load.send(&prepared, || node.deadline(options.timeout))).await?;
 
         // Not by closing: it may be in the log.
-        let _under_way = node.writes().token();
+        let _in_flight = node.writes().token();
         let time = Duration::from_secs(60 + prepared.bytes / SLOWEST_DISK);
         let deadline = node.deadline(options.timeout).max(env::now() + time);
         let index = load.step(end, deadline).await?;
         // Otherwise it is taken back, which does nothing to one that has come to its end.
         load.ends = true;
-        node.saw(index);
+        node.advance_to(index);
         core.replica.wait_applied(index, deadline).await?;
         Ok(BackupSummary { index, bytes: prepared.bytes })
     })
@@ -99,7 +99,7 @@ impl Prepared {
     }
 }
 
-/// A load of which pieces are in the log. They are taken back when it goes, unless it `ends` as it should.
+/// A load of which chunks are in the log. They are taken back when it goes, unless it `ends` as it should.
 struct Load {
     core: Arc<ClusterCore>,
     runtime: env::Spawner,
@@ -112,7 +112,7 @@ impl Load {
         self.core.loader.load_on_leader(&LoadStep { load: self.name, act }, deadline).await
     }
 
-    /// Sends all pieces, each until its deadline, and says what comes after them.
+    /// Sends all chunks, each until its deadline, and says what comes after them.
     async fn send(
         &self,
         prepared: &Prepared,
@@ -123,19 +123,19 @@ impl Load {
         loop {
             let file = prepared.file.clone();
             let read = blocking::run(move || {
-                let mut piece = Vec::with_capacity(LOAD_CHUNK);
-                (&*file).take(LOAD_CHUNK as u64).read_to_end(&mut piece)?;
-                let bytes = lz4_flex::block::compress_prepend_size(&piece).into();
-                let (crc, is_over) = (crc32c::crc32c(&piece), piece.is_empty());
+                let mut chunk = Vec::with_capacity(LOAD_CHUNK);
+                (&*file).take(LOAD_CHUNK as u64).read_to_end(&mut chunk)?;
+                let bytes = lz4_flex::block::compress_prepend_size(&chunk).into();
+                let (crc, is_over) = (crc32c::crc32c(&chunk), chunk.is_empty());
                 Ok((LoadAction::Keep { number, crc, bytes }, is_over))
             });
             let read = read.await.map_err(|e| Error::closed().with_source(e))?;
-            let (piece, is_over) =
+            let (chunk, is_over) =
                 read.map_err(|e| backup_failed("read", Path::new("the copy"), e))?;
             if is_over {
                 break;
             }
-            let sent = self.step(piece, deadline());
+            let sent = self.step(chunk, deadline());
             number += 1;
             if number == 1 {
                 // The others come to what this one has begun.

@@ -120,7 +120,9 @@ pub(super) async fn copy<T: Send + 'static>(
     let core = node.core()?;
     let cancel = Cancel::child(std::iter::once(node.closing()).chain(&cancel));
     let kept = node.reads().token();
-    cancel.unless(core.replica.wait_applied(node.seen().max(after), node.deadline(None))).await?;
+    cancel
+        .unless(core.replica.wait_applied(node.position().max(after), node.deadline(None)))
+        .await?;
     let database = core.consensus.database().clone();
     let _on_drop = cancel.on_drop();
     // It looks by itself whether to go on, and has cleaned up when it ends.
@@ -164,7 +166,7 @@ pub(super) fn produce(
         telling(stage)(0, total);
         work().map(|()| telling(stage)(total, total))
     };
-    // The one before is not needed any more, and its room may be.
+    // The one before is not needed any more, and its space may be.
     let go_on_with = |file: &mut PathBuf, next| {
         let before = std::mem::replace(file, next);
         files::remove_file(&before).map_err(|e| backup_failed("remove", &before, e))

@@ -16,5 +16,5 @@ pub(crate) use load::load_file;
 pub use make::{BackupFormat, BackupOptions, BackupProgress, BackupSummary};
 pub(crate) use make::{backup, serialize};
 pub use steps::{Backup, BackupStep};
-pub(crate) use upload::Pieces;
+pub(crate) use upload::Chunks;
 pub use upload::Upload;

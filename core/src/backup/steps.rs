@@ -64,7 +64,7 @@ impl Backup {
                 let (path, index) = produce(database, within, within, &options, cancel, &tell)?;
                 // Its name goes with the folder: nothing is left, however the process ends.
                 let failed = |e| backup_failed("read", &path, e);
-                let file = File::open_last(&path).map_err(failed)?;
+                let file = File::open_before_removal(&path).map_err(failed)?;
                 Ok((BackupSummary { index, bytes: file.len().map_err(failed)? }, Some(file)))
             })
             .await

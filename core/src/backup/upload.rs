@@ -28,7 +28,7 @@ pub struct Upload {
 enum State {
     New,
     Open(Received),
-    /// Also while a piece is written: where that fails or is given up, the rest is of no use.
+    /// Also while a chunk is written: where that fails or is given up, the rest is of no use.
     Over,
 }
 
@@ -119,21 +119,21 @@ impl fmt::Debug for Upload {
 }
 
 /// A reader that may block, for tasks.
-pub(crate) struct Pieces(pub(crate) Option<Box<dyn Read + Send>>);
+pub(crate) struct Chunks(pub(crate) Option<Box<dyn Read + Send>>);
 
-impl Pieces {
+impl Chunks {
     /// None at the end.
     ///
     /// # Errors
     /// `Config` (`CONFIG_LOAD`) where it cannot be read.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<u8>>> {
         let mut from = self.0.take().ok_or_else(Error::closed)?;
-        let read = blocking::run(move || next_chunk(&mut from).map(|piece| (piece, from)));
+        let read = blocking::run(move || next_chunk(&mut from).map(|chunk| (chunk, from)));
         let read = read.await.map_err(|e| Error::closed().with_source(e))?;
-        let (piece, from) = read.map_err(|e| {
+        let (chunk, from) = read.map_err(|e| {
             Error::config("CONFIG_LOAD", format!("the stream cannot be read: {e}")).with_source(e)
         })?;
         self.0 = Some(from);
-        Ok(Some(piece).filter(|piece| !piece.is_empty()))
+        Ok(Some(chunk).filter(|chunk| !chunk.is_empty()))
     }
 }

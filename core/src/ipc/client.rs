@@ -14,13 +14,13 @@ use quorumlite_base::host::{absolute, system};
 use quorumlite_base::status::{Member, Status};
 use quorumlite_cluster::backup_file::{Target, ThrottledFile};
 
-use super::connection::{Line, gone, unexpected};
-use super::guest;
+use super::connection::{Connection, gone, unexpected};
+use super::server;
 use super::session::ClientSession;
 use super::status::intern;
-use super::wire::{Admin, Ask, BackupStart, FileToLoad, Say, Summary};
+use super::wire::{Admin, BackupStart, FileToLoad, ReplyBody, RequestBody, Summary};
 use crate::backup::{
-    BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, LoadOptions, Pieces,
+    BackupFormat, BackupOptions, BackupProgress, BackupStep, BackupSummary, Chunks, LoadOptions,
 };
 use crate::local::WriteOptions;
 use crate::node::{AdminCommand, Node};
@@ -35,12 +35,12 @@ const PIPE: usize = 1 << 20;
 /// is gone or refuses the connection.
 #[derive(Debug, Clone)]
 pub struct Client {
-    place: Place,
+    endpoint: Endpoint,
     timeout: Option<Duration>,
 }
 
 #[derive(Debug, Clone)]
-enum Place {
+enum Endpoint {
     Here(Node),
     Directory(PathBuf),
 }
@@ -48,7 +48,7 @@ enum Place {
 impl Client {
     /// For a node of this process. `timeout` is that of each call; the node's if unset.
     pub fn of(node: Node, timeout: Option<Duration>) -> Client {
-        Client { place: Place::Here(node), timeout }
+        Client { endpoint: Endpoint::Here(node), timeout }
     }
 
     /// Connects to the node that runs in `dir`. Returns `None` if no node listens there.
@@ -58,34 +58,34 @@ impl Client {
     /// `ATTACH_FAILED`.
     pub async fn attach(dir: &Path, timeout: Option<Duration>) -> Result<Option<Client>> {
         let dir = absolute(dir.to_owned());
-        let found = Line::to(&dir, timeout).await?;
-        Ok(found.map(|_| Client { place: Place::Directory(dir), timeout }))
+        let found = Connection::to(&dir, timeout).await?;
+        Ok(found.map(|_| Client { endpoint: Endpoint::Directory(dir), timeout }))
     }
 
-    async fn line(&self) -> Result<Line> {
-        match &self.place {
-            Place::Directory(dir) => Line::to(dir, self.timeout).await?.ok_or_else(gone),
-            Place::Here(node) => {
+    async fn connection(&self) -> Result<Connection> {
+        match &self.endpoint {
+            Endpoint::Directory(dir) => Connection::to(dir, self.timeout).await?.ok_or_else(gone),
+            Endpoint::Here(node) => {
                 let (node, (near, mut far)) = (node.clone(), tokio::io::duplex(PIPE));
-                env::spawn(async move { guest::serve(node, &mut far).await });
-                Line::over(Box::new(near)).await?.ok_or_else(gone)
+                env::spawn(async move { server::serve(node, &mut far).await });
+                Connection::over(Box::new(near)).await?.ok_or_else(gone)
             }
         }
     }
 
-    async fn call(&self, ask: Ask) -> Result<Option<Say>> {
-        self.line().await?.call(ask, self.timeout).await
+    async fn call(&self, body: RequestBody) -> Result<Option<ReplyBody>> {
+        self.connection().await?.call(body, self.timeout).await
     }
 
     /// As [`Node::session`].
     pub async fn session(&self, options: &SessionOptions) -> Result<ClientSession> {
-        let session = ClientSession::new(self.line().await?);
+        let session = ClientSession::new(self.connection().await?);
         session.begin(options).await.map(|_| session)
     }
 
     /// As [`Node::status`].
     pub async fn status(&self) -> Result<Status> {
-        let Some(Say::Status(status)) = self.call(Ask::Status(())).await? else {
+        let Some(ReplyBody::Status(status)) = self.call(RequestBody::Status(())).await? else {
             return Err(unexpected());
         };
         Ok((*status).into())
@@ -93,7 +93,7 @@ impl Client {
 
     /// As [`Node::members`].
     pub async fn members(&self) -> Result<Vec<Member>> {
-        let Some(Say::Members(all)) = self.call(Ask::Members(())).await? else {
+        let Some(ReplyBody::Members(all)) = self.call(RequestBody::Members(())).await? else {
             return Err(unexpected());
         };
         Ok(all.members.into_iter().map(Into::into).collect())
@@ -102,7 +102,7 @@ impl Client {
     /// As [`Node::admin`].
     pub async fn admin(&self, command: AdminCommand) -> Result<()> {
         let AdminCommand { name, node_id, index, force } = command;
-        self.call(Ask::Admin(Admin { name, node_id, index, force })).await.map(drop)
+        self.call(RequestBody::Admin(Admin { name, node_id, index, force })).await.map(drop)
     }
 
     /// As [`Node::backup`]. The file is written by this process, with its rights and where it sees `path`.
@@ -112,7 +112,7 @@ impl Client {
         options: BackupOptions,
         mut tell: impl FnMut(BackupProgress),
     ) -> Result<BackupSummary> {
-        if let Place::Here(node) = &self.place {
+        if let Endpoint::Here(node) = &self.endpoint {
             // It need not be copied once more.
             let backup = node.begin_backup(Some(path.to_owned()), options);
             loop {
@@ -150,16 +150,16 @@ impl Client {
         let BackupOptions { vacuum, compress, after, .. } = *options;
         let tables = options.tables.clone();
         let start = BackupStart { format: format.to_owned(), vacuum, compress, after, tables };
-        let mut line = self.line().await?;
-        line.call(Ask::Backup(start), None).await?;
+        let mut connection = self.connection().await?;
+        connection.call(RequestBody::Backup(start), None).await?;
         loop {
-            match line.call(Ask::MoreBackup(()), None).await? {
-                Some(Say::Progress(now)) => tell(BackupProgress {
+            match connection.call(RequestBody::MoreBackup(()), None).await? {
+                Some(ReplyBody::Progress(now)) => tell(BackupProgress {
                     stage: intern(now.stage),
                     done: now.done,
                     total: now.total,
                 }),
-                Some(Say::Piece(bytes)) => write(bytes).await?,
+                Some(ReplyBody::Chunk(bytes)) => write(bytes).await?,
                 last => return Ok(of_file(summary(last)?)),
             }
         }
@@ -173,41 +173,41 @@ impl Client {
         })?;
         let (device, inode) = found.numbers();
         let file = FileToLoad { path: real.into_os_string().into_encoded_bytes(), device, inode };
-        summary(self.call(Ask::LoadFile(file)).await?).map(of_file)
+        summary(self.call(RequestBody::LoadFile(file)).await?).map(of_file)
     }
 
     /// As [`Node::load_from`].
     pub async fn load_from(&self, from: Box<dyn Read + Send>) -> Result<BackupSummary> {
-        if let Place::Here(node) = &self.place {
+        if let Endpoint::Here(node) = &self.endpoint {
             let options = LoadOptions { timeout: self.timeout, ..LoadOptions::default() };
             return node.load_from(from, options).await;
         }
-        self.upload(from, Ask::LoadUpload(())).await.map(of_file)
+        self.upload(from, RequestBody::LoadUpload(())).await.map(of_file)
     }
 
     /// As [`Node::execute_script_from`]. A node of another process begins once it has all of it.
     pub async fn execute_script(&self, from: Box<dyn Read + Send>) -> Result<ScriptSummary> {
-        if let Place::Here(node) = &self.place {
+        if let Endpoint::Here(node) = &self.endpoint {
             let options = WriteOptions { timeout: self.timeout, ..WriteOptions::default() };
             return node.execute_script_from(from, options).await;
         }
         let Summary { statements, rows_affected, index, commands, .. } =
-            self.upload(from, Ask::RunUpload(())).await?;
+            self.upload(from, RequestBody::RunUpload(())).await?;
         Ok(ScriptSummary { statements, rows_affected, index, commands })
     }
 
-    async fn upload(&self, from: Box<dyn Read + Send>, then: Ask) -> Result<Summary> {
-        let (mut line, mut from) = (self.line().await?, Pieces(Some(from)));
-        while let Some(piece) = from.next().await? {
-            line.call(Ask::Piece(piece), None).await?;
+    async fn upload(&self, from: Box<dyn Read + Send>, then: RequestBody) -> Result<Summary> {
+        let (mut connection, mut from) = (self.connection().await?, Chunks(Some(from)));
+        while let Some(chunk) = from.next().await? {
+            connection.call(RequestBody::Chunk(chunk), None).await?;
         }
-        summary(line.call(then, self.timeout).await?)
+        summary(connection.call(then, self.timeout).await?)
     }
 }
 
-fn summary(said: Option<Say>) -> Result<Summary> {
-    match said {
-        Some(Say::Summary(summary)) => Ok(summary),
+fn summary(replied: Option<ReplyBody>) -> Result<Summary> {
+    match replied {
+        Some(ReplyBody::Summary(summary)) => Ok(summary),
         _ => Err(unexpected()),
     }
 }

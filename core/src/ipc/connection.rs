@@ -7,24 +7,24 @@ use std::time::Duration;
 use futures_util::{SinkExt, StreamExt};
 use prost::Message;
 use quorumlite_base::env;
-use quorumlite_base::env::local_socket::Bell;
-use quorumlite_base::env::{FOR_EVER, local_socket};
+use quorumlite_base::env::local_socket::WakeSocket;
+use quorumlite_base::env::{FOREVER, local_socket};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_cluster::consensus::codec::{encode, malformed};
 use tokio::io::AsyncWriteExt;
 
 use super::SOCKET;
 use super::wire::{
-    Ask, Frames, HELLO, Io, LONGEST_REQUEST, Reply, Request, Say, frames, to_micros,
+    Frames, HELLO, Io, LONGEST_REQUEST, Reply, ReplyBody, Request, RequestBody, frames, to_micros,
 };
 
 /// How long a node may take to let a tool in, where nothing is said.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// One connection.
-pub(super) struct Line {
+pub(super) struct Connection {
     frames: Frames<Box<dyn Io>>,
     /// That of the last request.
     id: u64,
@@ -32,18 +32,18 @@ pub(super) struct Line {
     is_waiting: bool,
 }
 
-impl Line {
+impl Connection {
     /// None where nobody is there.
-    pub(super) async fn to(dir: &Path, timeout: Option<Duration>) -> Result<Option<Line>> {
-        let deadline = env::now() + timeout.unwrap_or(PATIENCE).min(FOR_EVER);
+    pub(super) async fn to(dir: &Path, timeout: Option<Duration>) -> Result<Option<Connection>> {
+        let deadline = env::now() + timeout.unwrap_or(TIMEOUT).min(FOREVER);
         let attempts = async {
             loop {
-                let has_bell = Bell::ring(dir);
+                let has_wake_socket = WakeSocket::wake(dir);
                 match local_socket::connect(dir, SOCKET).await {
                     Ok(stream) => {
                         // Otherwise the socket has gone just now, and is rung for again.
-                        if let Some(line) = Line::over(Box::new(stream)).await? {
-                            return Ok(Some(line));
+                        if let Some(connection) = Connection::over(Box::new(stream)).await? {
+                            return Ok(Some(connection));
                         }
                     }
                     Err(e) if e.kind() == io::ErrorKind::PermissionDenied => {
@@ -52,12 +52,12 @@ impl Line {
                             format!("only the user of the node in {dir} may attach to it");
                         return Err(Error::config("CONFIG_PERMISSION", message));
                     }
-                    Err(e) if e.kind() != io::ErrorKind::WouldBlock && !has_bell => {
+                    Err(e) if e.kind() != io::ErrorKind::WouldBlock && !has_wake_socket => {
                         return Ok(None);
                     }
                     Err(_) => {}
                 }
-                env::sleep(LOOK_AGAIN).await;
+                env::sleep(POLL_INTERVAL).await;
             }
         };
         env::timeout_at(deadline, attempts).await.unwrap_or_else(|_| {
@@ -70,12 +70,12 @@ impl Line {
     }
 
     /// None where the connection ends without a word.
-    pub(super) async fn over(mut io: Box<dyn Io>) -> Result<Option<Line>> {
+    pub(super) async fn over(mut io: Box<dyn Io>) -> Result<Option<Connection>> {
         // Who refuses does not wait for it, and has said why.
         let _ = io.write_all(HELLO).await;
-        let mut line = Line { frames: frames(io), id: 0, is_waiting: false };
-        match line.reply().await {
-            Ok(_) => Ok(Some(line)),
+        let mut connection = Connection { frames: frames(io), id: 0, is_waiting: false };
+        match connection.reply().await {
+            Ok(_) => Ok(Some(connection)),
             Err(e) if e.code() == "ATTACH_FAILED" => Ok(None),
             Err(e) => Err(e),
         }
@@ -83,19 +83,23 @@ impl Line {
 
     pub(super) async fn call(
         &mut self,
-        ask: Ask,
+        body: RequestBody,
         timeout: Option<Duration>,
-    ) -> Result<Option<Say>> {
+    ) -> Result<Option<ReplyBody>> {
         // The node may be writing a long reply to a call that was dropped, and would not read a long request meanwhile.
         if self.is_waiting {
-            self.exchange(Ask::Forget(()), None).await?;
+            self.exchange(RequestBody::Forget(()), None).await?;
         }
-        self.exchange(ask, timeout).await
+        self.exchange(body, timeout).await
     }
 
-    async fn exchange(&mut self, ask: Ask, timeout: Option<Duration>) -> Result<Option<Say>> {
+    async fn exchange(
+        &mut self,
+        body: RequestBody,
+        timeout: Option<Duration>,
+    ) -> Result<Option<ReplyBody>> {
         self.id += 1;
-        let request = Request { id: self.id, timeout_us: timeout.map(to_micros), ask: Some(ask) };
+        let request = Request { id: self.id, timeout_us: timeout.map(to_micros), body: Some(body) };
         if request.encoded_len() > LONGEST_REQUEST {
             let message = "more than 64 MB cannot be sent at once: send it in parts";
             return Err(Error::new(ErrorKind::Busy, "BUSY_COMMAND_TOO_LARGE", message));
@@ -105,16 +109,16 @@ impl Line {
         self.reply().await
     }
 
-    async fn reply(&mut self) -> Result<Option<Say>> {
+    async fn reply(&mut self) -> Result<Option<ReplyBody>> {
         loop {
             let frame = self.frames.next().await.ok_or_else(gone)?;
             let frame = frame.map_err(|e| gone().with_source(e))?;
             let reply = Reply::decode(frame).map_err(|_| unexpected())?;
             if reply.id == self.id {
                 self.is_waiting = false;
-                return match reply.say {
-                    Some(Say::Error(error)) => Err(error.into()),
-                    say => Ok(say),
+                return match reply.body {
+                    Some(ReplyBody::Error(error)) => Err(error.into()),
+                    body => Ok(body),
                 };
             }
         }

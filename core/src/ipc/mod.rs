@@ -9,9 +9,9 @@
 
 mod client;
 mod connection;
-mod door;
 mod generated;
-mod guest;
+mod listener;
+mod server;
 mod session;
 mod status;
 #[cfg(test)]
@@ -19,7 +19,7 @@ mod tests;
 mod wire;
 
 pub use client::Client;
-pub(crate) use door::open;
+pub(crate) use listener::open;
 pub use quorumlite_cluster::backup_file::AutoDecompress;
 pub use session::{Answer, ClientSession};
 

@@ -8,8 +8,8 @@ use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_cluster::consensus::codec::{rows_from_proto, statement_to_proto};
 use tokio::sync::Mutex;
 
-use super::connection::{Line, unexpected};
-use super::wire::{Ask, Batch, Say, SessionStart, to_micros};
+use super::connection::{Connection, unexpected};
+use super::wire::{Batch, ReplyBody, RequestBody, SessionStart, to_micros};
 use crate::session::SessionOptions;
 
 /// Made by [`Client::session`](super::Client::session). Dropping it rolls back.
@@ -17,7 +17,7 @@ use crate::session::SessionOptions;
 /// Each call fails as that of a [`Session`](crate::Session) does, and with `ATTACH_FAILED` where the node has gone. A call that
 /// is dropped goes on in the node until the next one, such as [`ClientSession::forget`].
 pub struct ClientSession {
-    line: Mutex<Line>,
+    connection: Mutex<Connection>,
 }
 
 /// What a statement gives.
@@ -26,12 +26,12 @@ pub struct Answer {
     /// The columns, with all rows or none of them.
     pub rows: Rows,
     /// Whether [`ClientSession::more_rows`] has to be asked.
-    pub goes_on: bool,
+    pub has_more: bool,
 }
 
 impl ClientSession {
-    pub(super) fn new(line: Line) -> ClientSession {
-        ClientSession { line: Mutex::new(line) }
+    pub(super) fn new(connection: Connection) -> ClientSession {
+        ClientSession { connection: Mutex::new(connection) }
     }
 
     /// Restarts the session with these options, keeping its position. Returns its consistency
@@ -43,27 +43,27 @@ impl ClientSession {
             total_timeout_us: to_micros(options.total_timeout),
             after: options.after,
         };
-        match self.call(Ask::Session(start), options.timeout).await? {
-            Some(Say::Consistency(level)) => level.parse(),
+        match self.call(RequestBody::Session(start), options.timeout).await? {
+            Some(ReplyBody::Consistency(level)) => level.parse(),
             _ => Err(unexpected()),
         }
     }
 
     /// Carries out one statement, whatever it is.
     pub async fn run(&self, statement: &Statement) -> Result<Answer> {
-        let (rows, goes_on) = match self.call(Ask::Run(statement_to_proto(statement)), None).await?
-        {
-            Some(Say::Rows(rows)) => (rows, false),
-            Some(Say::Columns(rows)) => (rows, true),
-            _ => return Err(unexpected()),
-        };
-        Ok(Answer { rows: rows_from_proto(Some(rows))?, goes_on })
+        let (rows, has_more) =
+            match self.call(RequestBody::Run(statement_to_proto(statement)), None).await? {
+                Some(ReplyBody::Rows(rows)) => (rows, false),
+                Some(ReplyBody::Columns(rows)) => (rows, true),
+                _ => return Err(unexpected()),
+            };
+        Ok(Answer { rows: rows_from_proto(Some(rows))?, has_more })
     }
 
     /// The next rows of the last statement; none at their end.
     pub async fn more_rows(&self) -> Result<Option<Rows>> {
-        match self.call(Ask::MoreRows(()), None).await? {
-            Some(Say::Rows(rows)) => rows_from_proto(Some(rows)).map(Some),
+        match self.call(RequestBody::MoreRows(()), None).await? {
+            Some(ReplyBody::Rows(rows)) => rows_from_proto(Some(rows)).map(Some),
             None => Ok(None),
             _ => Err(unexpected()),
         }
@@ -71,8 +71,8 @@ impl ClientSession {
 
     /// As [`ClientSession::run`], with all rows at once.
     pub async fn execute(&self, statement: &Statement) -> Result<Rows> {
-        let Answer { rows: head, goes_on } = self.run(statement).await?;
-        if !goes_on {
+        let Answer { rows: head, has_more } = self.run(statement).await?;
+        if !has_more {
             return Ok(head);
         }
         let mut all = Vec::new();
@@ -84,8 +84,8 @@ impl ClientSession {
 
     /// Runs a read-only statement outside the transaction, at the session's consistency level.
     pub async fn read(&self, statement: &Statement, timeout: Option<Duration>) -> Result<Rows> {
-        match self.call(Ask::Read(statement_to_proto(statement)), timeout).await? {
-            Some(Say::Rows(rows)) => rows_from_proto(Some(rows)),
+        match self.call(RequestBody::Read(statement_to_proto(statement)), timeout).await? {
+            Some(ReplyBody::Rows(rows)) => rows_from_proto(Some(rows)),
             _ => Err(unexpected()),
         }
     }
@@ -93,28 +93,32 @@ impl ClientSession {
     /// Carries out several writes, all or none of them.
     pub async fn execute_batch(&self, statements: &[Statement]) -> Result<()> {
         let statements = statements.iter().map(statement_to_proto).collect();
-        self.call(Ask::Batch(Batch { statements }), None).await.map(drop)
+        self.call(RequestBody::Batch(Batch { statements }), None).await.map(drop)
     }
 
     /// The values of `changes()` and `total_changes()`.
     pub async fn changes(&self) -> Result<(u64, u64)> {
-        match self.call(Ask::Changes(()), None).await? {
-            Some(Say::Changes(changes)) => Ok((changes.last, changes.total)),
+        match self.call(RequestBody::Changes(()), None).await? {
+            Some(ReplyBody::Changes(changes)) => Ok((changes.last, changes.total)),
             _ => Err(unexpected()),
         }
     }
 
     /// Whether a transaction is open.
     pub async fn in_transaction(&self) -> Result<bool> {
-        Ok(self.call(Ask::InTransaction(()), None).await? == Some(Say::Yes(true)))
+        Ok(self.call(RequestBody::InTransaction(()), None).await? == Some(ReplyBody::Yes(true)))
     }
 
     /// Cancels a dropped call and discards unread rows.
     pub async fn forget(&self) -> Result<()> {
-        self.call(Ask::Forget(()), None).await.map(drop)
+        self.call(RequestBody::Forget(()), None).await.map(drop)
     }
 
-    async fn call(&self, ask: Ask, timeout: Option<Duration>) -> Result<Option<Say>> {
-        self.line.lock().await.call(ask, timeout).await
+    async fn call(
+        &self,
+        body: RequestBody,
+        timeout: Option<Duration>,
+    ) -> Result<Option<ReplyBody>> {
+        self.connection.lock().await.call(body, timeout).await
     }
 }

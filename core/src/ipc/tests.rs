@@ -8,15 +8,15 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env::local_socket;
-use quorumlite_base::env::local_socket::Bell;
+use quorumlite_base::env::local_socket::WakeSocket;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::door::GUESTS;
+use super::listener::MAX_CLIENTS;
 use super::wire::{HELLO, Io, LONGEST_REQUEST};
 use super::{Client, ClientSession, SOCKET};
 use crate::{Config, Node, SessionOptions, Statement, Value};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const ENDLESS: &str =
     "WITH RECURSIVE c(x) AS (SELECT 1 UNION ALL SELECT x + 1 FROM c) SELECT max(x) FROM c";
 
@@ -26,29 +26,29 @@ async fn until<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
         if let Some(found) = look().await {
             return found;
         }
-        assert!(begun.elapsed() < PATIENCE, "{what}");
+        assert!(begun.elapsed() < TIMEOUT, "{what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
 async fn open(dir: &Path) -> Node {
-    let node = Node::open(Config::new(dir).timeout(PATIENCE)).await.unwrap();
+    let node = Node::open(Config::new(dir).timeout(TIMEOUT)).await.unwrap();
     node.execute("CREATE TABLE IF NOT EXISTS t(a)", ()).await.unwrap();
     node
 }
 
 async fn attach(dir: &Path) -> Client {
-    Client::attach(dir, Some(PATIENCE)).await.unwrap().expect("a node")
+    Client::attach(dir, Some(TIMEOUT)).await.unwrap().expect("a node")
 }
 
 async fn session(dir: &Path) -> ClientSession {
-    let options = SessionOptions { timeout: Some(10 * PATIENCE), ..SessionOptions::default() };
+    let options = SessionOptions { timeout: Some(10 * TIMEOUT), ..SessionOptions::default() };
     attach(dir).await.session(&options).await.unwrap()
 }
 
 async fn connect(dir: &Path) -> impl Io + use<> {
     until("the socket is there", async || {
-        Bell::ring(dir);
+        WakeSocket::wake(dir);
         local_socket::connect(dir, SOCKET).await.ok()
     })
     .await
@@ -69,15 +69,15 @@ async fn the_socket_is_for_the_user_and_there_while_it_is_wanted() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().join("long".repeat(40));
     let (node, socket) = (open(&dir).await, dir.join(SOCKET));
-    let has_bell = cfg!(target_os = "linux");
-    assert_eq!(socket.exists(), !has_bell);
+    let has_wake_socket = cfg!(target_os = "linux");
+    assert_eq!(socket.exists(), !has_wake_socket);
     let mode = until("the socket is there", async || {
-        Bell::ring(&dir);
+        WakeSocket::wake(&dir);
         Some(fs::metadata(&socket).ok()?.permissions().mode())
     });
     assert_eq!(mode.await & 0o777, 0o600);
     let session = session(&dir).await;
-    until("the socket goes", async || (socket.exists() != has_bell).then_some(())).await;
+    until("the socket goes", async || (socket.exists() != has_wake_socket).then_some(())).await;
     session.run(&"INSERT INTO t VALUES (1)".into()).await.unwrap();
     assert_eq!(node.query("SELECT a FROM t", ()).await.unwrap().len(), 1);
     assert_eq!(
@@ -86,7 +86,7 @@ async fn the_socket_is_for_the_user_and_there_while_it_is_wanted() {
     );
     node.close().await.unwrap();
     assert!(!socket.exists());
-    assert!(Client::attach(&dir, Some(PATIENCE)).await.unwrap().is_none());
+    assert!(Client::attach(&dir, Some(TIMEOUT)).await.unwrap().is_none());
 }
 
 #[cfg(unix)]
@@ -97,7 +97,7 @@ async fn a_stale_socket_goes_and_a_node_needs_none() {
     drop(std::os::unix::net::UnixListener::bind(&socket).unwrap());
     let node = Node::open(Config::new(dir.path()).socket(false)).await.unwrap();
     assert!(!socket.exists());
-    assert!(Client::attach(dir.path(), Some(PATIENCE)).await.unwrap().is_none());
+    assert!(Client::attach(dir.path(), Some(TIMEOUT)).await.unwrap().is_none());
     node.close().await.unwrap();
 
     // As where the file system has no sockets.
@@ -112,9 +112,9 @@ async fn a_stale_socket_goes_and_a_node_needs_none() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread")]
-async fn who_takes_the_bell_keeps_nobody_out() {
+async fn clients_connect_when_the_wake_socket_is_taken() {
     let dir = tempfile::tempdir().unwrap();
-    let _taken = Bell::of(dir.path()).unwrap();
+    let _taken = WakeSocket::bind(dir.path()).unwrap();
     let node = open(dir.path()).await;
     assert_eq!(count(&session(dir.path()).await).await, Value::Integer(0));
     node.close().await.unwrap();
@@ -159,7 +159,7 @@ async fn tools_neither_keep_a_node_open_nor_end_with_one_of_its_handles() {
         idle.run(&sql.into()).await.unwrap();
     }
     let _silent = connect(dir.path()).await;
-    tokio::time::timeout(PATIENCE, node.close()).await.expect("it is not held up").unwrap();
+    tokio::time::timeout(TIMEOUT, node.close()).await.expect("it is not held up").unwrap();
     crate::check(dir.path()).expect("the directory is free");
     assert!(reading.await.unwrap().is_err());
     assert_eq!(idle.run(&"COMMIT".into()).await.unwrap_err().code(), "ATTACH_FAILED");
@@ -179,7 +179,7 @@ async fn garbage_ends_its_connection_and_nothing_else() {
     ] {
         let mut stream = connect(dir.path()).await;
         let _ = stream.write_all(&garbage).await;
-        let ended = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut Vec::new())).await;
+        let ended = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut Vec::new())).await;
         assert!(ended.is_ok(), "{garbage:?}");
     }
     // Each kind of request, empty and out of its turn.
@@ -189,7 +189,7 @@ async fn garbage_ends_its_connection_and_nothing_else() {
     let _ = stream.write_all(&all).await.and(stream.shutdown().await);
     // A pipe cannot be closed in one direction.
     #[cfg(unix)]
-    assert!(tokio::time::timeout(PATIENCE, stream.read_to_end(&mut Vec::new())).await.is_ok());
+    assert!(tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut Vec::new())).await.is_ok());
     assert_eq!(count(&tool).await, Value::Integer(0));
 
     let (client, mut many) = (attach(dir.path()).await, Vec::new());
@@ -198,7 +198,7 @@ async fn garbage_ends_its_connection_and_nothing_else() {
             Ok(session) => many.push(session),
             Err(error) => break error,
         }
-        assert!(many.len() < GUESTS);
+        assert!(many.len() < MAX_CLIENTS);
     };
     assert_eq!(refused.code(), "BUSY_ATTACHED");
     drop(many);

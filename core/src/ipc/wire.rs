@@ -41,12 +41,15 @@ pub(super) struct Request {
     /// Of those requests that have a deadline; that of the node or the session if unset.
     #[prost(uint64, optional, tag = "2")]
     pub timeout_us: Option<u64>,
-    #[prost(oneof = "Ask", tags = "3, 4, 5, 6, 7, 8, 9, 10, 13, 14, 15, 16, 17, 18, 19, 20, 21")]
-    pub ask: Option<Ask>,
+    #[prost(
+        oneof = "RequestBody",
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 13, 14, 15, 16, 17, 18, 19, 20, 21"
+    )]
+    pub body: Option<RequestBody>,
 }
 
 #[derive(Clone, PartialEq, Oneof)]
-pub(super) enum Ask {
+pub(super) enum RequestBody {
     /// Ends the rows, the backup or the upload that were begun.
     #[prost(message, tag = "3")]
     Forget(()),
@@ -75,9 +78,9 @@ pub(super) enum Ask {
     MoreBackup(()),
     #[prost(message, tag = "15")]
     LoadFile(FileToLoad),
-    /// A piece of an upload.
+    /// A chunk of an upload.
     #[prost(bytes, tag = "16")]
-    Piece(Vec<u8>),
+    Chunk(Vec<u8>),
     #[prost(message, tag = "17")]
     LoadUpload(()),
     #[prost(message, tag = "18")]
@@ -150,12 +153,12 @@ pub(super) struct Reply {
     #[prost(uint64, tag = "1")]
     pub id: u64,
     /// `None` for a success without a result.
-    #[prost(oneof = "Say", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
-    pub say: Option<Say>,
+    #[prost(oneof = "ReplyBody", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
+    pub body: Option<ReplyBody>,
 }
 
 #[derive(Clone, PartialEq, Oneof)]
-pub(super) enum Say {
+pub(super) enum ReplyBody {
     #[prost(message, tag = "2")]
     Error(WireError),
     /// All, or the next ones.
@@ -171,7 +174,7 @@ pub(super) enum Say {
     #[prost(message, tag = "7")]
     Members(Members),
     #[prost(bytes, tag = "8")]
-    Piece(Vec<u8>),
+    Chunk(Vec<u8>),
     #[prost(message, tag = "9")]
     Summary(Summary),
     #[prost(message, tag = "10")]

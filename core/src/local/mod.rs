@@ -17,7 +17,7 @@ use quorumlite_base::boxed::boxed;
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
-use quorumlite_base::env::FOR_EVER;
+use quorumlite_base::env::FOREVER;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::memory_folder::Claim;
 use quorumlite_base::statement::{ExecuteResult, Statement};
@@ -47,7 +47,7 @@ struct Handle {
     /// The highest index that this handle has written or read.
     session: Arc<AtomicU64>,
     /// Up to where its reads may have seen more than that. The local copy never goes back, so only other nodes wait for it.
-    glimpsed: AtomicU64,
+    read_upper_bound: AtomicU64,
     queue: Arc<WriteQueue>,
     lazy_timers: LazyTimers,
     closed: AtomicBool,
@@ -80,7 +80,7 @@ impl LocalNode {
                 is_weak,
                 memory: Mutex::new(memory),
                 session: Arc::new(AtomicU64::new(session)),
-                glimpsed: AtomicU64::new(0),
+                read_upper_bound: AtomicU64::new(0),
                 queue: Arc::default(),
                 lazy_timers: LazyTimers::default(),
                 closed: AtomicBool::new(false),
@@ -150,7 +150,7 @@ impl LocalNode {
     }
 
     pub(crate) fn timeout(&self, timeout: Option<Duration>) -> Duration {
-        timeout.unwrap_or(self.handle.timeout).min(FOR_EVER)
+        timeout.unwrap_or(self.handle.timeout).min(FOREVER)
     }
 
     /// The level of reads that name none.
@@ -159,29 +159,29 @@ impl LocalNode {
     }
 
     /// The highest index that this handle has written or read.
-    pub(crate) fn seen(&self) -> u64 {
+    pub(crate) fn position(&self) -> u64 {
         self.handle.session.load(Ordering::Acquire)
     }
 
-    pub(crate) fn saw(&self, index: u64) {
-        // Reads on other cores need not fetch it anew where it stays.
-        if index > self.seen() {
+    pub(crate) fn advance_to(&self, index: u64) {
+        // Reads on other cores need not fetch it again where it stays.
+        if index > self.position() {
             self.handle.session.fetch_max(index, Ordering::AcqRel);
         }
     }
 
-    /// As [`LocalNode::saw`], after a read whose state was at least that of `index`.
-    pub(crate) fn has_read(&self, index: u64) {
-        self.saw(index);
+    /// As [`LocalNode::advance_to`], after a read whose state was at least that of `index`.
+    pub(crate) fn record_read(&self, index: u64) {
+        self.advance_to(index);
         let visible = self.handle.core.consensus.database().visible_index();
         if visible > index {
-            self.handle.glimpsed.fetch_max(visible, Ordering::AcqRel);
+            self.handle.read_upper_bound.fetch_max(visible, Ordering::AcqRel);
         }
     }
 
     /// What another node must have applied to show this handle nothing older than it has seen.
-    pub(crate) fn seen_at_most(&self) -> u64 {
-        self.seen().max(self.handle.glimpsed.load(Ordering::Acquire))
+    pub(crate) fn position_upper_bound(&self) -> u64 {
+        self.position().max(self.handle.read_upper_bound.load(Ordering::Acquire))
     }
 
     /// The apply thread shares `statements`, where this node leads.
@@ -190,7 +190,7 @@ impl LocalNode {
         statements: Arc<[Statement]>,
         options: WriteOptions,
     ) -> Result<Vec<ExecuteResult>> {
-        let _under_way = self.handle.writes.token();
+        let _in_flight = self.handle.writes.token();
         let core = self.core()?;
         if statements.is_empty() {
             return Ok(Vec::new());
@@ -205,7 +205,7 @@ impl LocalNode {
             Err(error) => error.index(),
         };
         if let Some(index) = seen {
-            self.saw(index);
+            self.advance_to(index);
         }
         results
     }

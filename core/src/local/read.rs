@@ -8,7 +8,7 @@ use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
-use quorumlite_base::env::Mistake;
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::Result;
 use quorumlite_base::host::floats::StandardFloats;
 use quorumlite_base::statement::{Rows, Statement};
@@ -23,7 +23,7 @@ use crate::row_stream::RowStream;
 pub(crate) const STREAM_IDLE: Duration = Duration::from_secs(300);
 
 /// What was decided when a read began.
-pub(crate) struct BegunRead {
+pub(crate) struct ReadContext {
     consistency: Consistency,
     timeout: Duration,
     pub(crate) deadline: Instant,
@@ -44,14 +44,14 @@ impl LocalNode {
             let statement = Arc::new(statement);
             let work = async {
                 let level = read.consistency;
-                if level == Consistency::Weak && !self.is_new_enough(core, level) {
-                    let after = self.seen_at_most();
+                if level == Consistency::Weak && !self.is_caught_up(core, level) {
+                    let after = self.position_upper_bound();
                     return core
                         .reads
                         .query_leader(&statement, after, deadline, &read.cancel, kept)
                         .await;
                 }
-                self.read_as_new(core, &read, &options, || {
+                self.read_consistent(core, &read, &options, || {
                     core.reads.query_local(statement.clone(), deadline, &read.cancel, kept.clone())
                 })
                 .await
@@ -59,7 +59,7 @@ impl LocalNode {
             let answer = read.cancel.unless(work).await;
             core.counters.read(&answer);
             let (rows, index) = answer?;
-            self.has_read(index);
+            self.record_read(index);
             Ok(rows)
         })
     }
@@ -78,21 +78,21 @@ impl LocalNode {
             let idle = options.idle_timeout.unwrap_or(STREAM_IDLE);
             let pace = StreamTimeouts { batch: read.timeout, idle };
             let work = async {
-                self.reach(core, &read, &options).await?;
+                self.catch_up(core, &read, &options).await?;
                 readers.stream(statement, None, pace, read.deadline, &read.cancel, kept).await
             };
             let rows = read.cancel.unless(work).await;
             core.counters.read(&rows);
             let rows = rows?;
-            self.has_read(rows.index());
+            self.record_read(rows.index());
             Ok(RowStream::new(rows))
         })
     }
 
-    pub(crate) fn begin_read(&self, options: &ReadOptions) -> BegunRead {
+    pub(crate) fn begin_read(&self, options: &ReadOptions) -> ReadContext {
         let timeout = self.timeout(options.timeout);
         let parents = std::iter::once(&self.handle.closing).chain(&options.cancel);
-        BegunRead {
+        ReadContext {
             consistency: options.consistency.unwrap_or(self.handle.consistency),
             timeout,
             deadline: env::now() + timeout,
@@ -102,10 +102,10 @@ impl LocalNode {
 
     /// Carries out `read` on a local copy that is as new as wanted. It may begin more than once, and
     /// the last one counts.
-    pub(crate) async fn read_as_new<T, F>(
+    pub(crate) async fn read_consistent<T, F>(
         &self,
         core: &ClusterCore,
-        begun: &BegunRead,
+        begun: &ReadContext,
         options: &ReadOptions,
         read: impl Fn() -> F,
     ) -> Result<T>
@@ -113,23 +113,23 @@ impl LocalNode {
         F: Future<Output = Result<T>>,
     {
         let level = begun.consistency;
-        if level == Consistency::Linearizable && !self.is_new_enough(core, level) {
+        if level == Consistency::Linearizable && !self.is_caught_up(core, level) {
             return core.reads.read_linearizable(begun.deadline, read).await;
         }
-        self.reach(core, begun, options).await?;
+        self.catch_up(core, begun, options).await?;
         read().await
     }
 
     /// Waits until the local copy is as new as the read wants it.
-    pub(crate) async fn reach(
+    pub(crate) async fn catch_up(
         &self,
         core: &ClusterCore,
-        read: &BegunRead,
+        read: &ReadContext,
         options: &ReadOptions,
     ) -> Result<()> {
         // What Raft said last outlives a failure, and so does the local copy.
         core.replica.check_running()?;
-        if self.is_new_enough(core, read.consistency) {
+        if self.is_caught_up(core, read.consistency) {
             return core.reads.check_staleness(read.consistency, options.max_staleness);
         }
         let deadline = read.deadline;
@@ -142,7 +142,7 @@ impl LocalNode {
                 let look = Arc::new(Statement::from("SELECT 1"));
                 let (_, index) = core
                     .reads
-                    .query_leader(&look, self.seen_at_most(), deadline, &read.cancel, ())
+                    .query_leader(&look, self.position_upper_bound(), deadline, &read.cancel, ())
                     .await?;
                 index.max(core.replica.replay_target.load(Ordering::Acquire))
             }
@@ -153,7 +153,7 @@ impl LocalNode {
     }
 
     /// Whether the local copy is as new as a read wants it, as far as that can be told without asking anybody.
-    fn is_new_enough(&self, core: &ClusterCore, consistency: Consistency) -> bool {
+    fn is_caught_up(&self, core: &ClusterCore, consistency: Consistency) -> bool {
         let applied = || core.consensus.database().applied_index();
         if matches!(consistency, Consistency::Weak | Consistency::Linearizable)
             && core.replica.check_not_claimed().is_err()
@@ -162,20 +162,23 @@ impl LocalNode {
         }
         match consistency {
             Consistency::None => true,
-            Consistency::Session => applied() >= self.seen() || Mistake::ForgetSession.is_made(),
+            Consistency::Session => {
+                applied() >= self.position() || InjectedBug::ForgetSession.is_active()
+            }
             Consistency::Weak => {
                 core.consensus.leadership.is_leader_with_quorum()
                     && applied()
-                        >= core.replica.replay_target.load(Ordering::Acquire).max(self.seen())
+                        >= core.replica.replay_target.load(Ordering::Acquire).max(self.position())
             }
             Consistency::Linearizable => {
-                core.consensus.leadership.is_single_node() || Mistake::ReadWithoutBarrier.is_made()
+                core.consensus.leadership.is_single_node()
+                    || InjectedBug::ReadWithoutBarrier.is_active()
             }
             Consistency::Strong => false,
         }
     }
 
-    pub(crate) fn query_here(
+    pub(crate) fn try_query(
         &self,
         statement: &Statement,
         options: &ReadOptions,
@@ -194,7 +197,7 @@ impl LocalNode {
             return refused(e);
         }
         let consistency = options.consistency.unwrap_or(self.handle.consistency);
-        if !self.is_new_enough(core, consistency) {
+        if !self.is_caught_up(core, consistency) {
             return Ok(None);
         }
         if let Err(e) = core.reads.check_staleness(consistency, options.max_staleness) {
@@ -215,7 +218,7 @@ impl LocalNode {
         };
         core.counters.read(&answer);
         let (rows, index) = answer?;
-        self.has_read(index);
+        self.record_read(index);
         Ok(Some(rows))
     }
 
@@ -237,7 +240,7 @@ impl LocalNode {
             true => None,
             false => Some(read.cancel.unless(calling).await?),
         };
-        let work = self.read_as_new(core, &read, &options, || {
+        let work = self.read_consistent(core, &read, &options, || {
             let (statement, callbacks) = (statement.clone(), callbacks.clone());
             core.reads.on_reader(
                 deadline,
@@ -253,7 +256,7 @@ impl LocalNode {
         let answer = read.cancel.unless(work).await;
         core.counters.read(&answer);
         let (rows, index) = answer?;
-        self.has_read(index);
+        self.record_read(index);
         Ok(rows)
     }
 
@@ -262,7 +265,7 @@ impl LocalNode {
         self.core().is_ok_and(|core| {
             let database = core.consensus.database();
             // One that is behind knows nothing of now.
-            database.applied_index() >= self.seen() && database.readers().checks_foreign_keys()
+            database.applied_index() >= self.position() && database.readers().checks_foreign_keys()
         })
     }
 
@@ -278,7 +281,7 @@ impl LocalNode {
             let read = self.begin_read(&options);
             let (deadline, kept) = (read.deadline, self.reads().token());
             let work = async {
-                self.reach(core, &read, &options).await?;
+                self.catch_up(core, &read, &options).await?;
                 core.reads
                     .on_reader(deadline, &read.cancel, kept, move |readers, cancel, _place| {
                         readers.describe(&sql, &callbacks, deadline, cancel)

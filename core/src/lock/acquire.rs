@@ -12,7 +12,7 @@ use quorumlite_sqlite::leases::Claim;
 
 use super::held::Lock;
 use super::keeper::{Taken, take};
-use super::watch::{Looks, check_name};
+use super::watch::{LeaseWatcher, check_name};
 use crate::local::LocalNode;
 
 const TTL: Duration = Duration::from_secs(15);
@@ -122,7 +122,7 @@ fn claim(node: &LocalNode, name: &str, options: &LockOptions) -> Result<Claim> {
 /// Waits, by the local copy alone, until the lock is released, or was not renewed for as long as it had `left`.
 async fn seems_free(node: &LocalNode, name: &str, left: Duration) -> Result<()> {
     let mut runs_out = env::now() + left;
-    let mut looks = Looks::new(node, name)?;
+    let mut looks = LeaseWatcher::new(node, name)?;
     let Some(mut known) = looks.now().await? else { return Ok(()) };
     loop {
         looks.wait(runs_out).await?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
-use quorumlite_base::env::asleep;
+use quorumlite_base::env::suspended_time;
 use quorumlite_base::error::Result;
 use quorumlite_base::sync::Mutex;
 use quorumlite_sqlite::leases::{guard, lock_lost};
@@ -84,11 +84,11 @@ pub(super) struct Moment(Instant, Duration);
 
 impl Moment {
     pub(super) fn now() -> Moment {
-        Moment(env::now(), asleep())
+        Moment(env::now(), suspended_time())
     }
 
     pub(super) fn elapsed(self) -> Duration {
-        env::since(self.0) + asleep().saturating_sub(self.1)
+        env::since(self.0) + suspended_time().saturating_sub(self.1)
     }
 }
 

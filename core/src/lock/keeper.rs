@@ -133,7 +133,7 @@ impl Keeper {
         boxed(async move {
             let results = self.core.writes.execute(&[statement].into(), None, deadline).await?;
             let answer = results.last().and_then(|result| {
-                self.node.saw(result.index);
+                self.node.advance_to(result.index);
                 Answer::of(&result.rows)
             });
             answer.ok_or_else(|| {

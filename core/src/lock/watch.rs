@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
-use quorumlite_base::env::FOR_EVER;
+use quorumlite_base::env::FOREVER;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_sqlite::leases::{LONGEST_NAME, Lease};
 use tokio::sync::watch;
@@ -40,7 +40,7 @@ pub(crate) async fn next_lock_holder(
     known: Option<u64>,
 ) -> Result<Option<LockHolder>> {
     check_name(name)?;
-    let mut looks = Looks::new(node, name)?;
+    let mut looks = LeaseWatcher::new(node, name)?;
     loop {
         let (holder, lasts) = holder_of(node, looks.now().await?)?;
         if holder.as_ref().map(|holder| holder.token) != known {
@@ -56,29 +56,29 @@ fn holder_of(node: &LocalNode, lease: Option<Lease>) -> Result<(Option<LockHolde
     Ok(match lease.map(|lease| (lease.left_us(now_us), lease)) {
         Some((left_us @ 1.., Lease { node_id, token, .. })) => {
             let left = Duration::from_micros(left_us.cast_unsigned());
-            (Some(LockHolder { node_id, token }), left.min(FOR_EVER))
+            (Some(LockHolder { node_id, token }), left.min(FOREVER))
         }
-        _ => (None, FOR_EVER),
+        _ => (None, FOREVER),
     })
 }
 
-/// Looks at one lock whenever this node has applied something.
-pub(super) struct Looks<'a> {
+/// LeaseWatcher at one lock whenever this node has applied something.
+pub(super) struct LeaseWatcher<'a> {
     node: &'a LocalNode,
     name: &'a str,
     applied: watch::Receiver<u64>,
 }
 
-impl<'a> Looks<'a> {
-    pub(super) fn new(node: &'a LocalNode, name: &'a str) -> Result<Looks<'a>> {
-        Ok(Looks { node, name, applied: node.core()?.consensus.apply.applied() })
+impl<'a> LeaseWatcher<'a> {
+    pub(super) fn new(node: &'a LocalNode, name: &'a str) -> Result<LeaseWatcher<'a>> {
+        Ok(LeaseWatcher { node, name, applied: node.core()?.consensus.apply.applied() })
     }
 
     /// The lease, in a state that is not older than what the handle has seen.
     pub(super) async fn now(&mut self) -> Result<Option<Lease>> {
         let (node, core) = (self.node, self.node.core()?);
         core.replica.check_running()?;
-        core.replica.wait_applied(node.seen(), env::now() + FOR_EVER).await?;
+        core.replica.wait_applied(node.position(), env::now() + FOREVER).await?;
         self.applied.mark_unchanged();
         let (query, kept) = (Arc::new(Lease::query(self.name)), node.reads().token());
         let read = node.begin_read(&ReadOptions::default());

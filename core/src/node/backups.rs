@@ -9,7 +9,7 @@ use quorumlite_base::host::disk::backup_failed;
 
 use super::Node;
 use crate::backup::{
-    Backup, BackupOptions, BackupStep, BackupSummary, LoadOptions, Pieces, Upload, backup,
+    Backup, BackupOptions, BackupStep, BackupSummary, Chunks, LoadOptions, Upload, backup,
     load_file, serialize,
 };
 
@@ -115,10 +115,10 @@ impl Node {
         from: impl Read + Send + 'static,
         options: LoadOptions,
     ) -> Result<BackupSummary> {
-        let (upload, mut from) = (self.begin_load(), Pieces(Some(Box::new(from))));
+        let (upload, mut from) = (self.begin_load(), Chunks(Some(Box::new(from))));
         let cancel = options.cancel.clone().unwrap_or_default();
-        while let Some(piece) = cancel.unless(from.next()).await? {
-            upload.write(piece).await?;
+        while let Some(chunk) = cancel.unless(from.next()).await? {
+            upload.write(chunk).await?;
         }
         upload.finish(options).await
     }

@@ -157,7 +157,7 @@ impl Node {
                 .membership
                 .keep_voters(policy, self.local.deadline(timeout))
                 .await?;
-            self.local.saw(index);
+            self.local.advance_to(index);
             Ok(())
         })
     }
@@ -177,7 +177,7 @@ impl Node {
                 .membership
                 .change_member(method, node_id, force, deadline)
                 .await?;
-            self.local.saw(index);
+            self.local.advance_to(index);
             Ok(())
         })
     }

@@ -51,20 +51,24 @@ impl Node {
     ///
     /// # Errors
     /// As [`Node::query`].
-    pub fn query_now(&self, statement: &Statement, options: &ReadOptions) -> Result<Option<Rows>> {
-        self.local.query_here(statement, options, true)
-    }
-
-    /// Like [`Node::query_now`], for an event loop's thread: runs only SQL that finished quickly
-    /// last time, and gives up after 0.5 ms. Also returns `None` if the statement fails.
-    ///
-    /// # Errors
-    /// Those of [`Node::query`] that are not about the statement.
-    pub fn query_at_once(
+    pub fn try_query_blocking(
         &self,
         statement: &Statement,
         options: &ReadOptions,
     ) -> Result<Option<Rows>> {
-        self.local.query_here(statement, options, false)
+        self.local.try_query(statement, options, true)
+    }
+
+    /// Like [`Node::try_query_blocking`], for an event loop's thread: runs only SQL that finished quickly
+    /// last time, and gives up after 0.5 ms. Also returns `None` if the statement fails.
+    ///
+    /// # Errors
+    /// Those of [`Node::query`] that are not about the statement.
+    pub fn try_query_inline(
+        &self,
+        statement: &Statement,
+        options: &ReadOptions,
+    ) -> Result<Option<Rows>> {
+        self.local.try_query(statement, options, false)
     }
 }

@@ -34,7 +34,7 @@ impl Node {
             let core = self.local.core()?;
             let at = core.recovery.void_on_leader(index, force, deadline).await?;
             core.recovery.wait_voided(index, at, deadline).await?;
-            self.local.saw(at);
+            self.local.advance_to(at);
             Ok(())
         })
     }
@@ -70,7 +70,7 @@ impl Node {
             let core = self.local.core()?;
             let at = core.recovery.reset_clock_on_leader(deadline).await?;
             core.replica.wait_applied(at, deadline).await?;
-            self.local.saw(at);
+            self.local.advance_to(at);
             Ok(())
         })
     }

@@ -71,7 +71,7 @@ impl Node {
     /// This waits while the queue holds 16,384 writes or 16 MiB.
     ///
     /// # Errors
-    /// `Busy` (`BUSY_QUEUE`) where there was no room before the deadline: the write is not in the queue. `Closed`.
+    /// `Busy` (`BUSY_QUEUE`) where there was no space before the deadline: the write is not in the queue. `Closed`.
     pub async fn enqueue(
         &self,
         sql: impl Into<String>,

@@ -177,7 +177,7 @@ struct Loader<R> {
     referring: Vec<(String, String)>,
     /// Some of the transaction is applied.
     in_pieces: bool,
-    /// There were statistics of the planner, which are to be made anew.
+    /// There were statistics of the planner, which are to be recreated.
     analyzes: bool,
     /// Both as they were at BEGIN, for a ROLLBACK.
     at_begin: (VirtualTables, bool),
@@ -238,7 +238,7 @@ impl<R: Read> Loader<R> {
             // What came last waits for the next command where it is too much for this one.
             let most = MAX_COMMAND_BYTES - RESERVED;
             if self.bytes > most || self.statements.len() >= MAX_STATEMENTS - 8 {
-                // What is committed with a piece stays if a later one fails.
+                // What is committed with a chunk stays if a later one fails.
                 self.temporary.end()?;
                 self.in_pieces = true;
                 let all = self.statements.len();

@@ -20,7 +20,7 @@ pub(super) struct Statements<R> {
     at: usize,
     /// The number of the line there, from 1.
     line: u64,
-    piece: usize,
+    chunk: usize,
     ended: bool,
 }
 
@@ -40,7 +40,7 @@ impl<R: Read> Statements<R> {
             cut: Vec::new(),
             at: 0,
             line: 1,
-            piece: PIECE,
+            chunk: PIECE,
             ended: false,
         }
     }
@@ -64,7 +64,7 @@ impl<R: Read> Statements<R> {
             let end = (begin + first.len() + 1).min(rest.len());
             self.line += lines(&rest[..end]);
             self.at += end;
-            self.piece = PIECE;
+            self.chunk = PIECE;
             return Ok((!after_blanks(&sql).is_empty()).then_some(Found { sql, line }));
         }
     }
@@ -76,10 +76,10 @@ impl<R: Read> Statements<R> {
         }
         let mut bytes = std::mem::take(&mut self.cut);
         let before = bytes.len();
-        let read = self.source.by_ref().take(self.piece as u64).read_to_end(&mut bytes);
+        let read = self.source.by_ref().take(self.chunk as u64).read_to_end(&mut bytes);
         read.map_err(unreadable)?;
         self.ended = bytes.len() == before;
-        self.piece *= 2;
+        self.chunk *= 2;
         let whole = match std::str::from_utf8(&bytes) {
             Ok(_) => bytes.len(),
             Err(e) if e.error_len().is_none() && !self.ended => e.valid_up_to(),
@@ -122,7 +122,7 @@ mod tests {
 
     fn all(text: &[u8]) -> Result<Vec<(u64, String)>> {
         let mut statements = Statements::new(Slow(text));
-        statements.piece = 1;
+        statements.chunk = 1;
         let mut found = Vec::new();
         while let Some(next) = statements.next()? {
             found.push((next.line, next.sql));

@@ -27,7 +27,7 @@ impl TemporaryTables {
         sql
     }
 
-    /// The transaction ends, or a piece of it is written.
+    /// The transaction ends, or a chunk of it is written.
     ///
     /// # Errors
     /// `Forbidden` (`FORBIDDEN_TEMP`) where one is still there: it would stay, on every node.

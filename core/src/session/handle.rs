@@ -122,28 +122,28 @@ impl Session {
         result
     }
 
-    /// Like [`Node::query_now`](crate::Node::query_now), outside a transaction. On `None`, call
+    /// Like [`Node::try_query_blocking`](crate::Node::try_query_blocking), outside a transaction. On `None`, call
     /// [`Session::execute`].
     ///
     /// # Errors
     /// As [`Node::query`](crate::Node::query).
-    pub fn query_now(
+    pub fn try_query_blocking(
         &self,
         statement: &Statement,
         cancel: Cancel,
     ) -> Result<Option<TransactionResult>> {
-        self.query_here(statement, Cancel::child([&cancel, &self.inner.closing]), true)
+        self.try_query(statement, Cancel::child([&cancel, &self.inner.closing]), true)
     }
 
-    /// As [`Session::query_now`], within the bounds of [`Node::query_at_once`](crate::Node::query_at_once).
+    /// As [`Session::try_query_blocking`], within the bounds of [`Node::try_query_inline`](crate::Node::try_query_inline).
     ///
     /// # Errors
-    /// As [`Node::query_at_once`](crate::Node::query_at_once).
-    pub fn query_at_once(&self, statement: &Statement) -> Result<Option<TransactionResult>> {
-        self.query_here(statement, self.inner.closing.clone(), false)
+    /// As [`Node::try_query_inline`](crate::Node::try_query_inline).
+    pub fn try_query_inline(&self, statement: &Statement) -> Result<Option<TransactionResult>> {
+        self.try_query(statement, self.inner.closing.clone(), false)
     }
 
-    fn query_here(
+    fn try_query(
         &self,
         statement: &Statement,
         cancel: Cancel,
@@ -156,7 +156,7 @@ impl Session {
         }
         // The read needs nothing more of the session, and what `cancel` asks on this thread may use that.
         drop(state);
-        match self.inner.node.query_here(statement, &self.read_options(cancel), may_take_long) {
+        match self.inner.node.try_query(statement, &self.read_options(cancel), may_take_long) {
             Err(error) if callbacks.missed_by(&error).is_some() || self.is_for_lossy(&error) => {
                 Ok(None)
             }
@@ -264,7 +264,7 @@ impl Session {
     /// A log index that covers all that was written and read through this node's handle. Another session, on any
     /// node, that was opened [`after`](SessionOptions::after) it sees at least that.
     pub fn index(&self) -> u64 {
-        self.inner.node.seen_at_most().max(self.inner.options.after)
+        self.inner.node.position_upper_bound().max(self.inner.options.after)
     }
 
     /// Whether this node lacks what the session was opened after.
@@ -319,7 +319,7 @@ impl Session {
     }
 
     /// Like [`Session::describe`], but reuses earlier results while the schema version is unchanged.
-    /// Many query builders prepare every statement anew, and describing one costs about 30 small reads.
+    /// Many query builders prepare every statement again, and describing one costs about 30 small reads.
     ///
     /// # Errors
     /// As [`Session::describe`].
@@ -330,7 +330,7 @@ impl Session {
             let options = self.read_options(self.inner.closing.clone());
             let (node, statement) = (&self.inner.node, Statement::from(SCHEMA_VERSION));
             // This read takes microseconds. A thread switch would cost most of what the cache saves.
-            let rows = match node.query_here(&statement, &options, true).transpose() {
+            let rows = match node.try_query(&statement, &options, true).transpose() {
                 Some(rows) => rows,
                 None => node.query_with(statement, options).await,
             };

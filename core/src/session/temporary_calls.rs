@@ -191,7 +191,7 @@ impl Session {
         let work = async {
             if is_read {
                 self.catch_up().await?;
-                node.reach(core, &read, &options).await?;
+                node.catch_up(core, &read, &options).await?;
             }
             let _calling = match self.callbacks().is_empty() {
                 true => None,
@@ -213,7 +213,7 @@ impl Session {
                 .await
         };
         let (done, index) = read.cancel.unless(boxed(work)).await?;
-        node.has_read(index);
+        node.record_read(index);
         Ok(done)
     }
 }

@@ -47,7 +47,7 @@ async fn errors_of_reads(node: &Node) -> Vec<Error> {
         let outcomes = [
             node.query_with(read(), options()).await.err(),
             node.query_stream(read(), options()).await.err(),
-            node.query_now(&read(), &options()).err(),
+            node.try_query_blocking(&read(), &options()).err(),
         ];
         errors.extend(outcomes.map(|e| e.unwrap_or_else(|| panic!("{level:?} was answered"))));
     }

@@ -13,7 +13,7 @@ use crate::{Config, Node, ReadOptions, Statement, params};
 
 const INSERT: &str = "INSERT INTO t(v) VALUES (?)";
 
-/// Callgrind writes down the count of all threads whenever this is called, and begins anew.
+/// Callgrind writes down the count of all threads whenever this is called, and begins again.
 #[inline(never)]
 #[unsafe(no_mangle)]
 extern "C" fn quorumlite_counted() {
@@ -69,7 +69,7 @@ async fn work() {
     count("a point read", 5, 20, async || {
         for id in 1..=20 {
             let select = Statement::new("SELECT v FROM t WHERE id = ?", params![id * 7]);
-            let rows = node.query_now(&select, &ReadOptions::default()).unwrap();
+            let rows = node.try_query_blocking(&select, &ReadOptions::default()).unwrap();
             assert_eq!(rows.expect("nothing to wait for").len(), 1);
         }
     })

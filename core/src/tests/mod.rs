@@ -1,9 +1,9 @@
 //! Nodes whose parts are held up: what integration tests cannot reach.
 
 mod failure;
+mod feature_versions;
 mod instructions;
 mod keys;
-mod levels;
 mod members;
 mod queue;
 mod reads;
@@ -65,7 +65,7 @@ async fn only_the_leader_answers_at_once_what_it_must_know_by_itself() {
     let dir = tempfile::tempdir().unwrap();
     let nodes = cluster(dir.path()).await;
     let now = |node: &Node, level| {
-        node.query_now(&"SELECT 1".into(), &at(level, 1000)).unwrap().is_some()
+        node.try_query_blocking(&"SELECT 1".into(), &at(level, 1000)).unwrap().is_some()
     };
     let answers = nodes
         .iter()
@@ -114,7 +114,7 @@ async fn a_session_sees_the_row_that_was_in_its_way() {
     assert!(index > follower.status().unwrap().applied_index);
     // It waits for that index; it does not say that there is no such row.
     let session = at(Consistency::Session, 200);
-    assert!(follower.query_now(&read(), &session).unwrap().is_none());
+    assert!(follower.try_query_blocking(&read(), &session).unwrap().is_none());
     let waited = follower.query_with(read(), session).await.unwrap_err();
     assert_eq!(waited.kind(), ErrorKind::Timeout);
     drop(held);
@@ -175,7 +175,7 @@ async fn max_staleness_is_about_the_data_not_about_the_last_contact() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         };
         assert_eq!((error.kind(), error.code()), (ErrorKind::Unavailable, "STALE"));
-        assert_eq!(held_up.query_now(&read(), &none).unwrap_err().code(), "STALE");
+        assert_eq!(held_up.try_query_blocking(&read(), &none).unwrap_err().code(), "STALE");
         // Who does not ask how old it is gets it.
         held_up.query_with(read(), session).await.unwrap();
         drop(held);

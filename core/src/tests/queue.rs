@@ -142,7 +142,7 @@ async fn closing_writes_what_is_in_the_queue_and_says_what_it_could_not() {
     node.close().await.unwrap();
 }
 
-/// A writer that finds no room has not made a command of what it writes yet.
+/// A writer that finds no space has not made a command of what it writes yet.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_waits_to_be_proposed_takes_a_bounded_place() {
     let dir = tempfile::tempdir().unwrap();

@@ -105,7 +105,7 @@ async fn a_linearizable_read_that_began_too_early_does_not_count() {
     close(nodes).await;
 }
 
-/// It is begun once, and not anew whenever a write would be sent again.
+/// It is begun once, and not again whenever a write would be sent again.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_on_the_leader_may_take_long() {
     let dir = tempfile::tempdir().unwrap();
@@ -152,12 +152,13 @@ async fn a_leader_that_leaves_one_member_behind_is_not_the_whole_cluster() {
     }
     while consensus.leadership.is_leader() {
         assert!(began.elapsed() < PATIENCE, "it does not step down");
-        let answer = leaves.query_now(&"SELECT 1".into(), &at(Consistency::Linearizable, 1000));
+        let answer =
+            leaves.try_query_blocking(&"SELECT 1".into(), &at(Consistency::Linearizable, 1000));
         assert!(!matches!(answer, Ok(Some(_))), "the other one may have written meanwhile");
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
     stays.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    let answer = leaves.query_now(&"SELECT 1".into(), &at(Consistency::Weak, 1000));
+    let answer = leaves.try_query_blocking(&"SELECT 1".into(), &at(Consistency::Weak, 1000));
     assert!(!matches!(answer, Ok(Some(_))), "its copy stays as it is");
     for node in [leaves, stays] {
         node.close().await.unwrap();
@@ -193,7 +194,8 @@ async fn the_index_of_a_session_covers_a_write_that_was_committed_beside_its_rea
             (Statement::from("SELECT coalesce(max(rowid), 0) FROM t"), Instant::now());
         let mut first_sights = vec![(0, 0)];
         while first_sights[first_sights.len() - 1].0 < WRITES && began.elapsed() < PATIENCE {
-            let Some(rows) = reader.query_now(&read, &at(Consistency::None, 30_000)).unwrap()
+            let Some(rows) =
+                reader.try_query_blocking(&read, &at(Consistency::None, 30_000)).unwrap()
             else {
                 continue;
             };
@@ -237,8 +239,10 @@ async fn the_leader_tells_a_follower_an_index_that_covers_what_it_has_read_for_i
         while sights.last().is_none_or(|(count, _)| *count < WRITES) {
             let read = "SELECT coalesce(max(rowid), 0) FROM t".into();
             let rows = follower.query_with(read, at(Consistency::Weak, 30_000)).await.unwrap();
-            sights
-                .push((rows.get(0).unwrap()[0].as_i64().unwrap() as usize, follower.local.seen()));
+            sights.push((
+                rows.get(0).unwrap()[0].as_i64().unwrap() as usize,
+                follower.local.position(),
+            ));
         }
         sights
     };

@@ -10,7 +10,7 @@ mod alone;
 mod serializable;
 
 use alone::ran_alone;
-use quorumlite_base::env::Mistake;
+use quorumlite_base::env::InjectedBug;
 use serializable::{Ended, Step, Tried, check};
 
 use crate::{Config, ErrorKind, Node, TransactionOptions};
@@ -28,7 +28,7 @@ async fn without_the_comparison_an_update_is_lost_and_the_checker_says_so() {
     ) {
         return;
     }
-    is_found_by_the_checker(Mistake::SkipDigest, "SELECT n FROM counter").await;
+    is_found_by_the_checker(InjectedBug::SkipDigest, "SELECT n FROM counter").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -38,12 +38,12 @@ async fn without_the_look_at_the_tables_an_update_is_lost() {
     }
     let long = "WITH RECURSIVE c(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM c LIMIT 100000) \
                 SELECT max(n) FROM c, counter";
-    is_found_by_the_checker(Mistake::SkipFootprint, long).await;
+    is_found_by_the_checker(InjectedBug::SkipReadSetCheck, long).await;
 }
 
-async fn is_found_by_the_checker(mistake: Mistake, read: &str) {
+async fn is_found_by_the_checker(mistake: InjectedBug, read: &str) {
     for blind in [false, true] {
-        Mistake::choose(blind.then_some(mistake));
+        InjectedBug::choose(blind.then_some(mistake));
         let dir = tempfile::tempdir().unwrap();
         let node = Node::open(Config::new(dir.path())).await.unwrap();
         node.execute_batch(SCHEMA.iter().copied()).await.unwrap();

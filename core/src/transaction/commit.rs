@@ -59,7 +59,7 @@ impl Transaction {
 
 impl Inner {
     async fn commit(&self) -> Result<u64> {
-        let _under_way = self.node.writes().token();
+        let _in_flight = self.node.writes().token();
         let mut progress = std::mem::take(&mut *self.progress.lock().await);
         self.end()?;
         let core = self.node.core()?;
@@ -80,7 +80,7 @@ impl Inner {
             Err(error) => error.index(),
         };
         let index = index.unwrap_or(0);
-        self.node.saw(index);
+        self.node.advance_to(index);
         result.inspect_err(|error| self.note(error))?;
         Ok(*self.committed.get_or_init(|| index))
     }

@@ -326,7 +326,7 @@ impl Transaction {
             Some(_) => None,
             None => {
                 let read = inner.node.begin_read(&options);
-                inner.node.reach(&core, &read, &options).await?;
+                inner.node.catch_up(&core, &read, &options).await?;
                 let mut after = inner.after;
                 if inner.options.mode == TransactionMode::Immediate && !reads_only {
                     // The one before may have been waiting for a state that did not come.
@@ -388,7 +388,7 @@ impl Transaction {
         inner.ends();
         let (snapshot, done) = ran?;
         if is_first {
-            inner.node.has_read(snapshot.index());
+            inner.node.record_read(snapshot.index());
         }
         progress.snapshot = Some(snapshot);
         let mut done = match done {

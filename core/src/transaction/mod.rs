@@ -2,7 +2,7 @@
 //! else waits for, and compared by value when they commit.
 //!
 //! [`Transaction`] is the handle, [`call`] carries out its statements, [`record`] is what is kept of each, [`commit`] sends it, and
-//! [`attempts`] runs a callback until its transaction goes through. What SQLite does on trial is in
+//! [`attempts`] runs a callback until its transaction goes through. What SQLite does speculatively is in
 //! `sqlite/speculative`, what every replica does at the commit in `sqlite/apply/replay.rs`.
 
 mod attempts;

@@ -81,7 +81,7 @@ impl TransactionResult {
 }
 
 impl fmt::Debug for TransactionResult {
-    /// Looks at nothing.
+    /// LeaseWatcher at nothing.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("TransactionResult").finish_non_exhaustive()
     }

@@ -15,7 +15,9 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::support::unauthenticated::client_hello;
-use crate::support::{PATIENCE, equal_content, eventually, free_address, integer, member, query};
+use crate::support::{
+    TEST_TIMEOUT, equal_content, eventually, free_address, integer, member, query,
+};
 
 /// The longest that a write may take while the attacks go on: far less than any call's deadline.
 const LONGEST_WRITE: Duration = Duration::from_secs(5);
@@ -184,7 +186,7 @@ fn framed(message: &[u8]) -> Vec<u8> {
     [&(message.len() as u32).to_be_bytes()[..], message].concat()
 }
 
-/// What the nodes under attack say of their build: their level and their fingerprint.
+/// What the nodes under attack say of their build: their feature version and their fingerprint.
 static BUILD: OnceLock<(u32, String)> = OnceLock::new();
 
 /// The first message of a node: magic, versions, cluster, name, lane, build.
@@ -198,9 +200,9 @@ fn hello(cluster_id: &[u8], lane: u8) -> Vec<u8> {
     }
     message.extend(b"\x2a\x07hostile");
     message.extend([0x30, lane]);
-    let (level, fingerprint) = BUILD.get().expect("a target was started");
+    let (feature_version, fingerprint) = BUILD.get().expect("a target was started");
     message.push(0x38);
-    message.extend(varint(u64::from(*level)));
+    message.extend(varint(u64::from(*feature_version)));
     message.extend([0x42, fingerprint.len() as u8]);
     message.extend(fingerprint.as_bytes());
     framed(&message)
@@ -234,7 +236,7 @@ async fn frame(tcp: &mut TcpStream) -> Vec<u8> {
         tcp.read_exact(&mut frame).await.expect("a frame");
         frame
     };
-    timeout(PATIENCE, read).await.expect("a frame in time")
+    timeout(TEST_TIMEOUT, read).await.expect("a frame in time")
 }
 
 /// Calls a method and returns whether the answer is a body or an error.
@@ -263,7 +265,7 @@ async fn assert_cut_off(connections: Vec<TcpStream>) {
     for mut tcp in connections {
         let mut sink = [0; 4096];
         let end = async { while matches!(tcp.read(&mut sink).await, Ok(n) if n > 0) {} };
-        timeout(PATIENCE, end).await.expect("the node ends the connection");
+        timeout(TEST_TIMEOUT, end).await.expect("the node ends the connection");
     }
 }
 

@@ -19,7 +19,7 @@ use quorumlite::{Consistency, ErrorKind, Node, ReadOptions, Role, params};
 use tokio::task::{JoinHandle, block_in_place};
 
 use crate::support::{
-    self, Cluster, PATIENCE, equal_content, free_address, integer, member, query,
+    self, Cluster, TEST_TIMEOUT, equal_content, free_address, integer, member, query,
 };
 
 const CHILD: &str = "QUORUMLITE_LEARNER_CHILD";
@@ -141,7 +141,7 @@ impl Learner {
     }
 
     fn line(&self) -> String {
-        block_in_place(|| self.lines.recv_timeout(PATIENCE)).expect("the learner answers")
+        block_in_place(|| self.lines.recv_timeout(TEST_TIMEOUT)).expect("the learner answers")
     }
 
     fn tell(&mut self, what: &str) {

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite::{Config, Consistency, Error, Node, Statement, WriteOptions};
 
-use crate::support::{self, PATIENCE, eventually_sync, free_address, member};
+use crate::support::{self, TEST_TIMEOUT, eventually_sync, free_address, member};
 
 const CHILD: &str = "QUORUMLITE_WAY_OUT_CHILD";
 const FAULTS: &str = "QUORUMLITE_TEST_FAULTS";
@@ -144,7 +144,7 @@ impl Process {
     }
 
     fn next(&self) -> ChildOutput {
-        match self.said.recv_timeout(PATIENCE) {
+        match self.said.recv_timeout(TEST_TIMEOUT) {
             Ok(said) => said,
             Err(RecvTimeoutError::Timeout) => panic!("a child says nothing"),
             Err(RecvTimeoutError::Disconnected) => ChildOutput::Ended,
@@ -242,7 +242,7 @@ impl Cluster {
     /// Starts whatever has ended, until the nodes `which` have halted; how often each died.
     fn restart_until_halted(&mut self, which: &[usize]) -> Vec<u32> {
         let mut deaths = vec![0; 3];
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         loop {
             assert!(Instant::now() < deadline, "not halted: {deaths:?}");
             for &i in which {

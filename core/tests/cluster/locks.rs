@@ -9,17 +9,17 @@ use quorumlite::{
     SessionOptions, params,
 };
 
-use crate::support::{Cluster, PATIENCE, equal_content, eventually, integer, query};
+use crate::support::{Cluster, TEST_TIMEOUT, equal_content, eventually, integer, query};
 
 /// Does not run out while a test lasts: what is free was released.
 const LONG: LockOptions = ttl(Duration::from_secs(3600));
 
 const fn ttl(ttl: Duration) -> LockOptions {
-    LockOptions { ttl: Some(ttl), timeout: Some(PATIENCE) }
+    LockOptions { ttl: Some(ttl), timeout: Some(TEST_TIMEOUT) }
 }
 
 async fn standalone(dir: &tempfile::TempDir) -> Node {
-    let config = Config::new(dir.path().join("n")).node_id("n").timeout(PATIENCE);
+    let config = Config::new(dir.path().join("n")).node_id("n").timeout(TEST_TIMEOUT);
     Node::open(config).await.expect("it opens")
 }
 
@@ -82,7 +82,7 @@ async fn a_holder_without_a_quorum_learns_it_and_its_writes_are_fenced() {
     for i in [1, 2] {
         cluster.nodes[i].close().await.expect("it closes");
     }
-    tokio::time::timeout(PATIENCE, old.lost()).await.expect("it is told");
+    tokio::time::timeout(TEST_TIMEOUT, old.lost()).await.expect("it is told");
     assert!(!old.is_held());
     cluster.nodes[1] = cluster.open(1).await.expect("it opens");
     let new = take(&cluster.nodes[1], "job").await;
@@ -186,7 +186,8 @@ async fn closing_releases_locks_and_notifies_watchers() {
     closed.expect("it closes");
     assert_eq!(waiter.expect_err("it is closed").kind(), ErrorKind::Closed);
     assert!(!lock.is_held());
-    let next = tokio::time::timeout(PATIENCE, watcher.next_lock_holder("it's", Some(lock.token())));
+    let next =
+        tokio::time::timeout(TEST_TIMEOUT, watcher.next_lock_holder("it's", Some(lock.token())));
     assert_eq!(next.await.expect("a change").expect("an answer"), None);
     cluster.close().await;
 }

@@ -8,12 +8,12 @@ use quorumlite::{
     MigrationStep, Node, Result, params,
 };
 
-use crate::support::{Cluster, PATIENCE, equal_content, integer, query};
+use crate::support::{Cluster, TEST_TIMEOUT, equal_content, integer, query};
 
 const DRY: MigrateOptions = MigrateOptions { dry_run: true, timeout: None };
 
 async fn standalone() -> Node {
-    Node::open(Config::new(":memory:").timeout(PATIENCE)).await.expect("it opens")
+    Node::open(Config::new(":memory:").timeout(TEST_TIMEOUT)).await.expect("it opens")
 }
 
 async fn migrate(node: &Node, all: &[Migration]) -> Result<MigrationReport> {

@@ -10,7 +10,7 @@ use metrics::{
 };
 use quorumlite::{Config, Event, EventKind, EventStream, Node, Role, params};
 
-use crate::support::{Cluster, PATIENCE, eventually, free_address, member};
+use crate::support::{Cluster, TEST_TIMEOUT, eventually, free_address, member};
 
 /// The next event of a kind about a node; others may come before.
 async fn expect(events: &EventStream, kind: EventKind, node_id: &str) -> Event {
@@ -22,7 +22,7 @@ async fn expect(events: &EventStream, kind: EventKind, node_id: &str) -> Event {
             }
         }
     };
-    let found = tokio::time::timeout(PATIENCE, found).await;
+    let found = tokio::time::timeout(TEST_TIMEOUT, found).await;
     found.unwrap_or_else(|_| panic!("no {kind} of {node_id}"))
 }
 

@@ -100,7 +100,7 @@ async fn a_standalone_node_voids_a_runaway_write() {
     let voided = async {
         while events.next().await.expect("it is told").kind != EventKind::CommandVoided {}
     };
-    tokio::time::timeout(support::PATIENCE, voided).await.expect("it is told");
+    tokio::time::timeout(support::TEST_TIMEOUT, voided).await.expect("it is told");
     node.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
     node.close().await.unwrap();
     let node = Node::open(Config::new(dir.path())).await.unwrap();

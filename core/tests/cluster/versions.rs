@@ -36,10 +36,10 @@ impl Members {
         member(self.dir.path(), &format!("n{}", i + 1), &self.addresses[i], &join)
     }
 
-    /// Opens a member again, as a build that knows `levels`.
-    async fn become_build(&mut self, i: usize, levels: RangeInclusive<u32>) {
+    /// Opens a member again, as a build that knows `feature_versions`.
+    async fn become_build(&mut self, i: usize, feature_versions: RangeInclusive<u32>) {
         self.nodes[i].close().await.expect("it closes");
-        let config = self.config(i).pretended_levels(levels);
+        let config = self.config(i).pretended_feature_versions(feature_versions);
         self.nodes[i] = Node::open(config).await.expect("it opens again");
     }
 
@@ -84,13 +84,15 @@ async fn a_node_of_another_build_may_not_join() {
     let first = Node::open(member(dir.path(), "n1", &a, &[])).await.expect("it opens");
     // An older version says nothing of its build.
     let here = first.status().expect("a status").feature_version;
-    for (level, fingerprint, advice) in [
+    for (feature_version, fingerprint, advice) in [
         (here, "another", "the same version"),
         (0, "", "upgrade \"n2\""),
         (u32::MAX, "newer", "upgrade \"n1\""),
     ] {
         let other = member(dir.path(), "n2", &b, &[&a]);
-        let other = other.pretended_levels(level..=level).pretended_fingerprint(fingerprint);
+        let other = other
+            .pretended_feature_versions(feature_version..=feature_version)
+            .pretended_fingerprint(fingerprint);
         let begun = Instant::now();
         let error = Node::open(other).await.expect_err("it is refused");
         assert_eq!((error.kind(), error.code()), (ErrorKind::Forbidden, "FORBIDDEN_VERSION"));
@@ -132,10 +134,10 @@ async fn a_member_of_another_build_reads_but_neither_writes_nor_is_written_to() 
     all.close().await;
 }
 
-/// The pretended newer level gives commands their time in whole seconds, the older one does not. If the build
-/// decided, and not the level in force, the members would compute different rows.
+/// The pretended newer feature version gives commands their time in whole seconds, the older one does not. If the build
+/// decided, and not the feature version in force, the members would compute different rows.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_goes_to_a_newer_level_once_all_members_know_it() {
+async fn a_cluster_goes_to_a_newer_feature_version_once_all_members_know_it() {
     let mut all = Members::start().await;
     let old = all.nodes[0].status().expect("a status").feature_version;
     let new = old + 1;
@@ -152,14 +154,14 @@ async fn a_cluster_goes_to_a_newer_level_once_all_members_know_it() {
         all.become_build(i, old..=new).await;
     }
     for node in &all.nodes {
-        eventually("the newer level is in force", || async {
+        eventually("the newer feature version is in force", || async {
             (cluster_feature_version(node) == new).then_some(())
         })
         .await;
     }
     let whole = "SELECT count(*) FROM t WHERE second LIKE '%.000'";
     let before = integer(&query(&all.nodes[0], whole, Consistency::Strong).await.expect("a read"));
-    assert!(before < 9, "the older level has parts of seconds");
+    assert!(before < 9, "the older feature version has parts of seconds");
     for writer in 0..3 {
         all.write(writer).await;
     }
@@ -179,9 +181,10 @@ async fn a_cluster_goes_to_a_newer_level_once_all_members_know_it() {
     assert_eq!((error.kind(), error.code()), (ErrorKind::Forbidden, "FORBIDDEN_VERSION"));
     assert!(error.message().contains("upgrade \"n4\""), "{error}");
 
-    all.nodes[2] = Node::open(all.config(2).pretended_levels(old..=new)).await.expect("it opens");
-    // A later build has forgotten the old level: it gets nothing of that from the log.
-    let n4 = n4.timeout(Duration::from_secs(30)).pretended_levels(new..=new + 1);
+    all.nodes[2] =
+        Node::open(all.config(2).pretended_feature_versions(old..=new)).await.expect("it opens");
+    // A later build has forgotten the old feature version: it gets nothing of that from the log.
+    let n4 = n4.timeout(Duration::from_secs(30)).pretended_feature_versions(new..=new + 1);
     all.nodes.push(Node::open(n4).await.expect("it joins"));
     all.write(3).await;
     all.all_equal().await;
@@ -190,9 +193,11 @@ async fn a_cluster_goes_to_a_newer_level_once_all_members_know_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_build_refuses_data_at_a_level_it_no_longer_supports() {
+async fn a_build_refuses_data_at_a_feature_version_it_no_longer_supports() {
     let dir = tempfile::tempdir().expect("a directory");
-    let open = |levels| Node::open(Config::new(dir.path()).pretended_levels(levels));
+    let open = |feature_versions| {
+        Node::open(Config::new(dir.path()).pretended_feature_versions(feature_versions))
+    };
     let node = Node::open(Config::new(dir.path())).await.expect("it opens");
     let old = node.status().expect("a status").feature_version;
     node.execute("CREATE TABLE t(v)", ()).await.expect("a table");
@@ -201,9 +206,9 @@ async fn a_build_refuses_data_at_a_level_it_no_longer_supports() {
     assert_eq!((error.kind(), error.code()), (ErrorKind::Config, "FORMAT_TOO_OLD"));
 
     // By way of a version that knows both.
-    for levels in [old..=old + 1, old + 1..=old + 2] {
-        let newest = *levels.end();
-        let node = open(levels).await.expect("it opens");
+    for feature_versions in [old..=old + 1, old + 1..=old + 2] {
+        let newest = *feature_versions.end();
+        let node = open(feature_versions).await.expect("it opens");
         assert_eq!(cluster_feature_version(&node), newest, "nobody else has to know it");
         node.execute("INSERT INTO t VALUES (1)", ()).await.expect("a write");
         node.close().await.expect("it closes");
@@ -211,10 +216,10 @@ async fn a_build_refuses_data_at_a_level_it_no_longer_supports() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_database_begins_at_the_newest_level() {
+async fn a_new_database_begins_at_the_newest_feature_version() {
     let dir = tempfile::tempdir().expect("a directory");
     // Also where the build does not know the first one any more.
-    let config = Config::new(dir.path()).pretended_levels(90..=91);
+    let config = Config::new(dir.path()).pretended_feature_versions(90..=91);
     let node = Node::open(config.clone()).await.expect("it opens");
     assert_eq!(cluster_feature_version(&node), 91);
     node.execute("CREATE TABLE t(v)", ()).await.expect("a table");
@@ -224,45 +229,49 @@ async fn a_new_database_begins_at_the_newest_level() {
     node.close().await.expect("it closes");
 }
 
-/// Nodes with the same `peers`, one for each range of levels, opened side by side.
-async fn bootstrap(dir: &Path, levels: &[RangeInclusive<u32>]) -> Vec<Node> {
-    let addresses: Vec<_> = levels.iter().map(|_| free_address()).collect();
-    let opened = levels.iter().zip(&addresses).enumerate().map(|(i, (levels, address))| {
-        let config = member(dir, &format!("n{}", i + 1), address, &[]);
-        Node::open(config.peers(&addresses).pretended_levels(levels.clone()))
-    });
+/// Nodes with the same `peers`, one for each range of feature versions, opened side by side.
+async fn bootstrap(dir: &Path, feature_versions: &[RangeInclusive<u32>]) -> Vec<Node> {
+    let addresses: Vec<_> = feature_versions.iter().map(|_| free_address()).collect();
+    let opened = feature_versions.iter().zip(&addresses).enumerate().map(
+        |(i, (feature_versions, address))| {
+            let config = member(dir, &format!("n{}", i + 1), address, &[]);
+            Node::open(
+                config.peers(&addresses).pretended_feature_versions(feature_versions.clone()),
+            )
+        },
+    );
     let opened = futures_util::future::join_all(opened).await;
     opened.into_iter().map(|node| node.expect("it opens")).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_bootstraps_at_the_newest_level_that_all_peers_support() {
+async fn a_cluster_bootstraps_at_the_newest_feature_version_that_all_peers_support() {
     let dir = tempfile::tempdir().expect("a directory");
-    let old = newest_level().await;
-    for levels in [
+    let old = newest_feature_version().await;
+    for feature_versions in [
         // The one that begins it knows more than the last one.
         [old..=old + 2, old..=old + 2, old..=old],
         [old..=old + 2, old..=old + 1, old..=old + 3],
         // All of them have forgotten the first one.
         [old + 1..=old + 3, old + 2..=old + 4, old + 2..=old + 3],
     ] {
-        let expected = *levels.iter().map(RangeInclusive::end).min().expect("three");
+        let expected = *feature_versions.iter().map(RangeInclusive::end).min().expect("three");
         let dir = dir.path().join(expected.to_string());
-        let nodes = bootstrap(&dir, &levels).await;
+        let nodes = bootstrap(&dir, &feature_versions).await;
         nodes[2].execute("CREATE TABLE t(v)", ()).await.expect("a write");
         equal_content(&nodes.iter().collect::<Vec<_>>()).await;
         for node in &nodes {
-            assert_eq!(cluster_feature_version(node), expected, "{levels:?}");
+            assert_eq!(cluster_feature_version(node), expected, "{feature_versions:?}");
             node.close().await.expect("it closes");
         }
     }
 }
 
-/// The newest level of this build.
-async fn newest_level() -> u32 {
+/// The newest feature version of this build.
+async fn newest_feature_version() -> u32 {
     let dir = tempfile::tempdir().expect("a directory");
     let node = Node::open(Config::new(dir.path())).await.expect("it opens");
-    let level = node.status().expect("a status").feature_version;
+    let feature_version = node.status().expect("a status").feature_version;
     node.close().await.expect("it closes");
-    level
+    feature_version
 }

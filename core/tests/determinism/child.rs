@@ -9,7 +9,7 @@ use std::sync::mpsc::{Receiver, channel};
 
 use quorumlite::{Consistency, Node};
 
-use crate::support::{self, PATIENCE};
+use crate::support::{self, TEST_TIMEOUT};
 
 const CHILD: &str = "QUORUMLITE_DETERMINISM_CHILD";
 
@@ -89,7 +89,7 @@ impl Process {
 
     fn wait(&self, answer: &str) -> String {
         loop {
-            let line = self.lines.recv_timeout(PATIENCE).expect("a line from the child");
+            let line = self.lines.recv_timeout(TEST_TIMEOUT).expect("a line from the child");
             if let Some(rest) = line.strip_prefix(answer) {
                 return rest.trim().to_string();
             }

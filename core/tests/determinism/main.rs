@@ -22,7 +22,7 @@ use adverse::Kind;
 use child::Process;
 use generator::{Command, Generator, Random};
 use quorumlite::{Config, Consistency, ErrorKind, Node, Role};
-use support::{PATIENCE, eventually, free_address, member};
+use support::{TEST_TIMEOUT, eventually, free_address, member};
 
 /// Callers that write at the same time, so that entries hold several commands.
 const CALLERS: usize = 8;
@@ -142,7 +142,7 @@ impl Fuzzer {
             let mut hashes = Vec::new();
             for node in &self.nodes {
                 support::query(node, "SELECT 1", Consistency::Linearizable).await.ok()?;
-                let Ok(hash) = tokio::time::timeout(PATIENCE, node.content_hash()).await else {
+                let Ok(hash) = tokio::time::timeout(TEST_TIMEOUT, node.content_hash()).await else {
                     // Nothing ends the thread that hashes, for which a runtime would wait.
                     eprintln!("seed {}: hashing the content does not end", self.seed);
                     std::process::exit(101);

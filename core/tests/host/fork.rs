@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use quorumlite::{Config, Node, Result};
 
 use crate::support::alone::alone;
-use crate::support::{PATIENCE, SECRET, eventually_sync, free_address, member};
+use crate::support::{SECRET, TEST_TIMEOUT, eventually_sync, free_address, member};
 
 /// A forked process, which is killed when this is dropped.
 struct Child(libc::pid_t);
@@ -55,7 +55,7 @@ impl Drop for Child {
 
 fn sleep_for_ever() -> bool {
     loop {
-        std::thread::sleep(PATIENCE);
+        std::thread::sleep(TEST_TIMEOUT);
     }
 }
 

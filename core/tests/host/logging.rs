@@ -6,7 +6,7 @@ use quorumlite::host::{LogRecord, start_logging};
 use quorumlite::{Config, Node};
 
 use crate::support::alone::ran_alone;
-use crate::support::{PATIENCE, free_address, member};
+use crate::support::{TEST_TIMEOUT, free_address, member};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn records_name_their_node_and_logging_never_blocks() {
@@ -24,7 +24,7 @@ async fn records_name_their_node_and_logging_never_blocks() {
     let outsider = member(dir.path(), "two", &free_address(), &[&address]);
     let outsider = outsider.secret("not the secret of that cluster");
     Node::open(outsider).await.unwrap_err();
-    let refused = std::iter::from_fn(|| taken.recv_timeout(PATIENCE).ok())
+    let refused = std::iter::from_fn(|| taken.recv_timeout(TEST_TIMEOUT).ok())
         .find(|r| r.message.starts_with("refused a peer (address="))
         .expect("it is logged");
     assert_eq!((refused.level, refused.node_id.as_deref()), ("warning", Some("one")));
@@ -42,7 +42,7 @@ async fn records_name_their_node_and_logging_never_blocks() {
     let span = tracing::info_span!(target: "quorumlite::test", "outer", node = "three");
     let _outer = span.enter();
     tracing::info!(target: "quorumlite::test", "the first");
-    assert_eq!(taken.recv_timeout(PATIENCE).unwrap()[0].message, "the first");
+    assert_eq!(taken.recv_timeout(TEST_TIMEOUT).unwrap()[0].message, "the first");
     let inner = tracing::info_span!(target: "quorumlite::test", "inner", index = 7_u64);
     for i in 0..2000 {
         inner.in_scope(|| tracing::info!(target: "quorumlite::test", i, "more"));
@@ -50,7 +50,7 @@ async fn records_name_their_node_and_logging_never_blocks() {
     tracing::debug!(target: "quorumlite::test", "not at this level");
     tracing::error!(target: "another", "not of this crate");
     go_on.send(()).unwrap();
-    let batch = taken.recv_timeout(PATIENCE).unwrap();
+    let batch = taken.recv_timeout(TEST_TIMEOUT).unwrap();
     let (last, kept) = batch.split_last().unwrap();
     assert_eq!((kept.len(), &*kept[5].message), (1024, "more (i=5)"));
     assert_eq!((kept[5].node_id.as_deref(), kept[5].index), (Some("three"), Some(7)));
@@ -59,7 +59,7 @@ async fn records_name_their_node_and_logging_never_blocks() {
     start_logging("off", drop).unwrap();
     drop(go_on);
     tracing::error!(target: "quorumlite::test", "nobody asks");
-    assert!(taken.recv_timeout(PATIENCE).is_err(), "its thread has ended");
+    assert!(taken.recv_timeout(TEST_TIMEOUT).is_err(), "its thread has ended");
     let node = Node::open(Config::new(dir.path().join("quiet"))).await.unwrap();
     node.close().await.unwrap();
 }

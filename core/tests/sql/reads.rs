@@ -11,7 +11,7 @@ use quorumlite::{
 };
 
 use crate::support::alone::ran_alone;
-use crate::support::{Cluster, PATIENCE, eventually, integer};
+use crate::support::{Cluster, TEST_TIMEOUT, eventually, integer};
 
 /// A query that never finishes.
 const ENDLESS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) \
@@ -67,9 +67,9 @@ async fn cancel_many_reads(name: &str) {
         let reads: Vec<_> = (0..300)
             .map(|_| {
                 let node = node.clone();
-                tokio::spawn(
-                    async move { node.query_with(ENDLESS.into(), local(PATIENCE * 2)).await },
-                )
+                tokio::spawn(async move {
+                    node.query_with(ENDLESS.into(), local(TEST_TIMEOUT * 2)).await
+                })
             })
             .collect();
         tokio::time::sleep(Duration::from_millis(200)).await;
@@ -97,7 +97,7 @@ async fn a_read_is_cancelled_by_its_token_at_every_level() {
         let cancel = Cancel::new();
         let options = ReadOptions {
             consistency: Some(level.parse().unwrap()),
-            timeout: Some(PATIENCE * 2),
+            timeout: Some(TEST_TIMEOUT * 2),
             cancel: Some(cancel.clone()),
             ..Default::default()
         };
@@ -110,7 +110,7 @@ async fn a_read_is_cancelled_by_its_token_at_every_level() {
         cancel.cancel();
         let error = read.await.unwrap().unwrap_err();
         assert_eq!((error.kind(), error.code()), (ErrorKind::Timeout, "CANCELLED"), "{level}");
-        assert!(begin.elapsed() < PATIENCE / 2, "{level}: {:?}", begin.elapsed());
+        assert!(begin.elapsed() < TEST_TIMEOUT / 2, "{level}: {:?}", begin.elapsed());
         // It stays so.
         let error = node.query_with("SELECT 1".into(), options.clone()).await.unwrap_err();
         assert_eq!(error.code(), "CANCELLED");
@@ -127,16 +127,16 @@ async fn a_read_on_the_calling_thread_polls_the_check_callback() {
     let node = open(&dir).await;
     let asked = Arc::new(AtomicU32::new(0));
     let caller = std::thread::current().id();
-    let cancel = Cancel::asking({
+    let cancel = Cancel::with_check({
         let asked = asked.clone();
         move || {
             assert_eq!(std::thread::current().id(), caller);
             asked.fetch_add(1, Ordering::SeqCst) < 4
         }
     });
-    let options = ReadOptions { cancel: Some(cancel), ..local(PATIENCE * 2) };
+    let options = ReadOptions { cancel: Some(cancel), ..local(TEST_TIMEOUT * 2) };
     let begin = Instant::now();
-    let error = node.query_now(&ENDLESS.into(), &options);
+    let error = node.try_query_blocking(&ENDLESS.into(), &options);
     assert_eq!(error.unwrap_err().code(), "CANCELLED");
     assert_eq!(asked.load(Ordering::SeqCst), 5);
     assert!(begin.elapsed() < Duration::from_secs(5), "{:?}", begin.elapsed());
@@ -153,7 +153,7 @@ async fn closing_a_handle_fails_its_reads_as_closed() {
     for _ in 0..40 {
         let (node, ended) = (node.clone(), ended.clone());
         reads.push(tokio::spawn(async move {
-            let result = node.query_with(ENDLESS.into(), local(PATIENCE * 2)).await;
+            let result = node.query_with(ENDLESS.into(), local(TEST_TIMEOUT * 2)).await;
             ended.fetch_add(1, Ordering::SeqCst);
             result
         }));
@@ -162,11 +162,13 @@ async fn closing_a_handle_fails_its_reads_as_closed() {
     let threads: Vec<_> = (0..2)
         .map(|_| {
             let node = node.clone();
-            std::thread::spawn(move || node.query_now(&ENDLESS.into(), &local(PATIENCE * 2)))
+            std::thread::spawn(move || {
+                node.try_query_blocking(&ENDLESS.into(), &local(TEST_TIMEOUT * 2))
+            })
         })
         .collect();
-    let stream = node.query_stream(NUMBERS.into(), local(PATIENCE)).await.unwrap();
-    let others = other.query_stream(NUMBERS.into(), local(PATIENCE)).await.unwrap();
+    let stream = node.query_stream(NUMBERS.into(), local(TEST_TIMEOUT)).await.unwrap();
+    let others = other.query_stream(NUMBERS.into(), local(TEST_TIMEOUT)).await.unwrap();
     tokio::time::sleep(Duration::from_millis(200)).await;
     let begin = Instant::now();
     node.close().await.unwrap();
@@ -193,7 +195,7 @@ async fn reads_beyond_the_concurrency_limit_are_queued() {
     let dir = tempfile::tempdir().unwrap();
     let node = open(&dir).await;
     let cancel = Cancel::new();
-    let options = ReadOptions { cancel: Some(cancel.clone()), ..local(PATIENCE * 2) };
+    let options = ReadOptions { cancel: Some(cancel.clone()), ..local(TEST_TIMEOUT * 2) };
     let hogs: Vec<_> = (0..200)
         .map(|_| {
             let (node, options) = (node.clone(), options.clone());
@@ -210,7 +212,7 @@ async fn reads_beyond_the_concurrency_limit_are_queued() {
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
     let waiting = tokio::spawn({
         let node = node.clone();
-        async move { node.query_with("SELECT 1".into(), local(PATIENCE)).await }
+        async move { node.query_with("SELECT 1".into(), local(TEST_TIMEOUT)).await }
     });
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert!(!waiting.is_finished());
@@ -242,17 +244,17 @@ async fn a_stream_exceeds_the_result_limit_in_little_memory() {
     let dir = tempfile::tempdir().unwrap();
     let node = open(&dir).await;
     let all = format!("{NUMBERS} LIMIT {ROWS}");
-    let whole = node.query_with(Statement::from(all.as_str()), local(PATIENCE)).await;
+    let whole = node.query_with(Statement::from(all.as_str()), local(TEST_TIMEOUT)).await;
     assert_eq!(whole.unwrap_err().code(), "BUSY_RESULT_TOO_LARGE");
     #[cfg(target_os = "linux")]
     let before = resident();
-    let stream = node.query_stream(Statement::from(all), local(PATIENCE)).await.unwrap();
+    let stream = node.query_stream(Statement::from(all), local(TEST_TIMEOUT)).await.unwrap();
     assert_eq!(&stream.columns()[..], ["i"]);
     assert_eq!(sum(&stream, 300).await.unwrap(), (ROWS, ROWS * (ROWS + 1) / 2));
     assert!(stream.next_rows(1).await.unwrap().is_none(), "it stays at its end");
     // Also where each row is large: 160 MiB.
     let large = format!("SELECT i, zeroblob(1000000) FROM ({NUMBERS} LIMIT 160)");
-    let stream = node.query_stream(Statement::from(large), local(PATIENCE)).await.unwrap();
+    let stream = node.query_stream(Statement::from(large), local(TEST_TIMEOUT)).await.unwrap();
     assert_eq!(sum(&stream, usize::MAX).await.unwrap(), (160, 160 * 161 / 2));
     #[cfg(target_os = "linux")]
     {
@@ -289,7 +291,7 @@ async fn a_stream_is_shared_by_threads_closed_from_any_and_a_futures_stream() {
     let node = open(&dir).await;
     let limited = || Statement::from(format!("{NUMBERS} LIMIT 30000"));
     // Each row goes to one of them.
-    let stream = Arc::new(node.query_stream(limited(), local(PATIENCE)).await.unwrap());
+    let stream = Arc::new(node.query_stream(limited(), local(TEST_TIMEOUT)).await.unwrap());
     let threads: Vec<_> = (0..4)
         .map(|i| {
             let (stream, runtime) = (stream.clone(), tokio::runtime::Handle::current());
@@ -302,7 +304,7 @@ async fn a_stream_is_shared_by_threads_closed_from_any_and_a_futures_stream() {
     stream.close();
     assert!(stream.next_batch().await.unwrap().is_none(), "it had ended before");
 
-    let mut batches = node.query_stream(limited(), local(PATIENCE)).await.unwrap();
+    let mut batches = node.query_stream(limited(), local(TEST_TIMEOUT)).await.unwrap();
     let mut rows = 0;
     while let Some(batch) = batches.next().await {
         rows += batch.unwrap().len();
@@ -314,7 +316,7 @@ async fn a_stream_is_shared_by_threads_closed_from_any_and_a_futures_stream() {
                 SELECT i FROM n WHERE i <= 1000 OR i < 0";
     // A batch that takes long is cut short, and the rest of this one would never come.
     let stream = eventually("a whole batch, in two pieces", || async {
-        let stream = node.query_stream(slow.into(), local(PATIENCE * 2)).await.unwrap();
+        let stream = node.query_stream(slow.into(), local(TEST_TIMEOUT * 2)).await.unwrap();
         let first = stream.next_rows(2).await.unwrap().unwrap();
         let rest = tokio::time::timeout(Duration::from_secs(1), stream.next_batch()).await.ok()?;
         let is_whole = first.values() == [[Value::Integer(1)], [Value::Integer(2)]]
@@ -331,7 +333,7 @@ async fn a_stream_is_shared_by_threads_closed_from_any_and_a_futures_stream() {
     assert_eq!(waiting.await.unwrap().unwrap_err().code(), "CANCELLED");
     assert_eq!(stream.next_batch().await.unwrap_err().code(), "CANCELLED");
     // Closed while rows are left: nobody gets them.
-    let stream = node.query_stream(limited(), local(PATIENCE)).await.unwrap();
+    let stream = node.query_stream(limited(), local(TEST_TIMEOUT)).await.unwrap();
     stream.next_rows(1).await.unwrap();
     stream.close();
     assert_eq!(stream.next_rows(1).await.unwrap_err().code(), "CANCELLED");
@@ -343,10 +345,10 @@ async fn the_errors_of_a_stream() {
     let dir = tempfile::tempdir().unwrap();
     let node = open(&dir).await;
     let begin = |sql: &str, options| node.query_stream(Statement::from(sql), options);
-    let refused = begin("INSERT INTO t VALUES (1)", local(PATIENCE)).await.unwrap_err();
+    let refused = begin("INSERT INTO t VALUES (1)", local(TEST_TIMEOUT)).await.unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::Sql, "{refused}");
     node.execute("CREATE TABLE t(a)", ()).await.unwrap();
-    let refused = begin("INSERT INTO t VALUES (1)", local(PATIENCE)).await.unwrap_err();
+    let refused = begin("INSERT INTO t VALUES (1)", local(TEST_TIMEOUT)).await.unwrap_err();
     assert_eq!(refused.code(), "FORBIDDEN_WRITE_IN_QUERY");
     let late = begin(ENDLESS, local(Duration::from_millis(100))).await.unwrap_err();
     assert_eq!((late.kind(), late.code()), (ErrorKind::Timeout, "TIMEOUT"));
@@ -373,7 +375,8 @@ async fn the_errors_of_a_stream() {
     let write = WriteOptions { timeout: Some(Duration::MAX), ..Default::default() };
     node.execute_with("INSERT INTO t VALUES (1)".into(), write).await.unwrap();
     // The idle timeout still limits the time between reads.
-    let options = ReadOptions { idle_timeout: Some(Duration::from_millis(100)), ..local(PATIENCE) };
+    let options =
+        ReadOptions { idle_timeout: Some(Duration::from_millis(100)), ..local(TEST_TIMEOUT) };
     let stream = begin(NUMBERS, options).await.unwrap();
     eventually("it ends", || async { (node.status().unwrap().running_reads == 0).then_some(()) })
         .await;

@@ -201,7 +201,7 @@ async fn read_only_statements_run_on_the_calling_thread() {
     let (_dir, node) = alone().await;
     let session = node.session(SessionOptions::default()).expect("a session");
     run(&session, &["CREATE TABLE t(v)", "INSERT INTO t VALUES (7)"]).await;
-    let now = |sql: &str| session.query_now(&sql.into(), Cancel::new()).expect(sql);
+    let now = |sql: &str| session.try_query_blocking(&sql.into(), Cancel::new()).expect(sql);
     let result = now("SELECT v FROM t").expect("an answer");
     assert_eq!(result.rows().get(0).expect("a row")[0], 7.into());
     // The session has something to add to these.
@@ -593,7 +593,7 @@ async fn a_session_can_opt_in_to_reading_invalid_utf8() {
     let (_dir, node) = alone().await;
     let lossy = SessionOptions { lossy_text: true, ..SessionOptions::default() };
     let session = node.session(lossy).expect("a session");
-    assert!(session.query_now(&SQL.into(), Cancel::new()).expect(SQL).is_none());
+    assert!(session.try_query_blocking(&SQL.into(), Cancel::new()).expect(SQL).is_none());
     assert_eq!(one(&session, SQL).await, "a\u{fffd}".into());
     assert_eq!(node.query(SQL, ()).await.expect_err(SQL).code(), "SQL_INVALID_UTF8");
 }

@@ -125,7 +125,7 @@ async fn no_spelling_reaches_the_table_that_is_shadowed() {
     assert_eq!(all(&session, "SELECT a FROM t").await, "41 51 61");
     assert_eq!(all(&session, "SELECT a FROM main.t").await, "1 2");
     let read = Statement::from("SELECT a FROM t");
-    assert!(session.query_now(&read, Default::default()).unwrap().is_none());
+    assert!(session.try_query_blocking(&read, Default::default()).unwrap().is_none());
     assert!(session.query_stream(&read).await.unwrap().is_none());
 
     run(&session, "CREATE TEMP VIEW v AS SELECT 1 AS a").await;

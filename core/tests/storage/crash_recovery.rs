@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use quorumlite::{Consistency, Node, params};
 
-use crate::support::{self, PATIENCE, eventually_sync, free_address, member};
+use crate::support::{self, TEST_TIMEOUT, eventually_sync, free_address, member};
 
 /// How often the leader is killed; `QUORUMLITE_KILLS` asks for more.
 const KILLS: usize = 20;
@@ -325,4 +325,4 @@ impl Drop for Process {
     }
 }
 
-const _: () = assert!(PATIENCE.as_secs() > Duration::from_secs(30).as_secs());
+const _: () = assert!(TEST_TIMEOUT.as_secs() > Duration::from_secs(30).as_secs());

@@ -10,10 +10,12 @@ use quorumlite::{
 };
 
 use crate::support::alone::{alone, ran_alone};
-use crate::support::{PATIENCE, free_address, integer, query};
+use crate::support::{TEST_TIMEOUT, free_address, integer, query};
 
 async fn open(name: &str) -> Node {
-    Node::open(Config::new(name).timeout(PATIENCE)).await.unwrap_or_else(|e| panic!("{name}: {e}"))
+    Node::open(Config::new(name).timeout(TEST_TIMEOUT))
+        .await
+        .unwrap_or_else(|e| panic!("{name}: {e}"))
 }
 
 async fn number(node: &Node, sql: &str) -> i64 {
@@ -127,7 +129,7 @@ async fn do_everything(file: &Path) -> Result<()> {
     assert!(bytes.starts_with(b"SQLite format 3\0") && bytes.len() > 8_000_000);
 
     node.load(file, LoadOptions::default()).await?;
-    let booted = Node::open(Config::new(":memory:").boot(file).timeout(PATIENCE)).await?;
+    let booted = Node::open(Config::new(":memory:").boot(file).timeout(TEST_TIMEOUT)).await?;
     for node in [node, booted] {
         run(&node, "INSERT INTO loaded VALUES (4)").await;
         assert_eq!(number(&node, "SELECT count(*) FROM loaded").await, 4);

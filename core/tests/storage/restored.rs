@@ -274,7 +274,7 @@ async fn a_first_node_whose_directory_was_lost_does_not_serve_beside_its_cluster
             for level in [Consistency::Weak, Consistency::Linearizable] {
                 let options = ReadOptions { consistency: Some(level), ..ReadOptions::default() };
                 let look = "SELECT 1".into();
-                assert!(node.query_now(&look, &options).unwrap().is_none(), "{level:?}");
+                assert!(node.try_query_blocking(&look, &options).unwrap().is_none(), "{level:?}");
                 let read = node.query_with(look, options).await.unwrap_err();
                 assert_eq!(read.code(), "FORBIDDEN_CLUSTER", "{level:?}");
             }

@@ -121,7 +121,7 @@ async fn local_reads_run_on_the_calling_thread() {
     let statement = Statement::from("SELECT a FROM t");
     let read = |consistency| {
         let options = ReadOptions { consistency: Some(consistency), ..Default::default() };
-        node.query_now(&statement, &options).unwrap()
+        node.try_query_blocking(&statement, &options).unwrap()
     };
     for level in [
         Consistency::None,

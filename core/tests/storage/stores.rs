@@ -9,7 +9,7 @@ use quorumlite::{
 };
 
 use crate::support::{
-    PATIENCE, copy_directory, equal_content, eventually, free_address, integer, member,
+    TEST_TIMEOUT, copy_directory, equal_content, eventually, free_address, integer, member,
 };
 
 const KEY: &str = "a key that nobody guesses";
@@ -23,7 +23,7 @@ pub fn quick(dir: &Path) -> Backups {
 }
 
 pub fn patient(dir: impl Into<PathBuf>) -> Config {
-    Config::new(dir).timeout(PATIENCE)
+    Config::new(dir).timeout(TEST_TIMEOUT)
 }
 
 pub async fn open(dir: &Path, backups: Backups) -> Node {
@@ -69,7 +69,7 @@ async fn every_index_and_time_is_restored_as_it_was() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     // All of it in one segment, when the node closes: a restore has to stop within that.
-    let backups = Backups { key: Some(KEY.into()), continuous: PATIENCE, ..quick(dir) };
+    let backups = Backups { key: Some(KEY.into()), continuous: TEST_TIMEOUT, ..quick(dir) };
     let config = patient(dir.join("node")).runaway_after(Duration::from_millis(300));
     let node = Node::open(config.clone()).await.unwrap();
     let keyed = |key: &str| WriteOptions { key: Some(key.into()), ..Default::default() };
@@ -273,7 +273,7 @@ async fn bases_are_made_under_load_and_old_ones_are_deleted() {
     };
     tokio::select! {
         () = writes => {}
-        made = tokio::time::timeout(PATIENCE, four_bases) => made.unwrap(),
+        made = tokio::time::timeout(TEST_TIMEOUT, four_bases) => made.unwrap(),
     }
     run(&node, "INSERT INTO t VALUES ('last')").await;
     let content = backed_up(&node).await;

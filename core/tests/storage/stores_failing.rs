@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use quorumlite::{Backups, Config, Event, EventKind, Node, Restore};
 
 use crate::stores::{backed_up, listed, objects, open, patient, quick, restored, run, url};
-use crate::support::{PATIENCE, eventually};
+use crate::support::{TEST_TIMEOUT, eventually};
 
 /// More than two parts of an upload.
 const LARGE: &str = "CREATE TABLE big AS WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 11) \
@@ -41,7 +41,7 @@ async fn a_missing_store_is_reported_and_refilled() {
     for pause in ["in 1 s", "in 2 s"] {
         let is_it = |e: Event| e.kind == EventKind::BackupFailed && e.message.contains(pause);
         let told = async { while !is_it(events.next().await.unwrap()) {} };
-        tokio::time::timeout(PATIENCE, told).await.expect(pause);
+        tokio::time::timeout(TEST_TIMEOUT, told).await.expect(pause);
         run(&node, "INSERT INTO t VALUES (2)").await;
     }
     std::fs::remove_file(dir.join("store")).unwrap();
@@ -254,7 +254,7 @@ impl Victim {
     fn kill_when(self, has_come: impl Fn() -> bool) {
         let begun = Instant::now();
         while !has_come() {
-            assert!(begun.elapsed() < PATIENCE, "it does not come that far");
+            assert!(begun.elapsed() < TEST_TIMEOUT, "it does not come that far");
             std::thread::sleep(Duration::from_micros(200));
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorumlite::{ErrorKind, Node};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::PATIENCE;
+use super::TEST_TIMEOUT;
 
 /// Hands leadership to the next node again and again for `total`, and returns how often the term
 /// rose meanwhile. Where a busy machine has hindered most of the moves, it goes on for longer.
@@ -17,7 +17,7 @@ pub async fn move_leadership(nodes: &[Node], every: Duration, total: Duration) -
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut turn = 0;
     let too_few = || u128::from(term() - before) <= total.as_millis() / every.as_millis() / 4;
-    while Instant::now() < end || too_few() && Instant::now() < end + PATIENCE {
+    while Instant::now() < end || too_few() && Instant::now() < end + TEST_TIMEOUT {
         pace.tick().await;
         // Asked of every node in turn, the one that leads or not.
         let asked = &nodes[turn % nodes.len()];

@@ -23,7 +23,7 @@ use quorumlite::{Config, ContentHash, Node, ReadOptions, Result, Rows, Statement
 pub use quorumlite_base::testing::free_address;
 
 /// No wait in a test takes longer than this.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 pub const SECRET: &str = "a secret that only the tests share";
 
 /// Polls until `condition` gives a value.
@@ -32,7 +32,7 @@ where
     F: FnMut() -> Fut,
     Fut: Future<Output = Option<T>>,
 {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         if let Some(value) = condition().await {
             return value;
@@ -44,7 +44,7 @@ where
 
 /// Like [`eventually`], outside a runtime.
 pub fn eventually_sync<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         if let Some(value) = condition() {
             return value;

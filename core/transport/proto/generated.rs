@@ -17,10 +17,10 @@ pub struct Hello {
     /// 1 control, 2 data, 3 bulk.
     #[prost(uint32, tag = "6")]
     pub lane: u32,
-    /// The level in force, or the oldest that the build knows where there is none yet: older versions
+    /// The feature version in force, or the oldest that the build knows where there is none yet: older versions
     /// want theirs to be equal. See `Build`; absent from versions that did not say.
     #[prost(uint32, tag = "7")]
-    pub apply_level: u32,
+    pub announced_version: u32,
     #[prost(string, tag = "8")]
     pub fingerprint: ::prost::alloc::string::String,
     /// The node ID that the dialler expects. Empty for any node, and from older versions.
@@ -30,16 +30,16 @@ pub struct Hello {
     #[prost(string, tag = "10")]
     pub address: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "11")]
-    pub levels: ::core::option::Option<Levels>,
+    pub feature_versions: ::core::option::Option<FeatureVersions>,
 }
-/// The apply levels that a build knows; older versions know the one that they name.
+/// The feature versions that a build knows; older versions know the one that they name.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Levels {
+pub struct FeatureVersions {
     #[prost(uint32, tag = "1")]
     pub oldest: u32,
     #[prost(uint32, tag = "2")]
     pub newest: u32,
-    /// No level is in force yet.
+    /// No feature version is in force yet.
     #[prost(bool, tag = "3")]
     pub undecided: bool,
 }
@@ -59,7 +59,7 @@ pub struct HelloReply {
     #[prost(message, optional, tag = "6")]
     pub refusal: ::core::option::Option<WireError>,
     #[prost(uint32, tag = "7")]
-    pub apply_level: u32,
+    pub announced_version: u32,
     #[prost(string, tag = "8")]
     pub fingerprint: ::prost::alloc::string::String,
     /// As in `Hello`.
@@ -72,7 +72,7 @@ pub struct HelloReply {
     #[prost(bytes = "vec", tag = "11")]
     pub instance: ::prost::alloc::vec::Vec<u8>,
     #[prost(message, optional, tag = "12")]
-    pub levels: ::core::option::Option<Levels>,
+    pub feature_versions: ::core::option::Option<FeatureVersions>,
 }
 /// An `Error` in transit.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

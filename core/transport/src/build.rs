@@ -9,37 +9,49 @@ use crate::{Local, Peer};
 /// The properties of a node's binary that affect the result of a command.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Build {
-    /// The cluster's current level as known to this node, or 0 if there is none yet.
-    pub level: u32,
-    /// The oldest level that the build can apply...
-    pub oldest_level: u32,
+    /// The cluster's current feature version as known to this node, or 0 if there is none yet.
+    pub feature_version: u32,
+    /// The oldest feature version that the build can apply...
+    pub oldest_feature_version: u32,
     /// ...and the newest.
-    pub newest_level: u32,
+    pub newest_feature_version: u32,
     /// Covers SQLite's version and options, our functions and limits, and the platform.
     pub fingerprint: String,
 }
 
 impl Build {
-    /// For versions that report a single level.
-    pub(super) fn of_one_level(level: u32, fingerprint: String) -> Build {
-        Build { level, oldest_level: level, newest_level: level, fingerprint }
+    /// For versions that report a single feature version.
+    pub(super) fn of_one_feature_version(feature_version: u32, fingerprint: String) -> Build {
+        Build {
+            feature_version,
+            oldest_feature_version: feature_version,
+            newest_feature_version: feature_version,
+            fingerprint,
+        }
     }
 
-    /// Whether this previously accepted build is compatible with a node that is now at `level`.
-    pub(super) fn knows(&self, level: u32) -> bool {
-        // Levels only rise: one of the two may not have applied yet what raised the other.
-        let level = level.max(self.level);
-        level == 0 || (self.oldest_level..=self.newest_level).contains(&level)
+    /// Whether this previously accepted build is compatible with a node that is now at `feature_version`.
+    pub(super) fn knows(&self, feature_version: u32) -> bool {
+        // FeatureVersions only rise: one of the two may not have applied yet what raised the other.
+        let feature_version = feature_version.max(self.feature_version);
+        feature_version == 0
+            || (self.oldest_feature_version..=self.newest_feature_version)
+                .contains(&feature_version)
     }
 }
 
 impl fmt::Display for Build {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Build { oldest_level: oldest, newest_level: newest, fingerprint, .. } = self;
+        let Build {
+            oldest_feature_version: oldest,
+            newest_feature_version: newest,
+            fingerprint,
+            ..
+        } = self;
         match fingerprint.as_str() {
             "" => f.write_str("an older version that does not report its build"),
-            _ if oldest == newest => write!(f, "apply level {newest}, build {fingerprint}"),
-            _ => write!(f, "apply levels {oldest} to {newest}, build {fingerprint}"),
+            _ if oldest == newest => write!(f, "feature version {newest}, build {fingerprint}"),
+            _ => write!(f, "feature versions {oldest} to {newest}, build {fingerprint}"),
         }
     }
 }
@@ -59,13 +71,13 @@ pub(super) fn check_compatible(local: &dyn Local, peer: &Peer) -> Result<()> {
             peer.build
         ),
     );
-    local.other_build(&refusal);
+    local.on_incompatible_build(&refusal);
     Err(refusal)
 }
 
-/// Repeats [`check_compatible`] for an accepted peer, since the cluster's level may have risen.
-pub fn still_same_meaning(local: &dyn Local, peer: &Peer) -> Result<()> {
-    match peer.build.knows(local.level()) {
+/// Repeats [`check_compatible`] for an accepted peer, since the cluster's feature version may have risen.
+pub fn recheck_compatible(local: &dyn Local, peer: &Peer) -> Result<()> {
+    match peer.build.knows(local.feature_version()) {
         true => Ok(()),
         false => check_compatible(local, peer),
     }
@@ -73,19 +85,19 @@ pub fn still_same_meaning(local: &dyn Local, peer: &Peer) -> Result<()> {
 
 /// Advice for two incompatible nodes, or `None` if they are compatible.
 fn advice(a: (&str, &Build), b: (&str, &Build)) -> Option<String> {
-    let level = match a.1.level.max(b.1.level) {
-        // The lowest level at which the two could bootstrap a cluster.
-        0 => a.1.oldest_level.max(b.1.oldest_level),
-        // Levels only rise: the other node has not applied yet what raised this one.
-        level => level,
+    let feature_version = match a.1.feature_version.max(b.1.feature_version) {
+        // The lowest feature version at which the two could bootstrap a cluster.
+        0 => a.1.oldest_feature_version.max(b.1.oldest_feature_version),
+        // FeatureVersions only rise: the other node has not applied yet what raised this one.
+        feature_version => feature_version,
     };
     for ((node, build), (other, _)) in [(a, b), (b, a)] {
-        if build.newest_level < level {
+        if build.newest_feature_version < feature_version {
             return Some(format!("upgrade {node:?}"));
         }
-        if build.oldest_level > level {
+        if build.oldest_feature_version > feature_version {
             return Some(format!(
-                "upgrade {other:?}, and first to a version that knows apply level {level} too, which {node:?} \
+                "upgrade {other:?}, and first to a version that knows feature version {feature_version} too, which {node:?} \
                  does not know any more"
             ));
         }
@@ -101,12 +113,21 @@ fn advice(a: (&str, &Build), b: (&str, &Build)) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn build(level: u32, oldest_level: u32, newest_level: u32) -> Build {
-        Build { level, oldest_level, newest_level, fingerprint: "same".into() }
+    fn build(
+        feature_version: u32,
+        oldest_feature_version: u32,
+        newest_feature_version: u32,
+    ) -> Build {
+        Build {
+            feature_version,
+            oldest_feature_version,
+            newest_feature_version,
+            fingerprint: "same".into(),
+        }
     }
 
     #[test]
-    fn builds_are_compatible_if_both_support_the_cluster_level() {
+    fn builds_are_compatible_if_both_support_the_cluster_feature_version() {
         for (a, b, expected) in [
             (build(4, 4, 4), build(4, 4, 5), None),
             // B has applied what raises the cluster, A has not yet.
@@ -120,7 +141,11 @@ mod tests {
             (build(6, 5, 6), build(0, 6, 7), None),
             (build(5, 5, 6), build(0, 6, 7), Some("upgrade \"a\", and first")),
             (build(4, 4, 4), Build::default(), Some("upgrade \"b\"")),
-            (build(4, 4, 4), Build::of_one_level(4, "other".into()), Some("install the same")),
+            (
+                build(4, 4, 4),
+                Build::of_one_feature_version(4, "other".into()),
+                Some("install the same"),
+            ),
         ] {
             let ab = advice(("a", &a), ("b", &b));
             match expected {
@@ -133,9 +158,9 @@ mod tests {
     }
 
     #[test]
-    fn an_accepted_peer_must_keep_supporting_the_level() {
+    fn an_accepted_peer_must_keep_supporting_the_feature_version() {
         let joiner = build(0, 4, 5);
-        assert!([0, 4, 5].into_iter().all(|level| joiner.knows(level)));
+        assert!([0, 4, 5].into_iter().all(|feature_version| joiner.knows(feature_version)));
         assert!(!joiner.knows(6));
         assert!(!build(0, 5, 6).knows(4), "it has forgotten that one");
         assert!(build(5, 5, 6).knows(4), "this node has not applied yet what raised the other");

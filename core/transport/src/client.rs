@@ -207,7 +207,7 @@ impl Client {
     }
 
     /// Resets the backoff for `address`, whose node is known to be up again.
-    pub fn is_back(&self, address: &str) {
+    pub fn reset_backoff(&self, address: &str) {
         let slots = self.pool.slots.lock();
         for (_, slot) in slots.iter().filter(|((known, _), _)| **known == *address) {
             let mut state = slot.0.lock();
@@ -268,10 +268,10 @@ impl Pool {
         let attempt = {
             let mut state = slot.0.lock();
             match &state.phase {
-                // If the peer no longer supports the cluster's level, a new handshake tells it why it is refused.
+                // If the peer no longer supports the cluster's feature version, a new handshake tells it why it is refused.
                 Phase::Open(connection)
                     if connection.calls.closed().is_none()
-                        && connection.peer.build.knows(self.local.level()) =>
+                        && connection.peer.build.knows(self.local.feature_version()) =>
                 {
                     return Ok(connection.clone());
                 }

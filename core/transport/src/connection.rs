@@ -177,8 +177,11 @@ pub(super) async fn write_loop<W: AsyncWrite + Unpin>(
     const EXPECTED: u8 = 8;
     let mut expected = 0u8;
     loop {
-        match env::timeout(env::in_step(limits.keep_alive), queue.recv_many(&mut batch, BATCH))
-            .await
+        match env::timeout(
+            env::coalesced_delay(limits.keep_alive),
+            queue.recv_many(&mut batch, BATCH),
+        )
+        .await
         {
             Ok(0) => return within(limits.write, io.shutdown()).await,
             Ok(_) => {}

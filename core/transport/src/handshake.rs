@@ -22,7 +22,8 @@ use crate::connection::{FrameReader, Reader, Writer, split};
 use crate::tls::{is_not_tls, mismatch, wrong_secret};
 use crate::traffic::Stream;
 use crate::wire::{
-    Hello, HelloReply, Levels, MAGIC, MAX_HELLO, MIN_VERSION, VERSION, WireError, encode_hello,
+    FeatureVersions, Hello, HelloReply, MAGIC, MAX_HELLO, MIN_VERSION, VERSION, WireError,
+    encode_hello,
 };
 use crate::{Build, ClusterId, Lane, Local, Peer, Tls, machines, same_cluster};
 
@@ -89,8 +90,8 @@ pub(super) async fn dial(
             cluster_id: local.cluster_id().map(Vec::from).unwrap_or_default(),
             node_id: local.node_id(),
             lane: lane_number(lane),
-            apply_level: apply_level(&build),
-            levels: Some(levels(&build)),
+            announced_version: announced_version(&build),
+            feature_versions: Some(feature_versions(&build)),
             fingerprint: build.fingerprint,
             expects: expect.unwrap_or_default().to_owned(),
             address: local.address().unwrap_or_default(),
@@ -112,7 +113,7 @@ pub(super) async fn dial(
     if let Some(refusal) = reply.refusal {
         let refusal = Error::from(refusal);
         if refusal.code() == "FORBIDDEN_VERSION" {
-            local.other_build(&refusal);
+            local.on_incompatible_build(&refusal);
         }
         return Err(refusal.context(format_args!("{address} refused this node")));
     }
@@ -122,7 +123,7 @@ pub(super) async fn dial(
         cluster_id: cluster_id(&reply.cluster_id, address)?,
         version,
         lane,
-        build: build_from_wire(reply.apply_level, reply.levels, reply.fingerprint),
+        build: build_from_wire(reply.announced_version, reply.feature_versions, reply.fingerprint),
         address: member_address(reply.address),
         peers_digest: (!reply.peers_digest.is_empty()).then_some(reply.peers_digest),
         instance: reply.instance,
@@ -130,7 +131,7 @@ pub(super) async fn dial(
     };
     same_cluster(local.cluster_id(), &peer)?;
     check_compatible(local, &peer)?;
-    local.meet(&peer);
+    local.on_hello(&peer);
     reader.set_max_frame(lane.max_frame());
     Ok(Established { reader, writer, peer })
 }
@@ -239,7 +240,7 @@ pub(super) async fn accept(
     send(&mut writer, &encode_hello(&reply(local, refusal))).await?;
     match checked {
         Ok((peer, permit)) => {
-            local.meet(&peer);
+            local.on_hello(&peer);
             reader.set_max_frame(peer.lane.max_frame());
             Ok((Established { reader, writer, peer }, permit))
         }
@@ -264,7 +265,7 @@ fn check(hello: Hello, address: &str, local: &dyn Local) -> Result<Peer, Error> 
         cluster_id: cluster_id(&hello.cluster_id, address)?,
         version,
         lane,
-        build: build_from_wire(hello.apply_level, hello.levels, hello.fingerprint),
+        build: build_from_wire(hello.announced_version, hello.feature_versions, hello.fingerprint),
         address: member_address(hello.address),
         peers_digest: None,
         instance: Vec::new(),
@@ -275,21 +276,35 @@ fn check(hello: Hello, address: &str, local: &dyn Local) -> Result<Peer, Error> 
     Ok(peer)
 }
 
-fn apply_level(build: &Build) -> u32 {
-    if build.level == 0 { build.oldest_level } else { build.level }
+fn announced_version(build: &Build) -> u32 {
+    if build.feature_version == 0 { build.oldest_feature_version } else { build.feature_version }
 }
 
-fn levels(build: &Build) -> Levels {
-    let Build { level, oldest_level: oldest, newest_level: newest, .. } = *build;
-    Levels { oldest, newest, undecided: level == 0 }
+fn feature_versions(build: &Build) -> FeatureVersions {
+    let Build {
+        feature_version,
+        oldest_feature_version: oldest,
+        newest_feature_version: newest,
+        ..
+    } = *build;
+    FeatureVersions { oldest, newest, undecided: feature_version == 0 }
 }
 
-fn build_from_wire(level: u32, levels: Option<Levels>, fingerprint: String) -> Build {
-    match levels {
-        None => Build::of_one_level(level, fingerprint),
-        Some(Levels { oldest, newest, undecided }) => {
-            let level = if undecided { 0 } else { level };
-            Build { level, oldest_level: oldest, newest_level: newest, fingerprint }
+fn build_from_wire(
+    feature_version: u32,
+    feature_versions: Option<FeatureVersions>,
+    fingerprint: String,
+) -> Build {
+    match feature_versions {
+        None => Build::of_one_feature_version(feature_version, fingerprint),
+        Some(FeatureVersions { oldest, newest, undecided }) => {
+            let feature_version = if undecided { 0 } else { feature_version };
+            Build {
+                feature_version,
+                oldest_feature_version: oldest,
+                newest_feature_version: newest,
+                fingerprint,
+            }
         }
     }
 }
@@ -305,8 +320,8 @@ fn lane_number(lane: Lane) -> u32 {
 fn reply(local: &dyn Local, refusal: Option<WireError>) -> HelloReply {
     let build = local.build();
     HelloReply {
-        apply_level: apply_level(&build),
-        levels: Some(levels(&build)),
+        announced_version: announced_version(&build),
+        feature_versions: Some(feature_versions(&build)),
         fingerprint: build.fingerprint,
         magic: MAGIC,
         version: VERSION,

@@ -36,13 +36,13 @@ mod wire;
 
 use std::sync::Arc;
 
-pub use build::{Build, still_same_meaning};
+pub use build::{Build, recheck_compatible};
 use bytes::Bytes;
 pub use call::{CallError, PendingCall};
 pub use client::Client;
 use futures_util::future::BoxFuture;
 pub use limits::Limits;
-pub use machines::{machines, nodes_of};
+pub use machines::{machines, resolve_service};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 pub use security::Security;
 pub use server::Server;
@@ -124,9 +124,9 @@ pub trait Local: Send + Sync + 'static {
         Build::default()
     }
 
-    /// The [`Build::level`] of [`Local::build`], which rises.
-    fn level(&self) -> u32 {
-        self.build().level
+    /// The [`Build::feature_version`] of [`Local::build`], which rises.
+    fn feature_version(&self) -> u32 {
+        self.build().feature_version
     }
 
     /// Where others reach this node, if it is a member of its cluster.
@@ -150,10 +150,10 @@ pub trait Local: Send + Sync + 'static {
     }
 
     /// Called after a successful handshake in either direction.
-    fn meet(&self, _peer: &Peer) {}
+    fn on_hello(&self, _peer: &Peer) {}
 
     /// Called when either side refuses the other because their builds are incompatible.
-    fn other_build(&self, _refusal: &Error) {}
+    fn on_incompatible_build(&self, _refusal: &Error) {}
 
     /// May this peer talk to us? Asked once per connection; the error is sent to the peer as the
     /// refusal. By default two known and different cluster ids are refused.
@@ -193,7 +193,7 @@ pub trait Handler: Send + Sync + 'static {
     /// concurrently with others: a handler that cares about order does that part before its first
     /// await point. At most [`Lane::concurrency`] requests of a connection run at once; beyond it
     /// reading pauses. A request runs to its end even when its caller has gone, unless
-    /// [`Handler::is_only_for_its_answer`]; otherwise only [`Server::shutdown`] cuts it off.
+    /// [`Handler::cancels_on_disconnect`]; otherwise only [`Server::shutdown`] cuts it off.
     ///
     /// `body` is a slice of the connection's read buffer: copy what is to be kept for long.
     fn handle(&self, peer: &Peer, method: u32, body: Bytes) -> BoxFuture<'static, Result<Bytes>>;
@@ -205,7 +205,7 @@ pub trait Handler: Send + Sync + 'static {
     fn disconnected(&self, _peer: &Peer) {}
 
     /// Whether to cancel requests of this method when their connection closes. For methods without side effects.
-    fn is_only_for_its_answer(&self, _method: u32) -> bool {
+    fn cancels_on_disconnect(&self, _method: u32) -> bool {
         false
     }
 }

@@ -47,7 +47,7 @@ pub(super) async fn connect(address: &str) -> io::Result<socket::Stream> {
 }
 
 /// Resolves a service name to its nodes. Returns `address` itself if it is no service or has no nodes.
-pub async fn nodes_of(address: String) -> Vec<String> {
+pub async fn resolve_service(address: String) -> Vec<String> {
     if !is_service(&address) {
         return vec![address];
     }

@@ -379,7 +379,7 @@ impl Requests {
         let (id, method, body) = (frame.id, frame.method, frame.body);
         let (handler, peer) = (self.shared.handler.clone(), self.peer.clone());
         let max_body = peer.lane.max_body();
-        let needs_caller = handler.is_only_for_its_answer(method);
+        let needs_caller = handler.cancels_on_disconnect(method);
         let answer = async move { handler.handle(&peer, method, body).await };
         let mut answer: BoxFuture<'static, Result<Bytes>> = AssertUnwindSafe(answer)
             .catch_unwind()

@@ -1,4 +1,4 @@
-//! Unix domain sockets: a [`Listener`] in a directory, and a [`Bell`] with an abstract address.
+//! Unix domain sockets: a [`Listener`] in a directory, and a [`WakeSocket`] with an abstract address.
 
 use std::fs::{self, Permissions};
 use std::io;
@@ -12,7 +12,7 @@ use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::net::{UnixDatagram, UnixListener, UnixStream};
 
 use crate::host::folder::Folder;
-use crate::host::fork::{Own, Whole};
+use crate::host::fork::{CloseOnFork, ForkGuard};
 use crate::host::private;
 
 /// A connection.
@@ -23,7 +23,7 @@ const MAX_PATH_BYTES: usize = 100;
 
 /// A socket file that only its owner can use. Dropping the listener removes the file.
 pub struct Listener {
-    socket: Own<UnixListener>,
+    socket: CloseOnFork<UnixListener>,
     folder: Folder,
     name: &'static str,
     process: u32,
@@ -35,7 +35,7 @@ impl Listener {
         let folder = Folder::open(dir)?;
         remove_stale(dir, name)?;
         let short = SocketPath::to(&folder, name)?;
-        let _whole = Whole::new();
+        let _no_fork = ForkGuard::new();
         let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
         socket.set_nonblocking(true)?;
         // Linux applies this mode to the file. Other systems get it below, before `listen`.
@@ -44,17 +44,19 @@ impl Listener {
         let listening = fs::set_permissions(&short.path, Permissions::from_mode(0o600))
             .and_then(|()| socket.listen(128))
             .and_then(|()| UnixListener::from_std(socket.into()))
-            .and_then(|socket| Own::moved(socket, UnixListener::into_std, UnixListener::from_std));
+            .and_then(|socket| {
+                CloseOnFork::moved(socket, UnixListener::into_std, UnixListener::from_std)
+            });
         let socket = listening.inspect_err(|_| _ = folder.remove(name))?;
         Ok(Listener { socket, folder, name, process: std::process::id() })
     }
 
     /// Accepts a connection, which forked children do not inherit.
-    pub async fn accept(&self) -> io::Result<Own<UnixStream>> {
+    pub async fn accept(&self) -> io::Result<CloseOnFork<UnixStream>> {
         std::future::poll_fn(|cx| {
-            let _whole = Whole::new();
+            let _no_fork = ForkGuard::new();
             let (stream, _) = ready!(self.socket.poll_accept(cx))?;
-            Own::moved(stream, UnixStream::into_std, UnixStream::from_std).into()
+            CloseOnFork::moved(stream, UnixStream::into_std, UnixStream::from_std).into()
         })
         .await
     }
@@ -129,34 +131,34 @@ impl Drop for SocketPath {
 ///
 /// It uses a Linux abstract address (<https://man7.org/linux/man-pages/man7/unix.7.html>), which is
 /// released however the process exits.
-pub struct Bell(Own<UnixDatagram>);
+pub struct WakeSocket(CloseOnFork<UnixDatagram>);
 
-impl Bell {
+impl WakeSocket {
     /// # Errors
     /// `Unsupported` on other systems; `AddrInUse` if the address for `dir` is already bound.
-    pub fn of(dir: &Path) -> io::Result<Bell> {
-        let address = Bell::address(dir)?;
-        let _whole = Whole::new();
+    pub fn bind(dir: &Path) -> io::Result<WakeSocket> {
+        let address = WakeSocket::address(dir)?;
+        let _no_fork = ForkGuard::new();
         let socket = Socket::new(Domain::UNIX, Type::DGRAM, None)?;
         socket.set_nonblocking(true)?;
         socket.bind(&address)?;
         let socket = UnixDatagram::from_std(socket.into())?;
-        Own::moved(socket, UnixDatagram::into_std, UnixDatagram::from_std).map(Bell)
+        CloseOnFork::moved(socket, UnixDatagram::into_std, UnixDatagram::from_std).map(WakeSocket)
     }
 
     /// Waits for a wake-up.
-    pub async fn rung(&self) -> io::Result<()> {
+    pub async fn woken(&self) -> io::Result<()> {
         self.0.recv(&mut [0]).await.map(drop)
     }
 
     /// Sends a wake-up to the socket for `dir`. Returns whether that socket exists.
-    pub fn ring(dir: &Path) -> bool {
-        let rung = Bell::address(dir).and_then(|address| {
+    pub fn wake(dir: &Path) -> bool {
+        let woken = WakeSocket::address(dir).and_then(|address| {
             let socket = Socket::new(Domain::UNIX, Type::DGRAM, None)?;
             socket.set_nonblocking(true)?;
             socket.send_to(&[0], &address)
         });
-        rung.map_or_else(|e| e.kind() == io::ErrorKind::WouldBlock, |_| true)
+        woken.map_or_else(|e| e.kind() == io::ErrorKind::WouldBlock, |_| true)
     }
 
     fn address(dir: &Path) -> io::Result<SockAddr> {

@@ -8,9 +8,9 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 pub mod blocking;
+mod injected_bug;
 #[cfg_attr(windows, path = "windows/local_socket.rs")]
 pub mod local_socket;
-mod mistake;
 mod park;
 pub mod random;
 pub mod runtime;
@@ -20,12 +20,12 @@ mod task_group;
 mod tasks;
 pub mod threads;
 
-pub use mistake::Mistake;
-pub use park::{Unparked, park_until};
+pub use injected_bug::InjectedBug;
+pub use park::{ParkError, park_until};
 pub use task_group::TaskGroup;
 pub use tasks::{Spawner, spawn, spawn_in, spawn_tracked};
 
 pub use crate::clock::{
-    Elapsed, FOR_EVER, asleep, block_for, in_step, interval, now, since, sleep, sleep_until,
-    timeout, timeout_at, wall_clock,
+    Elapsed, FOREVER, block_for, coalesced_delay, interval, now, since, sleep, sleep_until,
+    suspended_time, timeout, timeout_at, wall_clock,
 };

@@ -16,17 +16,17 @@ impl Wake for Unpark {
 
 /// Why [`park_until`] returned before the future completed.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Unparked {
-    MustEnd,
-    Late,
+pub enum ParkError {
+    Stopped,
+    TimedOut,
 }
 
-/// Blocks on `future` until `deadline`, or until the thread is unparked and `must_end` returns true.
+/// Blocks on `future` until `deadline`, or until the thread is unparked and `should_stop` returns true.
 pub fn park_until<T>(
     future: impl Future<Output = T>,
     deadline: Option<Instant>,
-    must_end: impl Fn() -> bool,
-) -> Result<T, Unparked> {
+    should_stop: impl Fn() -> bool,
+) -> Result<T, ParkError> {
     let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
     let mut cx = Context::from_waker(&waker);
     let mut future = pin!(future);
@@ -34,8 +34,8 @@ pub fn park_until<T>(
         if let Poll::Ready(value) = future.as_mut().poll(&mut cx) {
             return Ok(value);
         }
-        if must_end() {
-            return Err(Unparked::MustEnd);
+        if should_stop() {
+            return Err(ParkError::Stopped);
         }
         let Some(deadline) = deadline else {
             std::thread::park();
@@ -43,7 +43,7 @@ pub fn park_until<T>(
         };
         let left = deadline.saturating_duration_since(super::now());
         if left.is_zero() {
-            return Err(Unparked::Late);
+            return Err(ParkError::TimedOut);
         }
         std::thread::park_timeout(left);
     }

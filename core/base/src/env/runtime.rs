@@ -19,8 +19,8 @@ use crate::host::disk::{Cause, too_many_files};
 #[cfg(unix)]
 use crate::host::folder::FileId;
 #[cfg(unix)]
-use crate::host::fork::Own;
-use crate::host::fork::Whole;
+use crate::host::fork::CloseOnFork;
+use crate::host::fork::ForkGuard;
 use crate::sync::{Condvar, Mutex};
 
 /// Blocking threads that are started up front and never exit, so that work still runs when the OS refuses new
@@ -30,7 +30,7 @@ const BLOCKING_THREADS: usize = 4;
 const NODE_THREADS: usize = 2;
 /// Expires only if the OS refuses a thread just after [`check_thread_limit`] succeeded.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
-const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+const FOREVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
 
 /// The tokio runtime that [`runtime`] creates.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ pub struct Runtime {
     tokio: tokio::runtime::Runtime,
     /// Opened along with tokio's descriptors, to detect that they were closed.
     #[cfg(unix)]
-    sentinel: Own<UnixStream>,
+    sentinel: CloseOnFork<UnixStream>,
     #[cfg(unix)]
     sentinel_id: FileId,
 }
@@ -47,7 +47,7 @@ pub struct Runtime {
 impl Runtime {
     fn new(tokio: tokio::runtime::Runtime) -> io::Result<Runtime> {
         let (sentinel, _) = UnixStream::pair()?;
-        let sentinel = Own::new(sentinel)?;
+        let sentinel = CloseOnFork::new(sentinel)?;
         let sentinel_id = FileId::of_descriptor(sentinel.as_raw_fd())?;
         Ok(Runtime { tokio, sentinel, sentinel_id })
     }
@@ -93,7 +93,7 @@ impl Deref for Runtime {
 pub fn runtime() -> Result<Runtime> {
     start().map_err(|e| match Cause::of(&e) {
         Cause::TooManyFiles => too_many_files("the runtime cannot be started"),
-        _ => threads::none_to_be_had(e),
+        _ => threads::spawn_error(e),
     })
 }
 
@@ -107,14 +107,14 @@ fn start() -> io::Result<Runtime> {
 fn build(workers: usize) -> io::Result<Runtime> {
     descriptors::fill_standard()?;
     let _blocked = SignalsBlocked::new();
-    let _whole = Whole::new();
+    let _no_fork = ForkGuard::new();
     let gate = Arc::new(Gate::default());
     let entering = gate.clone();
     let built = catch_unwind(AssertUnwindSafe(move || {
         Builder::new_multi_thread()
             .worker_threads(workers)
             .thread_name("quorumlite")
-            .thread_keep_alive(FOR_EVER)
+            .thread_keep_alive(FOREVER)
             .on_thread_start(move || {
                 // The parent may be an application thread with a different signal mask.
                 threads::block_signals();

@@ -13,7 +13,7 @@ use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
-pub use super::mistake::{IS_POSSIBLE, Mistake};
+pub use super::injected_bug::{IS_POSSIBLE, InjectedBug};
 
 static SIMULATOR: OnceLock<&'static dyn Simulator> = OnceLock::new();
 

@@ -11,17 +11,17 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::simulation::{self, simulator};
-use crate::host::fork::{Own, Whole};
+use crate::host::fork::{CloseOnFork, ForkGuard};
 
 /// A connection.
 pub enum Stream {
-    Tcp(Own<TcpStream>),
+    Tcp(CloseOnFork<TcpStream>),
     Simulated(Box<dyn simulation::Stream>),
 }
 
 /// A listening socket.
 pub enum Listener {
-    Tcp(Own<TcpListener>),
+    Tcp(CloseOnFork<TcpListener>),
     Simulated(Box<dyn simulation::Listener>),
 }
 
@@ -37,7 +37,7 @@ pub async fn connect(address: SocketAddr) -> io::Result<Stream> {
         return simulator.connect(address).await.map(Stream::Simulated);
     }
     let stream = {
-        let _whole = Whole::new();
+        let _no_fork = ForkGuard::new();
         let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
         socket.set_nonblocking(true)?;
         match socket.connect(&address.into()) {
@@ -73,7 +73,7 @@ fn listen_at(address: SocketAddr) -> io::Result<Listener> {
     if let Some(simulator) = simulator() {
         return simulator.listen(address).map(Listener::Simulated);
     }
-    let _whole = Whole::new();
+    let _no_fork = ForkGuard::new();
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
     // Lets a restarted node bind immediately. The option has a different meaning on Windows.
     #[cfg(unix)]
@@ -82,7 +82,7 @@ fn listen_at(address: SocketAddr) -> io::Result<Listener> {
     socket.bind(&address.into())?;
     socket.listen(1024)?;
     let listener = TcpListener::from_std(socket.into())?;
-    Own::moved(listener, TcpListener::into_std, TcpListener::from_std).map(Listener::Tcp)
+    CloseOnFork::moved(listener, TcpListener::into_std, TcpListener::from_std).map(Listener::Tcp)
 }
 
 fn is_in_progress(e: &io::Error) -> bool {
@@ -93,8 +93,8 @@ fn is_in_progress(e: &io::Error) -> bool {
     e.kind() == io::ErrorKind::WouldBlock
 }
 
-fn close_on_fork(stream: TcpStream) -> io::Result<Own<TcpStream>> {
-    Own::moved(stream, TcpStream::into_std, TcpStream::from_std)
+fn close_on_fork(stream: TcpStream) -> io::Result<CloseOnFork<TcpStream>> {
+    CloseOnFork::moved(stream, TcpStream::into_std, TcpStream::from_std)
 }
 
 impl Listener {
@@ -131,7 +131,7 @@ impl Listener {
 
 impl Stream {
     /// Configures the socket for low latency. Errors are ignored, since they only affect speed.
-    fn tuned(stream: Own<TcpStream>) -> Stream {
+    fn tuned(stream: CloseOnFork<TcpStream>) -> Stream {
         let _ = stream.set_nodelay(true);
         #[cfg(any(target_os = "linux", target_os = "android"))]
         let _ = SockRef::from(&*stream).set_tcp_notsent_lowat(MAX_UNSENT_BYTES);

@@ -54,7 +54,7 @@ pub fn start<T: Send + 'static>(
     name: &str,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<JoinHandle<T>, Error> {
-    spawn(name, work).map_err(none_to_be_had)
+    spawn(name, work).map_err(spawn_error)
 }
 
 /// Like [`spawn`], with a stack of `stack` bytes. Untouched stack pages use no memory.
@@ -81,7 +81,7 @@ pub fn starting<T>(start: impl FnOnce() -> T) -> T {
 }
 
 /// Converts an error from [`spawn`].
-pub fn none_to_be_had(e: io::Error) -> Error {
+pub fn spawn_error(e: io::Error) -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "INTERNAL_THREADS",

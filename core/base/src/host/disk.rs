@@ -75,7 +75,7 @@ pub fn free_bytes(file: &std::fs::File, left: u64) -> Option<u64> {
 
 /// # Errors
 /// [`free_bytes`] reports fewer than `missing` bytes.
-pub fn check_room(file: &std::fs::File, missing: u64, left: u64) -> Result<(), IoError> {
+pub fn require_free_bytes(file: &std::fs::File, missing: u64, left: u64) -> Result<(), IoError> {
     match free_bytes(file, left) {
         Some(free) if missing > free => {
             let missing = format!("{missing} more bytes are needed and {free} are free");

@@ -29,11 +29,11 @@ impl File {
     }
 
     /// Like [`File::open`], for one that is read after its folder is removed.
-    pub fn open_last(path: &Path) -> io::Result<File> {
+    pub fn open_before_removal(path: &Path) -> io::Result<File> {
         if MemoryFolder::holds(path) {
             File::open(path)
         } else {
-            system::open_last(path).map(File::Disk)
+            system::open_before_removal(path).map(File::Disk)
         }
     }
 

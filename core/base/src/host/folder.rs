@@ -20,7 +20,7 @@ use windows::open_dir;
 #[cfg(unix)]
 use super::descriptors::open_above;
 pub use super::file_id::FileId;
-use super::fork::{Own, Whole};
+use super::fork::{CloseOnFork, ForkGuard};
 use super::system;
 #[cfg(unix)]
 use super::system::open_dir;
@@ -28,12 +28,12 @@ use crate::error::{Error, ErrorKind};
 
 /// A path together with the ID of the file or directory that it must keep referring to.
 #[derive(Debug)]
-pub struct Place {
+pub struct TrackedPath {
     path: PathBuf,
     id: FileId,
 }
 
-impl Place {
+impl TrackedPath {
     #[cfg(unix)]
     pub fn id(&self) -> FileId {
         self.id
@@ -45,8 +45,8 @@ impl Place {
     }
 
     /// Records which file the absolute `path` currently refers to.
-    pub fn of(path: &Path) -> io::Result<Place> {
-        Ok(Place { path: path.to_owned(), id: FileId::at(path)? })
+    pub fn of(path: &Path) -> io::Result<TrackedPath> {
+        Ok(TrackedPath { path: path.to_owned(), id: FileId::at(path)? })
     }
 
     /// # Errors
@@ -59,8 +59,8 @@ impl Place {
 /// A directory.
 #[derive(Debug)]
 pub struct Folder {
-    place: Place,
-    handle: Own<File>,
+    place: TrackedPath,
+    handle: CloseOnFork<File>,
 }
 
 impl Folder {
@@ -68,12 +68,12 @@ impl Folder {
     pub fn open(path: &Path) -> io::Result<Folder> {
         let path = system::canonicalize(path)?;
         // A child forked before the descriptor is registered would inherit it.
-        let _whole = Whole::new();
-        let handle = Own::new(open_dir(&path)?)?;
+        let _no_fork = ForkGuard::new();
+        let handle = CloseOnFork::new(open_dir(&path)?)?;
         if !handle.metadata()?.is_dir() {
             return Err(io::ErrorKind::NotADirectory.into());
         }
-        let place = Place { path, id: FileId::of(&handle)? };
+        let place = TrackedPath { path, id: FileId::of(&handle)? };
         Ok(Folder { place, handle })
     }
 
@@ -108,25 +108,25 @@ impl Folder {
 #[cfg(unix)]
 impl Folder {
     /// Opens a file to read and write.
-    pub fn open_file(&self, name: &str) -> io::Result<Own<File>> {
+    pub fn open_file(&self, name: &str) -> io::Result<CloseOnFork<File>> {
         self.open_with(name, OFlags::RDWR)
     }
 
     /// Like [`Folder::open_file`], but creates a missing file with owner-only permissions. Does not truncate.
-    pub fn make_file(&self, name: &str) -> io::Result<Own<File>> {
+    pub fn make_file(&self, name: &str) -> io::Result<CloseOnFork<File>> {
         self.open_with(name, OFlags::RDWR | OFlags::CREATE)
     }
 
     /// Creates a file, or truncates an existing one.
-    pub fn create_file(&self, name: &str) -> io::Result<Own<File>> {
+    pub fn create_file(&self, name: &str) -> io::Result<CloseOnFork<File>> {
         self.open_with(name, OFlags::RDWR | OFlags::CREATE | OFlags::TRUNC)
     }
 
-    fn open_with(&self, name: &str, flags: OFlags) -> io::Result<Own<File>> {
+    fn open_with(&self, name: &str, flags: OFlags) -> io::Result<CloseOnFork<File>> {
         let mode = Mode::RUSR | Mode::WUSR;
-        let _whole = Whole::new();
+        let _no_fork = ForkGuard::new();
         let open = || rustix::fs::openat(self.handle(), name, flags | OFlags::CLOEXEC, mode);
-        Own::new(open_above(|| Ok(File::from(open()?)))?)
+        CloseOnFork::new(open_above(|| Ok(File::from(open()?)))?)
     }
 
     /// Renames a file. Durable after [`Folder::sync`].
@@ -263,7 +263,7 @@ mod tests {
         let folder = Folder::open(dir.path()).unwrap();
         let file = folder.create_file("a").unwrap();
         let id = FileId::of(&file).unwrap();
-        let named = Place::of(&folder.path().join("a")).unwrap();
+        let named = TrackedPath::of(&folder.path().join("a")).unwrap();
         for result in [folder.check_file("a", id), named.check()] {
             result.unwrap();
         }

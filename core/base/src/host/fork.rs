@@ -1,8 +1,8 @@
 //! Fork safety. A child inherits all descriptors and locks, but no other threads.
 //!
-//! - An [`Own`] descriptor is replaced by `/dev/null` in the child, which then holds none of our locks, ports,
+//! - A [`CloseOnFork`] descriptor is replaced by `/dev/null` in the child, which then holds none of our locks, ports,
 //!   connections or deleted files. (The number stays in use because inherited objects may still close it.)
-//! - A fork waits for every [`Whole`] and for SQLite's static mutexes, so the child sees consistent
+//! - A fork waits for every [`ForkGuard`] and for SQLite's static mutexes, so the child sees consistent
 //!   state. If that wait times out, the child may not open any node.
 //! - SQLite in the child would trust its stale state for the databases open in the parent, so the
 //!   child may not open those directories: see [`OpenDirectory`].
@@ -32,68 +32,68 @@ static CLOSE_ON_FORK: [AtomicU64; MAX_DESCRIPTORS / 64] =
 
 /// A descriptor that forked children do not inherit.
 #[derive(Debug)]
-pub struct Own<T> {
+pub struct CloseOnFork<T> {
     // Drop order matters: unregister before closing, as the number may be reused, with no fork in between.
     _mark: Mark,
     inner: T,
     _closed: Closed,
 }
 
-/// Ends the [`Whole`] that dropping the [`Mark`] has begun.
+/// Ends the [`ForkGuard`] that dropping the [`Mark`] has begun.
 #[derive(Debug)]
 struct Closed;
 
 impl Drop for Closed {
     fn drop(&mut self) {
-        drop(Whole(std::marker::PhantomData));
+        drop(ForkGuard(std::marker::PhantomData));
     }
 }
 
 #[derive(Debug)]
 struct Mark(RawFd);
 
-impl<T: AsRawFd> Own<T> {
-    fn keep(inner: T) -> Own<T> {
+impl<T: AsRawFd> CloseOnFork<T> {
+    fn keep(inner: T) -> CloseOnFork<T> {
         install();
         let number = inner.as_raw_fd();
         if let Some(bits) = CLOSE_ON_FORK.get(number as usize / 64) {
             bits.fetch_or(1 << (number % 64), Ordering::SeqCst);
         }
-        Own { _mark: Mark(number), inner, _closed: Closed }
+        CloseOnFork { _mark: Mark(number), inner, _closed: Closed }
     }
 }
 
-impl<T: Into<OwnedFd> + From<OwnedFd> + AsRawFd> Own<T> {
+impl<T: Into<OwnedFd> + From<OwnedFd> + AsRawFd> CloseOnFork<T> {
     /// Registers a file. Call this before locking it. See also [`above_standard`].
-    pub fn new(opened: T) -> std::io::Result<Own<T>> {
-        above_standard(opened).map(Own::keep)
+    pub fn new(opened: T) -> std::io::Result<CloseOnFork<T>> {
+        above_standard(opened).map(CloseOnFork::keep)
     }
 }
 
-impl<T: AsRawFd> Own<T> {
-    /// Like [`Own::new`], for a socket that must be taken `out` of tokio and put back `into` it to be renumbered.
+impl<T: AsRawFd> CloseOnFork<T> {
+    /// Like [`CloseOnFork::new`], for a socket that must be taken `out` of tokio and put back `into` it to be renumbered.
     pub(crate) fn moved<S: Into<OwnedFd> + From<OwnedFd> + AsRawFd>(
         opened: T,
         out: impl FnOnce(T) -> std::io::Result<S>,
         into: impl FnOnce(S) -> std::io::Result<T>,
-    ) -> std::io::Result<Own<T>> {
+    ) -> std::io::Result<CloseOnFork<T>> {
         if is_above_standard(&opened) {
-            return Ok(Own::keep(opened));
+            return Ok(CloseOnFork::keep(opened));
         }
-        out(opened).and_then(above_standard).and_then(into).map(Own::keep)
+        out(opened).and_then(above_standard).and_then(into).map(CloseOnFork::keep)
     }
 }
 
 impl Drop for Mark {
     fn drop(&mut self) {
-        std::mem::forget(Whole::new());
+        std::mem::forget(ForkGuard::new());
         if let Some(bits) = CLOSE_ON_FORK.get(self.0 as usize / 64) {
             bits.fetch_and(!(1 << (self.0 % 64)), Ordering::SeqCst);
         }
     }
 }
 
-impl<T> Deref for Own<T> {
+impl<T> Deref for CloseOnFork<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -101,7 +101,7 @@ impl<T> Deref for Own<T> {
     }
 }
 
-impl<T> DerefMut for Own<T> {
+impl<T> DerefMut for CloseOnFork<T> {
     fn deref_mut(&mut self) -> &mut T {
         &mut self.inner
     }
@@ -118,10 +118,10 @@ thread_local! {
 }
 
 /// Delays `fork()` until dropped. Hold it only briefly, and never while blocking.
-pub struct Whole(std::marker::PhantomData<*const ()>);
+pub struct ForkGuard(std::marker::PhantomData<*const ()>);
 
-impl Whole {
-    pub fn new() -> Whole {
+impl ForkGuard {
+    pub fn new() -> ForkGuard {
         install();
         let depth = DEPTH.replace(DEPTH.get() + 1);
         if depth == 0 {
@@ -132,11 +132,11 @@ impl Whole {
                 GUARDS.fetch_add(1, Ordering::SeqCst);
             }
         }
-        Whole(std::marker::PhantomData)
+        ForkGuard(std::marker::PhantomData)
     }
 }
 
-impl Drop for Whole {
+impl Drop for ForkGuard {
     fn drop(&mut self) {
         DEPTH.set(DEPTH.get() - 1);
         if DEPTH.get() == 0 {
@@ -150,7 +150,7 @@ pub fn once<T>(cell: &OnceLock<T>, make: impl FnOnce() -> T) -> &T {
     match cell.get() {
         Some(value) => value,
         None => {
-            let _whole = Whole::new();
+            let _no_fork = ForkGuard::new();
             cell.get_or_init(make)
         }
     }
@@ -168,7 +168,7 @@ impl OpenDirectory {
     /// `CONFIG_FORKED` where this process is a child of one that had the directory open when it forked.
     pub fn new(directory: FileId) -> Result<OpenDirectory> {
         check_clean_fork()?;
-        let _whole = Whole::new();
+        let _no_fork = ForkGuard::new();
         let me = std::process::id();
         let mut open = DIRECTORIES.lock();
         let inherited = |(other, process): &(FileId, u32)| *other == directory && *process != me;
@@ -182,7 +182,7 @@ impl OpenDirectory {
 
 impl Drop for OpenDirectory {
     fn drop(&mut self) {
-        let _whole = Whole::new();
+        let _no_fork = ForkGuard::new();
         let mut open = DIRECTORIES.lock();
         // Keep entries inherited from the parent.
         let mine =
@@ -219,7 +219,7 @@ static LOCKS: OnceLock<Locks> = OnceLock::new();
 
 /// Makes every fork wait for `locks`. Later calls have no effect.
 pub fn wait_for(locks: Locks) {
-    let _whole = Whole::new();
+    let _no_fork = ForkGuard::new();
     let _first = LOCKS.set(locks);
 }
 
@@ -330,7 +330,7 @@ impl Null {
         if self.0 < 0 {
             self.0 = open();
         }
-        // SAFETY: the calls take only integers, and a live `Own` owns `number`.
+        // SAFETY: the calls take only integers, and a live `CloseOnFork` owns `number`.
         unsafe {
             if self.0 < 0 {
                 // No descriptor is free, so release this one first.

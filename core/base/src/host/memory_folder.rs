@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use super::fork::{self, Whole};
+use super::fork::{self, ForkGuard};
 use super::memory_file::MemoryFile;
 use crate::error::Result;
 use crate::sync::Mutex;
@@ -44,7 +44,7 @@ impl MemoryFolder {
         let new = Arc::new(Claim(MemoryFolder::new()?));
         let Name::Shared(name) = name else { return Ok(Some(new)) };
         // A child forked while the lock is held would deadlock on it.
-        let _whole = Whole::new();
+        let _no_fork = ForkGuard::new();
         let mut named = NAMED.lock();
         named.retain(|_, claim| claim.strong_count() > 0);
         let known = named.entry((std::process::id(), name)).or_default();
@@ -63,7 +63,7 @@ impl MemoryFolder {
         let number = MADE.fetch_add(1, Ordering::Relaxed);
         let path = format!("{ROOT}{number}").into();
         let folder = Arc::new(MemoryFolder { number, path, files: Mutex::default() });
-        let _whole = Whole::new();
+        let _no_fork = ForkGuard::new();
         OPEN.lock().insert(number, Arc::downgrade(&folder));
         Ok(folder)
     }
@@ -87,7 +87,7 @@ impl MemoryFolder {
             .next()?
             .parse()
             .ok()?;
-        let _whole = Whole::new();
+        let _no_fork = ForkGuard::new();
         OPEN.lock().get(&number)?.upgrade()
     }
 
@@ -151,7 +151,7 @@ impl MemoryFolder {
 
 impl Drop for MemoryFolder {
     fn drop(&mut self) {
-        let _whole = Whole::new();
+        let _no_fork = ForkGuard::new();
         OPEN.lock().remove(&self.number);
     }
 }

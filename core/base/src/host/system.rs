@@ -14,7 +14,7 @@ pub fn open_dir(path: &Path) -> io::Result<File> {
 }
 
 /// Opens a file that is read after its folder is removed.
-pub fn open_last(path: &Path) -> io::Result<File> {
+pub fn open_before_removal(path: &Path) -> io::Result<File> {
     File::open(path)
 }
 

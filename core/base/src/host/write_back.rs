@@ -15,7 +15,7 @@ const CHUNK: u64 = 1 << 20;
 const SMALL_CHUNK: u64 = 256 << 10;
 /// The CPU is yielded after this many bytes of buffered writes.
 const YIELD_BYTES: u64 = 32 << 10;
-/// How long a [`Trickle`] stays active.
+/// How long a [`PacedWriteBack`] stays active.
 const MAX_PACING: Duration = Duration::from_millis(50);
 
 /// Write-back state for one sequentially written file.
@@ -47,14 +47,14 @@ impl WriteBack {
 ///
 /// It also yields the CPU, so that a foreground write need not wait for the end of its time slice.
 #[derive(Clone, Copy)]
-pub struct Trickle {
+pub struct PacedWriteBack {
     until: Instant,
     unsent: u64,
 }
 
-impl Trickle {
-    pub fn begin() -> Trickle {
-        Trickle { until: clock::now() + MAX_PACING, unsent: 0 }
+impl PacedWriteBack {
+    pub fn begin() -> PacedWriteBack {
+        PacedWriteBack { until: clock::now() + MAX_PACING, unsent: 0 }
     }
 
     fn is_active(&self) -> bool {
@@ -62,7 +62,7 @@ impl Trickle {
     }
 
     /// Lets the threads that wait for this processor go first.
-    pub fn give_way(&self) {
+    pub fn yield_cpu(&self) {
         if self.is_active() {
             clock::yield_cpu();
         }
@@ -77,11 +77,11 @@ impl Trickle {
         chunks.try_for_each(|from| send(file, from, SMALL_CHUNK, true))
     }
 
-    /// `bytes` more were written, anywhere in a file. Whether it is time for [`Trickle::send_all`].
+    /// `bytes` more were written, anywhere in a file. Whether it is time for [`PacedWriteBack::send_all`].
     pub fn wrote(&mut self, bytes: u64) -> bool {
         let unsent = self.unsent + bytes;
         if unsent / YIELD_BYTES > self.unsent / YIELD_BYTES {
-            self.give_way();
+            self.yield_cpu();
         }
         self.unsent = unsent % SMALL_CHUNK;
         unsent >= SMALL_CHUNK && self.is_active()
@@ -144,13 +144,14 @@ mod tests {
 
     #[test]
     fn paced_write_back_flushes_each_chunk_and_reports_errors_until_it_expires() {
-        let mut trickle = Trickle { until: clock::now() + Duration::from_secs(3600), unsent: 0 };
-        let due = [(); 4].map(|()| trickle.wrote(SMALL_CHUNK / 2));
+        let mut paced =
+            PacedWriteBack { until: clock::now() + Duration::from_secs(3600), unsent: 0 };
+        let due = [(); 4].map(|()| paced.wrote(SMALL_CHUNK / 2));
         assert_eq!(due, [false, true, false, true]);
-        assert_eq!(trickle.send_range(&pipe(), 1).unwrap_err().raw_os_error(), Some(libc::ESPIPE));
-        trickle.until = clock::now();
-        assert!(!trickle.wrote(SMALL_CHUNK));
-        assert!(trickle.send_range(&pipe(), 1).is_ok(), "nothing is sent any more");
+        assert_eq!(paced.send_range(&pipe(), 1).unwrap_err().raw_os_error(), Some(libc::ESPIPE));
+        paced.until = clock::now();
+        assert!(!paced.wrote(SMALL_CHUNK));
+        assert!(paced.send_range(&pipe(), 1).is_ok(), "nothing is sent any more");
     }
 
     #[test]

@@ -1,16 +1,16 @@
-//! Node metrics: [`figures`] collects them, [`text`] formats them for Prometheus, and [`Recorded`]
+//! Node metrics: [`samples`] collects them, [`text`] formats them for Prometheus, and [`Exporter`]
 //! passes them to the application's recorder for the `metrics` crate.
 //!
 //! Each component keeps its own counters. The cost to a call is one atomic addition.
 
 mod counters;
-mod figures;
 mod histogram;
 mod recorder;
+mod samples;
 mod text;
 
 pub use counters::Counters;
-pub use figures::{Counted, figures};
 pub use histogram::{Buckets, Histogram};
-pub use recorder::Recorded;
+pub use recorder::Exporter;
+pub use samples::{Totals, samples};
 pub use text::text;

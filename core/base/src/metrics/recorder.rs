@@ -1,18 +1,18 @@
-//! [`Recorded`]: exports to the recorder of the `metrics` crate, if the application has installed one.
+//! [`Exporter`]: exports to the recorder of the `metrics` crate, if the application has installed one.
 
 use std::cell::Cell;
 use std::collections::{BTreeSet, HashMap};
 
 use ::metrics::{IntoF64, Key, Label, Level, Metadata, Recorder, Unit, with_recorder};
 
-use super::figures::{SERVING, Sample, Value};
 use super::histogram::Buckets;
+use super::samples::{SERVING, Sample, Value};
 
 static METADATA: Metadata<'static> = Metadata::new("quorumlite", Level::INFO, Some(module_path!()));
 
 /// Remembers a node's last exported values, since the recorder's counters take increments.
 #[derive(Default)]
-pub struct Recorded {
+pub struct Exporter {
     counters: HashMap<&'static str, u64>,
     histograms: HashMap<&'static str, Buckets>,
     /// The gauges, with their labels, that had a value the last time.
@@ -37,7 +37,7 @@ impl IntoF64 for Probe<'_> {
     }
 }
 
-impl Recorded {
+impl Exporter {
     /// Reports the node as not serving yet. Returns whether a recorder is installed.
     pub fn begin(&mut self, node_id: &str) -> bool {
         let heard = Cell::new(false);
@@ -47,16 +47,16 @@ impl Recorded {
     }
 
     /// Whether anything has been exported.
-    pub fn is_heard(&self) -> bool {
+    pub fn is_active(&self) -> bool {
         !self.gauges.is_empty()
     }
 
     /// Exports the changes since the last call. A gauge that no longer exists (for a removed
     /// member, or on a former leader) is set to NaN, so that its stale value does not look current.
-    pub fn tell(&mut self, figures: &[Sample]) {
+    pub fn export(&mut self, samples: &[Sample]) {
         let before = std::mem::take(&mut self.gauges);
         with_recorder(|recorder| {
-            figures.iter().for_each(|sample| self.export_one(recorder, sample));
+            samples.iter().for_each(|sample| self.export_one(recorder, sample));
             for (name, labels) in before.difference(&self.gauges) {
                 recorder.register_gauge(&key(name, labels), &METADATA).set(f64::NAN);
             }
@@ -64,9 +64,9 @@ impl Recorded {
     }
 
     /// The final export of a closed node. Clears all gauges except [`SERVING`].
-    pub fn end(&mut self, mut figures: Vec<Sample>) {
-        figures.retain(|sample| !matches!(sample.value, Value::Gauge(_)) || sample.name == SERVING);
-        self.tell(&figures);
+    pub fn end(&mut self, mut samples: Vec<Sample>) {
+        samples.retain(|sample| !matches!(sample.value, Value::Gauge(_)) || sample.name == SERVING);
+        self.export(&samples);
     }
 
     fn export_one(&mut self, recorder: &dyn Recorder, sample: &Sample) {

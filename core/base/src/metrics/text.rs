@@ -2,13 +2,13 @@
 
 use std::fmt::Write;
 
-use super::figures::{Sample, Value};
+use super::samples::{Sample, Value};
 
 /// Formats samples for Prometheus.
-pub fn text(figures: &[Sample]) -> String {
-    let mut out = String::with_capacity(figures.len() * 160);
+pub fn text(samples: &[Sample]) -> String {
+    let mut out = String::with_capacity(samples.len() * 160);
     let mut last = "";
-    for sample in figures {
+    for sample in samples {
         let Sample { name, help, labels, value } = sample;
         if *name != last {
             let kind = match value {
@@ -69,13 +69,13 @@ mod tests {
         let syncs = Histogram::default();
         syncs.record(Duration::from_micros(300));
         syncs.record(Duration::from_secs(60));
-        let figures = [
+        let samples = [
             sample("a", "n1", Value::Gauge(0.5)),
             sample("a", "say \"n2\"\\\n", Value::Gauge(-2.0)),
             sample("b_total", "n1", Value::Counter(u64::MAX)),
             sample("c_seconds", "n1", Value::Histogram(syncs.buckets())),
         ];
-        let text = text(&figures);
+        let text = text(&samples);
         let expected = "# HELP a Helps.\n# TYPE a gauge\na{node=\"n1\"} 0.5\n\
                         a{node=\"say \\\"n2\\\"\\\\\\n\"} -2\n\
                         # HELP b_total Helps.\n# TYPE b_total counter\n\

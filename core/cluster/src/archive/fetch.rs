@@ -158,7 +158,7 @@ pub async fn fetch(
     // Use the apply thread's stack size: a command's result must not depend on its thread.
     let work = move || drop(done.send(replay.run(&plan, &dir)));
     let thread = threads::spawn_with_stack("quorumlite-restore", DEEP_STACK, work)
-        .map_err(threads::none_to_be_had)?;
+        .map_err(threads::spawn_error)?;
     let fetched = cancel.unless(async move {
         let read = |(key, range): (String, _)| async move {
             archive.store.read_with_retries(&key, range).await

@@ -11,7 +11,7 @@ use quorumlite_base::host::descriptors::open_above;
 use quorumlite_base::host::disk::backup_failed;
 #[cfg(unix)]
 use quorumlite_base::host::folder::FileId;
-use quorumlite_base::host::fork::Own;
+use quorumlite_base::host::fork::CloseOnFork;
 use quorumlite_base::host::write_back::WriteBack;
 use quorumlite_base::host::{files, private, system};
 use quorumlite_sqlite::check_free_space;
@@ -32,7 +32,7 @@ pub struct Target {
     above: PathBuf,
     folder: PathBuf,
     /// Excludes concurrent backups to the same path.
-    lock: Own<File>,
+    lock: CloseOnFork<File>,
     overwrite: bool,
 }
 
@@ -169,7 +169,7 @@ fn link(file: &Path, path: &Path) -> io::Result<bool> {
 
 /// Creates and locks `folder`. Fails if another backup to `path` is running.
 #[cfg(unix)]
-fn lock(folder: &Path, path: &Path) -> Result<Own<File>> {
+fn lock(folder: &Path, path: &Path) -> Result<CloseOnFork<File>> {
     if fs::symlink_metadata(folder).is_ok_and(|found| found.is_symlink()) {
         return Err(invalid_path(path, format!("{} is a link: remove it", folder.display())));
     }
@@ -180,7 +180,7 @@ fn lock(folder: &Path, path: &Path) -> Result<Own<File>> {
             }
             _ => {}
         }
-        let opened = File::open(folder).and_then(Own::new);
+        let opened = File::open(folder).and_then(CloseOnFork::new);
         let lock = match opened {
             // The previous owner has just removed it.
             Err(e) if e.kind() == IoKind::NotFound => continue,
@@ -200,7 +200,7 @@ fn lock(folder: &Path, path: &Path) -> Result<Own<File>> {
 /// Windows cannot lock a directory. Use an exclusively opened file beside it, which the system
 /// deletes on close or process exit.
 #[cfg(windows)]
-fn lock(folder: &Path, path: &Path) -> Result<Own<File>> {
+fn lock(folder: &Path, path: &Path) -> Result<CloseOnFork<File>> {
     use std::os::windows::fs::OpenOptionsExt;
 
     use windows_sys::Win32::Foundation::ERROR_SHARING_VIOLATION;
@@ -211,16 +211,17 @@ fn lock(folder: &Path, path: &Path) -> Result<Own<File>> {
     }
     let mut options = private::create_file();
     options.share_mode(0).custom_flags(FILE_FLAG_DELETE_ON_CLOSE);
-    let lock = match options.open(folder.with_extension("quorumlite-lock")).and_then(Own::new) {
-        Err(e) if system::is_one_of(&e, &[ERROR_SHARING_VIOLATION]) => {
-            return Err(invalid_path(path, IN_PROGRESS));
-        }
-        // The parent was just resolved, so it exists but is not a directory.
-        Err(e) if e.kind() == IoKind::NotFound => {
-            return Err(backup_failed("create", folder, IoKind::NotADirectory.into()));
-        }
-        opened => opened.map_err(|e| backup_failed("create", folder, e))?,
-    };
+    let lock =
+        match options.open(folder.with_extension("quorumlite-lock")).and_then(CloseOnFork::new) {
+            Err(e) if system::is_one_of(&e, &[ERROR_SHARING_VIOLATION]) => {
+                return Err(invalid_path(path, IN_PROGRESS));
+            }
+            // The parent was just resolved, so it exists but is not a directory.
+            Err(e) if e.kind() == IoKind::NotFound => {
+                return Err(backup_failed("create", folder, IoKind::NotADirectory.into()));
+            }
+            opened => opened.map_err(|e| backup_failed("create", folder, e))?,
+        };
     match private::create_dir(folder) {
         Err(e) if e.kind() != IoKind::AlreadyExists => Err(backup_failed("create", folder, e)),
         _ => Ok(lock),

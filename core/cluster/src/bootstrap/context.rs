@@ -6,7 +6,7 @@ use quorumlite_base::role::Role;
 use quorumlite_base::voter_policy::VoterPolicy;
 
 use crate::consensus::Consensus;
-use crate::membership::levels::VersionUpgrade;
+use crate::membership::feature_versions::VersionUpgrade;
 use crate::membership::service::MembershipService;
 use crate::peers::Peers;
 use crate::replica::Replica;

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use quorumlite_base::env;
-use quorumlite_base::env::Mistake;
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::role::Role;
 use quorumlite_transport::{Local, Peer};
@@ -149,7 +149,7 @@ impl Bootstrap {
                 names.len()
             ));
         }
-        if Mistake::BootstrapWithoutPeers.is_made()
+        if InjectedBug::BootstrapWithoutPeers.is_active()
             && peers.first().is_some_and(|first| self.peers.is_own(first))
         {
             return Ok(Discovery::Complete { first: true });
@@ -166,7 +166,7 @@ impl Bootstrap {
                 first: names
                     .keys()
                     .next()
-                    .is_some_and(|first| first == me || Mistake::DoubleBootstrap.is_made()),
+                    .is_some_and(|first| first == me || InjectedBug::DoubleBootstrap.is_active()),
             },
             Some((address, peer)) => Discovery::Waiting(format!(
                 "{:?} at {address} has not met the same nodes; was it opened with the same peers?",

@@ -16,7 +16,7 @@ use super::initial_peers;
 use crate::config::Config;
 use crate::consensus::MemberInfo;
 use crate::consensus::integrity::startup_check::older_identity;
-use crate::membership::levels::no_level_yet;
+use crate::membership::feature_versions::no_feature_version_yet;
 use crate::proto::JoinRequest;
 use crate::random::random_id;
 use crate::replica::{POLL_INTERVAL, not_a_member};
@@ -58,8 +58,8 @@ impl Bootstrap {
             };
         }
         let alone = members.iter().all(|m| m.node_id == me);
-        if !alone || self.consensus.database().applied().has_level() {
-            self.upgrade.publish_level();
+        if !alone || self.consensus.database().applied().has_feature_version() {
+            self.upgrade.publish_feature_version();
         }
         if alone && self.replica.identity.is_bootstrap_node() {
             match self.consensus.is_fresh() {
@@ -247,14 +247,17 @@ impl Bootstrap {
         let mut ready = self.lead_and_catch_up(deadline).await;
         if let Err(e) = &ready
             && e.retryable()
-            && (e.code() == "NO_LEADER" || !self.consensus.database().applied().has_level())
+            && (e.code() == "NO_LEADER"
+                || !self.consensus.database().applied().has_feature_version())
         {
             // A single node elects itself in milliseconds, so the process was suspended or starved.
             ready = self.lead_and_catch_up(env::now() + GRACE).await;
         }
         match ready {
             // This is the only voter, so the whole log will be committed.
-            Err(e) if e.retryable() && self.consensus.database().applied().has_level() => {
+            Err(e)
+                if e.retryable() && self.consensus.database().applied().has_feature_version() =>
+            {
                 self.replica.open_while_replaying(before, self.consensus.last_log_index(), e)
             }
             result => result,
@@ -266,13 +269,13 @@ impl Bootstrap {
         let index = self.reads.read_index(deadline).await?;
         self.replica.wait_caught_up(index, deadline).await?;
         // A new database gets the newest feature version before any write or join.
-        match env::timeout_at(deadline, self.upgrade.raise_level()).await {
+        match env::timeout_at(deadline, self.upgrade.raise_feature_version()).await {
             Ok(raised) => raised?,
             // A long transaction delays the upgrade; the background task completes it.
-            Err(_) if self.consensus.database().applied().has_level() => {}
-            Err(_) => return Err(no_level_yet()),
+            Err(_) if self.consensus.database().applied().has_feature_version() => {}
+            Err(_) => return Err(no_feature_version_yet()),
         }
-        self.upgrade.publish_level();
+        self.upgrade.publish_feature_version();
         Ok(())
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use quorumlite_base::env;
-use quorumlite_base::env::Mistake;
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::sync::Mutex;
 use quorumlite_log::Log;
 use quorumlite_sqlite::{CHECKPOINT_INTERVAL, CheckpointPolicy, Database};
@@ -121,7 +121,7 @@ impl CompactionTask {
                     let due = checkpoints.checkpoint(&self.database).await;
                     self.purge(keep_from.load(Ordering::Relaxed), &mut purges).await;
                     idle = checkpoints.nothing_left;
-                    let due = if idle { env::in_step(IDLE_INTERVAL) } else { due };
+                    let due = if idle { env::coalesced_delay(IDLE_INTERVAL) } else { due };
                     next_check = env::now() + due;
                 }
             }
@@ -146,8 +146,8 @@ impl CompactionTask {
         }
         let requested = &mut purges.requested;
         // A later build may not support entries of an earlier feature version.
-        let mut upto = self.database.last_of_other_levels();
-        if self.log.size_bytes() > self.max_log_bytes && !Mistake::NeverPurge.is_made() {
+        let mut upto = self.database.last_of_other_feature_versions();
+        if self.log.size_bytes() > self.max_log_bytes && !InjectedBug::NeverPurge.is_active() {
             let keep_from = self.log.index_to_keep(self.max_log_bytes / 2);
             let within_limit =
                 self.log.size_bytes() / BACKUP_RETENTION_FACTOR <= self.max_log_bytes;

@@ -184,7 +184,7 @@ fn image() -> (Vec<u8>, proto::SnapshotBegin) {
         length: bytes.len() as u64,
         transfer: 1,
         page_size: image_page_size,
-        level: 0,
+        feature_version: 0,
         directory: Vec::new(),
     };
     (bytes, begin)

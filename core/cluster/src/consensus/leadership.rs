@@ -10,7 +10,7 @@ use openraft::raft::TransferLeaderRequest;
 use openraft::type_config::alias::{SerdeInstantOf, WatchReceiverOf};
 use openraft::{Instant as _, ServerState};
 use quorumlite_base::env;
-use quorumlite_base::env::Mistake;
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_sqlite::Database;
 use quorumlite_transport::{Client, Lane};
@@ -314,7 +314,8 @@ pub(super) async fn step_down(raft: &Raft, client: &Client) {
 
 /// Whether `listed` is an earlier member with this node's name but another directory.
 fn is_predecessor(listed: &MemberInfo, directory: DirectoryId) -> bool {
-    listed.directory.is_some_and(|other| other != directory) && !Mistake::NamesakeStands.is_made()
+    listed.directory.is_some_and(|other| other != directory)
+        && !InjectedBug::RejoinedNodeCampaigns.is_active()
 }
 
 /// Tells `fast_path` whether this node is alone, and enables elections only while the membership

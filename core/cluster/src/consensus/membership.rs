@@ -32,7 +32,7 @@ pub struct CurrentMembership {
     at: Option<LogId>,
     membership: Membership,
     /// The feature version, which a new member must support.
-    level: u32,
+    feature_version: u32,
     /// The last term that this node knew then.
     term: u64,
 }
@@ -44,7 +44,9 @@ impl CurrentMembership {
 
     /// Whether nothing has changed between the two.
     pub(super) fn is(&self, other: &CurrentMembership) -> bool {
-        self.at == other.at && self.level == other.level && self.term == other.term
+        self.at == other.at
+            && self.feature_version == other.feature_version
+            && self.term == other.term
     }
 
     pub(super) fn term(&self) -> u64 {
@@ -160,13 +162,13 @@ impl RaftMembership {
 
     /// The membership that a change can be based on.
     pub async fn current_membership(&self) -> Result<CurrentMembership> {
-        let level = self.level();
+        let feature_version = self.feature_version();
         let current = self.raft.with_raft_state(move |state| {
             let effective = state.membership_state.effective();
             CurrentMembership {
                 at: *effective.log_id(),
                 membership: effective.membership().clone(),
-                level,
+                feature_version,
                 term: state.vote_ref().leader_id.term,
             }
         });
@@ -181,7 +183,7 @@ impl RaftMembership {
         changes: Vec<MemberChange>,
     ) -> Result<Option<u64>> {
         let _one = self.change_lock.lock().await;
-        if seen.level != self.level() {
+        if seen.feature_version != self.feature_version() {
             return Ok(None);
         }
         if is_joint(&seen.membership) {
@@ -279,15 +281,19 @@ impl RaftMembership {
     }
 
     /// The feature version at the commit index; 0 if the database has applied nothing.
-    pub fn level(&self) -> u32 {
-        self.database.level().load(Ordering::Acquire)
+    pub fn feature_version(&self) -> u32 {
+        self.database.feature_version().load(Ordering::Acquire)
     }
 
     /// Raises the feature version to one that all members of `seen` support. Leader only. Returns
     /// the log index, or `None` if the membership or term has changed.
     ///
     /// The change continues if this future is dropped, and blocks membership changes until it ends.
-    pub async fn raise_level(&self, seen: &CurrentMembership, level: u32) -> Result<Option<u64>> {
+    pub async fn raise_feature_version(
+        &self,
+        seen: &CurrentMembership,
+        feature_version: u32,
+    ) -> Result<Option<u64>> {
         let one = self.change_lock.clone().lock_owned().await;
         if !self.current_membership().await?.is(seen) {
             return Ok(None);
@@ -297,14 +303,15 @@ impl RaftMembership {
         let raised = env::spawn(async move {
             let _one = one;
             let (responder, result) = ProgressResponder::<TypeConfig, _>::complete_only();
-            let entry = raft.write(codec::level_to_entry(level)).with_leader(leader);
+            let entry =
+                raft.write(codec::feature_version_to_entry(feature_version)).with_leader(leader);
             entry.responder(responder).await.ok()?;
             result.await.ok()
         });
         match raised.await.ok().flatten() {
             Some(Ok(response)) => Ok(Some(response.log_id.index)),
             Some(Err(e)) => Err(self.raft.write_error(RaftError::APIError(e))),
-            None => Err(self.raft.stopped(&"the apply level was not raised")),
+            None => Err(self.raft.stopped(&"the feature version was not raised")),
         }
     }
 }

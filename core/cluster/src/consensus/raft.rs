@@ -11,7 +11,7 @@ use quorumlite_base::error::{Error, Result};
 use quorumlite_base::events::Events;
 use quorumlite_base::sync::Mutex;
 use quorumlite_log::{Log, LogOptions};
-use quorumlite_sqlite::{Database, Levels};
+use quorumlite_sqlite::{Database, FeatureVersions};
 use quorumlite_transport::Client;
 use tracing::Instrument;
 
@@ -46,7 +46,7 @@ use super::{leadership, membership};
 /// The part of a node's configuration that consensus uses.
 pub(crate) struct Options {
     pub max_log_bytes: u64,
-    pub levels: Levels,
+    pub feature_versions: FeatureVersions,
     pub transaction_entries: Option<usize>,
     pub pretended_clock_us: Option<i64>,
 }
@@ -90,12 +90,12 @@ impl Consensus {
             (max_log_bytes / 8).clamp(256 << 10, LogOptions::default().segment_bytes);
         let log_dir = dir.join("log");
         let state_dir = dir.to_owned();
-        let levels = options.levels;
+        let feature_versions = options.feature_versions;
         let log_span = tracing::info_span!("log", node = node_id);
         let (log, database, writer, directory_id) = blocking::run(move || {
             history::check_divergence_marker(&state_dir)?;
             let (database, mut writer) = Database::open(&state_dir)?;
-            writer.support(levels)?;
+            writer.support(feature_versions)?;
             let options = LogOptions { segment_bytes, owner: directory_id, ..Default::default() };
             let log = log_span.in_scope(|| Log::open(&log_dir, options))?;
             let id = startup_check::establish(directory_id, &log, &database, &mut writer)
@@ -197,7 +197,7 @@ impl Consensus {
             freshness.clone(),
             history,
             transfers.clone(),
-            levels,
+            feature_versions,
         ));
         let timer = TickTimer {
             raft: raft.inner.clone(),

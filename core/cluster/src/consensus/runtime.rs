@@ -10,7 +10,7 @@ use futures_util::future::{Either, Map};
 use openraft::{AsyncRuntime, Instant as _, OptionalSend};
 use openraft_rt_tokio::TokioRuntime;
 use quorumlite_base::env;
-use quorumlite_base::env::{Mistake, TaskGroup};
+use quorumlite_base::env::{InjectedBug, TaskGroup};
 use quorumlite_base::error::Result;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::RecvError;
@@ -109,7 +109,7 @@ impl AsyncRuntime for Runtime {
         future: F,
     ) -> Self::Timeout<R, F> {
         let least = if duration == HEARTBEAT { HEARTBEAT_TIMEOUT } else { RPC_TIMEOUT };
-        let least = if Mistake::ImpatientHeartbeats.is_made() { duration } else { least };
+        let least = if InjectedBug::ImpatientHeartbeats.is_active() { duration } else { least };
         Inner::timeout(duration.max(least), future)
     }
 

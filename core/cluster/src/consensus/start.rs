@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use base2histogram::LogScale;
 use openraft::SnapshotPolicy;
-use quorumlite_base::env::Mistake;
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::fork;
 
@@ -58,9 +58,9 @@ fn raft_config() -> Result<Arc<openraft::Config>> {
         election_timeout_max: ELECTION_MAX.as_millis() as u64,
         // Until the membership is known to mean this node: see `follow_membership`.
         enable_elect: false,
-        enable_pre_vote: Some(!Mistake::SkipPreVote.is_made()),
+        enable_pre_vote: Some(!InjectedBug::SkipPreVote.is_active()),
         // A restarted leader may have sent entries that its own log lost: it must be elected anew.
-        enable_leader_restore: Some(Mistake::KeepLeadingAfterRestart.is_made()),
+        enable_leader_restore: Some(InjectedBug::KeepLeadingAfterRestart.is_active()),
         // A follower that was restored from an older copy has lost what it had acknowledged, and is sent
         // it again. (One that lost everything is not admitted before it has joined anew.)
         allow_log_reversion: Some(true),

@@ -11,7 +11,7 @@ use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use quorumlite_base::env;
-use quorumlite_base::env::Mistake;
+use quorumlite_base::env::InjectedBug;
 use tokio::sync::watch;
 
 use super::leadership::leads_alone;
@@ -85,14 +85,14 @@ impl TickTimer {
             }
             Mode::Lead => {
                 while self.raft.trigger().heartbeat().await.is_ok() {
-                    env::sleep(env::in_step(HEARTBEAT)).await;
+                    env::sleep(env::coalesced_delay(HEARTBEAT)).await;
                     self.note_freshness();
                 }
             }
             Mode::Follow => loop {
                 let (now, contact) = (env::now(), *self.contact.borrow());
                 let silent_at = contact.map(|at| at + CONTACT_TIMEOUT).filter(|at| *at > now);
-                let ticks = silent_at.is_none() && !Mistake::SleepThroughSilence.is_made();
+                let ticks = silent_at.is_none() && !InjectedBug::SleepThroughSilence.is_active();
                 self.raft.runtime_config().tick(ticks);
                 env::sleep_until(silent_at.unwrap_or(now + CONTACT_TIMEOUT)).await;
             },

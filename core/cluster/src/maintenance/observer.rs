@@ -210,7 +210,7 @@ pub(crate) fn start_polling(observer: &Arc<Observer>) {
             observer.peers.compare_clocks();
             drop(observer);
             tokio::select! {
-                () = env::sleep(env::in_step(INTERVAL)) => {}
+                () = env::sleep(env::coalesced_delay(INTERVAL)) => {}
                 () = wake.notified() => env::sleep(DEBOUNCE).await,
             }
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorumlite_base::env;
 use quorumlite_base::env::blocking;
 use quorumlite_base::error::ErrorKind;
-use quorumlite_base::metrics::{Counted, Counters, Recorded, figures, text};
+use quorumlite_base::metrics::{Counters, Exporter, Totals, samples, text};
 use quorumlite_base::role::Role;
 use quorumlite_base::status::{Member, Status, VERSION};
 use quorumlite_base::sync::Mutex;
@@ -33,7 +33,7 @@ pub struct Reporter {
     backups: Arc<BackupService>,
     replica: Arc<Replica>,
     counters: Arc<Counters>,
-    recorded: Mutex<Recorded>,
+    recorded: Mutex<Exporter>,
 }
 
 impl Reporter {
@@ -96,8 +96,8 @@ impl Reporter {
             backup_error,
             version: VERSION,
             sqlite_version: quorumlite_sqlite::version(),
-            feature_version: build.newest_level,
-            cluster_feature_version: build.level,
+            feature_version: build.newest_feature_version,
+            cluster_feature_version: build.feature_version,
             fingerprint: build.fingerprint,
             halted: database.halted(),
             snapshot: self.consensus.service.snapshot_progress(),
@@ -164,10 +164,10 @@ impl Reporter {
         Some(text)
     }
 
-    fn counted(&self) -> Counted<'_> {
+    fn counted(&self) -> Totals<'_> {
         let traffic = self.replica.identity.traffic();
         let transfers = self.consensus.transfers();
-        Counted {
+        Totals {
             counters: &self.counters,
             sent_bytes: traffic.sent(),
             received_bytes: traffic.received(),
@@ -179,16 +179,16 @@ impl Reporter {
 
     /// See `Node::metrics_text`.
     pub fn metrics_text(&self) -> String {
-        text(&figures(&self.status(), &self.counted()))
+        text(&samples(&self.status(), &self.counted()))
     }
 
     /// Updates the application's metrics recorder.
     fn record_metrics(&self) {
         let mut recorded = self.recorded.lock();
-        let figures = figures(&self.status(), &self.counted());
+        let samples = samples(&self.status(), &self.counted());
         // Check under the lock, so that a late update cannot overwrite the final one.
         if self.replica.stopped().is_none_or(|e| e.kind() != ErrorKind::Closed) {
-            recorded.tell(&figures);
+            recorded.export(&samples);
         }
     }
 
@@ -225,11 +225,11 @@ impl Reporter {
             }
         };
         let Ok(mut recorded) = env::timeout(FLUSH_TIMEOUT, free).await else { return };
-        if !recorded.is_heard() {
+        if !recorded.is_active() {
             return;
         }
-        let figures = figures(&self.status(), &self.counted());
-        let flushed = blocking::run(move || recorded.end(figures));
+        let samples = samples(&self.status(), &self.counted());
+        let flushed = blocking::run(move || recorded.end(samples));
         match env::timeout(FLUSH_TIMEOUT, flushed).await {
             Ok(Ok(())) => {}
             Ok(Err(e)) => tracing::warn!(error = %e, "the recorder of metrics failed"),

@@ -6,12 +6,12 @@
 
 use std::time::{Duration, Instant};
 
-use quorumlite_base::env::Mistake;
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::role::Role;
 use quorumlite_transport::Local;
 
-use super::levels::no_level_yet;
+use super::feature_versions::no_feature_version_yet;
 use super::service::{MembershipService, belongs_to, has_voter_slot};
 use crate::consensus::codec::{directory_from_proto, directory_to_proto};
 use crate::consensus::{CurrentMembership, MemberChange, MemberEntry, MemberInfo, codec};
@@ -35,8 +35,8 @@ impl MembershipService {
     ) -> Result<proto::MemberResponse> {
         // Confirm leadership even for a no-op.
         let mut index = self.consensus.control.log_barrier().await?;
-        if self.replica.identity.level() == 0 {
-            return Err(no_level_yet());
+        if self.replica.identity.feature_version() == 0 {
+            return Err(no_feature_version_yet());
         }
         if request.prepare {
             return self.remove_predecessor(request, index).await;
@@ -111,7 +111,7 @@ impl MembershipService {
             let is_replaced = |member: &MemberEntry| {
                 let directory = directory(member);
                 request.replaces.as_ref() == Some(&directory) && directory != request.directory
-                    || Mistake::LatePrepare.is_made()
+                    || InjectedBug::LatePrepare.is_active()
             };
             if listed.as_ref().is_some_and(|member| directory(member) != request.directory) {
                 self.refuse_if_elsewhere(request, &seen).await?;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use quorumlite_base::boxed::{Boxed, boxed};
 use quorumlite_base::env;
-use quorumlite_base::env::{Elapsed, Mistake};
+use quorumlite_base::env::{Elapsed, InjectedBug};
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_transport::{CallError, Lane};
 
@@ -345,7 +345,11 @@ fn no_answer(node: &str) -> Error {
 pub(super) fn maybe_applied(why: &str) -> Error {
     Error::new(
         ErrorKind::Timeout,
-        if Mistake::DenyUnknownEffect.is_made() { "TIMEOUT" } else { "TIMEOUT_MAYBE_APPLIED" },
+        if InjectedBug::DenyUnknownEffect.is_active() {
+            "TIMEOUT"
+        } else {
+            "TIMEOUT_MAYBE_APPLIED"
+        },
         format!("the deadline passed, and the write may still be applied: {why}"),
     )
     .with_effect(Effect::Unknown)

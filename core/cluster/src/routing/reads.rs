@@ -10,7 +10,7 @@ use futures_util::future::{Either, ready, select};
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::consistency::Consistency;
 use quorumlite_base::env;
-use quorumlite_base::env::{Mistake, blocking};
+use quorumlite_base::env::{InjectedBug, blocking};
 use quorumlite_base::error::{Effect, Error, ErrorKind, Result};
 use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_sqlite::{Permit, ReadKind, Readers};
@@ -178,7 +178,7 @@ impl Reads {
                 Either::Left((index, early)) => (index?, Either::Left(early)),
                 Either::Right((result, barrier)) => (barrier.await?, Either::Right(ready(result))),
             };
-            if index <= applied || Mistake::KeepEarlyRead.is_made() {
+            if index <= applied || InjectedBug::KeepEarlyRead.is_active() {
                 return early.await;
             }
             index

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use quorumlite_base::env::Mistake;
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::Result;
 use quorumlite_base::statement::Statement;
 use quorumlite_base::sync::Mutex;
@@ -62,7 +62,7 @@ impl RequestIds {
         let (client, sequence) = (window.client, window.floor + window.answered.len() as u64);
         window.answered.push_back(false);
         let acked_below =
-            if Mistake::AcknowledgeOpenWrites.is_made() { sequence } else { window.floor };
+            if InjectedBug::AcknowledgeOpenWrites.is_active() { sequence } else { window.floor };
         drop(window);
         RequestId { request_ids: self.clone(), client, sequence, acked_below }
     }

@@ -13,7 +13,7 @@ pub fn check_error(machine: usize, error: &Error, expected: &[ErrorKind]) {
     let is_excused = match (error.kind(), error.code()) {
         (Corruption, _) | (_, "EXPIRED_IDENTITY") => false,
         (_, "FORBIDDEN_REMOVED") => world().machine(machine).may_be_removed,
-        // While it was removed, the others could raise their level. Upgrade it, as the error advises.
+        // While it was removed, the others could raise their feature version. Upgrade it, as the error advises.
         (_, "FORBIDDEN_VERSION") if world().plan.is_upgraded => {
             let mut machine = world().machine(machine);
             machine.has_new_build |= machine.may_be_removed;

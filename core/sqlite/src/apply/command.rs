@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use quorumlite_base::env::Mistake;
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{ExecuteResult, Statement};
 use rusqlite::{Connection, ffi};
@@ -151,7 +151,7 @@ impl CommandRun<'_> {
             }
             let again = near_limit && !cold;
             let undone = result.is_err() || again;
-            if undone && !Mistake::KeepHalfBatch.is_made() {
+            if undone && !InjectedBug::KeepHalfBatch.is_active() {
                 compile::roll_back_to(conn, "ROLLBACK TO quorumlite_command")?;
             }
             internal::run(conn, "RELEASE quorumlite_command")?;

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use quorumlite_base::env::Mistake;
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::Statement;
 use rusqlite::{Connection, ffi};
@@ -52,7 +52,7 @@ impl Writer {
         };
         match self.dedup.known(&request_id) {
             Known::New => {}
-            _ if Mistake::DropIdentities.is_made() => {}
+            _ if InjectedBug::SkipDeduplication.is_active() => {}
             Known::Stored(position) => {
                 return Ok(Outcome::Done(self.dedup.result(conn, position)?));
             }
@@ -140,7 +140,7 @@ impl Writer {
             self.dedup.record(index, &request_id, result, !command.steps.is_empty());
             // A failed command leaves its key unused.
             if let (Some(key), Ok(_)) = (&command.key, result)
-                && !Mistake::ForgetKeys.is_made()
+                && !InjectedBug::ForgetKeys.is_active()
             {
                 key.keep(conn, key_limits, (index, timestamp_us), result)?;
             }

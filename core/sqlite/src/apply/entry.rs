@@ -31,8 +31,8 @@ pub enum EntryKind {
     Void(u64),
     /// Sets the clock for later commands, even backwards.
     ResetClock(i64),
-    /// What the entries after it mean; see `Levels`.
-    Level(u32),
+    /// What the entries after it mean; see `FeatureVersions`.
+    FeatureVersion(u32),
     /// One step of replacing the database with a file.
     Load(LoadStep),
 }
@@ -45,7 +45,7 @@ impl Entry {
             | EntryKind::Membership(_)
             | EntryKind::Void(_)
             | EntryKind::ResetClock(_)
-            | EntryKind::Level(_)
+            | EntryKind::FeatureVersion(_)
             | EntryKind::Load(_) => &[],
         }
     }

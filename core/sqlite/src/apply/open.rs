@@ -9,7 +9,7 @@ use rusqlite::Connection;
 
 use crate::apply::writer::Writer;
 use crate::exec::connection;
-use crate::levels::Levels;
+use crate::feature_versions::FeatureVersions;
 use crate::policy::analyze;
 use crate::policy::schema::{has_references, has_virtual_tables, uses_changes};
 use crate::runtime::{budget, internal};
@@ -68,7 +68,7 @@ impl Database {
             mark,
             voids: BTreeSet::new(),
             owner,
-            levels: Levels::default(),
+            feature_versions: FeatureVersions::default(),
             lock,
             integrity_cache: IntegrityCache::default(),
         };

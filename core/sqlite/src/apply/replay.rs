@@ -4,7 +4,7 @@
 //! observed; otherwise nothing is applied. Reads known to be unchanged are skipped
 //! ([`Step::holds_after`]). Transactions are therefore strictly serializable in log order.
 
-use quorumlite_base::env::Mistake;
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::ExecuteResult;
 
@@ -86,7 +86,7 @@ impl CommandRun<'_> {
                 return Ok(Err(error.clone()));
             }
             let difference = step.seen.difference(statement, &now);
-            if let Some(difference) = difference.filter(|_| !Mistake::SkipDigest.is_made()) {
+            if let Some(difference) = difference.filter(|_| !InjectedBug::SkipDigest.is_active()) {
                 return Ok(Err(conflict(number, step, difference)));
             }
             if let (Ok(now), Some(result)) = (now, results.last_mut()) {

@@ -9,8 +9,8 @@ use rusqlite::Connection;
 
 use crate::apply::command::{Outcome, Verdict};
 use crate::apply::entry::{Entry, EntryKind};
-use crate::levels;
-use crate::levels::Levels;
+use crate::feature_versions;
+use crate::feature_versions::FeatureVersions;
 use crate::policy::analyze;
 use crate::runtime::internal;
 use crate::runtime::internal::node_error;
@@ -62,7 +62,7 @@ pub struct Writer {
     /// The ID of the data directory, if stored.
     pub owner: Option<Owner>,
     /// What this build can apply.
-    pub levels: Levels,
+    pub feature_versions: FeatureVersions,
     pub(crate) integrity_cache: IntegrityCache,
     /// Declared last, so that it is dropped after the connection.
     pub lock: Arc<FileLock>,
@@ -135,7 +135,7 @@ impl Writer {
     /// This node must stop. Whole entries from the front of `entries` may have been committed.
     pub fn apply(&mut self, entries: Vec<Entry>) -> Result<Vec<Vec<CommandResult>>> {
         self.shared.check()?;
-        self.check_levels(&entries).map_err(|e| self.shared.fail(e))?;
+        self.check_feature_versions(&entries).map_err(|e| self.shared.fail(e))?;
         self.apply_all(&entries).map_err(|e| self.failed(e))
     }
 
@@ -151,7 +151,7 @@ impl Writer {
     ) -> Result<Option<Vec<CommandResult>>> {
         let entries = [entry];
         self.shared.check()?;
-        self.check_levels(&entries).map_err(|e| self.shared.fail(e))?;
+        self.check_feature_versions(&entries).map_err(|e| self.shared.fail(e))?;
         Ok(self.apply_if(&entries, is_committed).map_err(|e| self.failed(e))?.pop())
     }
 
@@ -161,36 +161,36 @@ impl Writer {
         cause
     }
 
-    /// From here on this node applies what is of these levels. A database without commands may be of any.
+    /// From here on this node applies what is of these feature versions. A database without commands may be of any.
     ///
     /// # Errors
-    /// As [`Levels::check`], where the database is of another one.
-    pub fn support(&mut self, levels: Levels) -> Result<()> {
-        self.levels = levels;
+    /// As [`FeatureVersions::check`], where the database is of another one.
+    pub fn support(&mut self, feature_versions: FeatureVersions) -> Result<()> {
+        self.feature_versions = feature_versions;
         self.check_content(&self.applied)
     }
 
     /// # Errors
-    /// As [`Levels::check`], where this build cannot go on after `applied`.
+    /// As [`FeatureVersions::check`], where this build cannot go on after `applied`.
     pub(crate) fn check_content(&self, applied: &Applied) -> Result<()> {
-        match applied.has_level() {
-            true => self.levels.check(applied.level()),
+        match applied.has_feature_version() {
+            true => self.feature_versions.check(applied.feature_version()),
             false => Ok(()),
         }
     }
 
     /// Before anything of `entries` is applied, since none of them could be after that.
-    fn check_levels(&self, entries: &[Entry]) -> Result<()> {
-        let mut level = self.applied.level();
+    fn check_feature_versions(&self, entries: &[Entry]) -> Result<()> {
+        let mut feature_version = self.applied.feature_version();
         for entry in entries {
             match &entry.kind {
-                EntryKind::Level(raised) => {
+                EntryKind::FeatureVersion(raised) => {
                     // Two leaders may have come to it one after the other.
-                    level = level.max(*raised);
-                    self.levels.check(level)?;
+                    feature_version = feature_version.max(*raised);
+                    self.feature_versions.check(feature_version)?;
                 }
                 EntryKind::Commands { commands, .. } if !commands.is_empty() => {
-                    self.levels.check(level)?;
+                    self.feature_versions.check(feature_version)?;
                 }
                 _ => {}
             }
@@ -386,7 +386,10 @@ impl Writer {
                     self.shared.written.lock().note(at.index, statements);
                     for (slot, command) in commands.iter().enumerate() {
                         let verdict = voided.as_ref().or_else(|| verdicts.get(&(i, slot)));
-                        let now = levels::time_at(applied.level(), applied.timestamp_us);
+                        let now = feature_versions::time_at(
+                            applied.feature_version(),
+                            applied.timestamp_us,
+                        );
                         self.mark.command(Some(at.index));
                         if let Some(simulator) = simulator() {
                             simulator.apply();
@@ -432,10 +435,11 @@ impl Writer {
                 }
                 EntryKind::ResetClock(time) => applied.timestamp_us = *time,
                 // Two leaders may both have raised it.
-                EntryKind::Level(level) if *level <= applied.level() => {}
-                EntryKind::Level(level) => {
+                EntryKind::FeatureVersion(feature_version)
+                    if *feature_version <= applied.feature_version() => {}
+                EntryKind::FeatureVersion(feature_version) => {
                     let after = if applied.timestamp_us == 0 { 0 } else { at.index };
-                    applied.raised = Some(Raised { level: *level, after });
+                    applied.raised = Some(Raised { feature_version: *feature_version, after });
                 }
                 EntryKind::Load(step) => {
                     let (result, changes_schema) = step.apply(connection(&self.conn)?)?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use quorumlite_base::cancel::{Cancel, Listening};
+use quorumlite_base::cancel::{Cancel, ListenerGuard};
 use quorumlite_base::env;
 use quorumlite_base::error::Error;
 use quorumlite_base::sync::Mutex;
@@ -23,7 +23,7 @@ use crate::state::settings::Switches;
 /// Lets cancellation interrupt the connection's current read, but never a later one.
 struct InterruptGuard {
     handle: Arc<Mutex<Option<Arc<InterruptHandle>>>>,
-    _listening: Listening,
+    _listening: ListenerGuard,
 }
 
 impl InterruptGuard {

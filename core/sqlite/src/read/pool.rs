@@ -157,8 +157,8 @@ impl Shared {
         cancel: &Cancel,
     ) -> quorumlite_base::error::Result<()> {
         on.wait_until(pool, deadline.min(env::now() + WAIT_SLICE));
-        if cancel.asks() {
-            pool.unlocked(|| cancel.ask());
+        if cancel.has_check() {
+            pool.unlocked(|| cancel.run_check());
         }
         match cancel.why() {
             Some(error) => Err(error),

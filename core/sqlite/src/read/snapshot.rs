@@ -7,7 +7,7 @@ use std::sync::atomic::{Ordering, fence};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Instant;
 
-use quorumlite_base::cancel::{Cancel, Listening};
+use quorumlite_base::cancel::{Cancel, ListenerGuard};
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{Rows, Statement};
@@ -51,7 +51,7 @@ struct SnapshotInner {
     log: OnceLock<LogState>,
     shared_readers: Mutex<SnapshotReaders>,
     cancel_readers: Cancel,
-    _listening: Listening,
+    _listening: ListenerGuard,
 }
 
 /// The streams that read a snapshot on their own connections.

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::{Cancel, CancelOnDrop};
 use quorumlite_base::env;
-use quorumlite_base::env::{Unparked, park_until, threads};
+use quorumlite_base::env::{ParkError, park_until, threads};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::statement::{Rows, Statement};
 use quorumlite_base::sync::Mutex;
@@ -346,8 +346,8 @@ impl Producer {
         let permit = match park_until(self.batches.reserve(), idle_deadline, must_end) {
             Ok(Ok(permit)) => permit,
             Ok(Err(_)) => return Err(Failure::Statement(Error::closed())),
-            Err(Unparked::Late) => return Err(Failure::Statement(idle(self.timeouts.idle))),
-            Err(Unparked::MustEnd) => {
+            Err(ParkError::TimedOut) => return Err(Failure::Statement(idle(self.timeouts.idle))),
+            Err(ParkError::Stopped) => {
                 let code = "SQLITE_INTERRUPT";
                 return Err(Failure::Node(Error::new(ErrorKind::Unavailable, code, "interrupted")));
             }

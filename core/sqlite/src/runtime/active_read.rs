@@ -28,7 +28,7 @@ enum Check {
 
 impl ActiveRead {
     pub fn begin(deadline: Instant, cancel: &Cancel) -> ActiveRead {
-        let ask = cancel.asks().then(|| env::now() + ASK);
+        let ask = cancel.has_check().then(|| env::now() + ASK);
         let read = ReadState { deadline, cancel: cancel.clone(), ask };
         ActiveRead {
             before: context::with(|c| c.read.replace(Some(read))),
@@ -87,7 +87,7 @@ impl ActiveRead {
             Check::Continue => false,
             Check::End => true,
             Check::Ask(cancel) => {
-                cancel.ask();
+                cancel.run_check();
                 cancel.ended()
             }
         }

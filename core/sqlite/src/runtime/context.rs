@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::Error;
-use quorumlite_base::host::write_back::Trickle;
+use quorumlite_base::host::write_back::PacedWriteBack;
 use rusqlite::ffi;
 
 use crate::runtime::accounts::Accounts;
@@ -87,7 +87,7 @@ statement_context! {
     /// The read was cancelled in the middle of an instruction.
     aborted: Cell<bool> = Cell::new(false),
     /// Paces the writes of a background checkpoint.
-    write_pacing: Cell<Option<Trickle>> = Cell::new(None),
+    write_pacing: Cell<Option<PacedWriteBack>> = Cell::new(None),
 
     // The authorizer.
     stage: Cell<Stage> = Cell::new(Stage::Internal),

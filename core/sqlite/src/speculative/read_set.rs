@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
-use quorumlite_base::env::Mistake;
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::Result;
 use quorumlite_base::statement::Statement;
 use rusqlite::Connection;
@@ -70,7 +70,9 @@ impl ReadSet {
 
     /// Drops the texts from `written` that are already known not to affect the read set.
     pub(crate) fn skip_known(&self, written: &mut Vec<Arc<str>>) {
-        written.retain(|sql| !self.harmless.contains(sql) && !Mistake::SkipFootprint.is_made());
+        written.retain(|sql| {
+            !self.harmless.contains(sql) && !InjectedBug::SkipReadSetCheck.is_active()
+        });
     }
 
     /// Whether none of `written` changes a table of the read set.

@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use foldhash::fast::RandomState;
 use prost::Message;
-use quorumlite_base::env::Mistake;
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use rusqlite::{Connection, OptionalExtension, params};
 
@@ -157,7 +157,7 @@ impl DedupTable {
             undo: Vec::new(),
             looked_up: None,
         };
-        records.retain(|_, _| !Mistake::IdentitiesInMemoryOnly.is_made());
+        records.retain(|_, _| !InjectedBug::DeduplicateInMemoryOnly.is_active());
         for (id, records) in records {
             let Some(&(_, first)) = records.first() else { continue };
             let first_seen = since.get(&id).copied().unwrap_or(first);

@@ -7,15 +7,15 @@ use quorumlite_base::error::{Error, ErrorKind, Result};
 use rusqlite::types::Value as SqlValue;
 use rusqlite::{Connection, OptionalExtension, ToSql, params};
 
-use crate::levels::FIRST_LEVEL;
+use crate::feature_versions::FIRST_FEATURE_VERSION;
 use crate::runtime::internal;
 use crate::runtime::internal::node_error;
 use crate::state::record::RowHeads;
 
 /// The layout of the internal tables that this version writes.
 pub(crate) const FORMAT_VERSION: i64 = 1;
-/// Where the level was raised: versions that know no levels must not open that.
-const WITH_LEVEL: i64 = 2;
+/// Where the feature version was raised: versions that know no feature versions must not open that.
+const WITH_FEATURE_VERSION: i64 = 2;
 
 /// A log ID: an entry's term and index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -41,11 +41,11 @@ pub struct Applied {
     pub raised: Option<Raised>,
 }
 
-/// An apply level that the cluster was raised to.
+/// A feature version that the cluster was raised to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Raised {
-    /// See [`Levels`](crate::Levels).
-    pub level: u32,
+    /// See [`FeatureVersions`](crate::FeatureVersions).
+    pub feature_version: u32,
     /// The last entry that may mean something else; 0 if there is none.
     pub after: u64,
 }
@@ -80,13 +80,13 @@ impl Applied {
         self.position.map_or(0, |p| p.index)
     }
 
-    /// The apply level in force.
-    pub fn level(&self) -> u32 {
-        self.raised.map_or(FIRST_LEVEL, |raised| raised.level)
+    /// The feature version in force.
+    pub fn feature_version(&self) -> u32 {
+        self.raised.map_or(FIRST_FEATURE_VERSION, |raised| raised.feature_version)
     }
 
-    /// Whether anything depends on the level: there were commands, or it was raised.
-    pub fn has_level(&self) -> bool {
+    /// Whether anything depends on the feature version: there were commands, or it was raised.
+    pub fn has_feature_version(&self) -> bool {
         self.raised.is_some() || self.timestamp_us != 0
     }
 
@@ -128,13 +128,13 @@ impl Applied {
     pub fn load(conn: &Connection) -> Result<Applied> {
         let version = integer(conn, "format_version")?;
         match version {
-            Some(FORMAT_VERSION | WITH_LEVEL) => {}
-            Some(v) if v > WITH_LEVEL => {
+            Some(FORMAT_VERSION | WITH_FEATURE_VERSION) => {}
+            Some(v) if v > WITH_FEATURE_VERSION => {
                 return Err(Error::config(
                     "FORMAT_TOO_NEW",
                     format!(
                         "the database has format {v}, this version of quorumlite knows up to \
-                         {WITH_LEVEL}: upgrade this node"
+                         {WITH_FEATURE_VERSION}: upgrade this node"
                     ),
                 ));
             }
@@ -184,8 +184,8 @@ impl Applied {
         if self.raised != before.raised
             && let Some(raised) = self.raised
         {
-            put(conn, "format_version", WITH_LEVEL)?;
-            put(conn, "level", raised.level)?;
+            put(conn, "format_version", WITH_FEATURE_VERSION)?;
+            put(conn, "level", raised.feature_version)?;
             put(conn, "level_after", to_integer(raised.after)?)?;
         }
         if position_in_dedup_table {
@@ -208,11 +208,11 @@ fn load_voided(conn: &Connection) -> Result<Vec<u64>> {
 }
 
 fn load_raised(conn: &Connection) -> Result<Option<Raised>> {
-    let (level, after) = (integer(conn, "level")?, integer(conn, "level_after")?);
-    let (Some(level), Some(after)) = (level, after) else { return Ok(None) };
-    match (level.try_into(), after.try_into()) {
-        (Ok(level), Ok(after)) => Ok(Some(Raised { level, after })),
-        _ => Err(not_a_replica("its apply level makes no sense")),
+    let (feature_version, after) = (integer(conn, "level")?, integer(conn, "level_after")?);
+    let (Some(feature_version), Some(after)) = (feature_version, after) else { return Ok(None) };
+    match (feature_version.try_into(), after.try_into()) {
+        (Ok(feature_version), Ok(after)) => Ok(Some(Raised { feature_version, after })),
+        _ => Err(not_a_replica("its feature version makes no sense")),
     }
 }
 

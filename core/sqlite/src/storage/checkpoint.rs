@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quorumlite_base::env::Mistake;
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, Result};
 use rusqlite::ffi;
 
@@ -48,7 +48,7 @@ impl Database {
         // checkpoint takes it from there meanwhile.
         let applied = self.applied();
         let conn = checkpointer.connection()?;
-        if !Mistake::PurgeWithoutBarrier.is_made() {
+        if !InjectedBug::PurgeWithoutBarrier.is_active() {
             let _background = Background::begin();
             sync(conn, ffi::SQLITE_FCNTL_JOURNAL_POINTER).map_err(|e| fail(&self.shared, e))?;
         }

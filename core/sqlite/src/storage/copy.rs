@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use quorumlite_base::cancel::Cancel;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_base::host::disk::{backup_failed, check_room};
+use quorumlite_base::host::disk::{backup_failed, require_free_bytes};
 use quorumlite_base::host::files;
 use quorumlite_base::host::files::File;
 use quorumlite_base::host::write_back::WriteBack;
@@ -260,7 +260,7 @@ fn open(copy: &Path, cancel: &Cancel) -> Result<Connection> {
 /// # Errors
 /// Writing `bytes` would leave too little free space.
 pub fn check_free_space(file: &File, bytes: u64) -> io::Result<()> {
-    file.on_disk().map_or(Ok(()), |file| check_room(file, bytes, MIN_FREE_BYTES))
+    file.on_disk().map_or(Ok(()), |file| require_free_bytes(file, bytes, MIN_FREE_BYTES))
 }
 
 fn remove(path: &Path) -> Result<()> {

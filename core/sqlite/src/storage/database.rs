@@ -53,7 +53,7 @@ pub(crate) struct Shared {
     /// The index of the last transaction whose `COMMIT` has begun.
     committing_index: AtomicU64,
     /// The highest that is applied or committed; 0 while the database has seen no log.
-    level: Arc<AtomicU32>,
+    feature_version: Arc<AtomicU32>,
     applied: Mutex<Applied>,
     durable: Mutex<Option<Position>>,
     /// Held while a write transaction is open, and by those who need that there is none.
@@ -146,28 +146,28 @@ impl Database {
         self.shared.applied.lock().clone()
     }
 
-    /// The apply level at the end of what is committed, for those who follow it; 0 while the database has seen no log.
-    pub fn level(&self) -> Arc<AtomicU32> {
-        self.shared.level.clone()
+    /// The feature version at the end of what is committed, for those who follow it; 0 while the database has seen no log.
+    pub fn feature_version(&self) -> Arc<AtomicU32> {
+        self.shared.feature_version.clone()
     }
 
-    /// An entry that raises the apply level is committed: it counts for who may take part, whenever it is applied.
-    pub fn will_be_raised(&self, level: u32) {
-        self.shared.level.fetch_max(level, Ordering::AcqRel);
+    /// An entry that raises the feature version is committed: it counts for who may take part, whenever it is applied.
+    pub fn will_be_raised(&self, feature_version: u32) {
+        self.shared.feature_version.fetch_max(feature_version, Ordering::AcqRel);
     }
 
-    /// The last entry that may be of another apply level than the one in force; 0 if none is.
-    pub fn last_of_other_levels(&self) -> u64 {
+    /// The last entry that may be of another feature version than the one in force; 0 if none is.
+    pub fn last_of_other_feature_versions(&self) -> u64 {
         self.shared.applied.lock().raised.map_or(0, |raised| raised.after)
     }
 
-    /// As [`Database::last_of_other_levels`], for the level at the end of what is committed.
-    pub fn last_of_earlier_levels(&self) -> u64 {
-        let level = self.shared.level.load(Ordering::Acquire);
+    /// As [`Database::last_of_other_feature_versions`], for the feature version at the end of what is committed.
+    pub fn last_of_earlier_feature_versions(&self) -> u64 {
+        let feature_version = self.shared.feature_version.load(Ordering::Acquire);
         let applied = self.shared.applied.lock();
         match applied.raised {
             // What raises it is not applied yet, and stands somewhere after what is.
-            _ if applied.level() < level => u64::MAX,
+            _ if applied.feature_version() < feature_version => u64::MAX,
             raised => raised.map_or(0, |raised| raised.after),
         }
     }
@@ -351,7 +351,9 @@ impl Shared {
             names,
             applied_index,
             committing_index: AtomicU64::new(0),
-            level: Arc::new(applied.position.map_or(0, |_| applied.level()).into()),
+            feature_version: Arc::new(
+                applied.position.map_or(0, |_| applied.feature_version()).into(),
+            ),
             applied: Mutex::new(applied.clone()),
             durable: Mutex::new(None),
             write_lock: Mutex::new(()),
@@ -413,7 +415,7 @@ impl Shared {
 
     pub(crate) fn publish_applied(&self, applied: &Applied) {
         self.applied.lock().clone_from(applied);
-        self.level.fetch_max(applied.level(), Ordering::AcqRel);
+        self.feature_version.fetch_max(applied.feature_version(), Ordering::AcqRel);
         self.applied_index.store(applied.index(), Ordering::Release);
     }
 

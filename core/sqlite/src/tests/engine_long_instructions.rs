@@ -60,7 +60,7 @@ fn a_read_ends_within_a_long_instruction() {
         assert_eq!(error.code(), "TIMEOUT", "{}: {error}", statement.sql);
         // As Ctrl-C does in Python, which has to be asked for.
         let asked = AtomicU64::new(0);
-        let cancel = Cancel::asking(move || asked.fetch_add(1, Ordering::Relaxed) < 2);
+        let cancel = Cancel::with_check(move || asked.fetch_add(1, Ordering::Relaxed) < 2);
         let read = readers.read(&statement, after(600_000), &cancel, readers.wait_for_permit());
         let error = read.expect_err(&statement.sql);
         assert_eq!(error.code(), "CANCELLED", "{}: {error}", statement.sql);

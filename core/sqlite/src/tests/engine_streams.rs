@@ -299,7 +299,7 @@ fn a_read_is_ended_from_outside_and_says_by_what() {
     assert_eq!(read.join().unwrap().unwrap_err().code(), "CANCELLED");
     drop(gate);
     let asked = Arc::new(AtomicU64::new(0));
-    let cancel = Cancel::asking({
+    let cancel = Cancel::with_check({
         let asked = asked.clone();
         move || asked.fetch_add(1, Ordering::SeqCst) < 3
     });
@@ -321,7 +321,7 @@ fn a_read_within_a_read_leaves_it_as_it_was() {
     let readers = readers(&engine, 4);
     let inner = Arc::new(AtomicU64::new(0));
     // A signal's handler may read, too.
-    let cancel = Cancel::asking({
+    let cancel = Cancel::with_check({
         let (readers, inner) = (readers.clone(), inner.clone());
         move || {
             readers.query(&"SELECT 1".into(), soon()).unwrap();
@@ -376,7 +376,7 @@ fn a_nested_read_restores_the_counters_of_the_outer_one() {
         readers.read_for_session(&sql.into(), counters, &Default::default(), soon(), cancel, permit)
     };
     let (nested, calls) = (read.clone(), AtomicU64::new(0));
-    let cancel = Cancel::asking(move || {
+    let cancel = Cancel::with_check(move || {
         nested("SELECT 1", 1, &Cancel::new()).unwrap();
         calls.fetch_add(1, Ordering::SeqCst) < 2
     });

@@ -29,11 +29,11 @@ mod state_byte_level;
 mod state_connection_caches;
 mod state_copy;
 mod state_external_content;
+mod state_feature_versions;
 mod state_foreign_keys;
 mod state_image;
 mod state_keys;
 mod state_large_writes;
-mod state_levels;
 mod state_repair;
 mod state_schema_text;
 #[cfg(any(windows, target_os = "linux", target_vendor = "apple"))]

@@ -5,7 +5,7 @@ use std::ffi::c_int;
 use std::fs::File;
 use std::io;
 
-use quorumlite_base::host::write_back::Trickle;
+use quorumlite_base::host::write_back::PacedWriteBack;
 use rusqlite::ffi;
 
 use crate::runtime::context;
@@ -13,27 +13,27 @@ use crate::runtime::context::Scoped;
 
 /// Paces this thread's writes and syncs until dropped.
 pub(crate) struct Background {
-    _scope: Scoped<Option<Trickle>>,
+    _scope: Scoped<Option<PacedWriteBack>>,
 }
 
 impl Background {
     pub(crate) fn begin() -> Background {
-        Background { _scope: context::scoped(|c| &c.write_pacing, Some(Trickle::begin())) }
+        Background { _scope: context::scoped(|c| &c.write_pacing, Some(PacedWriteBack::begin())) }
     }
 }
 
 /// Call after each write to the database file. Returns an SQLite result code.
 pub(super) fn after_write(file: &File, length: usize) -> c_int {
-    let Some(mut trickle) = context::with(|c| c.write_pacing.get()) else { return ffi::SQLITE_OK };
-    let is_due = trickle.wrote(length as u64);
-    context::with(|c| c.write_pacing.set(Some(trickle)));
-    if is_due { code(Trickle::send_all(file)) } else { ffi::SQLITE_OK }
+    let Some(mut paced) = context::with(|c| c.write_pacing.get()) else { return ffi::SQLITE_OK };
+    let is_due = paced.wrote(length as u64);
+    context::with(|c| c.write_pacing.set(Some(paced)));
+    if is_due { code(PacedWriteBack::send_all(file)) } else { ffi::SQLITE_OK }
 }
 
 /// Call before the write-ahead log is synced. Returns an SQLite result code.
 pub(super) fn before_sync(file: &File) -> c_int {
-    let Some(trickle) = context::with(|c| c.write_pacing.get()) else { return ffi::SQLITE_OK };
-    code(file.metadata().and_then(|metadata| trickle.send_range(file, metadata.len())))
+    let Some(paced) = context::with(|c| c.write_pacing.get()) else { return ffi::SQLITE_OK };
+    code(file.metadata().and_then(|metadata| paced.send_range(file, metadata.len())))
 }
 
 /// A failed write-back counts as a failed sync, because the sync would not report it again.

@@ -9,7 +9,7 @@ use std::io;
 use std::sync::{Arc, Weak};
 
 use quorumlite_base::host::folder::FileId;
-use quorumlite_base::host::fork::Whole;
+use quorumlite_base::host::fork::ForkGuard;
 use quorumlite_base::sync::Mutex;
 use rusqlite::ffi;
 
@@ -65,7 +65,7 @@ impl ConnectionLock {
     /// The file is gone.
     pub(crate) fn of(name: &CStr) -> io::Result<ConnectionLock> {
         let id = FileId::behind(new_files::path(name).ok_or(io::ErrorKind::InvalidInput)?)?;
-        let _whole = Whole::new();
+        let _no_fork = ForkGuard::new();
         let mut files = FILES.lock();
         files.retain(|(_, file)| file.strong_count() > 0);
         let known = files.iter().find(|(other, _)| *other == id).and_then(|(_, f)| f.upgrade());

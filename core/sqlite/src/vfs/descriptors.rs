@@ -11,7 +11,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use quorumlite_base::host::folder::FileId;
-use quorumlite_base::host::fork::Whole;
+use quorumlite_base::host::fork::ForkGuard;
 use quorumlite_base::sync::Mutex;
 
 use super::file::InnerFile;
@@ -53,7 +53,7 @@ impl Descriptor {
         let named = FileId::at(Path::new(OsStr::from_bytes(name.to_bytes()))).ok()?;
         let id = FileId::of_descriptor(number).ok().filter(|id| *id == named)?;
         let opened = Opened { process: std::process::id(), number, id };
-        let _whole = Whole::new();
+        let _no_fork = ForkGuard::new();
         let mut all = OPENED.lock();
         all.retain(|other| other.process == opened.process && other.number != number);
         all.push(opened);
@@ -73,7 +73,7 @@ impl Descriptor {
 
 impl Drop for Descriptor {
     fn drop(&mut self) {
-        let _whole = Whole::new();
+        let _no_fork = ForkGuard::new();
         OPENED.lock().retain(|other| other.number != self.opened.number);
     }
 }
@@ -81,7 +81,7 @@ impl Drop for Descriptor {
 /// Whether all descriptors that SQLite has of the file `id` in this process still lead to it.
 pub(crate) fn are_ours(id: FileId) -> bool {
     let process = std::process::id();
-    let _whole = Whole::new();
+    let _no_fork = ForkGuard::new();
     let opened = OPENED.lock();
     let mut of_file = opened.iter().filter(|opened| opened.process == process && opened.id == id);
     of_file.all(|opened| FileId::of_descriptor(opened.number).is_ok_and(|now| now == id))

@@ -19,7 +19,7 @@ use std::path::Path;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::descriptors::open_above;
 use quorumlite_base::host::folder::{FileId, taken};
-use quorumlite_base::host::fork::{Own, Whole};
+use quorumlite_base::host::fork::{CloseOnFork, ForkGuard};
 use quorumlite_base::host::memory_folder::MemoryFolder;
 use quorumlite_base::sync::Mutex;
 
@@ -29,7 +29,7 @@ use crate::vfs::paths::disk_error;
 #[derive(Debug)]
 pub struct FileLock {
     /// The lock goes with it. None for a file in memory, which nobody else can open.
-    file: Option<(Own<File>, FileId)>,
+    file: Option<(CloseOnFork<File>, FileId)>,
     /// The one that has taken it: a child must not end it.
     #[cfg_attr(
         not(any(target_os = "linux", target_os = "android", target_vendor = "apple")),
@@ -47,7 +47,7 @@ struct Found {
     id: FileId,
     /// A child has nothing of its parent's but the number.
     process: u32,
-    file: Own<File>,
+    file: CloseOnFork<File>,
 }
 
 impl FileLock {
@@ -61,10 +61,10 @@ impl FileLock {
             return Ok(FileLock { file: None, process });
         }
         // A child that was forked in between would keep the lock, or wait forever for the list.
-        let _whole = Whole::new();
+        let _no_fork = ForkGuard::new();
         let open = || {
             let file = open_above(|| File::options().read(true).write(true).open(path))?;
-            let file = Own::new(file)?;
+            let file = CloseOnFork::new(file)?;
             Ok(Found { id: FileId::of(&file)?, process, file })
         };
         let mut in_use_before = FOUND_IN_USE.lock();
@@ -104,7 +104,7 @@ impl FileLock {
 impl Drop for FileLock {
     fn drop(&mut self) {
         // As in `take`.
-        let _whole = Whole::new();
+        let _no_fork = ForkGuard::new();
         // A child that was just forked has the descriptor until it first runs, and with that the lock.
         #[cfg(any(target_os = "linux", target_os = "android", target_vendor = "apple"))]
         if let Some((file, id)) = &self.file

@@ -10,7 +10,7 @@ use std::path::Path;
 use quorumlite_base::error::Result;
 #[cfg(unix)]
 use quorumlite_base::host::folder::taken;
-use quorumlite_base::host::folder::{Place, as_replaced};
+use quorumlite_base::host::folder::{TrackedPath, as_replaced};
 use quorumlite_base::host::memory_folder::MemoryFolder;
 use quorumlite_base::sync::Mutex;
 
@@ -20,7 +20,7 @@ use crate::vfs::paths::disk_error;
 
 /// The main file and the write-ahead log that SQLite has open; none in memory, where nobody can replace them.
 #[derive(Debug)]
-pub(crate) struct FileNames(Mutex<Vec<Place>>);
+pub(crate) struct FileNames(Mutex<Vec<TrackedPath>>);
 
 impl FileNames {
     /// The files that connections have opened just now.
@@ -51,10 +51,10 @@ impl FileNames {
     }
 }
 
-fn places(main: &Path, wal: &Path) -> Result<Vec<Place>> {
+fn places(main: &Path, wal: &Path) -> Result<Vec<TrackedPath>> {
     if MemoryFolder::holds(main) {
         return Ok(Vec::new());
     }
-    let of = |path: &Path| Place::of(path).map_err(|e| disk_error("find", path, e));
+    let of = |path: &Path| TrackedPath::of(path).map_err(|e| disk_error("find", path, e));
     Ok(vec![of(main)?, of(wal)?])
 }

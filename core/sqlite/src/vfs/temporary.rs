@@ -11,7 +11,7 @@ use std::ffi::CString;
 use std::path::{Path, PathBuf};
 
 #[cfg(unix)]
-use quorumlite_base::host::fork::Whole;
+use quorumlite_base::host::fork::ForkGuard;
 use quorumlite_base::sync::Mutex;
 use rusqlite::{Connection, ffi};
 
@@ -48,7 +48,7 @@ impl TemporaryFiles {
 pub fn open<T>(open: impl FnOnce(ffi::sqlite3_filename) -> T) -> T {
     let Some(folder) = folder() else { return open(std::ptr::null()) };
     // Held until the file has no name any more.
-    let _whole = Whole::new();
+    let _no_fork = ForkGuard::new();
     let mut names = NAMES.lock();
     let names = names.get_or_insert_with(HashMap::new);
     let name = match names.get(&folder) {

@@ -58,7 +58,7 @@ async fn backoff_ends_as_soon_as_the_peer_is_back() {
     let handler = Arc::new(ProbeHandler(probe()));
     let second = Server::bind(&address.to_string(), None, node("n1"), handler).await.unwrap();
     // The call comes first, and begins the pause.
-    let back = async { client.is_back(&address.to_string()) };
+    let back = async { client.reset_backoff(&address.to_string()) };
     let (answer, ()) = tokio::join!(biased; call(&client, address, ECHO, Bytes::new()), back);
     answer.unwrap();
     second.shutdown().await;

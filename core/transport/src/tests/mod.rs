@@ -35,12 +35,12 @@ async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
 struct Node {
     id: &'static str,
     cluster: Mutex<Option<ClusterId>>,
-    /// The apply level of its cluster.
-    level: AtomicU32,
+    /// The feature version of its cluster.
+    feature_version: AtomicU32,
 }
 
 fn node(id: &'static str) -> Arc<Node> {
-    Arc::new(Node { id, cluster: Mutex::new(None), level: AtomicU32::new(0) })
+    Arc::new(Node { id, cluster: Mutex::new(None), feature_version: AtomicU32::new(0) })
 }
 
 fn member(id: &'static str, cluster: u8) -> Arc<Node> {
@@ -59,7 +59,7 @@ impl Local for Node {
     }
 
     fn build(&self) -> Build {
-        Build { level: self.level.load(Ordering::Acquire), ..Build::default() }
+        Build { feature_version: self.feature_version.load(Ordering::Acquire), ..Build::default() }
     }
 }
 
@@ -145,7 +145,7 @@ impl Handler for ProbeHandler {
         })
     }
 
-    fn is_only_for_its_answer(&self, method: u32) -> bool {
+    fn cancels_on_disconnect(&self, method: u32) -> bool {
         method == ASK
     }
 }

@@ -331,14 +331,14 @@ fn plain_is_no_tls() {
 }
 
 #[tokio::test]
-async fn a_peer_that_lacks_the_new_level_is_sent_nothing_more() {
+async fn a_peer_that_lacks_the_new_feature_version_is_sent_nothing_more() {
     let probe = probe();
     let server = serve(None, node("n1"), &probe).await;
     let local = node("n2");
     let client = Client::new(None, local.clone());
     assert_serves(&client, server.local_addr()).await;
     let served = probe.order.lock().len();
-    local.level.store(7, Ordering::Release);
+    local.feature_version.store(7, Ordering::Release);
     let refused = not_sent(call(&client, server.local_addr(), ECHO, Bytes::new()).await);
     assert_eq!(refused.code(), "FORBIDDEN_VERSION");
     assert_eq!(probe.order.lock().len(), served);

@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 use windows_sys::Win32::Foundation::ERROR_PIPE_BUSY;
 
 use crate::host::folder::FileId;
-use crate::host::fork::Own;
+use crate::host::fork::CloseOnFork;
 use crate::host::system::is_one_of;
 use crate::host::user::{Access, check_owner};
 
@@ -35,12 +35,12 @@ impl Listener {
     }
 
     /// The next connection.
-    pub async fn accept(&self) -> io::Result<Own<Stream>> {
+    pub async fn accept(&self) -> io::Result<CloseOnFork<Stream>> {
         let mut next = self.next.lock().await;
         let connected = next.connect().await;
         // Replace the instance even after a failure, which leaves it unusable.
         let stream = std::mem::replace(&mut *next, create(&self.address)?);
-        connected.and_then(|()| Own::new(stream))
+        connected.and_then(|()| CloseOnFork::new(stream))
     }
 }
 
@@ -78,18 +78,18 @@ pub async fn connect(dir: &Path, name: &str) -> io::Result<NamedPipeClient> {
 }
 
 /// Not needed on Windows, where the pipe is not a file that could break a copy of the directory.
-pub struct Bell(Infallible);
+pub struct WakeSocket(Infallible);
 
-impl Bell {
-    pub fn of(_: &Path) -> io::Result<Bell> {
+impl WakeSocket {
+    pub fn bind(_: &Path) -> io::Result<WakeSocket> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    pub async fn rung(&self) -> io::Result<()> {
+    pub async fn woken(&self) -> io::Result<()> {
         match self.0 {}
     }
 
-    pub fn ring(_: &Path) -> bool {
+    pub fn wake(_: &Path) -> bool {
         false
     }
 }

@@ -14,7 +14,7 @@ use windows_sys::Win32::Storage::FileSystem::{
 };
 
 use super::{FileId, Folder};
-use crate::host::fork::Own;
+use crate::host::fork::CloseOnFork;
 use crate::host::system::{self, done};
 
 /// Others may do all but rename or remove it.
@@ -77,23 +77,23 @@ pub(super) fn open_dir(path: &Path) -> io::Result<File> {
 
 impl Folder {
     /// Opens a file to read and write.
-    pub fn open_file(&self, name: &str) -> io::Result<Own<File>> {
+    pub fn open_file(&self, name: &str) -> io::Result<CloseOnFork<File>> {
         self.open_with(name, &mut File::options())
     }
 
     /// Like [`Folder::open_file`], but creates a missing file. It cannot be renamed or removed
     /// while open, because directories cannot be locked and this file is the only lock.
-    pub fn make_file(&self, name: &str) -> io::Result<Own<File>> {
+    pub fn make_file(&self, name: &str) -> io::Result<CloseOnFork<File>> {
         self.open_with(name, File::options().create(true).share_mode(NO_SHARE_DELETE))
     }
 
     /// Creates an empty file, replacing any existing one.
-    pub fn create_file(&self, name: &str) -> io::Result<Own<File>> {
+    pub fn create_file(&self, name: &str) -> io::Result<CloseOnFork<File>> {
         self.open_with(name, File::options().create(true).truncate(true))
     }
 
-    fn open_with(&self, name: &str, options: &mut OpenOptions) -> io::Result<Own<File>> {
-        Own::new(options.read(true).write(true).open(self.path().join(name))?)
+    fn open_with(&self, name: &str, options: &mut OpenOptions) -> io::Result<CloseOnFork<File>> {
+        CloseOnFork::new(options.read(true).write(true).open(self.path().join(name))?)
     }
 
     /// Renames a file. Durable after [`Folder::sync`].

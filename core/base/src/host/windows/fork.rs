@@ -8,23 +8,23 @@ use super::file_id::FileId;
 use crate::error::Result;
 
 #[derive(Debug)]
-pub struct Own<T>(T);
+pub struct CloseOnFork<T>(T);
 
-impl<T> Own<T> {
-    pub fn new(opened: T) -> io::Result<Own<T>> {
-        Ok(Own(opened))
+impl<T> CloseOnFork<T> {
+    pub fn new(opened: T) -> io::Result<CloseOnFork<T>> {
+        Ok(CloseOnFork(opened))
     }
 
     pub(crate) fn moved<S>(
         opened: T,
         _out: impl FnOnce(T) -> io::Result<S>,
         _into: impl FnOnce(S) -> io::Result<T>,
-    ) -> io::Result<Own<T>> {
-        Ok(Own(opened))
+    ) -> io::Result<CloseOnFork<T>> {
+        Ok(CloseOnFork(opened))
     }
 }
 
-impl<T> Deref for Own<T> {
+impl<T> Deref for CloseOnFork<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -32,18 +32,18 @@ impl<T> Deref for Own<T> {
     }
 }
 
-impl<T> DerefMut for Own<T> {
+impl<T> DerefMut for CloseOnFork<T> {
     fn deref_mut(&mut self) -> &mut T {
         &mut self.0
     }
 }
 
 /// No more `Send` than Unix's, so that what compiles here compiles there.
-pub struct Whole(std::marker::PhantomData<*const ()>);
+pub struct ForkGuard(std::marker::PhantomData<*const ()>);
 
-impl Whole {
-    pub fn new() -> Whole {
-        Whole(std::marker::PhantomData)
+impl ForkGuard {
+    pub fn new() -> ForkGuard {
+        ForkGuard(std::marker::PhantomData)
     }
 }
 

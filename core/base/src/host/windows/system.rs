@@ -113,7 +113,7 @@ pub fn open_dir(path: &Path) -> io::Result<File> {
 
 /// Opens a file that is read after its directory is removed. An open file could block the removal,
 /// so it is moved next to the directory and marked delete-on-close.
-pub fn open_last(path: &Path) -> io::Result<File> {
+pub fn open_before_removal(path: &Path) -> io::Result<File> {
     let mut beside = path.parent().ok_or(io::ErrorKind::InvalidInput)?.as_os_str().to_owned();
     beside.push(".last");
     rename(path, &beside)?;

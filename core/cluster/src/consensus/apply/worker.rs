@@ -3,7 +3,7 @@
 use openraft::storage::ApplyResponder;
 use quorumlite_base::env;
 use quorumlite_base::env::simulation::{Observed, observe};
-use quorumlite_base::env::{Mistake, simulation};
+use quorumlite_base::env::{InjectedBug, simulation};
 use quorumlite_base::error::Result;
 use quorumlite_sqlite::{Applied, Database, EntryKind, Position, Writer};
 use tokio::sync::watch;
@@ -177,7 +177,7 @@ impl ApplyLoop {
         for (entry, responder) in entries {
             let index = entry.log_id.index;
             observe(|| Observed::Applying(observed(&entry)));
-            if Mistake::LeakEntries.is_made() {
+            if InjectedBug::LeakEntries.is_active() {
                 std::mem::forget(entry.clone());
             }
             responders.push(responder);
@@ -238,10 +238,10 @@ fn position(entry: &types::Entry) -> Position {
 }
 
 fn commands(mut batch: codec::Batch) -> EntryKind {
-    if Mistake::OwnClock.is_made() {
+    if InjectedBug::OwnClock.is_active() {
         batch.timestamp_us = crate::consensus::clock::Clock::default().now_us();
     }
-    if Mistake::OwnRandomness.is_made() {
+    if InjectedBug::OwnRandomness.is_active() {
         batch
             .commands
             .iter_mut()
@@ -262,7 +262,7 @@ pub(crate) fn decode(entry: types::Entry) -> Result<(quorumlite_sqlite::Entry, b
         Payload::Normal(data) => match codec::decode_entry(data)? {
             Decoded::Void(index) => EntryKind::Void(index),
             Decoded::Clock(time) => EntryKind::ResetClock(time),
-            Decoded::Level(level) => EntryKind::Level(level),
+            Decoded::FeatureVersion(feature_version) => EntryKind::FeatureVersion(feature_version),
             Decoded::Load(step) => EntryKind::Load(step),
             Decoded::Commands(batch) => {
                 check = batch.check_replicas;

@@ -20,7 +20,7 @@ const ENTRY_CLOCK: u8 = 4;
 const ENTRY_TRANSACTIONS: u8 = 5;
 /// Commands that include idempotency keys, and possibly transactions.
 const ENTRY_KEYS: u8 = 6;
-const ENTRY_LEVEL: u8 = 7;
+const ENTRY_FEATURE_VERSION: u8 = 7;
 const ENTRY_LOAD: u8 = 8;
 /// Commands of any kind, the first of which has reads that may be left out.
 const ENTRY_KNOWN_READS: u8 = 9;
@@ -62,7 +62,7 @@ const NORMAL: [u8; 9] = [
     ENTRY_KEYS,
     ENTRY_VOID,
     ENTRY_CLOCK,
-    ENTRY_LEVEL,
+    ENTRY_FEATURE_VERSION,
     ENTRY_LOAD,
     ENTRY_KNOWN_READS,
     ENTRY_ANSWERS,
@@ -128,16 +128,18 @@ pub(crate) fn clock_to_entry(timestamp_us: i64) -> EntryData {
     to_entry(ENTRY_CLOCK, &proto::ClockEntry { timestamp_us })
 }
 
-/// Encodes the entry that raises the cluster to `level`.
-pub(crate) fn level_to_entry(level: u32) -> EntryData {
-    to_entry(ENTRY_LEVEL, &proto::LevelEntry { level })
+/// Encodes the entry that raises the cluster to `feature_version`.
+pub(crate) fn feature_version_to_entry(feature_version: u32) -> EntryData {
+    to_entry(ENTRY_FEATURE_VERSION, &proto::FeatureVersionEntry { feature_version })
 }
 
-/// The level to which an entry raises the cluster, if it is one that does.
+/// The feature version to which an entry raises the cluster, if it is one that does.
 pub(crate) fn raised_by(data: &EntryData) -> Option<u32> {
     match data.0.first() {
         // A decoding error is reported when the entry is applied.
-        Some(&ENTRY_LEVEL) => Some(decode::<proto::LevelEntry>(data.0.slice(1..), "").ok()?.level),
+        Some(&ENTRY_FEATURE_VERSION) => {
+            Some(decode::<proto::FeatureVersionEntry>(data.0.slice(1..), "").ok()?.feature_version)
+        }
         _ => None,
     }
 }
@@ -206,8 +208,8 @@ pub enum Decoded {
     Void(u64),
     /// See [`proto::ClockEntry`].
     Clock(i64),
-    /// See [`proto::LevelEntry`].
-    Level(u32),
+    /// See [`proto::FeatureVersionEntry`].
+    FeatureVersion(u32),
     /// See [`proto::LoadEntry`].
     Load(LoadStep),
 }
@@ -223,8 +225,12 @@ pub(crate) fn decode_entry(data: EntryData) -> Result<Decoded> {
             let entry: proto::ClockEntry = decode(body(), "an entry that sets the clock")?;
             Decoded::Clock(entry.timestamp_us)
         }
-        Some(&ENTRY_LEVEL) => Decoded::Level(
-            decode::<proto::LevelEntry>(body(), "an entry that raises the level")?.level,
+        Some(&ENTRY_FEATURE_VERSION) => Decoded::FeatureVersion(
+            decode::<proto::FeatureVersionEntry>(
+                body(),
+                "an entry that raises the feature version",
+            )?
+            .feature_version,
         ),
         Some(&ENTRY_LOAD) => {
             Decoded::Load(load_step_from_proto(decode(body(), "a step of a load")?)?)
@@ -326,9 +332,9 @@ mod tests {
         assert!(unknown.message().contains("Upgrade this node"), "{unknown}");
         let empty = payload_from_bytes(Bytes::new()).unwrap_err();
         assert_eq!(empty.code(), "MALFORMED_MESSAGE");
-        let raised = level_to_entry(7);
+        let raised = feature_version_to_entry(7);
         assert!(is_verbatim(&raised.0) && !is_commands(&raised));
-        assert!(matches!(decode_entry(raised), Ok(Decoded::Level(7))));
+        assert!(matches!(decode_entry(raised), Ok(Decoded::FeatureVersion(7))));
     }
 
     /// What passes the limit of a write must fit into a message, or it could never be replicated.

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use quorumlite_base::env::Mistake;
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::sync::RwLock;
 
 use crate::consensus::types::{NodeId, SharedInfo};
@@ -41,7 +41,7 @@ impl Addresses {
         let id = NodeId::from(node_id);
         let news =
             |known: &MemberAddress| known.announced.as_deref().unwrap_or(&known.listed) != address;
-        if self.0.read().get(&id).is_none_or(news) && !Mistake::IgnoreNewAddress.is_made() {
+        if self.0.read().get(&id).is_none_or(news) && !InjectedBug::IgnoreNewAddress.is_active() {
             tracing::info!(node_id, address, "a member has moved");
             self.0.write().entry(id).or_default().announced = Some(address.to_owned());
         }

@@ -15,7 +15,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use quorumlite_base::env::Mistake;
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::env::simulation::{Observed, observe};
 use quorumlite_base::error::Result;
 use quorumlite_sqlite::Database;
@@ -288,9 +288,9 @@ where
             echo: Some(self.network.echo.to_proto()),
             prev_checksum,
             directory: directory_to_proto(self.network.directory),
-            earlier_levels_upto: match rpc.entries[..] {
+            earlier_feature_versions_upto: match rpc.entries[..] {
                 [] => 0,
-                _ => self.network.database.last_of_earlier_levels(),
+                _ => self.network.database.last_of_earlier_feature_versions(),
             },
         };
         let body = codec::encode(&request);
@@ -301,7 +301,7 @@ where
         let mut answer: BoxFuture<'static, _> = Box::pin(call.await?.wait());
         let is_commands =
             matches!(&rpc.entries[..], [e] if matches!(e.payload, Payload::Normal(_)));
-        if Mistake::AnswerBeforeQuorum.is_made() && is_commands && prev == rpc.leader_commit {
+        if InjectedBug::AnswerBeforeQuorum.is_active() && is_commands && prev == rpc.leader_commit {
             answer = Box::pin(async { Ok(codec::encode(&proto::AppendResponse::default())) });
         }
         self.in_flight.push_back(InFlight { bytes, answer, prev, first, last });

@@ -10,10 +10,10 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest,
 };
 use quorumlite_base::env;
-use quorumlite_base::env::{Mistake, blocking};
+use quorumlite_base::env::{InjectedBug, blocking};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::status::SnapshotProgress;
-use quorumlite_sqlite::{Database, Levels};
+use quorumlite_sqlite::{Database, FeatureVersions};
 use tokio::sync::watch;
 
 use super::timestamps::FollowerClock;
@@ -45,7 +45,7 @@ pub struct RaftService {
     history: Arc<History>,
     transfers: Transfers,
     /// What this build can apply.
-    levels: Levels,
+    feature_versions: FeatureVersions,
 }
 
 fn fatal(e: impl std::error::Error + Send + Sync + 'static) -> Error {
@@ -57,7 +57,7 @@ fn fatal(e: impl std::error::Error + Send + Sync + 'static) -> Error {
 /// name and assumes that each remembers what it acknowledged, so a member and its replacement must
 /// never answer for each other.
 fn check_recipient(recipient: &[u8], directory: DirectoryId) -> Result<()> {
-    if recipient.is_empty() || recipient == directory || Mistake::EmptyNodeVotes.is_made() {
+    if recipient.is_empty() || recipient == directory || InjectedBug::EmptyNodeVotes.is_active() {
         return Ok(());
     }
     Err(Error::new(
@@ -76,7 +76,7 @@ impl RaftService {
         freshness: Arc<Freshness>,
         history: Arc<History>,
         transfers: Transfers,
-        levels: Levels,
+        feature_versions: FeatureVersions,
     ) -> Self {
         RaftService {
             raft,
@@ -88,7 +88,7 @@ impl RaftService {
             follower_clock: FollowerClock::new(),
             history,
             transfers,
-            levels,
+            feature_versions,
         }
     }
 
@@ -134,7 +134,7 @@ impl RaftService {
     }
 
     fn check_admitted(&self) -> Result<()> {
-        if self.is_admitted() || Mistake::EmptyNodeVotes.is_made() {
+        if self.is_admitted() || InjectedBug::EmptyNodeVotes.is_active() {
             return Ok(());
         }
         Err(Error::new(
@@ -164,15 +164,16 @@ impl RaftService {
     /// snapshot after purging them.
     fn check_entries_supported(&self, append: &proto::AppendRequest) -> Result<()> {
         let applied = self.database.applied_index();
-        let lacks = |e: &proto::Entry| e.index > applied && e.index <= append.earlier_levels_upto;
-        if self.levels.has_first() || !append.entries.iter().any(lacks) {
+        let lacks =
+            |e: &proto::Entry| e.index > applied && e.index <= append.earlier_feature_versions_upto;
+        if self.feature_versions.has_first() || !append.entries.iter().any(lacks) {
             return Ok(());
         }
         Err(Error::new(
             ErrorKind::Unavailable,
             "SNAPSHOT_NOT_READY",
             format!(
-                "{:?} does not know the apply level of these entries any more: it waits for a snapshot",
+                "{:?} does not know the feature version of these entries any more: it waits for a snapshot",
                 self.raft.node_id.as_str()
             ),
         ))
@@ -215,7 +216,7 @@ impl RaftService {
             next = next.saturating_add(1);
         }
         let too_early =
-            entries.last().filter(|_| Mistake::ApplyBeforeCommit.is_made()).map(|e| e.log_id);
+            entries.last().filter(|_| InjectedBug::ApplyBeforeCommit.is_active()).map(|e| e.log_id);
         let rpc = AppendEntriesRequest::<TypeConfig> {
             vote,
             prev_log_id,
@@ -296,8 +297,8 @@ impl RaftService {
         self.check_admitted()?;
         let begin: proto::SnapshotBegin = codec::decode(body, "a snapshot")?;
         check_recipient(&begin.directory, self.raft.directory_id)?;
-        if begin.level != 0 {
-            self.levels.check(begin.level)?;
+        if begin.feature_version != 0 {
+            self.feature_versions.check(begin.feature_version)?;
         }
         if let Some(last) = begin.last_log_id.as_ref().map(codec::log_id_from_proto) {
             let leader = codec::vote_from_proto(begin.vote.clone())?;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use openraft::{Instant as _, ServerState};
 use quorumlite_base::env;
-use quorumlite_base::env::asleep;
+use quorumlite_base::env::suspended_time;
 use quorumlite_base::sync::{Mutex, MutexGuard};
 
 use crate::consensus::types;
@@ -25,7 +25,7 @@ pub(crate) struct Freshness(Mutex<State>);
 
 impl Default for Freshness {
     fn default() -> Freshness {
-        Freshness(Mutex::new(State { asleep: asleep(), ..State::default() }))
+        Freshness(Mutex::new(State { asleep: suspended_time(), ..State::default() }))
     }
 }
 
@@ -69,7 +69,7 @@ enum Quorum {
 impl Freshness {
     fn state(&self) -> MutexGuard<'_, State> {
         let mut state = self.0.lock();
-        state.wake(asleep());
+        state.wake(suspended_time());
         state
     }
 
@@ -225,7 +225,7 @@ mod tests {
         let freshness = Freshness::default();
         freshness.record(1, Instant::now());
         assert!(freshness.at(1).is_some());
-        freshness.0.lock().wake(asleep() + Duration::from_secs(3600));
+        freshness.0.lock().wake(suspended_time() + Duration::from_secs(3600));
         assert_eq!(freshness.at(1), None);
         // Sent before the suspension, read after it.
         freshness.record(1, Instant::now());

@@ -12,7 +12,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::{LinearizerOption, ReadPolicy, ServerState};
 use quorumlite_base::env;
-use quorumlite_base::env::Mistake;
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_log::Log;
 use quorumlite_sqlite::Database;
@@ -88,7 +88,7 @@ impl ReadIndex {
 
     /// The log index that a linearizable read must have applied; only the leader can say.
     pub(crate) async fn read_index(&self) -> Result<u64> {
-        if Mistake::ReadIndexWithoutQuorum.is_made() {
+        if InjectedBug::ReadIndexWithoutQuorum.is_active() {
             return Ok(self.raft.current_metrics().local_committed.map_or(0, |id| id.index));
         }
         let fresh = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(RPC_TIMEOUT);

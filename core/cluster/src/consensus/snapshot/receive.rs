@@ -16,10 +16,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use quorumlite_base::env;
-use quorumlite_base::env::Mistake;
+use quorumlite_base::env::InjectedBug;
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::host::descriptors::above_standard;
-use quorumlite_base::host::disk::check_room;
+use quorumlite_base::host::disk::require_free_bytes;
 use quorumlite_base::host::{files, private};
 use quorumlite_base::status::SnapshotProgress;
 use quorumlite_sqlite::{Database, Image};
@@ -166,7 +166,7 @@ impl SnapshotReceiver {
         let mut current = self.current.lock().await;
         drop(current.take());
         let file_lock = self.file_lock.clone().try_lock_owned().map_err(|_| installing())?;
-        let name = if Mistake::TransferIntoLiveFile.is_made() {
+        let name = if InjectedBug::TransferIntoLiveFile.is_active() {
             "../state/quorumlite.replica"
         } else {
             FILE
@@ -329,7 +329,7 @@ fn open_partial(
     let found = file.metadata().map_err(io)?;
     // Do not discard a partial transfer because of an estimate.
     if found.len() == 0 {
-        check_room(&file, length, 0).map_err(io)?;
+        require_free_bytes(&file, length, 0).map_err(io)?;
     }
     let mut local = LocalPages::default();
     let mut left = found.len().min(length);

@@ -61,7 +61,7 @@ impl Source {
             length: image.len(),
             transfer,
             page_size: image.page_size(),
-            level: 0,
+            feature_version: 0,
             directory: Vec::new(),
         }
     }

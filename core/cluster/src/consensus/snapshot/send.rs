@@ -83,7 +83,11 @@ pub(crate) async fn send(
         length: image.len(),
         transfer,
         page_size: image.page_size(),
-        level: if image.applied().has_level() { image.applied().level() } else { 0 },
+        feature_version: if image.applied().has_feature_version() {
+            image.applied().feature_version()
+        } else {
+            0
+        },
         directory: directory_to_proto(directory),
     };
     let progress = transfers.begin(target, image.len());

@@ -10,7 +10,7 @@ use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::{OptionalSend, RaftTypeConfig};
 use prost::Message;
 use quorumlite_base::env::simulation::{Observed, observe};
-use quorumlite_base::env::{Mistake, TaskGroup, blocking};
+use quorumlite_base::env::{InjectedBug, TaskGroup, blocking};
 use quorumlite_base::error::Result;
 use quorumlite_log::{Log, LogPosition, Record};
 use quorumlite_sqlite::{Database, Position};
@@ -158,7 +158,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let bytes = codec::vote_to_proto(vote).encode_to_vec().into();
-        if !Mistake::ForgetVote.is_made() {
+        if !InjectedBug::ForgetVote.is_active() {
             durable(|done| self.log.save_vote(bytes, done)).await?;
         }
         observe(|| Observed::Voted {
@@ -224,7 +224,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let action =
             self.fast_path.find(&entries, self.database.applied_index(), self.log.last_sync());
         let records = entries.into_iter().map(entry_to_record).collect();
-        if Mistake::AcknowledgeBeforeSync.is_made() {
+        if InjectedBug::AcknowledgeBeforeSync.is_active() {
             return self
                 .log
                 .append(records, Box::new(drop))

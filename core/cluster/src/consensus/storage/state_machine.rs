@@ -17,7 +17,7 @@ use openraft::OptionalSend;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use quorumlite_base::env;
 use quorumlite_base::env::simulation::{Observed, observe};
-use quorumlite_base::env::{Mistake, blocking, threads};
+use quorumlite_base::env::{InjectedBug, blocking, threads};
 use quorumlite_base::error::{Error, ErrorKind, Result};
 use quorumlite_base::events::{Event, EventKind, Events};
 use quorumlite_log::Log;
@@ -117,7 +117,7 @@ impl StateMachine {
             }
         };
         let thread = threads::spawn_with_stack("quorumlite-apply", DEEP_STACK, run)
-            .map_err(threads::none_to_be_had)?;
+            .map_err(threads::spawn_error)?;
         let machine = StateMachine {
             database,
             work,
@@ -238,7 +238,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
         self.settle().await.map_err(storage_error)?;
         let meta = snapshot_meta(&self.database.applied()).map_err(storage_error)?;
-        let again = u64::from(Mistake::ApplyTwiceAfterRestart.is_made());
+        let again = u64::from(InjectedBug::ApplyTwiceAfterRestart.is_active());
         let last = meta.last_log_id.map(|id| LogId { index: id.index.saturating_sub(again), ..id });
         Ok((last, meta.last_membership))
     }
@@ -258,8 +258,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 }
                 if let Payload::Normal(data) = &entry.payload {
                     bytes += data.0.len();
-                    if let Some(level) = codec::raised_by(data) {
-                        self.database.will_be_raised(level);
+                    if let Some(feature_version) = codec::raised_by(data) {
+                        self.database.will_be_raised(feature_version);
                     }
                 }
                 chunk.push((entry, responder));
@@ -317,7 +317,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         if !self.snapshot_built.load(Ordering::Acquire) {
             return Ok(None);
         }
-        if Mistake::BusyKillsStateMachine.is_made() {
+        if InjectedBug::BusyKillsStateMachine.is_active() {
             let database = self.database.clone();
             crate::consensus::snapshot::io::blocking(move || database.image())
                 .await

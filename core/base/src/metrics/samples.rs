@@ -1,4 +1,4 @@
-//! [`figures`]: the names, descriptions and current values of a node's metrics.
+//! [`samples`]: the names, descriptions and current values of a node's metrics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,7 +9,7 @@ use crate::status::Status;
 pub(super) const SERVING: &str = "quorumlite_serving";
 
 /// Totals from a node's components since it was opened.
-pub struct Counted<'a> {
+pub struct Totals<'a> {
     pub counters: &'a Counters,
     pub sent_bytes: u64,
     pub received_bytes: u64,
@@ -39,7 +39,7 @@ pub struct Sample {
 }
 
 /// Collects all metrics of a node, as listed in `docs/operations.md`.
-pub fn figures(status: &Status, counted: &Counted<'_>) -> Vec<Sample> {
+pub fn samples(status: &Status, totals: &Totals<'_>) -> Vec<Sample> {
     let mut all = Vec::with_capacity(64);
     let node = || vec![("node", status.node_id.clone())];
     let mut add = |name, help, value| all.push(Sample { name, help, labels: node(), value });
@@ -79,7 +79,7 @@ pub fn figures(status: &Status, counted: &Counted<'_>) -> Vec<Sample> {
     add("quorumlite_running_reads", "Running reads and streams.", gauge(status.running_reads));
     add("quorumlite_waiting_reads", "Queued reads and streams.", gauge(status.waiting_reads));
 
-    let calls = counted.counters;
+    let calls = totals.counters;
     add("quorumlite_writes_total", "Writes that were acknowledged.", counter(&calls.writes));
     add(
         "quorumlite_write_errors_total",
@@ -105,27 +105,27 @@ pub fn figures(status: &Status, counted: &Counted<'_>) -> Vec<Sample> {
     add(
         "quorumlite_sent_bytes_total",
         "Bytes sent to other nodes, excluding TLS overhead.",
-        Value::Counter(counted.sent_bytes),
+        Value::Counter(totals.sent_bytes),
     );
     add(
         "quorumlite_received_bytes_total",
         "Bytes received from other nodes, excluding TLS overhead.",
-        Value::Counter(counted.received_bytes),
+        Value::Counter(totals.received_bytes),
     );
     add(
         "quorumlite_snapshots_sent_total",
         "Snapshots sent to and installed by other nodes.",
-        Value::Counter(counted.snapshots_sent),
+        Value::Counter(totals.snapshots_sent),
     );
     add(
         "quorumlite_snapshots_installed_total",
         "Snapshots installed by this node.",
-        Value::Counter(counted.snapshots_installed),
+        Value::Counter(totals.snapshots_installed),
     );
     add(
         "quorumlite_log_sync_seconds",
         "How long the disk took to make the log durable.",
-        Value::Histogram(counted.log_syncs.clone()),
+        Value::Histogram(totals.log_syncs.clone()),
     );
     peers(status, &mut all);
     all.push(Sample {

@@ -1,4 +1,4 @@
-//! [`Mistake`]: bugs that can be switched on, to show that the simulation finds them.
+//! [`InjectedBug`]: bugs that can be switched on, to show that the simulation finds them.
 
 #![cfg_attr(not(feature = "simulation"), allow(dead_code))]
 
@@ -9,25 +9,25 @@ pub const IS_POSSIBLE: bool = cfg!(all(feature = "simulation", debug_assertions)
 
 const NONE: u8 = u8::MAX;
 
-static MADE: AtomicU8 = AtomicU8::new(NONE);
+static ACTIVE: AtomicU8 = AtomicU8::new(NONE);
 
-macro_rules! mistakes {
+macro_rules! bugs {
     ($(#[doc = $what:literal] $name:ident,)*) => {
         /// Something that a node could do wrong. Each is one `if` where the right thing is done, and a constant `false`
         /// in any build that cannot be simulated. `docs/testing.md` says how many seeds it takes to find them.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub enum Mistake {
+        pub enum InjectedBug {
             $(#[doc = $what] $name,)*
         }
 
-        impl Mistake {
+        impl InjectedBug {
             /// Each of them, with what it is.
-            pub const ALL: &[(Mistake, &str)] = &[$((Mistake::$name, $what.trim_ascii()),)*];
+            pub const ALL: &[(InjectedBug, &str)] = &[$((InjectedBug::$name, $what.trim_ascii()),)*];
         }
     };
 }
 
-mistakes! {
+bugs! {
     /// The log is not synced.
     SkipLogSync,
     /// The names of new segments of the log are not synced.
@@ -58,10 +58,10 @@ mistakes! {
     KeepEarlyRead,
     /// A read does not wait for what its session has seen.
     ForgetSession,
-    /// There is no table of identities.
-    DropIdentities,
-    /// The table of identities is not read again after a restart or a snapshot.
-    IdentitiesInMemoryOnly,
+    /// There is no deduplication table.
+    SkipDeduplication,
+    /// The deduplication table is not read again after a restart or a snapshot.
+    DeduplicateInMemoryOnly,
     /// A write says that all before it were answered.
     AcknowledgeOpenWrites,
     /// Idempotency keys are not kept.
@@ -72,10 +72,10 @@ mistakes! {
     ApplyTwiceAfterRestart,
     /// A batch that fails keeps what it had done until then.
     KeepHalfBatch,
-    /// What a transaction saw on trial is not compared.
+    /// What a transaction saw speculatively is not compared.
     SkipDigest,
     /// Long reads of a transaction are left out of its commit, though their tables were written.
-    SkipFootprint,
+    SkipReadSetCheck,
     /// Each node applies with its own clock.
     OwnClock,
     /// Each node applies with its own random numbers.
@@ -97,21 +97,21 @@ mistakes! {
     /// A node that has lost its disk takes part before it is admitted.
     EmptyNodeVotes,
     /// While it catches up, such a node takes itself for the voter whose name it has.
-    NamesakeStands,
+    RejoinedNodeCampaigns,
     /// A `prepare` that comes late removes the member that has joined since.
     LatePrepare,
     /// A member is not believed where it is.
     IgnoreNewAddress,
 }
 
-impl Mistake {
-    /// All nodes of this process make `mistake` from here on, and no other.
-    pub fn choose(mistake: Option<Mistake>) {
-        MADE.store(mistake.map_or(NONE, |mistake| mistake as u8), Ordering::Relaxed);
+impl InjectedBug {
+    /// Activates `bug`, and no other, on all nodes of this process.
+    pub fn choose(bug: Option<InjectedBug>) {
+        ACTIVE.store(bug.map_or(NONE, |bug| bug as u8), Ordering::Relaxed);
     }
 
     #[inline(always)]
-    pub fn is_made(self) -> bool {
-        (IS_POSSIBLE || cfg!(feature = "testing")) && MADE.load(Ordering::Relaxed) == self as u8
+    pub fn is_active(self) -> bool {
+        (IS_POSSIBLE || cfg!(feature = "testing")) && ACTIVE.load(Ordering::Relaxed) == self as u8
     }
 }

@@ -13,7 +13,7 @@ use quorumlite_base::env;
 use quorumlite_base::env::local_socket::Stream;
 use quorumlite_base::error::{Error, Result};
 use quorumlite_base::host::folder::FileId;
-use quorumlite_base::host::fork::Own;
+use quorumlite_base::host::fork::CloseOnFork;
 use quorumlite_base::host::system::path_of;
 use quorumlite_base::statement::Rows;
 use quorumlite_base::status::VERSION;
@@ -22,8 +22,8 @@ use tokio::io::AsyncReadExt;
 
 use super::generated::Members;
 use super::wire::{
-    Admin, Ask, Changes, FileToLoad, Frames, HELLO, Io, LONGEST_REQUEST, Progress, Reply, Request,
-    Say, SessionStart, Summary, frames,
+    Admin, Changes, FileToLoad, Frames, HELLO, Io, LONGEST_REQUEST, Progress, Reply, ReplyBody,
+    Request, RequestBody, SessionStart, Summary, frames,
 };
 use crate::backup::{Backup, BackupOptions, BackupStep, BackupSummary, LoadOptions, Upload};
 use crate::local::{ReadOptions, WriteOptions};
@@ -34,9 +34,9 @@ use crate::session::{Session, SessionOptions};
 /// How long a connection may keep a place without a word.
 const SILENCE: Duration = Duration::from_secs(10);
 
-/// Says why a connection is not served. A new one has room for that.
-pub(super) fn refuse(stream: Own<Stream>, why: &Error) {
-    let reply = Reply { id: 0, say: Some(Say::Error(why.into())) }.encode_to_vec();
+/// Says why a connection is not served. A new one has space for that.
+pub(super) fn refuse(stream: CloseOnFork<Stream>, why: &Error) {
+    let reply = Reply { id: 0, body: Some(ReplyBody::Error(why.into())) }.encode_to_vec();
     let frame = [&(reply.len() as u32).to_be_bytes()[..], &reply].concat();
     #[cfg(unix)]
     let _ = socket2::SockRef::from(&*stream).send_with_flags(&frame, NO_SIGNAL);
@@ -69,12 +69,13 @@ pub(super) fn serve<'a>(node: Node, io: &'a mut dyn Io) -> Boxed<'a, ()> {
         if !reply(&mut frames, 0, welcome).await || hello != *HELLO {
             return;
         }
-        let mut guest = Guest { node, session: None, consistency: None, begun: Begun::Nothing };
+        let mut server =
+            ClientState { node, session: None, consistency: None, begun: Begun::Nothing };
         let mut next = request(&mut frames).await;
-        while let Some(Request { id, timeout_us, ask }) = next {
+        while let Some(Request { id, timeout_us, body }) = next {
             let answer = tokio::select! {
                 biased;
-                answer = guest.answer(ask, timeout_us.map(Duration::from_micros)) => answer,
+                answer = server.answer(body, timeout_us.map(Duration::from_micros)) => answer,
                 instead = request(&mut frames) => {
                     next = instead;
                     continue;
@@ -100,13 +101,17 @@ async fn request(frames: &mut Frames<&mut dyn Io>) -> Option<Request> {
 }
 
 /// Whether it was sent.
-async fn reply(frames: &mut Frames<&mut dyn Io>, id: u64, answer: Result<Option<Say>>) -> bool {
-    let say = answer.unwrap_or_else(|error| Some(Say::Error((&error).into())));
-    let frame: Bytes = encode(&Reply { id, say });
+async fn reply(
+    frames: &mut Frames<&mut dyn Io>,
+    id: u64,
+    answer: Result<Option<ReplyBody>>,
+) -> bool {
+    let body = answer.unwrap_or_else(|error| Some(ReplyBody::Error((&error).into())));
+    let frame: Bytes = encode(&Reply { id, body });
     frames.send(frame).await.is_ok()
 }
 
-struct Guest {
+struct ClientState {
     node: Node,
     session: Option<Session>,
     /// That of the session.
@@ -122,8 +127,12 @@ enum Begun {
     Upload(Upload),
 }
 
-impl Guest {
-    async fn answer(&mut self, ask: Option<Ask>, timeout: Option<Duration>) -> Result<Option<Say>> {
+impl ClientState {
+    async fn answer(
+        &mut self,
+        body: Option<RequestBody>,
+        timeout: Option<Duration>,
+    ) -> Result<Option<ReplyBody>> {
         let (node, begun) = (&self.node, std::mem::replace(&mut self.begun, Begun::Nothing));
         let session = || self.session.as_ref().ok_or_else(out_of_turn);
         let load = LoadOptions { timeout, ..LoadOptions::default() };
@@ -131,58 +140,58 @@ impl Guest {
             Begun::Upload(upload) => upload,
             _ => node.begin_load(),
         };
-        Ok(match ask.ok_or_else(other_version)? {
-            Ask::Forget(()) => None,
-            Ask::Session(start) => {
+        Ok(match body.ok_or_else(other_version)? {
+            RequestBody::Forget(()) => None,
+            RequestBody::Session(start) => {
                 let options = session_options(start, timeout)?;
                 let level = options.consistency.unwrap_or(node.local.consistency());
                 self.consistency = Some(level);
                 self.session = Some(node.session(options)?);
-                Some(Say::Consistency(level.as_str().to_owned()))
+                Some(ReplyBody::Consistency(level.as_str().to_owned()))
             }
-            Ask::Run(statement) => {
+            RequestBody::Run(statement) => {
                 drop(begun);
                 let (session, statement) = (session()?, statement_from_proto(statement)?);
                 let Some(rows) = session.query_stream(&statement).await? else {
                     let result = session.execute(statement.sql, statement.params).await?;
-                    return Ok(Some(Say::Rows(rows_to_proto(result.rows()))));
+                    return Ok(Some(ReplyBody::Rows(rows_to_proto(result.rows()))));
                 };
                 let columns = rows_to_proto(&Rows::new(rows.columns().clone(), Vec::new()));
                 self.begun = Begun::Rows(Box::new(rows));
-                Some(Say::Columns(columns))
+                Some(ReplyBody::Columns(columns))
             }
-            Ask::MoreRows(()) => {
+            RequestBody::MoreRows(()) => {
                 let Begun::Rows(rows) = begun else { return Err(out_of_turn()) };
                 let Some(next) = rows.next_batch().await? else { return Ok(None) };
                 self.begun = Begun::Rows(rows);
-                Some(Say::Rows(rows_to_proto(&next)))
+                Some(ReplyBody::Rows(rows_to_proto(&next)))
             }
-            Ask::Read(statement) => {
+            RequestBody::Read(statement) => {
                 let consistency = self.consistency;
                 let options = ReadOptions { consistency, timeout, ..ReadOptions::default() };
                 let rows = node.query_with(statement_from_proto(statement)?, options).await?;
-                Some(Say::Rows(rows_to_proto(&rows)))
+                Some(ReplyBody::Rows(rows_to_proto(&rows)))
             }
-            Ask::Batch(batch) => {
+            RequestBody::Batch(batch) => {
                 let statements = batch.statements.into_iter().map(statement_from_proto);
                 session()?.execute_batch(statements.collect::<Result<Vec<_>>>()?).await?;
                 None
             }
-            Ask::Changes(()) => {
+            RequestBody::Changes(()) => {
                 let (last, total) = (session()?.changes(), session()?.total_changes());
-                Some(Say::Changes(Changes { last, total }))
+                Some(ReplyBody::Changes(Changes { last, total }))
             }
-            Ask::InTransaction(()) => Some(Say::Yes(session()?.in_transaction())),
-            Ask::Status(()) => Some(Say::Status(Box::new(node.status()?.into()))),
-            Ask::Members(()) => {
+            RequestBody::InTransaction(()) => Some(ReplyBody::Yes(session()?.in_transaction())),
+            RequestBody::Status(()) => Some(ReplyBody::Status(Box::new(node.status()?.into()))),
+            RequestBody::Members(()) => {
                 let members = node.members().await?.into_iter().map(Into::into).collect();
-                Some(Say::Members(Members { members }))
+                Some(ReplyBody::Members(Members { members }))
             }
-            Ask::Admin(Admin { name, node_id, index, force }) => {
+            RequestBody::Admin(Admin { name, node_id, index, force }) => {
                 node.admin(AdminCommand { name, node_id, index, force }, timeout).await?;
                 None
             }
-            Ask::Backup(start) => {
+            RequestBody::Backup(start) => {
                 let options = BackupOptions {
                     format: start.format.parse()?,
                     vacuum: start.vacuum,
@@ -194,32 +203,32 @@ impl Guest {
                 self.begun = Begun::Backup(node.begin_backup(None, options));
                 None
             }
-            Ask::MoreBackup(()) => {
+            RequestBody::MoreBackup(()) => {
                 let Begun::Backup(backup) = begun else { return Err(out_of_turn()) };
                 let step = backup.next().await?;
                 self.begun = Begun::Backup(backup);
                 Some(match step {
-                    BackupStep::Progress(now) => Say::Progress(Progress {
+                    BackupStep::Progress(now) => ReplyBody::Progress(Progress {
                         stage: now.stage.to_owned(),
                         done: now.done,
                         total: now.total,
                     }),
-                    BackupStep::Bytes(bytes) => Say::Piece(bytes),
+                    BackupStep::Bytes(bytes) => ReplyBody::Chunk(bytes),
                     BackupStep::Done(done) => summary(done),
                 })
             }
-            Ask::LoadFile(file) => Some(summary(node.load(same_file(file)?, load).await?)),
-            Ask::Piece(bytes) => {
+            RequestBody::LoadFile(file) => Some(summary(node.load(same_file(file)?, load).await?)),
+            RequestBody::Chunk(bytes) => {
                 let upload = upload(begun);
                 upload.write(bytes).await?;
                 self.begun = Begun::Upload(upload);
                 None
             }
-            Ask::LoadUpload(()) => Some(summary(upload(begun).finish(load).await?)),
-            Ask::RunUpload(()) => {
+            RequestBody::LoadUpload(()) => Some(summary(upload(begun).finish(load).await?)),
+            RequestBody::RunUpload(()) => {
                 let options = WriteOptions { timeout, ..WriteOptions::default() };
                 let done = upload(begun).run(options).await?;
-                Some(Say::Summary(Summary {
+                Some(ReplyBody::Summary(Summary {
                     index: done.index,
                     bytes: 0,
                     statements: done.statements,
@@ -232,7 +241,7 @@ impl Guest {
 }
 
 fn session_options(start: SessionStart, timeout: Option<Duration>) -> Result<SessionOptions> {
-    let time = |micros| Duration::from_micros(micros).min(quorumlite_base::env::FOR_EVER);
+    let time = |micros| Duration::from_micros(micros).min(quorumlite_base::env::FOREVER);
     Ok(SessionOptions {
         consistency: start.consistency.as_deref().map(str::parse).transpose()?,
         timeout,
@@ -243,8 +252,8 @@ fn session_options(start: SessionStart, timeout: Option<Duration>) -> Result<Ses
     })
 }
 
-fn summary(done: BackupSummary) -> Say {
-    Say::Summary(Summary { index: done.index, bytes: done.bytes, ..Summary::default() })
+fn summary(done: BackupSummary) -> ReplyBody {
+    ReplyBody::Summary(Summary { index: done.index, bytes: done.bytes, ..Summary::default() })
 }
 
 /// The path, where it leads this process to the file that the tool means.

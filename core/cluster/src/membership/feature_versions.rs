@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use quorumlite_base::env;
 use quorumlite_base::error::{Error, ErrorKind, Result};
-use quorumlite_sqlite::FIRST_LEVEL;
+use quorumlite_sqlite::FIRST_FEATURE_VERSION;
 use quorumlite_transport::Local;
 use tracing::Instrument;
 
@@ -44,25 +44,34 @@ impl VersionUpgrade {
     }
 
     /// Includes the cluster's feature version in later handshakes.
-    pub(crate) fn publish_level(&self) {
-        self.replica.identity.follow_level(self.consensus.database().level());
+    pub(crate) fn publish_feature_version(&self) {
+        self.replica.identity.follow_feature_version(self.consensus.database().feature_version());
     }
 
     fn may_be_raised(&self) -> bool {
-        self.consensus.membership.level() < self.replica.identity.build().newest_level
+        self.consensus.membership.feature_version()
+            < self.replica.identity.build().newest_feature_version
     }
 
     /// Raises the feature version to the newest that all members support. Leader only. Pings every
     /// member, because one may have restarted with an older build.
-    pub async fn raise_level(&self) -> Result<()> {
+    pub async fn raise_feature_version(&self) -> Result<()> {
         while self.may_be_raised() {
             let seen = self.consensus.membership.current_membership().await?;
-            let Some(level) = self.level_for_all(&seen).await else { return Ok(()) };
-            if level <= self.consensus.membership.level() {
+            let Some(feature_version) = self.feature_version_for_all(&seen).await else {
+                return Ok(());
+            };
+            if feature_version <= self.consensus.membership.feature_version() {
                 return Ok(());
             }
-            if let Some(index) = self.consensus.membership.raise_level(&seen, level).await? {
-                tracing::info!(level, index, "the cluster goes to a newer apply level");
+            if let Some(index) =
+                self.consensus.membership.raise_feature_version(&seen, feature_version).await?
+            {
+                tracing::info!(
+                    feature_version,
+                    index,
+                    "the cluster goes to a newer feature version"
+                );
                 return Ok(());
             }
         }
@@ -70,7 +79,7 @@ impl VersionUpgrade {
     }
 
     /// The newest feature version that all members and initial peers support, or `None` if unknown.
-    async fn level_for_all(&self, seen: &CurrentMembership) -> Option<u32> {
+    async fn feature_version_for_all(&self, seen: &CurrentMembership) -> Option<u32> {
         // A halted node may need a downgrade to continue.
         if self.consensus.database().halted().is_some() {
             return None;
@@ -78,23 +87,24 @@ impl VersionUpgrade {
         let build = self.replica.identity.build();
         let members = seen.members();
         let others = members.iter().filter(|m| m.node_id != self.replica.node_id());
-        let asked = join_all(others.map(|m| self.newest_level_of(m))).await;
-        let known = asked.into_iter().chain([Some(build.newest_level)]).min().flatten()?;
+        let asked = join_all(others.map(|m| self.newest_feature_version_of(m))).await;
+        let known =
+            asked.into_iter().chain([Some(build.newest_feature_version)]).min().flatten()?;
         let coming = self.supported_by_initial_peers(&members).await;
         if members.len() == 1 && coming.contains(&None) {
             // An initial peer is unreachable, and may support only the oldest version.
-            return Some(build.oldest_level);
+            return Some(build.oldest_feature_version);
         }
         Some(coming.into_iter().flatten().fold(known, u32::min))
     }
 
-    async fn newest_level_of(&self, member: &MemberEntry) -> Option<u32> {
+    async fn newest_feature_version_of(&self, member: &MemberEntry) -> Option<u32> {
         let pong = self.peers.ping_member(member).await?;
         // Builds that report no version support only the first.
-        (pong.halted_index == 0).then_some(pong.newest_level.max(FIRST_LEVEL))
+        (pong.halted_index == 0).then_some(pong.newest_feature_version.max(FIRST_FEATURE_VERSION))
     }
 
-    /// The newest levels of those in `peers` that have not joined yet; none for one that does not answer.
+    /// The newest feature versions of those in `peers` that have not joined yet; none for one that does not answer.
     async fn supported_by_initial_peers(&self, members: &[MemberEntry]) -> Vec<Option<u32>> {
         if members.len() >= self.initial_peers.len() {
             return Vec::new();
@@ -107,17 +117,17 @@ impl VersionUpgrade {
         handshakes
             // A peer that announces an address was already a member.
             .filter(|(_, hello)| hello.as_ref().map_or(true, |peer| peer.address.is_none()))
-            .map(|(_, hello)| Some(hello.ok()?.build.newest_level))
+            .map(|(_, hello)| Some(hello.ok()?.build.newest_feature_version))
             .collect()
     }
 }
 
 /// The error for a new cluster that has no feature version yet.
-pub(crate) fn no_level_yet() -> Error {
+pub(crate) fn no_feature_version_yet() -> Error {
     Error::new(
         ErrorKind::Unavailable,
         "STARTING",
-        "the cluster is just beginning, and has no apply level yet; try again",
+        "the cluster is just beginning, and has no feature version yet; try again",
     )
 }
 
@@ -138,8 +148,8 @@ pub(crate) fn start(upgrade: &Arc<VersionUpgrade>) {
                 leader_watch.changed(env::now() + IDLE_INTERVAL).await;
                 continue;
             }
-            if let Err(e) = upgrade.raise_level().await {
-                tracing::debug!(error = %e, "the apply level is left as it is for now");
+            if let Err(e) = upgrade.raise_feature_version().await {
+                tracing::debug!(error = %e, "the feature version is left as it is for now");
             }
             drop(upgrade);
             env::sleep(POLL_INTERVAL).await;

@@ -1,4 +1,4 @@
-//! The apply level where a raise is held up, given up, or comes too late.
+//! The feature version where a raise is held up, given up, or comes too late.
 
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -9,20 +9,25 @@ use quorumlite_base::testing::free_address;
 use quorumlite_cluster::consensus::{MemberChange, MemberInfo, codec};
 use quorumlite_cluster::proto;
 use quorumlite_cluster::proto::Method;
-use quorumlite_sqlite::FIRST_LEVEL as OLD;
+use quorumlite_sqlite::FIRST_FEATURE_VERSION as OLD;
 
 use super::{PATIENCE, SECRET};
 use crate::{Config, ErrorKind, Node};
 
 const NEW: u32 = OLD + 1;
 
-fn config(dir: &Path, i: usize, addresses: &[String], levels: RangeInclusive<u32>) -> Config {
+fn config(
+    dir: &Path,
+    i: usize,
+    addresses: &[String],
+    feature_versions: RangeInclusive<u32>,
+) -> Config {
     let id = format!("n{}", i + 1);
     let config = Config::new(dir.join(&id)).node_id(id).listen(&addresses[i]).peers(addresses);
-    config.secret(SECRET).timeout(PATIENCE).pretended_levels(levels)
+    config.secret(SECRET).timeout(PATIENCE).pretended_feature_versions(feature_versions)
 }
 
-/// Members of which the first leads and the last does not know the newer level.
+/// Members of which the first leads and the last does not know the newer feature version.
 async fn mixed<const N: usize>(dir: &Path) -> (Vec<String>, [Node; N]) {
     let addresses: Vec<_> = (0..N).map(|_| free_address()).collect();
     let newest = |i| if i + 1 == N { OLD } else { NEW };
@@ -32,8 +37,8 @@ async fn mixed<const N: usize>(dir: &Path) -> (Vec<String>, [Node; N]) {
     (addresses, nodes.try_into().unwrap_or_else(|_| unreachable!()))
 }
 
-fn level(node: &Node) -> u32 {
-    node.core_of_test().consensus.membership.level()
+fn feature_version(node: &Node) -> u32 {
+    node.core_of_test().consensus.membership.feature_version()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -45,7 +50,7 @@ async fn nobody_comes_in_beside_a_raise_that_was_given_up() {
     let held = consensus.database().hold_up_applying();
     let short = Duration::from_millis(100);
     let before = consensus.last_log_index().max(consensus.database().applied_index());
-    let mut raise = Box::pin(consensus.membership.raise_level(&seen, NEW));
+    let mut raise = Box::pin(consensus.membership.raise_feature_version(&seen, NEW));
     let began = std::time::Instant::now();
     // It is given up once it is in the log.
     while consensus.last_log_index() <= before {
@@ -59,7 +64,7 @@ async fn nobody_comes_in_beside_a_raise_that_was_given_up() {
     assert!(tokio::time::timeout(short, change.as_mut()).await.is_err(), "it waits");
     drop(held);
     assert_eq!(change.await.unwrap(), None, "what it was decided by is over");
-    assert_eq!(level(&nodes[0]), NEW);
+    assert_eq!(feature_version(&nodes[0]), NEW);
     for node in nodes {
         node.close().await.unwrap();
     }
@@ -75,8 +80,8 @@ async fn a_raise_is_of_the_term_in_which_it_was_decided() {
         nodes[0].transfer_leadership(to, None).await.unwrap();
     }
     nodes[0].execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
-    assert_eq!(consensus.membership.raise_level(&seen, NEW).await.unwrap(), None);
-    assert_eq!(level(&nodes[0]), OLD);
+    assert_eq!(consensus.membership.raise_feature_version(&seen, NEW).await.unwrap(), None);
+    assert_eq!(feature_version(&nodes[0]), OLD);
     for node in nodes {
         node.close().await.unwrap();
     }
@@ -92,12 +97,12 @@ async fn a_cluster_is_not_raised_while_a_member_has_halted() {
     let two = Node::open(config(dir.path(), 1, &addresses, OLD..=NEW)).await.unwrap();
     for node in [&one, &two] {
         // One of them leads.
-        _ = node.core_of_test().upgrade.raise_level().await;
-        assert_eq!(level(node), OLD, "an older build may be what can go on");
+        _ = node.core_of_test().upgrade.raise_feature_version().await;
+        assert_eq!(feature_version(node), OLD, "an older build may be what can go on");
     }
     one.retry_apply(None).await.unwrap();
     let began = std::time::Instant::now();
-    while level(&one) == OLD || level(&two) == OLD {
+    while feature_version(&one) == OLD || feature_version(&two) == OLD {
         assert!(began.elapsed() < PATIENCE, "nothing is in the way any more");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
@@ -107,20 +112,20 @@ async fn a_cluster_is_not_raised_while_a_member_has_halted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_of_a_forgotten_level_is_taken_in() {
+async fn nothing_of_a_forgotten_feature_version_is_taken_in() {
     let dir = tempfile::tempdir().unwrap();
-    let config = Config::new(dir.path()).pretended_levels(NEW..=NEW);
+    let config = Config::new(dir.path()).pretended_feature_versions(NEW..=NEW);
     let node = Node::open(config).await.unwrap();
     let consensus = &node.core_of_test().consensus;
     let index = node.status().unwrap().last_log_index + 1;
     let append = proto::AppendRequest {
         entries: vec![proto::Entry { term: 1, index, body: vec![0].into(), voided: false }],
-        earlier_levels_upto: index,
+        earlier_feature_versions_upto: index,
         ..Default::default()
     };
     let refused = consensus.service.append(codec::encode(&append)).await.unwrap_err();
     assert_eq!(refused.code(), "SNAPSHOT_NOT_READY");
-    let begin = proto::SnapshotBegin { level: OLD, ..Default::default() };
+    let begin = proto::SnapshotBegin { feature_version: OLD, ..Default::default() };
     let refused =
         consensus.service.handle(Method::SnapshotBegin, codec::encode(&begin)).await.unwrap_err();
     assert_eq!(refused.code(), "FORMAT_TOO_OLD");
@@ -128,22 +133,27 @@ async fn nothing_of_a_forgotten_level_is_taken_in() {
     node.close().await.unwrap();
 }
 
-/// It had answered that it knows the newer level, and was away when that came.
+/// It had answered that it knows the newer feature version, and was away when that came.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_that_comes_back_as_an_older_build_gets_nothing_of_a_newer_level() {
+async fn a_member_that_comes_back_as_an_older_build_gets_nothing_of_a_newer_feature_version() {
     let dir = tempfile::tempdir().unwrap();
     let (addresses, [one, two, three]) = mixed::<3>(dir.path()).await;
     three.close().await.unwrap();
     let consensus = &one.core_of_test().consensus;
     let seen = consensus.membership.current_membership().await.unwrap();
-    consensus.membership.raise_level(&seen, NEW).await.unwrap().expect("nobody has come or gone");
+    consensus
+        .membership
+        .raise_feature_version(&seen, NEW)
+        .await
+        .unwrap()
+        .expect("nobody has come or gone");
     one.execute("INSERT INTO t VALUES (1)", ()).await.unwrap();
     let older = config(dir.path(), 2, &addresses, OLD..=OLD).timeout(Duration::from_secs(3));
     let three = Node::open(older).await.unwrap();
     let refused = three.execute("INSERT INTO t VALUES (2)", ()).await.unwrap_err();
     assert_eq!((refused.kind(), refused.code()), (ErrorKind::Forbidden, "FORBIDDEN_VERSION"));
     assert!(refused.message().contains("upgrade \"n3\""), "{refused}");
-    assert_eq!(level(&three), OLD);
+    assert_eq!(feature_version(&three), OLD);
     assert!(three.core_of_test().consensus.failure().is_none(), "it still reads");
     three.close().await.unwrap();
     let three = Node::open(config(dir.path(), 2, &addresses, OLD..=NEW)).await.unwrap();

@@ -1,0 +1,99 @@
+//! The feature version: part of the content, and known to whoever goes on with it.
+
+use std::sync::atomic::Ordering;
+
+use quorumlite_base::error::ErrorKind;
+
+use super::state_support::{Replica, at, entry};
+use crate::FeatureVersions;
+use crate::apply::entry::{Entry, EntryKind};
+use crate::feature_versions::FIRST_FEATURE_VERSION;
+
+fn raise(index: u64, feature_version: u32) -> Entry {
+    Entry { position: at(index), kind: EntryKind::FeatureVersion(feature_version) }
+}
+
+fn feature_versions(oldest: u32, newest: u32) -> FeatureVersions {
+    FeatureVersions { oldest, newest }
+}
+
+#[test]
+fn a_feature_version_that_was_raised_is_there_after_a_restart_and_never_falls() {
+    let mut r = Replica::new();
+    r.execute(&["CREATE TABLE t(a)"]).unwrap();
+    assert_eq!(r.writer.applied().feature_version(), FIRST_FEATURE_VERSION);
+    r.writer.support(feature_versions(FIRST_FEATURE_VERSION, FIRST_FEATURE_VERSION + 2)).unwrap();
+    r.apply(raise(2, FIRST_FEATURE_VERSION + 2));
+    let raised = r.writer.applied().raised;
+    // Two leaders may have come to it one after the other.
+    r.apply(raise(3, FIRST_FEATURE_VERSION + 2));
+    r.apply(raise(4, FIRST_FEATURE_VERSION + 1));
+    assert_eq!((r.writer.applied().raised, r.state().applied.raised), (raised, raised));
+    assert_eq!(r.db.last_of_other_feature_versions(), 2);
+    // Versions that know no feature versions know format 1 only, and open no other.
+    let format = "SELECT value FROM _quorumlite_meta WHERE key = 'format_version'";
+    let conn = r.writer.conn.as_ref().unwrap();
+    assert_eq!(conn.query_row(format, [], |row| row.get::<_, i64>(0)).unwrap(), 2);
+    let mut r = r.reopen();
+    assert_eq!(r.writer.applied().raised, raised);
+    let e = r.writer.support(FeatureVersions::default()).unwrap_err();
+    assert_eq!((e.kind(), e.code()), (ErrorKind::Config, "FORMAT_TOO_NEW"));
+    let e = r
+        .writer
+        .support(feature_versions(FIRST_FEATURE_VERSION + 3, FIRST_FEATURE_VERSION + 4))
+        .unwrap_err();
+    assert_eq!(e.code(), "FORMAT_TOO_OLD");
+    r.writer
+        .support(feature_versions(FIRST_FEATURE_VERSION + 2, FIRST_FEATURE_VERSION + 4))
+        .unwrap();
+}
+
+#[test]
+fn an_empty_database_is_of_no_feature_version() {
+    let mut r = Replica::new();
+    let feature_version = |r: &Replica| r.db.feature_version().load(Ordering::Acquire);
+    assert_eq!(feature_version(&r), 0);
+    r.apply(Entry { position: at(1), kind: EntryKind::Blank });
+    assert_eq!(feature_version(&r), FIRST_FEATURE_VERSION);
+    let r = r.reopen();
+    assert_eq!(feature_version(&r), FIRST_FEATURE_VERSION);
+    // It is committed, and counts.
+    r.db.will_be_raised(FIRST_FEATURE_VERSION + 1);
+    assert_eq!(
+        (feature_version(&r), r.db.last_of_earlier_feature_versions()),
+        (FIRST_FEATURE_VERSION + 1, u64::MAX)
+    );
+}
+
+/// Two leaders, one after the other, may have raised it, the second one to less.
+#[test]
+fn a_feature_version_does_not_fall_within_one_transaction() {
+    let (six, seven) = (FIRST_FEATURE_VERSION + 1, FIRST_FEATURE_VERSION + 2);
+    let mut r = Replica::new();
+    r.writer.support(feature_versions(seven, seven)).unwrap();
+    let new = super::state_support::command(1, 1, 0, &["CREATE TABLE t(a)"]);
+    r.writer.apply(vec![raise(1, seven), raise(2, six), entry(3, vec![new])]).unwrap();
+    assert_eq!(r.writer.applied().feature_version(), seven);
+}
+
+#[test]
+fn nothing_is_applied_of_a_feature_version_that_the_build_does_not_know() {
+    let mut r = Replica::new();
+    r.execute(&["CREATE TABLE t(a)"]).unwrap();
+    let e = r.writer.apply(vec![raise(2, FIRST_FEATURE_VERSION + 1)]).unwrap_err();
+    assert_eq!(e.code(), "FORMAT_TOO_NEW");
+    let mut r = r.reopen();
+    assert_eq!(r.writer.applied().position, Some(at(1)), "it is applied by a newer version");
+    assert!(r.db.halted().is_none(), "that is no fault of the entry");
+    r.writer.support(feature_versions(FIRST_FEATURE_VERSION, FIRST_FEATURE_VERSION + 1)).unwrap();
+    r.apply(raise(2, FIRST_FEATURE_VERSION + 1));
+
+    // The log from before a feature version, which a later version has forgotten.
+    let mut r = Replica::new();
+    r.writer
+        .support(feature_versions(FIRST_FEATURE_VERSION + 1, FIRST_FEATURE_VERSION + 1))
+        .unwrap();
+    let old = super::state_support::command(1, 1, 0, &["CREATE TABLE t(a)"]);
+    let e = r.writer.apply(vec![entry(1, vec![old])]).unwrap_err();
+    assert_eq!(e.code(), "FORMAT_TOO_OLD");
+}
