@@ -1,9 +1,6 @@
-//! Backups: the database as a file for people and other programs, made while everything goes on; and the way back,
-//! [`load`].
+//! Online backups to a file or stream, and loading a file into the cluster.
 //!
-//! [`make`] says what happens. [`target`] sees to it that there is never half a file under the name that was asked for.
-//! [`steps`] and [`upload`] are the same for streams, [`packed`] is their compression.
-//! What goes into it is SQLite's affair (`sqlite/storage/copy.rs`, `sqlite/storage/dump.rs`).
+//! [`make`] and [`load`] work on files; [`steps`] and [`upload`] are their streaming forms.
 
 mod load;
 mod make;

@@ -1,7 +1,7 @@
-//! Locks of the whole cluster, which run out unless they are renewed.
+//! Cluster-wide locks, held as leases that expire unless renewed.
 //!
-//! [`acquire`] asks and waits for one, [`held`] is what its holder has, [`keeper`] the task that takes, renews and
-//! releases it, and [`watch`] tells who holds it. What the log decides is in `sqlite/exec/leases.rs`.
+//! [`acquire`] waits for a lock, [`held`] is the holder's handle, [`keeper`] renews it, and
+//! [`watch`] reports the holder. The replicated state is in [`quorumlite_sqlite::leases`].
 
 mod acquire;
 mod held;

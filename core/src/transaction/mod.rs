@@ -1,9 +1,9 @@
-//! Interactive transactions: tried on the node where they were begun, on a state of its database that nobody
-//! else waits for, and compared by value when they commit.
+//! Interactive transactions: executed speculatively on a local snapshot, and validated by value at
+//! commit.
 //!
-//! [`Transaction`] is the handle, [`call`] carries out its statements, [`record`] is what is kept of each, [`commit`] sends it, and
-//! [`attempts`] runs a callback until its transaction goes through. What SQLite does speculatively is in
-//! `sqlite/speculative`, what every replica does at the commit in `sqlite/apply/replay.rs`.
+//! [`Transaction`] is the handle, [`call`] runs its statements, [`record`] records them, [`commit`]
+//! sends them, and [`attempts`] retries after conflicts. The SQLite crate has speculative execution
+//! (`speculative`) and validation (`apply/replay.rs`).
 
 mod attempts;
 mod call;
