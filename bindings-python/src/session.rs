@@ -38,7 +38,7 @@ impl NativeSession {
         NativeSession { own: ProcessLocal::new(session), node, interrupts: Arc::default() }
     }
 
-    fn query_now(
+    fn try_query_blocking(
         &self,
         py: Python<'_>,
         call: &Call,

@@ -1,6 +1,8 @@
 //! The UniFFI interface of the core: it converts values, calls the core and maps errors. The public
 //! packages in `kotlin/` and `swift/` wrap the code that UniFFI generates from it.
 
+#![forbid(unsafe_code)]
+
 mod backup;
 mod cancellation;
 mod config;

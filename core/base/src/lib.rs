@@ -4,7 +4,13 @@
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]
 #![warn(unreachable_pub)]
-#![allow(missing_docs, reason = "only what `quorumlite` re-exports is public API")]
+#![allow(
+    missing_docs,
+    clippy::new_without_default,
+    clippy::len_without_is_empty,
+    clippy::should_implement_trait,
+    reason = "only what `quorumlite` re-exports is public API"
+)]
 
 #[cfg(not(target_pointer_width = "64"))]
 compile_error!(

@@ -69,10 +69,10 @@ pub struct ClusterCore {
     listen: Option<String>,
     /// The backup from which the directory was restored when it was opened.
     pub restored: Option<Restored>,
-    /// Tasks that use the node without keeping it open. Shutdown cancels `dismissed` and waits for
+    /// Tasks that use the node without keeping it open. Shutdown cancels `stop_clients` and waits for
     /// them before it stops Raft.
-    pub guests: TaskTracker,
-    pub dismissed: CancellationToken,
+    pub client_tasks: TaskTracker,
+    pub stop_clients: CancellationToken,
     /// The number of open handles.
     handles: AtomicUsize,
     /// This node's announcement on the local network.
@@ -214,8 +214,8 @@ impl ClusterCore {
             replica,
             listen: config.listen.clone(),
             restored,
-            guests: TaskTracker::new(),
-            dismissed: CancellationToken::new(),
+            client_tasks: TaskTracker::new(),
+            stop_clients: CancellationToken::new(),
             handles: AtomicUsize::new(0),
             announcement: Mutex::new(None),
         });
@@ -293,10 +293,10 @@ impl ClusterCore {
             return;
         }
         self.announcement.lock().take();
-        self.dismissed.cancel();
-        self.guests.close();
+        self.stop_clients.cancel();
+        self.client_tasks.close();
         self.backups.stop().await;
-        tokio::join!(self.consensus.leadership.step_down(), self.guests.wait());
+        tokio::join!(self.consensus.leadership.step_down(), self.client_tasks.wait());
         self.reporter.record_end().await;
         self.reads.forwarded_reads.close();
         if let Some(server) = &self.replica.server {

@@ -11,7 +11,11 @@
 
 #![cfg_attr(not(test), warn(clippy::disallowed_methods, clippy::disallowed_types))]
 #![warn(unreachable_pub)]
-#![allow(missing_docs, reason = "only what `quorumlite` re-exports is public API")]
+#![allow(
+    missing_docs,
+    clippy::len_without_is_empty,
+    reason = "only what `quorumlite` re-exports is public API"
+)]
 
 mod apply;
 mod build;

@@ -45,15 +45,15 @@ pub(crate) fn open(core: &ClusterCore, config: &Config, node: Node) {
     if !config.socket || cfg!(any(target_os = "android", target_os = "ios")) {
         return;
     }
-    let dismissed = core.dismissed.clone();
+    let stop_clients = core.stop_clients.clone();
     let mut acceptor = Acceptor { node, dir, listener: None, clients: JoinSet::new() };
     // Here, so that who sees the node open can attach.
     let wake_socket = WakeSocket::bind(&acceptor.dir);
     if wake_socket.as_ref().is_err_and(|e| e.kind() != io::ErrorKind::AddrInUse) {
         acceptor.listen();
     }
-    env::spawn_tracked(&core.guests, async move {
-        dismissed.run_until_cancelled(acceptor.keep(wake_socket)).await;
+    env::spawn_tracked(&core.client_tasks, async move {
+        stop_clients.run_until_cancelled(acceptor.keep(wake_socket)).await;
         acceptor.listener = None;
         acceptor.clients.shutdown().await;
         // Only enqueued writes make it fail.

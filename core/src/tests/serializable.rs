@@ -7,11 +7,11 @@
 mod alone;
 #[path = "../../tests/support/serializable.rs"]
 #[allow(dead_code, clippy::disallowed_methods)]
-mod serializable;
+mod checker;
 
 use alone::ran_alone;
+use checker::{Ended, Step, Tried, check};
 use quorumlite_base::env::InjectedBug;
-use serializable::{Ended, Step, Tried, check};
 
 use crate::{Config, ErrorKind, Node, TransactionOptions};
 

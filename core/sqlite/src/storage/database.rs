@@ -252,6 +252,7 @@ impl Database {
 
     /// Holds up the writer, as a slow disk would, until what is returned is dropped.
     #[cfg(any(test, feature = "testing"))]
+    #[allow(clippy::disallowed_methods)]
     pub fn hold_up_applying(&self) -> std::sync::mpsc::Sender<()> {
         let (held, holds) = std::sync::mpsc::channel();
         let (release, released) = std::sync::mpsc::channel::<()>();

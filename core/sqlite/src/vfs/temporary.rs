@@ -45,7 +45,7 @@ impl TemporaryFiles {
 
 /// Opens a temporary file with `open`, which takes its name, or null where no connection is known.
 #[cfg(unix)]
-pub fn open<T>(open: impl FnOnce(ffi::sqlite3_filename) -> T) -> T {
+pub(crate) fn open<T>(open: impl FnOnce(ffi::sqlite3_filename) -> T) -> T {
     let Some(folder) = folder() else { return open(std::ptr::null()) };
     // Held until the file has no name any more.
     let _no_fork = ForkGuard::new();
