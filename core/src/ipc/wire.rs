@@ -12,7 +12,7 @@ use tokio_util::codec::{Framed, LengthDelimitedCodec};
 use super::generated::{Members, Status as WireStatus};
 
 /// Its last byte is the version, which rises where an older node would misunderstand a request.
-pub(super) const HELLO: &[u8; 12] = b"quorumlite\0\x01";
+pub(super) const HELLO: &[u8; 12] = b"quorumlite\0\x02";
 /// In bytes: the longest statement of the shell fits.
 pub(super) const LONGEST_REQUEST: usize = 65 << 20;
 /// In bytes: the largest result that is not a stream fits.

@@ -109,6 +109,28 @@ async fn an_error_that_rolls_back_ends_the_transaction() {
     assert_eq!(one(&session, "SELECT count(*) FROM t").await, 0.into());
 }
 
+/// Since SQLite 3.55, this error rolls back if the statement has no statement journal.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_value_that_is_too_big_ends_the_transaction() {
+    let (_dir, node) = alone().await;
+    let session = node.session(SessionOptions::default()).expect("a session");
+    run(&session, &["CREATE TABLE t(v)", "BEGIN", "INSERT INTO t VALUES (1)"]).await;
+    let error = session.execute("INSERT INTO t VALUES (zeroblob(1e8))", ()).await.unwrap_err();
+    assert_eq!(error.code(), "SQLITE_TOOBIG");
+    assert!(!session.in_transaction());
+    assert_eq!(one(&session, "SELECT count(*) FROM t").await, 0.into());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn checks_on_sql_text_accept_the_same_whitespace_as_sqlite() {
+    let (_dir, node) = alone().await;
+    node.execute("CREATE TABLE t(v)", ()).await.unwrap();
+    for space in [" ", " \x0b", "--\n\x0b\x0b"] {
+        let sql = format!("ALTER{space}TABLE t RENAME TO json_each");
+        assert_eq!(node.execute(sql, ()).await.unwrap_err().kind(), ErrorKind::Forbidden);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn counters_are_those_of_the_session() {
     let (_dir, node) = alone().await;

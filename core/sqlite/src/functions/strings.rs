@@ -15,14 +15,14 @@ use super::raw_call::{Function, Kind, RawCall, define};
 const BATCH: usize = 64 << 10;
 
 /// The sides to trim, as bit flags.
-const MIN_FREE_BYTES: usize = 1;
+const LEFT: usize = 1;
 const RIGHT: usize = 2;
 
 /// Replaces `trim()`, `ltrim()`, `rtrim()`, `instr()`, `replace()` and `unhex()`.
 pub(super) fn install(conn: &Connection) -> quorumlite_base::error::Result<()> {
     for arguments in [1, 2] {
-        define(conn, c"trim", arguments, DETERMINISTIC, &Function(MIN_FREE_BYTES | RIGHT, trim))?;
-        define(conn, c"ltrim", arguments, DETERMINISTIC, &Function(MIN_FREE_BYTES, trim))?;
+        define(conn, c"trim", arguments, DETERMINISTIC, &Function(LEFT | RIGHT, trim))?;
+        define(conn, c"ltrim", arguments, DETERMINISTIC, &Function(LEFT, trim))?;
         define(conn, c"rtrim", arguments, DETERMINISTIC, &Function(RIGHT, trim))?;
         define(conn, c"unhex", arguments, DETERMINISTIC, &Function((), unhex))?;
     }
@@ -67,7 +67,7 @@ fn trim(call: &RawCall<'_>, sides: usize) -> Option<()> {
         scanned += more;
         if scanned >= BATCH { call.charge(std::mem::take(&mut scanned)) } else { Some(()) }
     };
-    if sides & MIN_FREE_BYTES != 0 {
+    if sides & LEFT != 0 {
         loop {
             let possible = lengths.range(..=first_character(from));
             charge(possible.clone().sum())?;

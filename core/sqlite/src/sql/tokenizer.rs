@@ -42,12 +42,15 @@ fn next_token(rest: &[u8]) -> Option<(TokenKind, usize)> {
     let through = |close: u8, from: usize| {
         memchr::memchr(close, &rest[from..]).map_or(rest.len(), |end| from + end + 1)
     };
+    let with_vertical_tabs =
+        |end: usize| end + rest[end..].iter().take_while(|b| **b == b'\x0b').count();
     Some(match *rest {
         [] => return None,
-        [b' ' | b'\t' | b'\n' | b'\r' | b'\x0c', ..] => (TokenKind::Space, 1),
+        // In SQLite a vertical tab continues whitespace but cannot start it.
+        [b' ' | b'\t' | b'\n' | b'\r' | b'\x0c', ..] => (TokenKind::Space, with_vertical_tabs(1)),
         // A byte order mark.
         [0xef, 0xbb, 0xbf, ..] => (TokenKind::Space, 3),
-        [b'-', b'-', ..] => (TokenKind::Comment, through(b'\n', 2)),
+        [b'-', b'-', ..] => (TokenKind::Comment, with_vertical_tabs(through(b'\n', 2))),
         [b'/', b'*', ..] => {
             let end = rest[2..].windows(2).position(|pair| pair == b"*/");
             (TokenKind::Comment, end.map_or(rest.len(), |end| end + 4))

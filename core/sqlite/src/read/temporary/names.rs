@@ -246,8 +246,7 @@ impl Names {
     }
 }
 
-/// Normalizes `sql` so that [`tokens`] splits it as SQLite does: a vertical tab continues
-/// whitespace, and `?NNN` ends with its digits.
+/// Normalizes `sql` so that [`tokens`] splits it as SQLite does: `?NNN` ends with its digits.
 fn plain(sql: &str) -> String {
     let mut plain = String::with_capacity(sql.len());
     let (mut end, mut before) = (0, "");
@@ -255,9 +254,7 @@ fn plain(sql: &str) -> String {
         let start = offset_in(sql, token);
         plain.push_str(&sql[end..start]);
         let word = token.trim_start_matches(|letter: char| letter.is_ascii_digit());
-        if token == "\x0b" {
-            plain.push(' ');
-        } else if before == "?" && start == end {
+        if before == "?" && start == end {
             plain.extend([&token[..token.len() - word.len()], " ", word]);
         } else {
             plain.push_str(token);
