@@ -207,7 +207,7 @@ python-lint: $(STAMPS)/python-tools
 	$(BIN)/python core/codegen --check
 
 python-test: python-build
-	$(PYTEST)
+	$(PYTEST) -m 'not release'
 	$(BIN)/python -m pytest --quiet packaging core/codegen
 	$(BIN)/python conformance/check_with_sqlite3.py
 

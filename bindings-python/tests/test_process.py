@@ -113,6 +113,8 @@ def test_what_is_printed_reaches_no_file_that_is_being_opened(
     assert b"a message" not in dump
 
 
+# The debug assertions of tokio and of Rust's standard library abort in this situation.
+@pytest.mark.release
 def test_nobody_waits_for_a_node_whose_descriptors_were_closed(run_python: RunPython) -> None:
     done = run_python(
         """
