@@ -182,12 +182,12 @@ test(`random arguments (QUORUMLITE_FUZZ_SEED=${SEED})`, async (t) => {
 
 test("random arguments for the native half itself: an error, never a crash", async (t) => {
   const { native } = await import(join(import.meta.dirname, "..", "dist", "native.js"));
-  const opened = await native.open({ dir: join(directory(t), "n"), timeout: 2 });
+  const opened = await native.open({ config: { dir: join(directory(t), "n"), timeout: 2 } });
   const node = opened.value;
   const methods = Object.getOwnPropertyNames(Object.getPrototypeOf(node)).filter(
     (name) => !["constructor", "close"].includes(name),
   );
-  assert.equal(methods.length, 29);
+  assert.equal(methods.length, 22);
   const some = () => Array.from({ length: below(7) }, () => any());
   for (let i = 0; i < ROUNDS; i++) {
     try {
