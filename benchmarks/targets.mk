@@ -69,7 +69,7 @@ bench-lint:
 
 # Compares instruction counts with instructions.json.
 instructions: rust-build
-	$(BIN)/python benchmarks/instructions.py check $(CARGO_FLAGS) --workspace
+	$(LINTED) $(BIN)/python benchmarks/instructions.py check $(CARGO_FLAGS) --workspace
 
 instructions-write: rust-build
-	$(BIN)/python benchmarks/instructions.py write $(CARGO_FLAGS) --workspace
+	$(LINTED) $(BIN)/python benchmarks/instructions.py write $(CARGO_FLAGS) --workspace
